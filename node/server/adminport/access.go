@@ -13,7 +13,11 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// SetAccess implements admin.Node: it returns once this member has applied the change.
+// This file applies the users that the operator manages. The operator sends the complete list of users, and the member
+// replaces the managed part of its auth state with that list. The member's status contains a digest of the managed
+// users, so that the operator can tell whether they are up to date.
+
+// SetAccess implements admin.Node. It returns once this member has applied the change.
 func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
@@ -40,6 +44,8 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	return err
 }
 
+// toManaged validates the operator's users and converts them to the store's form. A ServiceAccount becomes a role, and
+// any other user becomes a named user.
 func toManaged(access admin.Access) (auth.Managed, error) {
 	m := auth.Managed{Prefix: pki.ServiceAccountPrefix, Enabled: access.Enabled}
 	users := slices.SortedFunc(slices.Values(access.Users), func(a, b admin.User) int {
@@ -95,7 +101,8 @@ func toRole(u admin.User) (auth.Role, error) {
 	return role, nil
 }
 
-// modifiedDigest is the digest of managed users that no request can describe.
+// modifiedDigest is reported instead of a real digest if the managed users have been changed into a form that no
+// request could produce.
 const modifiedDigest = "modified"
 
 func accessStatus(state *auth.State) *admin.AccessStatus {

@@ -8,13 +8,14 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// maxAnonymousBytes bounds the body of a request without a certificate. A list in JSON can take a hundred times its
+// maxAnonymousBytes limits the request body of a caller without a certificate. A JSON list can take a hundred times its
 // size once it is decoded. Package listen admits only a few such requests at a time.
 const maxAnonymousBytes = 64 << 10
 
-// anonymousLimits bound the memory and the audit lines of callers without a certificate.
+// anonymousLimits limits the memory and the audit log lines that callers without a certificate can cause.
 type anonymousLimits struct {
-	// Failed calls have a limit of their own, so that a web page cannot hide a change.
+	// Failed calls have a separate rate limit, so that a web page cannot hide a successful change behind a flood of
+	// rejected calls.
 	failed    *logging.Limit
 	succeeded *logging.Limit
 }
@@ -25,7 +26,7 @@ func newAnonymousLimits() anonymousLimits {
 
 func isAnonymous(r *http.Request) bool { return r.TLS == nil || len(r.TLS.PeerCertificates) == 0 }
 
-// limitBodies returns a handler that cannot read more than maxAnonymousBytes from an anonymous caller.
+// limitBodies wraps h so that it cannot read more than maxAnonymousBytes from an anonymous caller.
 func (anonymousLimits) limitBodies(h http.Handler) http.Handler {
 	limited := http.MaxBytesHandler(h, maxAnonymousBytes)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -37,7 +38,7 @@ func (anonymousLimits) limitBodies(h http.Handler) http.Handler {
 	})
 }
 
-// logFor returns the logger for the audit line of one call.
+// logFor returns the logger for one call's audit line. It is rate-limited if the caller is anonymous.
 func (l anonymousLimits) logFor(log logr.Logger, r *http.Request, response *auditedResponse) logr.Logger {
 	switch {
 	case !isAnonymous(r):

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// postTo sends a request, with a certificate if the URL begins with https.
+// postTo sends a POST request to h. If the URL begins with https, the request has a client certificate.
 func postTo(h http.Handler, url, body string) {
 	r := httptest.NewRequest(http.MethodPost, url, strings.NewReader(body))
 	if r.TLS != nil {

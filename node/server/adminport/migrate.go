@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Migrate implements admin.Node: the member stops, and continues as a MigratingMember.
+// Migrate implements admin.Node. It makes this empty member copy the data of another cluster. The member stops, and its
+// admin port is then served by a MigratingMember.
 func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
 	if err != nil {
@@ -17,9 +18,9 @@ func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	}
 
 	switch {
-	case request.Source == nil: // no migration runs that could be canceled
+	case request.Source == nil: // a cancellation, but no migration is running
 		return nil
-	case m.Membership.Local.Cluster() == cluster: // the migration has finished
+	case m.Membership.Local.Cluster() == cluster: // the migration has already finished
 		return nil
 	case m.state() != admin.StateUnjoined:
 		return m.otherCluster(request.ClusterID)
@@ -29,7 +30,8 @@ func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	return nil
 }
 
-// checkFirstMember parses the IDs of a request that makes this member the first one of a cluster.
+// checkFirstMember validates the IDs in a request that makes this member the first member of a new cluster. It returns
+// the cluster's ID.
 func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, error) {
 	cluster, err := parseID[raft.ClusterID]("clusterID", clusterID)
 	if err != nil {
@@ -50,10 +52,10 @@ func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, 
 	return cluster, nil
 }
 
-// ErrMigrating is why a MigratingMember serves nothing else.
+// ErrMigrating is the reason why a MigratingMember rejects all other requests.
 var ErrMigrating = errors.New("this member is copying another cluster")
 
-// MigratingMember implements admin.Node while a member copies another cluster.
+// MigratingMember implements admin.Node while the member is copying another cluster.
 type MigratingMember struct {
 	UnusableMember
 	Cluster   raft.ClusterID
@@ -70,7 +72,8 @@ func (m MigratingMember) Status(context.Context, admin.StatusOptions) (admin.Sta
 	return st, nil
 }
 
-// Migrate implements admin.Node. A request for another cluster cancels the migration.
+// Migrate implements admin.Node. It updates the running migration. A request with a different cluster ID cancels the
+// migration.
 func (m MigratingMember) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
 	if err != nil {

@@ -17,12 +17,13 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// maxAuditBytes bounds each value of an audit line that the caller controls.
+// maxAuditBytes limits each caller-controlled value in an audit line.
 const maxAuditBytes = 1024
 
-// Protect writes an audit line for every call of the admin port, and rejects calls that a web page may have caused.
-// hosts are the names, besides IP addresses, under which the port accepts plain-text requests. The handshake has
-// checked the caller's certificate. Callers without one have anonymousLimits.
+// Protect wraps the admin port's handler. It writes an audit line for every call, and rejects calls that may come from
+// a web page in a browser. hosts lists the host names that are accepted in plain-text requests, in addition to IP
+// addresses. The TLS handshake has already verified the caller's certificate. Callers without a certificate are subject
+// to anonymousLimits.
 func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 	limits := newAnonymousLimits()
 	h = limits.limitBodies(h)
@@ -38,7 +39,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 			h.ServeHTTP(response, &recorded)
 		}
 
-		audit := log.V(1) // the operator polls the status
+		audit := log.V(1) // debug level, because the operator polls the status
 		if r.Method != http.MethodGet || response.failure != 0 {
 			audit = limits.logFor(log, r, response)
 		}
@@ -52,9 +53,9 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 	})
 }
 
-// ProtectLoopback rejects the requests for the status or a profile that a web page may have sent to loopback. There a
-// browser reaches what the page's own server cannot. At other addresses, programs use names that the member does not
-// know, such as the name of a Service.
+// ProtectLoopback rejects status and profile requests that a web page may have sent to a loopback address, where a
+// browser can reach what the page's own server cannot. Requests to other addresses are not checked, because programs
+// there use host names that the member does not know, such as the name of a Service.
 func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
@@ -68,8 +69,8 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 	})
 }
 
-// RequireCertificate rejects callers without a client's certificate while isRequired returns true. otherwise
-// names the setting that serves them.
+// RequireCertificate rejects callers without a client certificate whenever isRequired returns true. The error suggests
+// the flag in otherwise as an alternative to a certificate.
 func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isAnonymous(r) && isRequired() {
@@ -80,16 +81,17 @@ func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string
 	})
 }
 
-// refuse answers with an admin.Error.
+// writeError responds with an admin.Error.
 func refuse(w http.ResponseWriter, status int, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	// Fails if the client has disconnected.
+	// This fails only if the client has disconnected.
 	_ = json.NewEncoder(w).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: message})
 }
 
-// checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own
-// name resolve to this member (DNS rebinding), and its GET requests then look like any other client's.
+// checkBrowser rejects cross-origin requests. For plain-text requests it also rejects unknown host names, which
+// prevents DNS rebinding: a page can make its own name resolve to this member, and its GET requests then look like any
+// other client's.
 func checkBrowser(r *http.Request, hosts []string) error {
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
 		return fmt.Errorf("web pages must not call this port: %w", err)
@@ -118,7 +120,7 @@ func callerOf(r *http.Request) string {
 	return leaf.Subject.String()
 }
 
-// excerpt keeps the first maxAuditBytes that are written to it.
+// excerpt is an io.Writer that keeps only the first maxAuditBytes.
 type excerpt []byte
 
 func (e *excerpt) Write(b []byte) (int, error) {
@@ -126,10 +128,10 @@ func (e *excerpt) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// auditedResponse records the result of a call.
+// auditedResponse is an http.ResponseWriter that records a call's result for the audit line.
 type auditedResponse struct {
 	http.ResponseWriter
-	failure int // the status, unless it is 2xx
+	failure int // the HTTP status if it is not 2xx, otherwise 0
 	body    excerpt
 }
 

@@ -15,7 +15,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// TestProtect: calls of web pages are rejected, and every call has one audit line of bounded length.
+// TestProtect checks that calls from web pages are rejected, and that every call logs exactly one audit line of bounded
+// length.
 func TestProtect(t *testing.T) {
 	member := UnusableMember{Identity: Identity{TLS: func() *admin.TLS { return nil }}, Problem: "damaged"}
 	operator := pki.Identity{Cluster: "demo", Role: pki.RoleOperator}

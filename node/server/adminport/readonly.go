@@ -8,14 +8,14 @@ import (
 	"raftsman.dev/node/replication/activity"
 )
 
-// ReadOnly implements admin.Observable: the part of a node that the metrics port shows.
+// ReadOnly implements admin.Observable, the read-only subset of the admin API that the metrics port serves.
 type ReadOnly struct {
 	Node admin.Node
-	// Recorder is nil for a member that does not run Raft.
+	// Recorder is nil if the member is not running Raft.
 	Recorder *activity.Recorder
 }
 
-// Status implements admin.Observable. It withholds the keys that problems may quote.
+// Status implements admin.Observable. It redacts any keys that the problem descriptions quote.
 func (r ReadOnly) Status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {
 	status, err := r.Node.Status(ctx, options)
 	if err != nil {

@@ -1,7 +1,8 @@
-// Package adminport implements the admin endpoint of a member: its status, and the operator's requests.
+// Package adminport implements a member's admin API, through which the operator reads the member's status and changes
+// the cluster.
 //
-// All methods that implement admin.Node return an *admin.Error for a request that they reject. After any other error
-// the outcome is unknown.
+// The methods that implement admin.Node return an *admin.Error if they reject a request. After any other error, the
+// request's outcome is unknown.
 package adminport
 
 import (
@@ -53,17 +54,14 @@ type Member struct {
 	Membership *membership.Service
 	Readiness  *health.Readiness
 	Transport  *transport.Transport
-	// Archive returns the state of the archive; nil if the member does not upload one.
+	// Archive returns the state of the backup archive, or nil if the member is not uploading to one.
 	Archive func() *admin.Archive
-	// ArchiveEnd returns admin.Status.ArchiveEnd.
-	ArchiveEnd func() *admin.ArchiveEnd
-	// Damage returns admin.Status.Damage.
-	Damage func() string
-	// Conversion returns admin.Status.Conversion.
-	Conversion func() string
-	// OtherClusters returns admin.Status.OtherClusters.
+	// ArchiveEnd, Damage, Conversion and OtherClusters return the admin.Status fields with the same names.
+	ArchiveEnd    func() *admin.ArchiveEnd
+	Damage        func() string
+	Conversion    func() string
 	OtherClusters func() string
-	// BeginMigration stops the member for a migration.
+	// BeginMigration stops the member and starts a migration.
 	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
 }
 
@@ -111,8 +109,8 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	return st, nil
 }
 
-// fillObstacles adds why a leader cannot connect to its peers. A new member that the leader does not reach has not
-// joined, and so reports no cause itself.
+// fillObstacles adds the reasons why the leader cannot connect to its peers. The leader must report them, because a new
+// member that the leader cannot reach has not joined yet, and so reports no cause itself.
 func (m Member) fillObstacles(progress []admin.Progress) {
 	for _, peer := range m.Transport.Peers() {
 		i := slices.IndexFunc(progress, func(p admin.Progress) bool { return p.ID == formatID(peer.ID) })
@@ -122,7 +120,7 @@ func (m Member) fillObstacles(progress []admin.Progress) {
 	}
 }
 
-// fillLocalStatus adds the state of the store, the disk and the goroutines around the core.
+// fillLocalStatus adds the state of the store, the disk and the other components outside the Raft core.
 func (m Member) fillLocalStatus(st *admin.Status) {
 	store := m.Disk.Store
 	st.Revision = int64(store.Revision())
@@ -211,7 +209,7 @@ func (m Member) otherCluster(requested string) error {
 	}
 }
 
-// checkJoined returns an error if this member does not belong to the cluster.
+// checkJoined returns an error unless this member has joined the cluster with the given ID.
 func (m Member) checkJoined(cluster string) error {
 	id, err := parseID[raft.ClusterID]("clusterID", cluster)
 	if err != nil {
@@ -227,7 +225,7 @@ func (m Member) checkJoined(cluster string) error {
 	return nil
 }
 
-// Change implements admin.Node: it returns once the change has begun.
+// Change implements admin.Node. It returns once the membership change has started.
 func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
@@ -243,7 +241,7 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 }
 
 func toChange(request admin.ChangeRequest) (c raft.Change, err error) {
-	// Without the index, a delayed request could change a membership for which it was never planned.
+	// Without the index, a delayed request could be applied to a different membership than it was planned for.
 	if request.Index == 0 {
 		return c, &admin.Error{
 			Reason:  admin.ReasonInvalid,
@@ -283,13 +281,13 @@ func parseMemberIDs(texts []string) (ids []raft.MemberID, err error) {
 	return ids, nil
 }
 
-// Transfer implements admin.Node: it returns once leadership has moved.
+// Transfer implements admin.Node. It returns once the leadership has moved.
 func (m Member) Transfer(ctx context.Context, request admin.TransferRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
 	}
 
-	var to raft.MemberID // 0: the leader chooses
+	var to raft.MemberID // 0 lets the leader choose
 	if request.To != "" {
 		var err error
 		if to, err = parseID[raft.MemberID]("to", request.To); err != nil {
@@ -303,7 +301,8 @@ func (m Member) Transfer(ctx context.Context, request admin.TransferRequest) err
 	return m.toAdminError(m.Membership.Transfer(ctx, to))
 }
 
-// Open implements admin.Node: the command goes through the log, and opens the cluster on every member.
+// Open implements admin.Node. It opens the cluster to clients with a replicated command, which takes effect on every
+// member.
 func (m Member) Open(ctx context.Context, request admin.OpenRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
@@ -331,7 +330,7 @@ func (m Member) notLeader() error {
 	}
 }
 
-// toAdminError translates a refusal of the core to an admin.Error.
+// toAdminError converts a rejection by the Raft core to an admin.Error. It returns other errors unchanged.
 func (m Member) toAdminError(err error) error {
 	rejected, ok := errors.AsType[*replica.RefusedError](err)
 	if !ok {
@@ -343,7 +342,7 @@ func (m Member) toAdminError(err error) error {
 	return &admin.Error{Reason: cmp.Or(reasons[rejected.Reason], admin.ReasonUnavailable), Message: rejected.Error()}
 }
 
-// reasons are the reasons of the core's refusals, as far as they are not ReasonUnavailable.
+// reasons maps the Raft core's rejections to admin reasons. Rejections that are not listed become ReasonUnavailable.
 var reasons = map[raft.Refusal]admin.Reason{
 	raft.RefusedTransferring:  admin.ReasonInFlight,
 	raft.RefusedInFlight:      admin.ReasonInFlight,
@@ -355,7 +354,7 @@ var reasons = map[raft.Refusal]admin.Reason{
 	raft.RefusedInvalid:       admin.ReasonInvalid,
 }
 
-// fillRaftStatus copies the status of the core.
+// fillRaftStatus copies the Raft core's status into st.
 func fillRaftStatus(st *admin.Status, s raft.Status) {
 	st.Term = uint64(s.Term)
 	st.LastTerm = uint64(s.LastTerm)
@@ -417,7 +416,7 @@ func membershipOf(s raft.Status) *admin.Membership {
 	return out
 }
 
-// divergence converts a divergence. It returns nil for none.
+// divergence converts d to the admin API's type. It returns nil if there is no divergence.
 func divergence(d raft.Divergence) *admin.Divergence {
 	if d == (raft.Divergence{}) {
 		return nil
@@ -429,7 +428,7 @@ func divergence(d raft.Divergence) *admin.Divergence {
 	}
 }
 
-// formatID returns the text of an ID, "" for none.
+// formatID formats an ID, or returns "" for the zero ID.
 func formatID[ID interface {
 	raft.MemberID | raft.ClusterID
 	String() string

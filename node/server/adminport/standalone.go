@@ -6,18 +6,19 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// Standalone returns the handler of the admin port for a member without an operator. It has only what `raftsman local`
-// needs: the status, and changes of the membership and of the leader.
+// Standalone returns the admin port's handler for a member without an operator. It serves only what `raftsman local`
+// needs: the status, membership changes and leadership transfers.
 //
-// On the client port these need the role root, and the admin port must be no way around that. So its caller needs a
-// certificate, unless the client port has neither TLS nor authentication. Other callers get the read-only status.
+// On the client port these operations require the root role, and the admin port must not be a way around that. The
+// caller therefore needs a certificate, unless the client port has neither TLS nor authentication. Other callers get
+// only the read-only status.
 func Standalone(m Member, clientsUseTLS bool) http.Handler {
 	full := admin.NewHandler(m)
 	readOnly := admin.NewReadOnlyHandler(ReadOnly{Node: m})
 
 	isAdministrator := func(r *http.Request) bool {
 		everyoneIsRoot := !clientsUseTLS && !m.Disk.Store.Auth().Enabled()
-		return !isAnonymous(r) || everyoneIsRoot // the handshake has verified any certificate
+		return !isAnonymous(r) || everyoneIsRoot // the handshake has already verified any certificate
 	}
 
 	status := func(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +30,7 @@ func Standalone(m Member, clientsUseTLS bool) http.Handler {
 	}
 
 	change := func(w http.ResponseWriter, r *http.Request) {
-		// After a restart, the store may not have applied the entry that enables authentication yet.
+		// Catch up first. After a restart, the store may not yet have applied the entry that enables authentication.
 		err := m.Runner.Barrier(r.Context())
 
 		switch {

@@ -7,14 +7,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// UnusableMember implements admin.Node for a member that cannot use its data directory: it reports the problem and
-// rejects all other requests.
+// UnusableMember implements admin.Node for a member that cannot use its data directory. It reports the problem in its
+// status, and rejects all other requests.
 type UnusableMember struct {
 	Identity Identity
-	// Copied says that the directory is a copy of another member's.
+	// Copied is true if the data directory is a copy of another member's directory.
 	Copied  bool
 	Problem string
-	// Last is the end of a copy's log; zero if it is unknown.
+	// Last is the position of the last entry in a copied directory's log, or zero if that is unknown.
 	Last raft.Position
 }
 

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Finalize implements admin.Node: it returns once this member has applied the new cluster version.
+// Finalize implements admin.Node. It returns once this member has applied the new cluster version.
 func (m Member) Finalize(ctx context.Context, request admin.FinalizeRequest) error {
 	if err := m.checkJoined(request.ClusterID); err != nil {
 		return err
@@ -27,7 +27,7 @@ func (m Member) Finalize(ctx context.Context, request admin.FinalizeRequest) err
 	return err
 }
 
-// fillVersions adds the cluster version, and the recorded versions to the members of st.Membership.
+// fillVersions adds the cluster version to st, and each member's supported versions to st.Membership.
 func (m Member) fillVersions(st *admin.Status, members raft.Membership) {
 	if store := m.Disk.Store; store.Applied().Index > 0 {
 		st.ClusterVersion = store.Version().String()

@@ -14,13 +14,14 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// The directories that Create makes.
+// The subdirectories that Create writes.
 const (
-	// DirMember is a TLS directory for all members.
+	// DirMember is the TLS directory that all members use.
 	DirMember = "member"
-	// DirOperator holds the CredentialFiles for the admin port, and DirClient the files for the user root.
+	// DirOperator holds the CredentialFiles for calling the admin port. DirClient holds the CredentialFiles for the
+	// user root.
 	DirOperator, DirClient = "operator", "client"
-	// DirCA holds both CAs with their keys. Members do not need them.
+	// DirCA holds both CAs with their private keys. Members do not need this directory.
 	DirCA = "ca"
 )
 
@@ -30,13 +31,13 @@ const (
 	clientCA = "client"
 )
 
-// caFiles returns the certificate and the key of a CA in a directory of Create.
+// caFiles returns the paths of a CA's certificate and key within a directory that Create has written.
 func caFiles(dir, name string) Files {
 	base := filepath.Join(dir, DirCA, name)
 	return Files{Cert: base + ".crt", Key: base + ".key"}
 }
 
-// CredentialFiles returns the files of a directory that has the form of a Kubernetes TLS Secret.
+// CredentialFiles returns the paths of the files in a directory that has the layout of a Kubernetes TLS Secret.
 func CredentialFiles(dir string) Files {
 	return Files{
 		Cert: filepath.Join(dir, "tls.crt"),
@@ -45,13 +46,13 @@ func CredentialFiles(dir string) Files {
 	}
 }
 
-// CALifetime is the least time for which the CAs of Create are valid. A certificate cannot outlive its CA, so CAs
-// that expired with the first certificates could not renew them.
+// CALifetime is the minimum validity of the CAs that Create generates. It is long because a certificate cannot outlive
+// its CA, so a CA that expired together with its first certificates could not renew them.
 const CALifetime = 10 * 365 * 24 * time.Hour
 
-// Create makes a new directory with two CAs and all certificates of a cluster whose members run at the hosts. It
-// never overwrites: if the directory exists, the error matches os.ErrExist. Other errors name an invalid flag, or come
-// from the file system.
+// Create generates two CAs and all certificates for a cluster whose members run on the given hosts, and writes them to
+// the new directory dir. It never overwrites anything: if dir exists, the error matches os.ErrExist. Other errors
+// identify an invalid flag, or come from the file system.
 func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
 	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(cluster) {
 		return fmt.Errorf("--cluster is %q: use letters, digits, dots, hyphens and underscores", cluster)
@@ -81,7 +82,7 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	return files.write(dir)
 }
 
-// checkRequest checks the arguments that Create and Issue share.
+// checkRequest validates the arguments that Create and Issue have in common.
 func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 	switch {
 	case dir == "":
@@ -92,7 +93,7 @@ func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
 	}
 
-	// The last label needs a letter, so that a mistyped IP address does not pass for a name.
+	// The last label must contain a letter, so that a mistyped IP address is not accepted as a DNS name.
 	dnsName := regexp.MustCompile(`^(\*\.)?([\w-]+\.)*[\w-]*[[:alpha:]][\w-]*$`)
 	for _, host := range hosts {
 		if net.ParseIP(host) == nil && !dnsName.MatchString(host) {
@@ -107,7 +108,7 @@ func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 	return nil
 }
 
-// issueAll returns the files of DirMember, DirOperator and DirClient, by their relative paths.
+// issueAll issues the certificates for DirMember, DirOperator and DirClient, and returns the files by relative path.
 func issueAll(
 	cas map[string]*pki.CA,
 	cluster string,
@@ -118,7 +119,7 @@ func issueAll(
 	member := pki.Leaf{
 		CommonName: "member",
 		URI:        pki.Identity{Cluster: cluster, Role: pki.RoleMember}.URI(),
-		Hosts:      hosts, // for curl on the admin port, and for --peer-cert-file
+		Hosts:      hosts, // needed for curl on the admin port, and for use with --peer-cert-file
 		Server:     true,
 		Client:     true,
 	}
@@ -149,12 +150,13 @@ func issueAll(
 		}
 		all[h.files.Cert] = pair.Cert
 		all[h.files.Key] = pair.Key
-		all[h.files.CA] = pki.EncodeCertificates(h.ca.Certificate) // the CA's file may also contain its key
+		// Re-encode it, because the CA's file may contain its key.
+		all[h.files.CA] = pki.EncodeCertificates(h.ca.Certificate)
 	}
 	return all, nil
 }
 
-// write creates a directory with all files, or nothing. Only the owner can read it.
+// write atomically creates dir with all the files. Only the owner can read them.
 func (c contents) write(dir string) error {
 	dir = filepath.Clean(dir)
 	temporary, err := os.MkdirTemp(filepath.Dir(dir), ".certs-")
@@ -167,15 +169,15 @@ func (c contents) write(dir string) error {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 
-	// The rename fails if another command has created the directory meanwhile.
+	// The rename fails if another command has created the directory in the meantime.
 	if err := os.Rename(temporary, dir); err != nil {
 		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	return syncPath(filepath.Dir(dir))
 }
 
-// writeSynced writes all files durably. Otherwise a power failure could destroy the only copy of a CA's key after
-// other machines have begun to use its certificates.
+// writeSynced writes all files and syncs them. Otherwise a power failure could destroy the only copy of a CA's key
+// after other machines have started to use its certificates.
 func (c contents) writeSynced(dir string) error {
 	for name, data := range c {
 		path := filepath.Join(dir, name)
@@ -200,8 +202,8 @@ func syncPath(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate
-// names. It fails if a file cannot be read or parsed.
+// OperatorConfig returns the TLS config for connecting to the admin ports of the cluster that the operator certificate
+// in f identifies. It fails if a file cannot be read or parsed.
 func OperatorConfig(f Files) (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
@@ -218,6 +220,6 @@ func OperatorConfig(f Files) (*tls.Config, error) {
 		return nil, fmt.Errorf("%s: %w", f.CA, err)
 	}
 
-	id, _ := pki.IdentityOf(pair.Leaf) // without one, no member is accepted
+	id, _ := pki.IdentityOf(pair.Leaf) // without an identity, the config accepts no member
 	return pki.DialConfig(id.Cluster, pair, cas, time.Now), nil
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestCreateChecksHosts: a host that no client could match is rejected.
+// TestCreateChecksHosts checks that Create rejects a host that no client could ever match.
 func TestCreateChecksHosts(t *testing.T) {
 	for host, valid := range map[string]bool{
 		"a.example":   true,

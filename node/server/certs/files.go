@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Port names one of a member's ports, as in its flags.
+// Port identifies one of a member's ports, by the name that its flags use.
 type Port string
 
 // The ports of a member.
@@ -29,20 +29,21 @@ const (
 // Ports returns all ports.
 func Ports() []Port { return []Port{Client, Peer, Metrics, Admin} }
 
-// ListenFlag returns the flag with the URLs at which the port listens.
+// ListenFlag returns the name of the flag that sets the port's listen URLs.
 func (p Port) ListenFlag() string { return "--listen-" + string(p) + "-urls" }
 
-// FileKind is one of the three files of a port, as in its flag.
+// FileKind identifies one of a port's three TLS files, by the suffix of its flag.
 type FileKind string
 
-// The files of a port.
+// The kinds of TLS file.
 const (
 	CertFile FileKind = "cert-file"
 	KeyFile  FileKind = "key-file"
 	CAFile   FileKind = "trusted-ca-file"
 )
 
-// Flag returns the flag that names a file of the port. As in etcd, the flags for clients have no prefix.
+// Flag returns the name of the flag that sets one of the port's files. As in etcd, the client port's flags have no
+// prefix.
 func (p Port) Flag(kind FileKind) string {
 	if p == Client || p == Metrics {
 		return "--" + string(kind)
@@ -50,7 +51,8 @@ func (p Port) Flag(kind FileKind) string {
 	return "--" + string(p) + "-" + string(kind)
 }
 
-// role returns the role that may connect to the port; "" for the ports of clients.
+// role returns the role that a certificate must have to connect to the port. It returns "" for the client and metrics
+// ports.
 func (p Port) role() pki.Role {
 	switch p {
 	case Peer:
@@ -61,45 +63,50 @@ func (p Port) role() pki.Role {
 	return ""
 }
 
-// Files are the PEM files with the certificates of one port.
+// Files holds the paths of one port's PEM files.
 type Files struct {
 	// Cert holds the certificate, followed by its intermediate certificates; Key holds its private key.
 	Cert, Key string
-	// CA holds the CAs for the other side's certificate. The client port may omit it: its clients then need no
-	// certificate.
+	// CA holds the CAs that verify the other side's certificate. It is optional for the client port, whose clients then
+	// need no certificate.
 	CA string
 }
 
 // Enabled reports whether the port uses TLS.
 func (f Files) Enabled() bool { return f.Cert != "" }
 
-// Options say where the certificates are: in a directory, or in single files. A port without any uses plain text.
+// Options specifies where the certificates are, either in a TLS directory or in individual files, and how they are
+// checked. A port without a certificate uses plain text.
 type Options struct {
-	// Dir is a TLS directory with the files of pki.Files, for all ports.
+	// Dir is a TLS directory, which contains the files for all ports under the names in pki.Files.
 	Dir string
-	// The files of Admin default to Peer's. The metrics port uses Client's.
+	// These are the individual files, for use without Dir. Admin's files default to Peer's. The metrics port uses
+	// Client's files.
 	Peer, Admin, Client Files
-	// OrdinaryPeers lets a certificate that names no pki.Identity stand for a member, as in etcd.
+	// OrdinaryPeers accepts an ordinary certificate, which has no pki.Identity, as a member's certificate, as etcd
+	// does.
 	OrdinaryPeers bool
-	// PeerNames limits the certificates that stand for a member.
+	// PeerNames restricts which certificates are accepted as members' certificates.
 	PeerNames Names
-	// AnyPeerAddress admits a caller of the peer and admin ports whose certificate is for other hosts.
+	// AnyPeerAddress accepts a caller on the peer and admin ports even if its certificate was issued for other hosts.
 	AnyPeerAddress bool
-	// DialsByIP says that the member dials the IP addresses from discovery, which certificates cannot know.
+	// DialsByIP means that the member dials IP addresses from DNS discovery, which certificates cannot list in advance.
 	DialsByIP bool
-	// Resolver resolves the names in the certificates of peers.
+	// Resolver resolves the host names in peer certificates.
 	Resolver Resolver
-	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
+	// PlainMetrics lets the metrics port accept plain text and anonymous clients even though Client is set. It has no
+	// effect with Dir.
 	PlainMetrics bool
-	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
+	// MinVersion is the minimum TLS version on the client and metrics ports. The default is TLS13 with Dir, and
+	// otherwise TLS12.
 	MinVersion TLSVersion
-	// CipherSuites are the names of the suites that TLS 1.2 may use. Default: all that a member supports.
+	// CipherSuites lists the names of the cipher suites that TLS 1.2 may use. The default is all supported suites.
 	CipherSuites []string
-	// ClientCRL is a file with revocation lists for the certificates of clients. It replaces the file in Dir.
+	// ClientCRL is a file with revocation lists for client certificates. It overrides the corresponding file in Dir.
 	ClientCRL string
 }
 
-// Files returns the files of a port.
+// Files returns the paths of the given port's files.
 func (o Options) Files(port Port) Files {
 	switch {
 	case o.Dir != "" && port.role() != "":
@@ -116,7 +123,8 @@ func (o Options) Files(port Port) Files {
 
 func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 
-// Validate rejects incomplete and contradictory flags. It reads no file. The error names the flag.
+// Validate rejects incomplete and contradictory options, with an error that identifies the flag. It does not read any
+// file.
 func (o Options) Validate() error {
 	if o.MinVersion != "" && o.MinVersion != TLS12 && o.MinVersion != TLS13 {
 		return fmt.Errorf("--tls-min-version is %q: it must be %s or %s", o.MinVersion, TLS12, TLS13)
@@ -159,7 +167,7 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// describe names a file and its flag in a message.
+// describe returns a file's flag and path, for use in an error message.
 func (o Options) describe(port Port, kind FileKind, path string) string {
 	if o.Dir != "" {
 		return "--tls-dir: " + path
@@ -167,12 +175,12 @@ func (o Options) describe(port Port, kind FileKind, path string) string {
 	return port.Flag(kind) + " " + path
 }
 
-// contents holds the contents of files by path. An optional file that does not exist has no entry.
+// contents maps file paths to file contents. An optional file that does not exist has no entry.
 type contents map[string][]byte
 
 func (c contents) equal(other contents) bool { return maps.EqualFunc(c, other, bytes.Equal) }
 
-// modTimes returns the current modification times of the files. A file that has vanished has no entry.
+// modTimes returns the files' current modification times. A file that no longer exists has no entry.
 func (c contents) modTimes() map[string]time.Time {
 	times := map[string]time.Time{}
 	for path := range c {
@@ -183,11 +191,11 @@ func (c contents) modTimes() map[string]time.Time {
 	return times
 }
 
-// pause waits between two reads of the files. Its error is that of the context.
+// pause waits between two reads of the files. It returns the context's error if the context ends first.
 type pause func(context.Context) error
 
-// readStable reads all files. If they differ from inUse, it repeats the read after a pause until two reads agree, so
-// that the result neither mixes two versions nor includes a half-written file.
+// readStable reads all files. If they differ from inUse, it pauses and reads them again until two consecutive reads
+// agree, so that the result neither mixes two versions nor includes a half-written file.
 func (o Options) readStable(ctx context.Context, inUse contents, settle pause) (contents, error) {
 	last, lastErr := o.read()
 	if lastErr == nil && last.equal(inUse) {
@@ -201,7 +209,7 @@ func (o Options) readStable(ctx context.Context, inUse contents, settle pause) (
 		}
 		next, err := o.read()
 
-		// Equal contents are not enough: if a program copies a file repeatedly, both reads can find it empty.
+		// Equal contents are not enough. If a program overwrites a file repeatedly, both reads may find it empty.
 		untouched := maps.EqualFunc(before, next.modTimes(), time.Time.Equal)
 		if untouched && next.equal(last) && (err == nil) == (lastErr == nil) {
 			return next, err
@@ -234,7 +242,7 @@ func (o Options) read() (contents, error) {
 	return all, nil
 }
 
-// readPort adds the certificate, the key and the CAs of a port.
+// readPort adds the port's certificate, key and CA files to all.
 func (o Options) readPort(all contents, port Port) error {
 	f := o.Files(port)
 	files := []struct {
@@ -256,11 +264,11 @@ func (o Options) readPort(all contents, port Port) error {
 	return nil
 }
 
-// maxFileBytes is the maximum size of a file in bytes: several times the largest bundle of authorities that is in use.
+// maxFileBytes is the maximum file size. It is several times the size of the largest CA bundles in common use.
 const maxFileBytes = 1 << 20
 
-// add reads a file, unless it has been read or the path is empty. It opens only regular files, because others could
-// block.
+// add reads the file at path into c, unless it has already been read or path is empty. It opens only regular files,
+// because reading other kinds could block.
 func (c contents) add(path string) error {
 	if _, done := c[path]; done || path == "" {
 		return nil
@@ -285,7 +293,7 @@ func (c contents) add(path string) error {
 	return nil
 }
 
-// digest returns the pki.Digest of the TLS directory; "" without one.
+// digest returns the pki.Digest of the TLS directory's contents, or "" if there is no TLS directory.
 func (o Options) digest(c contents) string {
 	if o.Dir == "" {
 		return ""

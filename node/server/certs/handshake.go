@@ -12,26 +12,26 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// tlsHandshakeRecord is the first byte of a TLS connection. HTTP and the peer protocol begin with a letter.
+// tlsHandshakeRecord is the first byte of every TLS connection. HTTP and the peer protocol begin with a letter instead.
 const tlsHandshakeRecord = 0x16
 
-// firstReadBytes is enough for a short HTTP request. Closing a connection with unread data resets it, and the client
-// might lose the response that explains the refusal.
+// firstReadBytes is the size of the first read from a connection, and is enough for a short HTTP request. Closing a
+// connection with unread data resets it, so the client might otherwise lose the response that explains its rejection.
 const firstReadBytes = 1024
 
-// plainTextRefusal is the response to an HTTP request in plain text on a port that requires TLS.
+// plainTextResponse is the response to a plain-text HTTP request on a port that requires TLS.
 const plainTextRefusal = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n"
 
-// Handshake returns the handshake of a port, a listen.Handshake. Its caller sets the deadline, and closes the
-// connection after an error. On the HTTP ports a connection with TLS is a *tls.Conn.
+// Handshake returns the listen.Handshake function for a port. The function's caller must set a deadline, and close the
+// connection on error. On the HTTP ports, a TLS connection is returned as a *tls.Conn.
 //
-// Clients of the metrics and admin ports are trusted only with a certificate. Their requests are short, so they need no
-// lasting place, and must not be able to keep probes out.
+// On the metrics and admin ports, only clients with a certificate are trusted. Other clients make only short requests,
+// so they do not need a protected connection slot, and they must not be able to crowd out the probes.
 func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, _ error) {
 	return k.handshake(port, false)
 }
 
-// PlainClientHandshake is Handshake for an address of the client port that allows plain text in every mode.
+// PlainClientHandshake is like Handshake, but for a client address that allows plain text in every mode.
 func (k *Keeper) PlainClientHandshake() func(net.Conn) (_ net.Conn, trusted bool, _ error) {
 	return k.handshake(Client, true)
 }
@@ -41,7 +41,7 @@ func (k *Keeper) handshake(port Port, allowPlain bool) func(net.Conn) (net.Conn,
 		first := make([]byte, firstReadBytes)
 		n, err := io.ReadAtLeast(raw, first, 1)
 		if err != nil {
-			return nil, false, err // not logged: TCP health checks send no data
+			return nil, false, err // not logged, because TCP health checks connect without sending data
 		}
 
 		c := &conn{
@@ -69,7 +69,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	switch {
 	case !c.secure && !c.exempt && p.mode == pki.ModeRequire:
 		if c.port != Peer {
-			_, _ = io.WriteString(c, plainTextRefusal) // only a hint
+			_, _ = io.WriteString(c, plainTextRefusal) // best effort
 		}
 		return nil, errPlainText
 	case !c.secure:
@@ -95,8 +95,8 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 // Dial opens a connection, as net.Dialer.DialContext does.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-// DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
-// plain text. The error comes from the TCP connection or the TLS handshake.
+// DialPeer connects to another member's peer port. It uses TLS if this member's peer port has a certificate, and never
+// falls back to plain text. The error comes from the TCP connection or the TLS handshake.
 func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.Conn, error) {
 	raw, err := dial(ctx, "tcp", address)
 	if err != nil {
@@ -116,7 +116,7 @@ func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.C
 	dialed := net.Conn(c)
 	if c.secure {
 		config := pki.DialConfig(p.cluster, p.pair, p.cas, k.now)
-		config.VerifyConnection = p.server.VerifyConnection // the same rule in both directions
+		config.VerifyConnection = p.server.VerifyConnection // apply the same check in both directions
 		dialed, err = k.completeTLS(ctx, c, tls.Client(c, config), p)
 	} else {
 		err = k.track(c, p)
@@ -132,14 +132,14 @@ func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.C
 
 func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *policy) (net.Conn, error) {
 	err := secure.HandshakeContext(ctx)
-	c.chain = secure.ConnectionState().PeerCertificates // also after an error, for the log
+	c.chain = secure.ConnectionState().PeerCertificates // set even after an error, for the log
 	c.verified = secure.ConnectionState().VerifiedChains
 	c.since = k.now()
 	if err != nil {
 		return nil, err
 	}
 
-	// This follows the handshake, so that only the holder of a valid key can cause DNS lookups.
+	// Verify the host only after the handshake, so that only the holder of a valid key can trigger DNS lookups.
 	if err := k.options.verifyHost(ctx, c, p); err != nil {
 		return nil, err
 	}
@@ -150,7 +150,8 @@ func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *
 	return secure, k.track(c, p)
 }
 
-// track records a connection for later reloads. It fails if a reload during the handshake has forbidden the connection.
+// track registers a connection so that later reloads can recheck it. It fails if a reload during the handshake has
+// already forbidden the connection.
 func (k *Keeper) track(c *conn, admittedBy *policy) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -163,24 +164,25 @@ func (k *Keeper) track(c *conn, admittedBy *policy) error {
 	return nil
 }
 
-// conn is a connection below TLS, with the result of its handshake.
+// conn is the connection underneath TLS. It records the result of the handshake, so that a reload can recheck the
+// connection against the new policy.
 type conn struct {
 	net.Conn
 	keeper        *Keeper
 	port          Port
-	dialed        bool   // by this member
-	dialedAddress string // host:port, before its name was resolved
-	unread        []byte // the first bytes, which Read returns again
+	dialed        bool   // whether this member opened the connection
+	dialedAddress string // host:port, before DNS resolution
+	unread        []byte // bytes that the handshake has peeked at, which Read returns first
 
 	secure    bool
-	exempt    bool                  // it uses plain text at an address that allows it
-	chain     []*x509.Certificate   // of the other side
-	verified  [][]*x509.Certificate // from a client's certificate to its CAs
+	exempt    bool                  // plain text on an address that always allows it
+	chain     []*x509.Certificate   // the other side's certificate chain
+	verified  [][]*x509.Certificate // verified chains from a client's certificate to its CAs
 	since     time.Time             // when the chain was verified
 	protocols []string
 }
 
-// NetConn returns the underlying connection, as the method of tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -202,12 +204,13 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// OfferedProtocols returns the protocols that a TLS client has offered (ALPN), for package gateway.
+// OfferedProtocols returns the ALPN protocols that the TLS client offered. Package gateway uses them to choose a
+// server.
 func (c *conn) OfferedProtocols() []string { return c.protocols }
 
 // peerConn is a TLS connection between members.
 type peerConn struct{ *tls.Conn }
 
-// Close sends no closing alert, which could block for seconds on a peer that hangs. The peer protocol detects
-// truncation itself.
+// Close closes the connection without sending a TLS close alert, which could block for seconds if the peer hangs. The
+// peer protocol detects truncation by itself.
 func (c peerConn) Close() error { return c.NetConn().Close() }

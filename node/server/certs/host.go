@@ -14,24 +14,26 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Resolver looks up names and addresses, as the methods of net.Resolver do.
+// Resolver does forward and reverse DNS lookups, like the net.Resolver methods with the same names.
 type Resolver struct {
 	LookupHost func(ctx context.Context, host string) (addresses []string, _ error)
 	LookupAddr func(ctx context.Context, address string) (names []string, _ error)
 }
 
-// lookupTimeout bounds the lookups for one certificate. The other member waits 5 s for its handshake.
+// lookupTimeout limits the DNS lookups for one certificate. It is less than the 5 s that the other member waits for the
+// handshake.
 const lookupTimeout = 4 * time.Second
 
-// verifyHost checks that the other side of a peer or admin connection is a host that its certificate is for. A
-// company's CA signs for many hosts, and only this check keeps their keys from being used elsewhere. The rules are
-// etcd's:
+// verifyHost checks that the other side of a peer or admin connection is a host that its certificate was issued for. A
+// company-wide CA signs certificates for many hosts, and only this check prevents their keys from being used from
+// elsewhere. The rules are the same as in etcd:
 //
-//	the other side   its certificate
-//	was dialed       is valid for the dialed host; with DialsByIP, a name of that address is enough
-//	has called       has the caller's IP address, a name of that address, or no host at all
+//	connection   the other side's certificate must
+//	outgoing     be valid for the dialed host; with DialsByIP, a DNS name of that IP address is enough
+//	incoming     contain the caller's IP address, a DNS name of that address, or no host at all
 //
-// An identity in a TLS directory, or under an operator, is enough by itself: its CA signs for one cluster only.
+// With a TLS directory or under the operator, a certificate with a pki.Identity needs no host check, because its CA
+// signs for a single cluster.
 func (o Options) verifyHost(ctx context.Context, c *conn, p *policy) error {
 	if p.port.role() == "" {
 		return nil
@@ -64,14 +66,15 @@ func (o Options) verifyHost(ctx context.Context, c *conn, p *policy) error {
 	return nil
 }
 
-// hostOf returns the host of a TCP address without its IPv6 zone, which certificates do not have.
+// hostOf returns the host of a TCP address. It strips any IPv6 zone, because certificates do not contain zones.
 func hostOf(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	host, _, _ = strings.Cut(host, "%")
 	return host
 }
 
-// match returns an error unless a certificate is valid for a host or, if that is an IP address, for one of its names.
+// match returns nil if the certificate is valid for host or, if host is an IP address, for one of that address's DNS
+// names.
 func (r Resolver) match(ctx context.Context, leaf *x509.Certificate, host string) error {
 	if leaf.VerifyHostname(host) == nil {
 		return nil
@@ -93,8 +96,9 @@ func (r Resolver) match(ctx context.Context, leaf *x509.Certificate, host string
 	return mismatch
 }
 
-// hasName reports whether an IP address has one of some names, which may begin with a wildcard. If not, the error is
-// from a lookup that got no answer. The lookups run at the same time, so that one which hangs does not hide a match.
+// hasName reports whether the IP address has one of the given DNS names, which may begin with a wildcard. If it does
+// not, err is from any lookup that got no answer. The forward and reverse lookups run concurrently, so that a hanging
+// lookup cannot hide a match.
 func (r Resolver) hasName(ctx context.Context, ip string, names []string) (found bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -111,7 +115,7 @@ func (r Resolver) hasName(ctx context.Context, ip string, names []string) (found
 	}()
 	for _, name := range names {
 		go func() {
-			addresses, err := r.LookupHost(ctx, name) // a wildcard is not found
+			addresses, err := r.LookupHost(ctx, name) // fails harmlessly for a wildcard
 			results <- result{slices.Contains(addresses, ip), err}
 		}()
 	}
@@ -128,8 +132,8 @@ func (r Resolver) hasName(ctx context.Context, ip string, names []string) (found
 	return false, err
 }
 
-// covers reports whether the names of a certificate include a name from DNS. As in etcd, a wildcard may stand for
-// several labels.
+// covers reports whether a certificate's names include the name actual, which comes from DNS. As in etcd, a wildcard
+// may match several labels.
 func covers(names []string, actual string) bool {
 	actual = strings.TrimSuffix(actual, ".")
 	return slices.ContainsFunc(names, func(name string) bool {

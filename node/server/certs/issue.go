@@ -16,11 +16,12 @@ const (
 	adviceRestore    = "restore the directory from your copy, or " + adviceReplaceCAs
 )
 
-// Issue makes a new directory like Create, but signs with the CAs that Create has left in the directory from. So a
-// running cluster accepts the certificates, whether they are for a new host or replace expiring certificates.
+// Issue writes new certificates to the new directory dir, like Create. However, it signs them with the existing CAs in
+// the directory from, which Create wrote earlier. A running cluster therefore accepts the certificates, whether they
+// are for a new host or replace expiring certificates.
 //
-// It only reads from, and does not copy the keys of the CAs. It fails like Create, and if a CA is missing, belongs to
-// another cluster, or is not valid for the whole lifetime.
+// Issue does not modify from, and does not copy the CAs' keys. It returns the same errors as Create. It also fails if a
+// CA is missing, belongs to another cluster, or is not valid for the whole lifetime.
 func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Duration) error {
 	if err := checkRequest(dir, hosts, lifetime); err != nil {
 		return err
@@ -40,7 +41,8 @@ func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Durati
 		return fmt.Errorf("--from: %w", err)
 	}
 
-	// Members reject a peer whose certificate names another cluster, even if their CA has signed it.
+	// Reuse the cluster name, because members reject a peer whose certificate has another name, even if their CA signed
+	// it.
 	identity, ok := pki.IdentityOf(memberCert)
 	if !ok {
 		return fmt.Errorf("--from: %s does not specify a cluster: %s", earlier.Files(Peer).Cert, adviceRestore)
@@ -54,8 +56,8 @@ func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Durati
 	return files.write(dir)
 }
 
-// loadCA reads a CA, and a certificate that it must have signed. That certificate may have expired: a late renewal
-// must still work.
+// loadCA reads a CA and the certificate at signedPath, and checks that the CA signed that certificate. The certificate
+// may have expired, because a late renewal must still work.
 func loadCA(f Files, signedPath string) (*pki.CA, *x509.Certificate, error) {
 	read := contents{}
 	for _, path := range []string{f.Cert, f.Key, signedPath} {
@@ -80,8 +82,8 @@ func loadCA(f Files, signedPath string) (*pki.CA, *x509.Certificate, error) {
 	return ca, signed[0], nil
 }
 
-// checkValidity rejects a CA that is not valid for the whole lifetime. Signing would shorten the certificates without
-// an error, and they would expire before a yearly renewal.
+// checkValidity rejects a CA that is not valid for the whole lifetime. Otherwise signing would silently shorten the new
+// certificates, and they would expire before their next planned renewal.
 func checkValidity(ca *pki.CA, now time.Time, lifetime time.Duration) error {
 	c := ca.Certificate
 	name := c.Subject.CommonName

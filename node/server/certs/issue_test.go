@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// TestIssueChecksTheCAs: unusable CAs are rejected with the reason, and leave no files.
+// TestIssueChecksTheCAs checks that Issue rejects unusable CAs with the reason, and then leaves no files behind.
 func TestIssueChecksTheCAs(t *testing.T) {
 	own, other := newFixture(t), newFixture(t)
 
 	for name, c := range map[string]struct {
 		age     time.Duration
 		missing string
-		foreign []string // files from another cluster
-		want    string   // part of the error; empty for success
+		foreign []string // files to replace with those of another cluster
+		want    string   // substring of the error; empty for success
 	}{
 		"expired certificates": {age: 2 * time.Hour},
 		"just enough time":     {age: CALifetime - 61*time.Minute},
@@ -54,7 +54,8 @@ func TestIssueChecksTheCAs(t *testing.T) {
 	}
 }
 
-// TestIssueCopiesNoKeyOfCA: other tools keep a certificate and its key in one file.
+// TestIssueDoesNotCopyCAKey checks that the CA's key is not copied if it is in the same file as the CA's certificate,
+// as some other tools store it.
 func TestIssueCopiesNoKeyOfCA(t *testing.T) {
 	own := newFixture(t)
 	ca := caFiles(own.dir, memberCA)

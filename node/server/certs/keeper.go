@@ -18,41 +18,41 @@ import (
 // ReloadInterval is how often a member calls Keeper.Reload.
 const ReloadInterval = time.Second
 
-// settleTime is how long changed files must stay the same before a member uses them.
+// settleTime is how long changed files must remain unchanged before a member uses them.
 //
-// A program such as cp empties a file before it writes the new contents, and what it leaves in between can be valid.
-// For example, the first half of a CA bundle locks out the other CAs' clients.
+// A program such as cp truncates a file before it writes the new contents, and the intermediate state can be valid. For
+// example, the first half of a CA bundle parses correctly, but locks out the clients of the other CAs.
 const settleTime = 250 * time.Millisecond
 
-// Keeper holds the newest usable certificates and modes of all ports, and applies them to connections. It is safe for
-// concurrent use.
+// Keeper holds the most recent usable certificates and modes for all ports, and applies them to new and existing
+// connections. It is safe for concurrent use.
 type Keeper struct {
 	options Options
 	now     func() time.Time
 	settle  pause // waits for settleTime; tests replace it
 	log     logr.Logger
 
-	reloading sync.Mutex              // taken before mu
-	current   atomic.Pointer[version] // replaced only while mu is held, so that no connection escapes a new policy
+	reloading sync.Mutex              // serializes reloads; acquired before mu
+	current   atomic.Pointer[version] // replaced under mu, so that no connection escapes a new policy
 	mu        struct {
 		sync.Mutex
-		problem     string // why the newest files cannot be used
-		expiring    string // the last warning that was logged
+		problem     string // why the most recent files are unusable
+		expiring    string // the most recently logged expiry warning
 		conns       map[*conn]struct{}
 		plainClosed map[string]time.Time // by IP address: when a plain-text client last disconnected
 		failures    map[Port]failures
 	}
 }
 
-// version is one usable version of the files. It is immutable.
+// version is one usable set of files, with the policies that were parsed from it. It is immutable.
 type version struct {
 	files    contents
 	digest   string
 	policies map[Port]*policy
 }
 
-// Load reads the files for the first time, and waits until they have stopped changing. The options must be valid. The
-// error is that of ctx, or names the flag, the file and the remedy.
+// Load reads the files, waiting until they have stopped changing, and returns a Keeper for them. The options must be
+// valid. The error is ctx's error, or states the flag, the file and the remedy.
 func Load(ctx context.Context, o Options, now func() time.Time, log logr.Logger) (*Keeper, error) {
 	settle := func(ctx context.Context) error { return wait.Sleep(ctx, settleTime) }
 	return load(ctx, o, now, settle, log)
@@ -75,9 +75,9 @@ func load(ctx context.Context, o Options, now func() time.Time, settle pause, lo
 	return k, nil
 }
 
-// Reload takes over changed files, and closes the connections that they forbid. If they cannot be used, it logs the
-// reason once. It blocks until the files have stopped changing, for a little more than a second at most. If
-// ctx ends first, it changes nothing.
+// Reload checks the files for changes, starts using changed files, and closes the connections that those forbid. If the
+// files are unusable, it logs the reason once. It blocks until the files have stopped changing, but for little more
+// than a second. If ctx ends first, it changes nothing.
 func (k *Keeper) Reload(ctx context.Context) {
 	k.reloading.Lock()
 	defer k.reloading.Unlock()
@@ -107,7 +107,7 @@ func (k *Keeper) Reload(ctx context.Context) {
 	k.warnOfExpiry()
 }
 
-// warnOfExpiry logs once that a certificate needs a renewal. Without the operator, nothing else renews it.
+// warnOfExpiry logs once that a certificate needs to be renewed. Without the operator, the user must do that.
 func (k *Keeper) warnOfExpiry() {
 	warning := k.expiring()
 
@@ -121,6 +121,7 @@ func (k *Keeper) warnOfExpiry() {
 	}
 }
 
+// use parses the files and makes them current. If any file is unusable, it changes nothing.
 func (k *Keeper) use(files contents) (err error) {
 	next := &version{files: files, digest: k.options.digest(files), policies: map[Port]*policy{}}
 	for _, port := range Ports() {
@@ -154,8 +155,8 @@ func (k *Keeper) use(files contents) (err error) {
 	return nil
 }
 
-// checkListKept returns an error if the TLS directory has lost a list that revokes certificates. The file is optional,
-// so its absence alone would let the revoked clients back in.
+// checkCRLKept returns an error if a non-empty revocation list has disappeared from the TLS directory. The file is
+// optional, so without this check its deletion would let the revoked clients back in.
 func (k *Keeper) checkListKept(files contents) error {
 	path := k.options.path(pki.FileClientCRL)
 	_, exists := files[path]
@@ -166,7 +167,8 @@ func (k *Keeper) checkListKept(files contents) error {
 	return fmt.Errorf("--tls-dir: %s was deleted: %s", path, restoreRevocationList)
 }
 
-// enforce makes a version the current one. Status reports its digest only after the forbidden connections are closed.
+// enforce makes next the current version, and closes the connections that it forbids. Both happen under the lock, so
+// Status reports the new digest only after those connections are closed.
 func (k *Keeper) enforce(next *version) (closed int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -174,7 +176,7 @@ func (k *Keeper) enforce(next *version) (closed int) {
 	for c := range k.mu.conns {
 		if next.policies[c.port].recheck(c) != nil {
 			k.forgetLocked(c)
-			_ = c.Conn.Close() // does not block; its user receives the error
+			_ = c.Conn.Close() // does not block; the connection's server then gets an error
 			closed++
 		}
 	}
@@ -183,16 +185,16 @@ func (k *Keeper) enforce(next *version) (closed int) {
 
 func (k *Keeper) policy(port Port) *policy { return k.current.Load().policies[port] }
 
-// MayMonitor reports whether a client of the metrics port may read more than the verdict of the probes. state is nil
-// for plain text.
+// MayMonitor reports whether a client of the metrics port may read more than the overall result of the probes. state is
+// nil for a plain-text connection.
 func (k *Keeper) MayMonitor(state *tls.ConnectionState) bool {
 	hasCertificate := state != nil && len(state.VerifiedChains) > 0
 	return hasCertificate || !k.policy(Metrics).needsCertificate()
 }
 
-// ClientScheme returns the scheme of the client URLs for a client that is connected with or without TLS. If both work,
-// the client keeps its own. Without a TLS directory the result is "": the mode cannot change, and the advertised URLs
-// are correct.
+// ClientScheme returns the scheme to use in client URLs, for a client that is connected with or without TLS. If the
+// mode allows both, the client keeps the scheme that it uses. Without a TLS directory it returns "", because the mode
+// cannot change and the advertised URLs are already correct.
 func (k *Keeper) ClientScheme(secure bool) string {
 	mode := k.policy(Client).mode
 	switch {

@@ -30,7 +30,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// fixture is a Keeper with a set of Create, a clock that the test sets, and its log.
+// fixture is a Keeper for a fresh set of certificates from Create, with a fake clock and a captured log.
 type fixture struct {
 	*Keeper
 	t     *testing.T
@@ -52,7 +52,8 @@ func (f *fixture) load(o Options) (err error) {
 	return err
 }
 
-// during returns a pause that takes no time, in which another program does something to the files.
+// during returns a pause that returns immediately after running action, which simulates another program changing the
+// files.
 func during(action func()) pause {
 	return func(context.Context) error {
 		action()
@@ -63,7 +64,7 @@ func during(action func()) pause {
 func (f *fixture) path(name string) string { return filepath.Join(f.dir, DirMember, name) }
 func (f *fixture) read(name string) string { return string(must(os.ReadFile(f.path(name)))) }
 
-// update changes a file and reloads. The modification time does not show the change.
+// update overwrites a file and reloads. It resets the modification time, so that only the contents reveal the change.
 func (f *fixture) update(name, text string) {
 	check(os.WriteFile(f.path(name), []byte(text), 0o600))
 	check(os.Chtimes(f.path(name), time.Unix(1, 0), time.Unix(1, 0)))
@@ -77,7 +78,8 @@ func (f *fixture) wantLogged(text string, want int) {
 	}
 }
 
-// as returns the settings of a client that trusts any server, with the certificate in one of Create's directories.
+// clientFrom returns the TLS config for a client that trusts any server, and presents the certificate in one of
+// Create's subdirectories.
 func (f *fixture) as(dir string) *tls.Config {
 	files := CredentialFiles(filepath.Join(f.dir, dir))
 	if dir == DirMember {
@@ -91,11 +93,13 @@ func (f *fixture) as(dir string) *tls.Config {
 
 func anonymous() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
-// connect returns the server's side of a new connection. A nil config stands for plain text.
+// connect performs a handshake on the port and returns the server side of the connection. A nil config means plain
+// text.
 func (f *fixture) connect(port Port, config *tls.Config) (net.Conn, error) {
 	return f.connectFrom(1, port, config)
 }
 
+// connectFrom is like connect, but the client's address is 127.0.0.host.
 func (f *fixture) connectFrom(host byte, port Port, config *tls.Config) (net.Conn, error) {
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()
@@ -105,14 +109,14 @@ func (f *fixture) connectFrom(host byte, port Port, config *tls.Config) (net.Con
 		client = tls.Client(client, config)
 	}
 	f.t.Cleanup(func() { _, _ = raw.Close(), client.Close() })
-	go client.Write([]byte("GET")) // the server's result counts
+	go client.Write([]byte("GET")) // only the server's result matters
 	c, _, err := f.Handshake(port)(raw)
 	return c, err
 }
 
 func isOpen(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
 
-// TestOldVersionIsExplained: the log names the flag only if it would admit the client.
+// TestOldVersionIsExplained checks that the log suggests --tls-min-version only if that flag would admit the client.
 func TestOldVersionIsExplained(t *testing.T) {
 	for _, c := range []struct {
 		port    Port
@@ -120,7 +124,7 @@ func TestOldVersionIsExplained(t *testing.T) {
 		hints   int
 	}{
 		{Client, tls.VersionTLS12, 1},
-		{Client, tls.VersionTLS13, 0}, // it fails for its missing certificate
+		{Client, tls.VersionTLS13, 0}, // fails for lack of a client certificate
 		{Peer, tls.VersionTLS12, 0},
 	} {
 		f := newFixture(t)
@@ -133,7 +137,8 @@ func TestOldVersionIsExplained(t *testing.T) {
 	}
 }
 
-// TestModes: the client mode applies to the client and metrics ports, and never opens the peer and admin ports.
+// TestClientModes checks which clients each port accepts in each client mode. The mode applies to the client and
+// metrics ports, and never opens up the peer and admin ports.
 func TestModes(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
@@ -168,7 +173,8 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestSingleFiles: the admin port takes what it lacks from the peer port, and the metrics port follows the client port.
+// TestSingleFiles checks a configuration without a TLS directory. The admin port inherits its missing files from the
+// peer port, the metrics port uses the client port's files, and TLS 1.2 is allowed.
 func TestSingleFiles(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	o := Options{
@@ -209,7 +215,7 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		"probe":            must(f.connect(Metrics, anonymous())),
 	}
 
-	f.clock = f.clock.Add(CALifetime + time.Hour) // expiry closes nothing
+	f.clock = f.clock.Add(CALifetime + time.Hour) // expiry alone must not close a connection
 	for i, step := range []struct {
 		file, text string
 		closes     []string
@@ -232,8 +238,8 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 	}
 }
 
-// TestReloadWaitsForWriter: a reload that catches a file in the middle of being overwritten uses only the final
-// contents, although the first half is a valid CA bundle too.
+// TestReloadWaitsForWriter checks that a reload that reads a half-written file uses only the final contents, even
+// though the first half is a valid CA bundle too.
 func TestReloadWaitsForWriter(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	client := must(f.connect(Client, f.as(DirClient)))
@@ -252,7 +258,7 @@ func TestReloadWaitsForWriter(t *testing.T) {
 	}
 }
 
-// TestStartWaitsForWriter: a member does not start with a file that is being overwritten.
+// TestStartWaitsForWriter checks that Load waits for a file that is being overwritten, instead of failing.
 func TestStartWaitsForWriter(t *testing.T) {
 	f := newFixture(t)
 	complete := f.read(pki.FileClientCA)
@@ -264,8 +270,8 @@ func TestStartWaitsForWriter(t *testing.T) {
 	}
 }
 
-// TestReloadReportsEndlessWriter: a file that is overwritten again and again is reported and not used, even if every
-// read finds the same contents.
+// TestReloadReportsEndlessWriter checks that a file that is overwritten continuously is reported and not used, even if
+// every read finds the same contents.
 func TestReloadReportsEndlessWriter(t *testing.T) {
 	f := newFixture(t)
 	digest := f.Status().Digest
@@ -281,7 +287,7 @@ func TestReloadReportsEndlessWriter(t *testing.T) {
 	}
 }
 
-// TestReloadDuringHandshake: a client cannot keep a removed CA valid by delaying its handshake.
+// TestReloadDuringHandshake checks that a client cannot keep using a removed CA by delaying its handshake.
 func TestReloadDuringHandshake(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	slow := f.as(DirMember)
@@ -295,7 +301,7 @@ func TestReloadDuringHandshake(t *testing.T) {
 	f.wantLogged("no valid member CA", 1)
 }
 
-// TestDialPeerVerifies: a member does not talk to a server that is not a member of its cluster.
+// TestDialPeerVerifies checks that DialPeer rejects a server that is not a member of the same cluster.
 func TestDialPeerVerifies(t *testing.T) {
 	f := newFixture(t)
 	for name, config := range map[string]*tls.Config{
@@ -323,7 +329,8 @@ func TestDialPeerVerifies(t *testing.T) {
 	}
 }
 
-// TestUnusableFiles: they prevent a start. Later they are reported once, and change nothing.
+// TestUnusableFiles checks that an unusable file makes Load fail, whereas Reload reports the same problem once and
+// keeps the previous files.
 func TestUnusableFiles(t *testing.T) {
 	f := newFixture(t)
 	f.update(pki.FileClientMode, "Require")
@@ -365,6 +372,8 @@ func TestUnusableFiles(t *testing.T) {
 	}
 }
 
+// TestStatusListsPlainClients checks that the status lists the client port's plain-text clients by address, keeps
+// disconnected clients for plainRetention, and has a bounded size.
 func TestPlainClients(t *testing.T) {
 	f := newFixture(t)
 	f.update(pki.FileClientMode, "Allow")
@@ -429,7 +438,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// TestFallbackCertificate: a client gets the fallback only for a name that this has and the server certificate lacks.
+// TestFallbackCertificate checks that a client gets the fallback certificate only for a name that the fallback has and
+// the server certificate lacks.
 func TestFallbackCertificate(t *testing.T) {
 	f := newFixture(t)
 	ca := must(pki.NewCA("company", f.clock, time.Hour))
@@ -473,7 +483,8 @@ func TestFallbackCertificate(t *testing.T) {
 	}
 }
 
-// TestWarningBeforeExpiry: the warning comes after the time of an automatic renewal, and is logged once.
+// TestWarningBeforeExpiry checks that the expiry warning comes only after an automatic renewal would have happened, and
+// is logged once.
 func TestWarningBeforeExpiry(t *testing.T) {
 	f := newFixture(t)
 	f.clock = f.clock.Add(40 * time.Minute)

@@ -6,7 +6,7 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// RegisterMetrics adds the metrics of certificates and handshakes.
+// RegisterMetrics registers the certificate and handshake metrics.
 func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 	r.Flag("raftsman_tls_reload_failed",
 		"1 while the certificate files cannot be used, and previous ones stay in use.",

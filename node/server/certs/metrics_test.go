@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// TestTLSMetricsFollowFiles: only ports with a certificate have an expiry, and unusable files do not change it.
+// TestTLSMetricsFollowFiles checks that only ports with a certificate have expiry metrics, and that unusable files do
+// not change them.
 func TestTLSMetricsFollowFiles(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	now := time.Now()

@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Names limit the certificates of members. A certificate must match one entry of each list that is not empty.
+// Names restricts which certificates are accepted from members, like etcd's --peer-cert-allowed-cn and
+// --peer-cert-allowed-hostname. A certificate must match an entry in each non-empty list.
 type Names struct {
 	CommonNames []string
 	Hosts       []string
@@ -31,7 +32,9 @@ func (n Names) check(c *x509.Certificate) error {
 	return nil
 }
 
-// verifyRole verifies the other side of a peer or admin connection.
+// verifyRole verifies that the other side of a peer or admin connection has the role that the port requires: member or
+// operator. Its certificate normally states the cluster and the role in a pki.Identity. If the policy allows it, an
+// ordinary certificate, which has no identity, counts as a member's.
 func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was presented")
@@ -42,7 +45,7 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 		return p.verifyOrdinary(chain, at)
 	}
 
-	// A member with an ordinary certificate has no cluster name to compare, so only the role counts.
+	// If this member's own certificate is ordinary, there is no cluster name to compare with, so check only the role.
 	want := pki.Identity{Cluster: p.cluster, Role: p.port.role()}
 	if p.ordinary {
 		want.Cluster = cmp.Or(p.cluster, id.Cluster)
@@ -51,20 +54,22 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 		return err
 	}
 	if p.asInEtcd {
-		// Otherwise the certificate of a web server with such a URI could call this member.
+		// Require client authentication. Otherwise a web server's certificate with such a URI could be used to call
+		// this member.
 		if err := pki.VerifyChain(chain, p.cas, at, x509.ExtKeyUsageClientAuth); err != nil {
 			return err
 		}
 	}
 
 	if p.port == Admin && !p.asInEtcd {
-		return nil // the names are the members', not the operator's
+		return nil // p.names applies to members, not to the operator
 	}
 	return p.names.check(chain[0])
 }
 
-// verifyOrdinary verifies a member's certificate that names no identity. A member both accepts and opens connections,
-// so it needs both usages. This keeps out the usual certificates of clients if one CA signs for all.
+// verifyOrdinary verifies a member's certificate that has no identity. A member both accepts and opens connections, so
+// the certificate must allow both server and client authentication. This excludes typical client certificates even if
+// one CA signs all certificates.
 func (p *policy) verifyOrdinary(chain []*x509.Certificate, at time.Time) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := pki.VerifyChain(chain, p.cas, at, usage); err != nil {
@@ -75,7 +80,8 @@ func (p *policy) verifyOrdinary(chain []*x509.Certificate, at time.Time) error {
 	return p.names.check(chain[0])
 }
 
-// mayAdmitClientsOf reports whether only the usages of a certificate keep a client from the peer port.
+// mayAdmitClientsOf reports whether the peer policy p shares a CA with the client policy, and relies only on a
+// certificate's extended key usage to keep clients off the peer port.
 func (p *policy) mayAdmitClientsOf(client *policy) bool {
 	isShared := func(ca *x509.Certificate) bool { return slices.ContainsFunc(client.cas, ca.Equal) }
 	return p.ordinary && !p.names.isSet() && slices.ContainsFunc(p.cas, isShared)

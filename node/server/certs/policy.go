@@ -12,27 +12,27 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// policy says who may use one port, according to one version of the files. It is immutable.
+// policy specifies who may connect to one port, according to one version of the files. It is immutable.
 type policy struct {
 	port Port
 	mode pki.Mode // ModeDisable for a port without a certificate
 
 	pair    tls.Certificate
 	chain   []*x509.Certificate // parsed from pair
-	cluster string              // named in pair, if any; only on the peer and admin ports
+	cluster string              // the cluster name in pair, if any; peer and admin ports only
 	cas     []*x509.Certificate
-	revoked pki.Revoked // only on the client and metrics ports
-	grants  pki.Grants  // likewise
+	revoked pki.Revoked // client and metrics ports only
+	grants  pki.Grants  // the operator's record of valid client certificates; the same ports only
 	server  *tls.Config
 
-	fallback []tls.Certificate // at most one; only on the client and metrics ports
+	fallback []tls.Certificate // at most one; client and metrics ports only
 
-	ordinary bool // certificates without an identity may stand for a member
-	asInEtcd bool // only etcd's flags configure the port, so an identity exempts a certificate from none of its checks
+	ordinary bool // certificates without an identity are accepted as members
+	asInEtcd bool // configured only with etcd's flags, so etcd's checks also apply to certificates with an identity
 	names    Names
 }
 
-// parse returns the policy of a port.
+// parse builds a port's policy from the file contents.
 func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, err error) {
 	p = &policy{port: port, mode: pki.ModeDisable}
 	f := o.Files(port)
@@ -81,7 +81,8 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		p.cluster = id.Cluster
 		p.names = o.PeerNames
 
-		// A CA that issues identities can also name an operator, so the admin port then needs no exception.
+		// If this member's certificate has an identity, its CA can also issue operator certificates, so the admin port
+		// need not accept ordinary certificates.
 		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
 		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
 	}
@@ -96,11 +97,12 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	return p, nil
 }
 
-// restoreRevocationList is the remedy for an empty or deleted list in the TLS directory.
+// restoreRevocationList is the remedy for an empty or deleted revocation list in the TLS directory.
 const restoreRevocationList = "restore the revocation list or, to revoke nothing, write the word " +
 	pki.NoRevocationList + " into that file"
 
-// revoked returns the revoked certificates of clients: from --client-crl-file, or else from the TLS directory.
+// revoked returns the revoked client certificates, from --client-crl-file if that is set, and otherwise from the TLS
+// directory.
 func (o Options) revoked(c contents) (pki.Revoked, error) {
 	flag, path := "--client-crl-file", o.ClientCRL
 	if path == "" {
@@ -121,7 +123,8 @@ func (o Options) revoked(c contents) (pki.Revoked, error) {
 	return revoked, nil
 }
 
-// grants returns the grants of the TLS directory.
+// grants parses the grants file in the TLS directory, in which the operator records which client certificates are
+// valid.
 func (o Options) grants(c contents) (pki.Grants, error) {
 	if o.Dir == "" {
 		return pki.Grants{}, nil
@@ -135,7 +138,7 @@ func (o Options) grants(c contents) (pki.Grants, error) {
 	return grants, nil
 }
 
-// fallback returns the fallback certificate of the TLS directory, if there is one.
+// fallback returns the TLS directory's fallback server certificate, if there is one.
 func (o Options) fallback(c contents) ([]tls.Certificate, error) {
 	cert, key := o.path(pki.FileFallbackCert), o.path(pki.FileFallbackKey)
 	if o.Dir == "" || len(c[cert]) == 0 {
@@ -149,7 +152,7 @@ func (o Options) fallback(c contents) ([]tls.Certificate, error) {
 	return []tls.Certificate{pair}, nil
 }
 
-// mode returns the mode of a port that has a certificate.
+// mode returns the TLS mode for a port that has a certificate.
 func (o Options) mode(port Port, c contents) (pki.Mode, error) {
 	if port.role() != "" {
 		return pki.ModeRequire, nil
@@ -180,7 +183,7 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 		MinVersion:             tls.VersionTLS13,
 		Time:                   now,
 		SessionTicketsDisabled: true,
-		// A client gets the first one that has the name for which it asks, and otherwise the first of all.
+		// A client gets the first certificate that matches its server name, or the first certificate if none matches.
 		Certificates: append([]tls.Certificate{p.pair}, p.fallback...),
 	}
 	if p.port == Client {
@@ -189,7 +192,7 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 
 	switch {
 	case p.port.role() != "":
-		c.ClientAuth = tls.RequireAnyClientCert // VerifyConnection verifies it
+		c.ClientAuth = tls.RequireAnyClientCert // verified by VerifyConnection
 		c.VerifyConnection = func(s tls.ConnectionState) error { return p.verifyRole(s.PeerCertificates, now()) }
 	case p.cas != nil:
 		c.ClientCAs = pki.NewPool(p.cas)
@@ -207,7 +210,8 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 
 func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.cas != nil }
 
-// rejectMembers keeps the roles apart even if one CA signs for both members and clients.
+// rejectMembers rejects member and operator certificates on the client and metrics ports. This keeps the roles separate
+// even if one CA signs for both members and clients.
 func rejectMembers(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) > 0 {
 		if id, ok := pki.IdentityOf(s.PeerCertificates[0]); ok {
@@ -223,7 +227,8 @@ var (
 		"the port does not use TLS: connect in plain text, or check its certificate flags and mode")
 )
 
-// recheck returns why a connection that an earlier policy has admitted must be closed; nil if it may stay open.
+// recheck checks a connection that an earlier policy admitted. It returns nil if the connection may stay open, and
+// otherwise the reason to close it.
 func (p *policy) recheck(c *conn) error {
 	switch {
 	case c.exempt:
@@ -238,17 +243,17 @@ func (p *policy) recheck(c *conn) error {
 	return errors.Join(p.revoked.Check(c.chain), p.checkGrants(c.verified), p.recheckClientCA(c))
 }
 
-// checkGrants returns an error if the operator has revoked the certificate of some verified chains, or their CAs.
+// checkGrants returns an error if, in each of the verified chains, the operator has revoked the certificate or its CA.
 func (p *policy) checkGrants(chains [][]*x509.Certificate) (err error) {
 	for _, chain := range chains {
 		if err = p.grants.Check(chain); err == nil {
-			break // one chain is enough
+			break // one valid chain is enough
 		}
 	}
 	return err
 }
 
-// warning returns why others will reject the port's certificate, or "".
+// warning returns the reason why other parties will reject the port's own certificate, or "" if there is none.
 func (p *policy) warning(now time.Time) string {
 	if p.chain == nil {
 		return ""

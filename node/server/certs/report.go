@@ -15,16 +15,20 @@ import (
 	"raftsman.dev/node/logging"
 )
 
+// This file reports on TLS: the status for the operator, the statistics behind the metrics, and the log of failed
+// handshakes. The status lists the clients that still connect in plain text, which would break if TLS were required.
+
 const (
-	// maxPlainClients bounds the list of plain-text clients. They stay in it for plainRetention after they disconnect.
+	// maxPlainClients limits the list of plain-text clients. A client stays in the list for plainRetention after it
+	// disconnects.
 	maxPlainClients = 32
 	plainRetention  = time.Minute
-	// failureLogInterval is the minimum time between two lines about failed handshakes on one port, except at level
-	// debug.
+	// failureLogInterval is the minimum time between two log lines about failed handshakes on one port. The other
+	// failures are logged at debug level.
 	failureLogInterval = 10 * time.Second
 )
 
-// Status returns the report for the operator.
+// Status returns the member's TLS status for the operator.
 func (k *Keeper) Status() *admin.TLS {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -58,8 +62,8 @@ func (k *Keeper) Status() *admin.TLS {
 	return status
 }
 
-// expiring describes a certificate that is in the last sixth of its lifetime, or returns "". The alert
-// RaftsmanCertificateExpiring has the same bound: an automatic renewal is overdue by then.
+// expiring describes a certificate that is in the last sixth of its lifetime, or returns "" if there is none. An
+// automatic renewal is overdue by then. The alert RaftsmanCertificateExpiring uses the same threshold.
 func (k *Keeper) expiring() string {
 	for _, port := range Ports() {
 		chain := k.policy(port).chain
@@ -76,7 +80,8 @@ func (k *Keeper) expiring() string {
 	return ""
 }
 
-// forgetLocked removes a connection that is being closed.
+// forgetLocked stops tracking a connection that is being closed, and remembers its address if it was a plain-text
+// client.
 func (k *Keeper) forgetLocked(c *conn) {
 	delete(k.mu.conns, c)
 	if !c.isPlainClient() {
@@ -98,22 +103,23 @@ func (k *Keeper) expirePlainLocked() {
 func (c *conn) isPlainClient() bool { return c.port == Client && !c.secure }
 
 func (c *conn) remoteIP() string {
-	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // a TCP address
+	ip, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // always has a port
 	return ip
 }
 
-// Stats are the metrics of one port.
+// Stats holds the values for one port's metrics.
 type Stats struct {
-	// Plain and Anonymous count the open connections without TLS, and those with TLS but without a client certificate.
+	// Plain counts the open connections without TLS. Anonymous counts the open TLS connections without a client
+	// certificate.
 	Plain, Anonymous int
 	FailedHandshakes uint64
-	// CertificateExpiry is when the port's own certificate expires, CAExpiry when the last trusted CA does.
-	// They are zero if there is none.
+	// CertificateExpiry is when the port's own certificate expires, and CAExpiry is when the last trusted CA expires.
+	// Each is zero if there is no such certificate.
 	CertificateExpiry, CAExpiry time.Time
 	CertificateLifetime         time.Duration
 }
 
-// Stats returns the metrics of a port.
+// Stats returns the current statistics for a port.
 func (k *Keeper) Stats(port Port) (s Stats) {
 	p := k.policy(port)
 	if p.chain != nil {
@@ -144,17 +150,17 @@ func (k *Keeper) Stats(port Port) (s Stats) {
 	return s
 }
 
-// failures counts the failed handshakes of a port.
+// failures counts a port's failed handshakes, and records when one was last logged.
 type failures struct {
 	total  uint64
 	logged time.Time
 }
 
-// reportFailure counts and logs a failed handshake. Unauthenticated clients can cause it, so the rate and the length of
-// the lines are limited.
+// reportFailure counts and logs a failed handshake. Unauthenticated clients can trigger it, so it limits the rate and
+// the length of the log lines.
 func (k *Keeper) reportFailure(c *conn, err error) {
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
-		return // this member has ended the handshake
+		return // this member aborted the handshake itself
 	}
 
 	total, due := k.countFailure(c.port)
@@ -177,7 +183,7 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 	}
 
 	switch {
-	case due && !c.dialed && errors.Is(err, io.EOF): // usually a TCP probe, or a dial that was canceled
+	case due && !c.dialed && errors.Is(err, io.EOF): // usually a TCP probe or a canceled dial
 		k.log.Info("handshake failed", values...)
 	case due:
 		logging.Warn(k.log, "handshake failed", values...)
@@ -186,7 +192,8 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 	}
 }
 
-// countFailure counts a failed handshake. due is true at most once per failureLogInterval for each port.
+// countFailure counts a failed handshake. due reports whether to log it, and is true at most once per
+// failureLogInterval for each port.
 func (k *Keeper) countFailure(port Port) (total uint64, due bool) {
 	now := k.now()
 	k.mu.Lock()

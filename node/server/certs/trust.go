@@ -8,18 +8,20 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// recheckClientCA returns an error if no trusted CA stands behind the certificate of a client's open connection.
+// recheckClientCA is called for an open client connection after a reload. It returns an error if the client's
+// certificate no longer chains to a trusted CA.
 //
-// A person removes a CA to lock its certificates out. The operator also removes CAs in routine rotations, which must
-// interrupt no request, and names the other cases in pki.Grants.WithdrawnCAs. So if it manages the files, only that
-// list counts.
+// When a person removes a CA, the intent is to lock out its certificates. The operator, however, also removes CAs
+// during routine rotations, which must not interrupt requests. It lists the CAs that it really withdraws in
+// pki.Grants.WithdrawnCAs. If the operator manages the files, only that list counts, and this check is skipped.
 func (p *policy) recheckClientCA(c *conn) error {
 	managedByOperator := p.grants.Series != ""
 	if managedByOperator || len(c.verified) == 0 {
 		return nil
 	}
 
-	// The usual case verifies no signature, because handshakes wait while a reload checks thousands of connections.
+	// Avoid verifying signatures in the common case, because handshakes are blocked while a reload rechecks thousands
+	// of connections.
 	for _, chain := range c.verified {
 		if slices.ContainsFunc(chain, p.trusts) {
 			return nil
@@ -28,7 +30,8 @@ func (p *policy) recheckClientCA(c *conn) error {
 	return pki.VerifyChain(c.chain, p.cas, c.since, x509.ExtKeyUsageClientAuth)
 }
 
-// trusts reports whether a certificate is a trusted CA. A CA that was renewed with its name and key is the same CA.
+// trusts reports whether c is one of the trusted CAs. A CA that was renewed with the same name and key counts as the
+// same CA.
 func (p *policy) trusts(c *x509.Certificate) bool {
 	return slices.ContainsFunc(p.cas, func(ca *x509.Certificate) bool {
 		return bytes.Equal(ca.RawSubject, c.RawSubject) &&

@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// TestRenewedCAKeepsConnections: the key identifies a CA. Its dates do not, and its name alone does not.
+// TestRenewedCAKeepsConnections checks that a CA is identified by its name and key. Changing its dates keeps
+// connections open, but changing its key closes them.
 func TestRenewedCAKeepsConnections(t *testing.T) {
 	f := newFixture(t)
 	ca := must(pki.NewCA("company", f.clock, time.Hour))

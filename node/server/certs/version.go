@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// TLSVersion is a version of TLS, as etcd's flags name it.
+// TLSVersion is a TLS version, spelled as in etcd's flags.
 type TLSVersion string
 
 // The versions that a member supports.
@@ -15,9 +15,10 @@ const (
 	TLS13 TLSVersion = "TLS1.3"
 )
 
-// strongSuites are the cipher suites with forward secrecy and authenticated encryption. Go's default also has CBC.
+// strongSuites lists the cipher suites with forward secrecy and authenticated encryption. Go's default also includes
+// CBC suites.
 var strongSuites = []uint16{
-	// Lists often name the suites of TLS 1.3, although Go always enables them.
+	// Go always enables the TLS 1.3 suites. They are listed because users often include them in --cipher-suites.
 	tls.TLS_AES_128_GCM_SHA256,
 	tls.TLS_AES_256_GCM_SHA384,
 	tls.TLS_CHACHA20_POLY1305_SHA256,
@@ -30,14 +31,14 @@ var strongSuites = []uint16{
 	tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// allowsTLS12 reports whether a port accepts TLS 1.2. With single files that is the default, as in etcd.
+// allowsTLS12 reports whether the port accepts TLS 1.2. Without a TLS directory that is the default, as in etcd.
 func (o Options) allowsTLS12(port Port) bool {
 	byDefault := o.MinVersion == "" && o.Dir == ""
 	return port.role() == "" && (byDefault || o.MinVersion == TLS12)
 }
 
-// explainVersion adds the remedy to the error of a handshake, if allowing TLS 1.2 would admit the client. nginx before
-// 1.23.4 is such a client by default.
+// explainVersion adds a remedy to a handshake error if allowing TLS 1.2 would have admitted the client. For example,
+// nginx before 1.23.4 does not offer TLS 1.3 by default.
 func explainVersion(err error, port Port, lowest uint16, offered []uint16) error {
 	needsTLS12 := slices.Contains(offered, tls.VersionTLS12) && !slices.Contains(offered, tls.VersionTLS13)
 	couldAllowTLS12 := port.role() == "" && lowest > tls.VersionTLS12
@@ -49,8 +50,8 @@ func explainVersion(err error, port Port, lowest uint16, offered []uint16) error
 		"(in a RaftCluster, spec.tls.minVersion): %w", TLS12, err)
 }
 
-// cipherSuites returns the IDs of Options.CipherSuites. It fails for a suite that is weak or unknown: leaving it out
-// would silently lock out the clients that need it.
+// cipherSuites returns the IDs of the suites in Options.CipherSuites. It rejects a weak or unknown suite, because
+// skipping the suite would silently lock out the clients that need it.
 func (o Options) cipherSuites() ([]uint16, error) {
 	if len(o.CipherSuites) == 0 {
 		return strongSuites, nil
@@ -59,7 +60,7 @@ func (o Options) cipherSuites() ([]uint16, error) {
 	var ids []uint16
 	for _, name := range o.CipherSuites {
 		i := slices.IndexFunc(strongSuites, func(id uint16) bool {
-			// The suites with ChaCha20 also have an older name, without the hash.
+			// The ChaCha20 suites also have an older name without the hash suffix.
 			return tls.CipherSuiteName(id) == name || tls.CipherSuiteName(id) == name+"_SHA256"
 		})
 		if i < 0 {

@@ -21,11 +21,12 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
-// callerKey is the context key of the HTTP request for which a call is made.
+// callerKey is the context key for the HTTP request on whose behalf a call is made.
 type callerKey struct{}
 
-// inProcessConn is a client connection to a gRPC server in this process. Each call is one request to the server's
-// ServeHTTP, in gRPC's HTTP/2 format, with the address and the TLS state of the caller's connection.
+// inProcessConn is a gRPC client connection to a server in the same process, for use by the JSON gateway. Each call
+// becomes one request to the server's ServeHTTP method, in gRPC's HTTP/2 format, with pipes as the bodies. Unlike a
+// network connection, this preserves the address and TLS state of the original HTTP caller.
 type inProcessConn struct{ server http.Handler }
 
 // Invoke implements grpc.ClientConnInterface. It supports only the option grpc.Header.
@@ -42,7 +43,7 @@ func (c inProcessConn) Invoke(
 	if err := call.SendMsg(request); err != nil {
 		return err
 	}
-	_ = call.CloseSend() // it never fails
+	_ = call.CloseSend() // never fails
 
 	err := call.RecvMsg(response)
 	for _, o := range options {
@@ -54,7 +55,7 @@ func (c inProcessConn) Invoke(
 	return err
 }
 
-// NewStream implements grpc.ClientConnInterface. The stream ends with its context at the latest.
+// NewStream implements grpc.ClientConnInterface. The stream ends at the latest when ctx does.
 func (c inProcessConn) NewStream(
 	ctx context.Context,
 	stream *grpc.StreamDesc,
@@ -87,7 +88,7 @@ func (c inProcessConn) start(ctx context.Context, method string) *call {
 		Header:     header(ctx),
 		Body:       requestReader,
 	}
-	// The service's own calls must not carry the caller's metadata.
+	// Clear the outgoing metadata, so that the service's own calls to other members do not carry the caller's metadata.
 	request = request.WithContext(metadata.NewOutgoingContext(ctx, nil))
 
 	if caller, ok := ctx.Value(callerKey{}).(*http.Request); ok {
@@ -101,14 +102,15 @@ func (c inProcessConn) start(ctx context.Context, method string) *call {
 	go func() {
 		defer release()
 		c.server.ServeHTTP(s.writer, request)
-		_ = requestReader.Close() // what the client still sends is discarded
+		_ = requestReader.Close() // discard anything that the client still sends
 		s.writer.finish(ctx)
 	}()
 
 	return s
 }
 
-// header converts the call's metadata to HTTP headers. Callers cannot set the headers of gRPC itself.
+// header converts the call's metadata to HTTP headers. It drops gRPC's reserved headers, so that callers cannot set
+// them.
 func header(ctx context.Context) http.Header {
 	h := http.Header{}
 	md, _ := metadata.FromOutgoingContext(ctx)
@@ -128,7 +130,7 @@ func header(ctx context.Context) http.Header {
 	return h
 }
 
-// call is the client's side of one call.
+// call is the client side of one in-process call. It implements grpc.ClientStream.
 type call struct {
 	ctx       context.Context
 	requests  *io.PipeWriter
@@ -136,16 +138,17 @@ type call struct {
 	writer    *responseWriter
 
 	manyRequests bool
-	body         *streamBody             // the source of the requests, if it is one
-	cancel       context.CancelCauseFunc // set if there is a body
+	body         *streamBody             // the HTTP body that the requests come from, for a streaming request
+	cancel       context.CancelCauseFunc // always set if body is set
 }
 
-// prefixBytes is the length of a message's prefix: a flag for compression, which is not used here, and the message's
+// prefixBytes is the size of a gRPC message's prefix: a compression flag, which is always 0 here, and the message
 // length.
 const prefixBytes = 5
 
-// SendMsg implements grpc.ClientStream. io.EOF means that the call has ended; RecvMsg returns its status. As in
-// gRPC, a call with a single request reports its end only there: generated clients would return io.EOF as the status.
+// SendMsg implements grpc.ClientStream. It returns io.EOF if the call has ended, and RecvMsg then returns the call's
+// status. As in gRPC, a call with a single request never gets io.EOF here, because the generated clients would return
+// that as the call's status.
 func (c *call) SendMsg(m any) error {
 	message := m.(proto.Message)
 	prefix := make([]byte, prefixBytes, prefixBytes+proto.Size(message))
@@ -164,8 +167,8 @@ func (c *call) SendMsg(m any) error {
 	return nil
 }
 
-// RecvMsg implements grpc.ClientStream. It returns io.EOF after the last message of a successful call, otherwise the
-// call's status.
+// RecvMsg implements grpc.ClientStream. After the last message, it returns io.EOF if the call succeeded, and otherwise
+// the call's status.
 func (c *call) RecvMsg(m any) error {
 	var prefix [prefixBytes]byte
 	if _, err := io.ReadFull(c.responses, prefix[:]); err != nil {
@@ -200,9 +203,10 @@ func (c *call) Header() (metadata.MD, error) {
 
 // CloseSend implements grpc.ClientStream.
 //
-// The generated gateway also calls it after an invalid request, and then stops reading. As in etcd, a watch continues.
-// But net/http notices that a client of HTTP/1.1 has left only while the body is read, or after its end. So CloseSend
-// discards the rest of the body, and ends the call if that fails, for example because it exceeds the request limit.
+// The generated gateway also calls it after an invalid request, and then stops reading the body. As in etcd, a watch
+// continues in that case. However, net/http notices that an HTTP/1.1 client has disconnected only while the body is
+// being read, or after the body has ended. CloseSend therefore discards the rest of the body. It ends the call if that
+// fails, for example because the rest exceeds the request size limit.
 func (c *call) CloseSend() error {
 	if err := c.requests.Close(); err != nil || c.body == nil || c.body.ended.Load() {
 		return err
@@ -210,7 +214,7 @@ func (c *call) CloseSend() error {
 
 	if _, err := io.Copy(io.Discard, c.body); err != nil {
 		cause := status.Error(codes.InvalidArgument, err.Error())
-		_ = c.writer.body.CloseWithError(cause) // first, or the client could get the service's "canceled"
+		_ = c.writer.body.CloseWithError(cause) // before cancel, or the client could get "canceled" instead
 		c.cancel(cause)
 	}
 	return nil
@@ -219,10 +223,11 @@ func (c *call) CloseSend() error {
 // Context implements grpc.ClientStream.
 func (c *call) Context() context.Context { return c.ctx }
 
-// Trailer implements grpc.ClientStream: the services here send none.
+// Trailer implements grpc.ClientStream. It returns nil, because the etcd services send no trailers.
 func (c *call) Trailer() metadata.MD { return nil }
 
-// responseWriter is the http.ResponseWriter of a call. It is used by the goroutine that serves the call.
+// responseWriter is the http.ResponseWriter to which the gRPC server writes a call's response. Only the goroutine that
+// serves the call uses it.
 type responseWriter struct {
 	header      http.Header
 	code        int // 0 until the headers are sent
@@ -251,10 +256,10 @@ func (r *responseWriter) WriteHeader(code int) {
 func (r *responseWriter) Write(b []byte) (int, error) {
 	r.WriteHeader(http.StatusOK)
 	if r.code != http.StatusOK {
-		return len(b), nil // the text says why this is not a gRPC request
+		return len(b), nil // discard the server's explanation of why this is not a gRPC request
 	}
 	if len(b) == 0 {
-		return 0, nil // the pipe would wait for a read
+		return 0, nil // an empty write to the pipe would still block until a read
 	}
 	return r.body.Write(b)
 }
@@ -262,10 +267,10 @@ func (r *responseWriter) Write(b []byte) (int, error) {
 // Flush implements http.Flusher.
 func (r *responseWriter) Flush() { r.WriteHeader(http.StatusOK) }
 
-// finish sends the call's status to the client.
+// finish passes the call's final status to the client side.
 func (r *responseWriter) finish(ctx context.Context) {
 	r.WriteHeader(http.StatusOK)
-	_ = r.body.CloseWithError(r.status(ctx)) // it never fails
+	_ = r.body.CloseWithError(r.status(ctx)) // never fails
 }
 
 func (r *responseWriter) status(ctx context.Context) error {
@@ -284,6 +289,6 @@ func (r *responseWriter) status(ctx context.Context) error {
 		return io.EOF
 	}
 
-	text, _ := url.PathUnescape(r.header.Get("Grpc-Message")) // gRPC has encoded it
+	text, _ := url.PathUnescape(r.header.Get("Grpc-Message")) // gRPC percent-encodes the message
 	return status.Error(codes.Code(code), text)
 }

@@ -16,17 +16,21 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
+// This file chooses a server for a TLS client that offers both HTTP/2 and HTTP/1.1, which may be either a gRPC client
+// or a plain HTTP client such as curl. Only the content type of the first request shows which it is. The Splitter
+// therefore speaks just enough HTTP/2 to receive that request, and then replays the bytes to the chosen server.
+
 const (
-	// maxPeekBytes bounds what a client may send until it has acknowledged the settings and sent a request's headers:
-	// the initial window of 64 KiB, and as much for headers.
+	// maxPeekBytes limits how much a client may send before it has acknowledged the settings and sent a request's
+	// headers. It allows for the initial 64 KiB flow-control window, and the same amount for headers.
 	maxPeekBytes = 128 << 10
-	// The initial limits of HTTP/2 (RFC 9113, section 6.5.2).
+	// The initial values of two HTTP/2 settings (RFC 9113, section 6.5.2).
 	initialFrameBytes = 16 << 10
 	initialTableBytes = 4 << 10
 )
 
-// byFirstRequest reads an HTTP/2 connection up to its first request, whose content type decides on the server. The
-// returned connection delivers these bytes again.
+// byFirstRequest reads an HTTP/2 connection up to its first request, and chooses the server by that request's content
+// type. The returned connection replays the bytes that were read.
 func (s *Splitter) byFirstRequest(c *tls.Conn) (*subListener, net.Conn, error) {
 	if err := c.SetDeadline(time.Now().Add(s.handshakeTimeout)); err != nil {
 		return nil, nil, err
@@ -38,7 +42,7 @@ func (s *Splitter) byFirstRequest(c *tls.Conn) (*subListener, net.Conn, error) {
 	var read bytes.Buffer
 	isGRPC, err := peekRequest(metered, &read)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		// The client has connected in advance. This tells it to send its first request on a new connection.
+		// The client has connected ahead of time. GOAWAY tells it to send its first request on a new connection.
 		_ = c.SetWriteDeadline(time.Now().Add(time.Second))
 		_ = http2.NewFramer(c, nil).WriteGoAway(0, http2.ErrCodeNo, nil)
 	}
@@ -53,9 +57,9 @@ func (s *Splitter) byFirstRequest(c *tls.Conn) (*subListener, net.Conn, error) {
 	return s.http, conn, nil
 }
 
-// peekRequest reports whether the first request is one of gRPC, and appends what it has read to read. gRPC clients send
-// no request before the server's settings, so it sends empty ones. It drops their acknowledgement, which the server
-// that takes over would not expect.
+// peekRequest reports whether the first request is a gRPC request, and appends the bytes that it has read to read. gRPC
+// clients send no request until they have the server's settings, so peekRequest sends an empty SETTINGS frame. It
+// removes the client's acknowledgement of that frame from read, because the real server would not expect it.
 func peekRequest(c io.ReadWriter, read *bytes.Buffer) (isGRPC bool, err error) {
 	in := io.TeeReader(io.LimitReader(c, maxPeekBytes), read)
 	frames := http2.NewFramer(c, in)
@@ -66,7 +70,7 @@ func peekRequest(c io.ReadWriter, read *bytes.Buffer) (isGRPC bool, err error) {
 	if err := frames.WriteSettings(); err != nil {
 		return false, err
 	}
-	if _, err := io.CopyN(io.Discard, in, int64(len(http2.ClientPreface))); err != nil { // the server checks it
+	if _, err := io.CopyN(io.Discard, in, int64(len(http2.ClientPreface))); err != nil { // the real server validates it
 		return false, err
 	}
 
@@ -103,8 +107,8 @@ func hasGRPCContentType(fields []hpack.HeaderField) bool {
 	return false
 }
 
-// peekedConn is a TLS connection whose first request was read. It must not have the method ConnectionState: net/http
-// would serve HTTP/1.1 on it.
+// peekedConn is a TLS connection whose first request has been peeked at. It must not have a ConnectionState method,
+// because net/http would then serve HTTP/1.1 on it.
 type peekedConn struct {
 	prefixedConn
 	secure *tls.Conn
@@ -116,19 +120,20 @@ type peekedGRPCConn struct{ peekedConn }
 // ConnectionState returns the state of the TLS connection.
 func (c peekedGRPCConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
 
-// tlsStateKey is the context key of the *tls.ConnectionState of a peekedConn.
+// tlsStateKey is the context key for a peekedConn's *tls.ConnectionState.
 type tlsStateKey struct{}
 
-// Prepare lets a server serve HTTP/2 on the connections of Splitter.HTTP, with their TLS state in its requests, and
-// bounds their headers. Call it after Handler, ConnContext and IdleTimeout are set.
+// Prepare configures an HTTP server for the connections from Splitter.HTTP. It enables HTTP/2 on them, adds their TLS
+// state to the requests, limits the header size, and installs the idle timeout. Call it after setting the server's
+// Handler, ConnContext and IdleTimeout.
 func Prepare(server *http.Server) {
 	server.MaxHeaderBytes = maxHeaderBytes
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true)
-	server.Protocols.SetUnencryptedHTTP2(true) // a peekedConn is decrypted already
+	server.Protocols.SetUnencryptedHTTP2(true) // a peekedConn is already decrypted
 
 	idle := &idleCloser{timeout: server.IdleTimeout}
-	server.IdleTimeout = -1 // none
+	server.IdleTimeout = -1 // disabled; idleCloser replaces it
 	server.ConnState = func(c net.Conn, state http.ConnState) {
 		followState(c, state)
 		idle.setState(c, state)

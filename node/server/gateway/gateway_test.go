@@ -31,7 +31,7 @@ import (
 
 const testTimeout = 10 * time.Second
 
-// callerEcho responds to a put with what it sees of the caller.
+// callerEcho is a service that responds to a put with the caller's certificate name, token and address.
 type callerEcho struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
@@ -58,7 +58,7 @@ func (callerEcho) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, e
 	return &pb.PutResponse{PrevKv: &mvccpb.KeyValue{Key: []byte(caller)}}, nil
 }
 
-// Watch sends one response and ends with its client.
+// Watch sends one response, and then waits for the client to disconnect.
 func (callerEcho) Watch(s pb.Watch_WatchServer) error {
 	if err := s.Send(&pb.WatchResponse{WatchId: 1}); err != nil {
 		return err
@@ -74,7 +74,7 @@ func newServer(options ...grpc.ServerOption) *grpc.Server {
 	return s
 }
 
-// issue creates a certificate for 127.0.0.1 and for clients, and a pool with its CA.
+// issue creates a client and server certificate for 127.0.0.1, and a pool that contains its CA.
 func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	ca, err := pki.NewCA("root of "+name, time.Now(), time.Hour)
@@ -95,7 +95,8 @@ func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	return certificate, pki.NewPool([]*x509.Certificate{ca.Certificate})
 }
 
-// A service sees the certificate and the address of the HTTP caller. The request cannot replace them.
+// TestCallerIdentity checks that a service sees the HTTP caller's certificate and address, and that request headers
+// cannot override them.
 func TestCallerIdentity(t *testing.T) {
 	server, serverPool := issue(t, "server")
 	client, clientPool := issue(t, "alice")
@@ -153,8 +154,8 @@ func TestCallerIdentity(t *testing.T) {
 	}
 }
 
-// TestSlowBody: a request that is not sent completely within the timeout fails. A request that takes longer to be
-// answered does not, and the body of a watch may continue.
+// TestSlowBody checks that a request fails if its body does not arrive within the read timeout. The timeout must not
+// affect a slow response, or the body of a watch.
 func TestSlowBody(t *testing.T) {
 	const timeout = 50 * time.Millisecond
 	slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -207,7 +208,8 @@ func TestSlowBody(t *testing.T) {
 	}
 }
 
-// A call within the process ends like one over the network: with its status, with its context, or with the server.
+// TestInProcessCallsEnd checks that an in-process call ends in the same ways as a network call: with the service's
+// status, when its context is canceled, or when the server stops.
 func TestCalls(t *testing.T) {
 	server := newServer()
 	defer server.Stop()
@@ -254,7 +256,7 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// newSplitter serves a port without TLS.
+// newSplitter starts a Splitter on a plain-text port.
 func newSplitter(t *testing.T, timeout time.Duration) (*Splitter, net.Addr) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -275,7 +277,8 @@ func newSplitter(t *testing.T, timeout time.Duration) (*Splitter, net.Addr) {
 	return s, l.Addr()
 }
 
-// The first bytes of a connection determine its server, which still receives them.
+// TestSplitRoutesByFirstBytes checks that a connection's first bytes determine its server, and that the server still
+// receives those bytes.
 func TestSplit(t *testing.T) {
 	s, address := newSplitter(t, testTimeout)
 	for _, x := range []struct {
@@ -304,7 +307,8 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// A client that sends nothing is disconnected, and so is a client that has not been accepted when the port closes.
+// TestSplitClosesConnections checks that a silent client is disconnected, and so is a client that has not been accepted
+// yet when the port closes.
 func TestSplitClosesConnections(t *testing.T) {
 	_, address := newSplitter(t, 10*time.Millisecond)
 	silent, err := net.Dial("tcp", address.String())
@@ -338,7 +342,8 @@ func TestSplitClosesConnections(t *testing.T) {
 	}
 }
 
-// TestRefusalBeforeTheRequest: a call that ends before its request is read has the server's status.
+// TestRejectionBeforeTheRequest checks that a call that the server ends before reading the request returns the server's
+// status.
 func TestRefusalBeforeTheRequest(t *testing.T) {
 	refuse := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.PermissionDenied)))

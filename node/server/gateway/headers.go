@@ -11,23 +11,24 @@ import (
 )
 
 const (
-	// maxHeaderBytes bounds the headers of a request to the HTTP server.
+	// maxHeaderBytes limits the headers of a request to the HTTP server.
 	maxHeaderBytes = 16 << 10
-	// includedBytes of unfinished headers are part of the charge for a connection.
+	// includedBytes is how much memory for incomplete headers is already covered by the charge for the connection.
 	includedBytes = 12 << 10
-	// readAheadBytes is how much net/http may have read beyond the end of a request.
+	// readAheadBytes is how far net/http may have read beyond the end of a request.
 	readAheadBytes = 4 << 10
 )
 
-// meteredConn charges what it reads until a handler takes the request over. Parsed headers take up to twenty times
-// their size, and admission.Handler sees them only if the client completes them.
+// meteredConn charges the memory for a request's headers to admission control while they are being read, until a
+// handler takes over the request. This is needed because parsed headers take up to twenty times their size, and
+// admission.Handler only sees them if the client ever completes them.
 type meteredConn struct {
 	net.Conn
-	account *admission.Account // nil charges nothing
+	account *admission.Account // if nil, nothing is charged
 
 	mu       sync.Mutex
 	handling bool
-	held     int64 // estimated memory, in bytes
+	held     int64 // estimated memory for the bytes read so far
 	lastRead int64 // the part of held that may belong to the next request
 }
 
@@ -35,12 +36,12 @@ func meter(c net.Conn) *meteredConn {
 	return &meteredConn{Conn: &progressConn{Conn: c}, account: admission.AccountOf(c.RemoteAddr())}
 }
 
-// headerCost estimates the memory of bytes that are parsed as headers.
+// headerCost estimates the memory that b takes once it is parsed as headers.
 func headerCost(b []byte) int64 {
 	return int64(2*len(b) + admission.HeaderFieldBytes*bytes.Count(b, []byte{'\n'}))
 }
 
-// Read implements net.Conn. The error is admission.ErrFull if there is no room.
+// Read implements net.Conn. The error matches admission.ErrFull if there is no memory for the bytes.
 func (c *meteredConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 
@@ -53,13 +54,13 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 		needed = c.held + headerCost(b[:n])
 	}
 	if full := c.holdLocked(needed); full != nil {
-		_ = c.Close() // the bytes are lost, and net/http would report the request as invalid
+		_ = c.Close() // the bytes are lost, so net/http would report the request as invalid
 		return 0, full
 	}
 	return n, err
 }
 
-// holdLocked changes the charge. Only a larger one can fail.
+// holdLocked changes the charged memory to needed bytes. Only an increase can fail.
 func (c *meteredConn) holdLocked(needed int64) error {
 	more := max(needed, includedBytes) - max(c.held, includedBytes)
 	switch {
@@ -76,7 +77,8 @@ func (c *meteredConn) holdLocked(needed int64) error {
 	return nil
 }
 
-// setState follows the states of an HTTP/1.1 connection. It becomes active when the headers of a request are complete.
+// setState tracks the state of an HTTP/1.1 connection. The connection becomes active when a request's headers are
+// complete, and admission.Handler then takes over their charge.
 func (c *meteredConn) setState(state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,14 +89,14 @@ func (c *meteredConn) setState(state http.ConnState) {
 	}
 }
 
-// release ends the charge. The connection must not be read through c afterwards.
+// release releases the charged memory. The connection must not be read through c afterwards.
 func (c *meteredConn) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_ = c.holdLocked(0)
 }
 
-// meteredTLSConn is a meteredConn above TLS.
+// meteredTLSConn is a meteredConn on top of a TLS connection.
 type meteredTLSConn struct {
 	*meteredConn
 	secure *tls.Conn
@@ -103,10 +105,10 @@ type meteredTLSConn struct {
 // ConnectionState returns the state of the TLS connection, which net/http adds to its requests.
 func (c meteredTLSConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
 
-// CloseWrite lets net/http end a response cleanly while the client still sends.
+// CloseWrite lets net/http finish a response cleanly while the client is still sending.
 func (c meteredTLSConn) CloseWrite() error { return c.secure.CloseWrite() }
 
-// followState is an http.Server.ConnState.
+// followState is an http.Server.ConnState hook that passes state changes on to a meteredConn.
 func followState(c net.Conn, state http.ConnState) {
 	if metered, ok := c.(interface{ setState(http.ConnState) }); ok {
 		metered.setState(state)

@@ -15,8 +15,8 @@ import (
 
 const testIdleTimeout = time.Minute
 
-// dialPrepared connects to a prepared server whose handler of /stream waits for its client to leave. The weak pointer
-// refers to a value that lives as long as the server's state of the connection.
+// dialPrepared connects to a server that was configured with Prepare. Its handler for /stream blocks until the client
+// disconnects. The weak pointer refers to a value that stays alive as long as the server's state for the connection.
 func dialPrepared(t *testing.T, useHTTP2 bool) (*http.ClientConn, weak.Pointer[[64]byte]) {
 	type markerKey struct{}
 	markers := make(chan weak.Pointer[[64]byte], 1)
@@ -64,7 +64,8 @@ func beginRequest(t *testing.T, conn *http.ClientConn, path string) {
 	t.Cleanup(func() { _ = response.Body.Close() })
 }
 
-// TestClosedConnectionIsFreed closes an HTTP/2 connection during a request.
+// TestClosedConnectionIsFreed closes an HTTP/2 connection during a request, and checks that the server frees it before
+// the idle timeout.
 func TestClosedConnectionIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, marker := dialPrepared(t, true)
@@ -73,7 +74,7 @@ func TestClosedConnectionIsFreed(t *testing.T) {
 
 		<-time.After(testIdleTimeout / 2)
 		runtime.GC()
-		runtime.GC() // the contents of pools survive one collection
+		runtime.GC() // sync.Pool contents survive one collection
 		if marker.Value() != nil {
 			t.Error("the server still holds the connection")
 		}

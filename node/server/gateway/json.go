@@ -28,30 +28,32 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// Options configure the HTTP side of a client port.
+// Options configures the HTTP side of the client port.
 type Options struct {
-	// GRPC is the gRPC server. It serves the calls of the JSON gateway, and gRPC requests that reach the HTTP server.
+	// GRPC is the gRPC server. It serves the JSON gateway's calls, and any gRPC requests that arrive at the HTTP
+	// server.
 	GRPC http.Handler
 	// HTTPHandler serves all paths outside /v3/.
 	HTTPHandler http.Handler
-	// MaxRequestBytes bounds a request to the JSON gateway. The body of a stream may have any number of them.
+	// MaxRequestBytes limits the size of a request to the JSON gateway. A stream's body may contain any number of
+	// requests.
 	MaxRequestBytes int64
 	// WriteTimeout is how long a client may leave a response unread before it is disconnected.
 	WriteTimeout time.Duration
 	// ReadTimeout is how long a client may take to send the body of a request to the JSON gateway. It does not apply to
-	// streams from the client, such as watches.
+	// client streams, such as watches.
 	ReadTimeout time.Duration
 	// AdvertisedURLs are the client URLs that this member advertises.
 	AdvertisedURLs []string
 	// DisableJSON turns the JSON gateway off.
 	DisableJSON bool
-	// APINeedsTLS rejects requests to etcd's API that arrive in plain text. HTTPHandler still gets its requests.
+	// APINeedsTLS rejects plain-text requests to the etcd API. It does not affect HTTPHandler.
 	APINeedsTLS bool
 }
 
-// Handler returns the HTTP handler of a client port. It fails only if it cannot register etcd's services.
+// Handler returns the client port's HTTP handler. It fails only if it cannot register etcd's services.
 func Handler(o Options) (http.Handler, error) {
-	server := admission.ChargeMessages(o.GRPC) // a WebSocket does not need it: it sends one message at a time
+	server := admission.ChargeMessages(o.GRPC) // not needed for a WebSocket, which sends one message at a time
 	jsonHandler, err := newJSONHandler(inProcessConn{server})
 	if err != nil {
 		return nil, err
@@ -68,7 +70,7 @@ func Handler(o Options) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("/", withLimits(o, o.HTTPHandler))
 	mux.Handle("/v3/", jsonHandler)
-	mux.HandleFunc("/v3beta/", func(w http.ResponseWriter, r *http.Request) { // the path before etcd 3.4
+	mux.HandleFunc("/v3beta/", func(w http.ResponseWriter, r *http.Request) { // the prefix before etcd 3.4
 		renamed := r.Clone(r.Context())
 		renamed.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
 		jsonHandler.ServeHTTP(w, renamed)
@@ -84,7 +86,7 @@ func Handler(o Options) (http.Handler, error) {
 	return http.NewCrossOriginProtection().Handler(rejectDNSRebinding(trustedHosts(o.AdvertisedURLs), route)), nil
 }
 
-// requireTLS rejects the requests to a handler that arrive in plain text.
+// requireTLS wraps next so that plain-text requests are rejected.
 func requireTLS(o Options, next http.Handler) http.Handler {
 	reject := withLimits(o, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this member requires client certificates: use one of its https URLs", http.StatusForbidden)
@@ -99,7 +101,7 @@ func requireTLS(o Options, next http.Handler) http.Handler {
 	})
 }
 
-// trustedHosts returns the host names under which web pages may send requests without TLS.
+// trustedHosts returns the host names to which web pages may send requests without TLS.
 func trustedHosts(advertisedURLs []string) []string {
 	hosts := []string{"localhost"}
 	for _, raw := range advertisedURLs {
@@ -110,8 +112,8 @@ func trustedHosts(advertisedURLs []string) []string {
 	return hosts
 }
 
-// newMarshaler returns etcd's format of JSON: fields are named as in the API's definition, fields without a value are
-// omitted, and unknown ones are ignored.
+// newMarshaler returns a marshaler for etcd's JSON format. Fields have their protobuf names, empty fields are omitted,
+// and unknown fields are ignored.
 func newMarshaler() runtime.Marshaler {
 	return &runtime.HTTPBodyMarshaler{
 		Marshaler: &runtime.JSONPb{
@@ -121,14 +123,15 @@ func newMarshaler() runtime.Marshaler {
 	}
 }
 
-// lineMarshaler makes the newline after a response of a stream a part of that response. Written separately, it would
-// be a chunk of its own after more than 2 KiB, and etcd3gw 2.0 would fail to parse it.
+// lineMarshaler includes the trailing newline in each stream response. If the newline were written separately, it would
+// become a separate HTTP chunk after responses of more than 2 KiB, and the etcd3gw 2.0 client would fail to parse that
+// chunk.
 type lineMarshaler struct{ runtime.Marshaler }
 
 // Marshal implements runtime.Marshaler.
 func (m lineMarshaler) Marshal(v any) ([]byte, error) {
 	text, err := m.Marshaler.Marshal(v)
-	if _, isUnary := v.(proto.Message); isUnary || err != nil { // a stream wraps its messages in maps
+	if _, isUnary := v.(proto.Message); isUnary || err != nil { // stream responses are wrapped in maps
 		return text, err
 	}
 	return append(text, '\n'), nil
@@ -137,14 +140,14 @@ func (m lineMarshaler) Marshal(v any) ([]byte, error) {
 // Delimiter implements runtime.Delimited.
 func (lineMarshaler) Delimiter() []byte { return nil }
 
-// newJSONHandler returns a handler that translates JSON requests to calls over c.
+// newJSONHandler returns a handler that translates JSON requests to gRPC calls on c.
 func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, lineMarshaler{newMarshaler()}),
 		runtime.WithErrorHandler(writeError),
 	)
 
-	ctx := context.Background() // not used: the connection exists already
+	ctx := context.Background() // unused, because the connection already exists
 	err := errors.Join(
 		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(c)),
 		gw.RegisterWatchHandlerClient(ctx, mux, pb.NewWatchClient(c)),
@@ -164,9 +167,9 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	}), nil
 }
 
-// writeError is a runtime.ErrorHandlerFunc. The generated handlers report every body that they cannot read as invalid,
-// but a client should retry one for which the member had no memory. A body that is too large gets the code that gRPC
-// has for a message that is too large, as in etcd.
+// writeError is a runtime.ErrorHandlerFunc. The generated handlers report every unreadable body as an invalid request,
+// and writeError corrects two cases. A body for which the member had no memory gets "too many requests", so that the
+// client retries. An oversized body gets the same code as an oversized gRPC message, as in etcd.
 func writeError(
 	ctx context.Context,
 	mux *runtime.ServeMux,
@@ -175,7 +178,7 @@ func writeError(
 	r *http.Request,
 	err error,
 ) {
-	if status.Convert(err).Message() == new(http.MaxBytesError).Error() { // the handlers keep only the text
+	if status.Convert(err).Message() == new(http.MaxBytesError).Error() { // the handlers preserve only the text
 		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: "+
 			"send a smaller request")
 	}
@@ -187,10 +190,11 @@ func writeError(
 
 const watchPath = "/v3/watch"
 
-// streamingPaths are the paths of requests whose bodies may continue while the response is sent.
+// streamingPaths lists the paths whose request bodies may continue while the response is being sent.
 var streamingPaths = []string{watchPath, "/v3/lease/keepalive"}
 
-// withLimits limits the size of a request, the time to send it, and how long the client may leave the response unread.
+// withLimits wraps h with limits on the request size, the time to send the request, and the time for which the client
+// may leave the response unread.
 func withLimits(o Options, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if slices.Contains(streamingPaths, r.URL.Path) {
@@ -212,8 +216,8 @@ func withLimits(o Options, h http.Handler) http.Handler {
 	})
 }
 
-// deadlineBody is a request body with a read deadline. At the end of the body it removes the deadline, because the
-// server continues to read to detect that the client has disconnected.
+// deadlineBody is a request body with a read deadline. It clears the deadline at the end of the body, because the
+// server keeps reading from the connection to detect a disconnect.
 type deadlineBody struct {
 	io.ReadCloser
 	control *http.ResponseController
@@ -227,13 +231,14 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// deadlineWriter fails if the client does not read progressBytes within the timeout.
+// deadlineWriter is a response writer that fails if the client takes longer than timeout to read progressBytes. It also
+// tells admission control when a response has been written.
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout  time.Duration
 	httpCall *admission.HTTPCall
 	isHTTP2  bool
-	written  bool // since the last Flush, which ends a message of a stream
+	written  bool // whether anything was written since the last Flush, which ends a stream message
 }
 
 func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Duration) *deadlineWriter {
@@ -249,8 +254,9 @@ func (w *deadlineWriter) Write(b []byte) (written int, err error) {
 	w.httpCall.EndEncoding()
 	w.written = true
 
-	// In HTTP/1.1 each write becomes a chunk, and clients such as etcd3gw parse each chunk as a message. So the message
-	// stays whole, and progressConn renews the deadline. HTTP/2 has no chunks, and a deadline for each stream.
+	// In HTTP/1.1 each write becomes a chunk, and clients such as etcd3gw parse each chunk as a message. The message
+	// must therefore be written in one piece, and progressConn renews the deadline. HTTP/2 has no chunks but has a
+	// deadline per stream, so there the write is split and the deadline is renewed here.
 	partBytes := math.MaxInt
 	if w.isHTTP2 {
 		partBytes = progressBytes
@@ -270,9 +276,10 @@ func (w *deadlineWriter) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// Flush implements http.Flusher. It removes the deadline afterwards: in HTTP/2 that would end even an idle stream.
+// Flush implements http.Flusher. It clears the write deadline afterwards, because in HTTP/2 an expired deadline would
+// end even an idle stream.
 func (w *deadlineWriter) Flush() {
-	// These fail only if the client is gone, which the next write reports.
+	// These calls fail only if the client has gone, which the next write reports.
 	controller := http.NewResponseController(w.ResponseWriter)
 	_ = controller.Flush()
 	_ = controller.SetWriteDeadline(time.Time{})
@@ -286,9 +293,9 @@ func (w *deadlineWriter) Flush() {
 // Unwrap lets http.ResponseController reach the connection.
 func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// rejectDNSRebinding rejects requests from browsers, without TLS, for a name that a web page may have made resolve to
-// this address. Browsers send the page's origin with all requests except GET and HEAD, which read no keys here,
-// and with every request for a WebSocket.
+// rejectDNSRebinding rejects plain-text requests from browsers whose host is not trusted, because a web page may have
+// made that name resolve to this address. It recognizes browsers by the Origin header. They send it with every
+// WebSocket request, and with all other requests except GET and HEAD, which cannot read keys here.
 func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil && r.Header.Get("Origin") != "" && !isTrustedHost(hosts, r.Host) {
@@ -301,7 +308,7 @@ func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	})
 }
 
-// isTrustedHost reports whether the host of a request, with or without a port, is an IP address or one of the names.
+// isTrustedHost reports whether a request's host, which may include a port, is an IP address or is in hosts.
 func isTrustedHost(hosts []string, of string) bool {
 	host, _, err := net.SplitHostPort(of)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// TestUnreadPage checks that the pages outside the JSON gateway have a deadline for writes, too.
+// TestUnreadPage checks that the endpoints outside the JSON gateway also have a write deadline.
 func TestUnreadPage(t *testing.T) {
 	failed := make(chan error, 1)
 	endless := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -10,12 +10,12 @@ import (
 // progressBytes is how much of a response a client must read within Options.WriteTimeout.
 const progressBytes = 256 << 10
 
-// progressConn renews its write deadline after each progressBytes of a write. A message of any size can then be one
-// write, and so one HTTP chunk or WebSocket frame. A deadline in proportion to the size would let a client that reads
-// nothing hold a response of 50 MB for an hour.
+// progressConn renews its write deadline after every progressBytes within a single write. A message of any size can
+// then be sent in one write, and so as one HTTP chunk or WebSocket frame. The alternative, a deadline proportional to
+// the size, would let a client that reads nothing hold a 50 MB response for an hour.
 type progressConn struct {
 	net.Conn
-	timeout atomic.Int64 // the time.Duration that the last write deadline has allowed; not positive without one
+	timeout atomic.Int64 // the time.Duration that the last deadline allowed; not positive if there is none
 }
 
 // SetWriteDeadline implements net.Conn.

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// TestMessageIsOneChunk: clients such as etcd3gw parse each HTTP chunk as one message.
+// TestMessageIsOneChunk checks that a large message is sent as a single HTTP chunk, because clients such as etcd3gw
+// parse each chunk as one message.
 func TestMessageIsOneChunk(t *testing.T) {
 	message := bytes.Repeat([]byte("a"), 3*progressBytes)
 	respond := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(message) })
@@ -40,7 +41,8 @@ func TestMessageIsOneChunk(t *testing.T) {
 	}
 }
 
-// TestSlowReader: a large write lasts as long as the client reads, and fails one timeout after it has stopped.
+// TestSlowReader checks that a large write continues as long as the client keeps reading, and fails one timeout after
+// the client stops.
 func TestSlowReader(t *testing.T) {
 	const partsRead, pause = 10, testTimeout / 2
 

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// Splitter distributes the connections of one listener to two servers. Each server has its own listener. Closing either
-// one closes both, and the underlying listener.
+// Splitter distributes one listener's connections between a gRPC server and an HTTP server, based on each client's
+// protocol. Each server gets its own listener. Closing either of them closes both, and the underlying listener.
 type Splitter struct {
-	// IsForHTTP, if it is set before Serve, assigns each connection to one server. A connection that uses the protocol
-	// of the other server is closed.
+	// IsForHTTP optionally restricts each connection to one server. A connection that uses the other server's protocol
+	// is closed. Set it before calling Serve.
 	IsForHTTP func(net.Conn) bool
 
 	inner            net.Listener
@@ -26,8 +26,9 @@ type Splitter struct {
 	grpc, http       *subListener
 }
 
-// Split creates a Splitter; Serve runs it. l returns plain-text connections, or *tls.Conn after the handshake. timeout
-// limits the time for the first bytes in plain text, and for a first request that decides on the server.
+// Split creates a Splitter, which does nothing until Serve is called. l must return either plain-text connections, or
+// *tls.Conn after the handshake. timeout limits the wait for a plain-text client's first bytes, and for a first request
+// that determines the server.
 func Split(l net.Listener, timeout time.Duration) *Splitter {
 	s := &Splitter{inner: l, handshakeTimeout: timeout}
 	s.stopped, s.stop = context.WithCancel(context.Background())
@@ -36,10 +37,10 @@ func Split(l net.Listener, timeout time.Duration) *Splitter {
 	return s
 }
 
-// GRPC returns the listener of the gRPC server.
+// GRPC returns the listener for the gRPC server.
 func (s *Splitter) GRPC() net.Listener { return s.grpc }
 
-// HTTP returns the listener of the HTTP server, which needs Prepare.
+// HTTP returns the listener for the HTTP server. That server must be configured with Prepare.
 func (s *Splitter) HTTP() net.Listener { return s.http }
 
 // Serve accepts connections until the listener is closed. It returns once every accepted connection has been delivered
@@ -59,7 +60,8 @@ func (s *Splitter) Serve() {
 			continue
 		}
 
-		// Routing waits for the client's first bytes. In this loop, one silent client would block all others.
+		// Route on a separate goroutine, because routing waits for the client's first bytes, and one silent client must
+		// not block the others.
 		pending.Go(func() { s.route(conn) })
 	}
 }
@@ -88,7 +90,7 @@ func (s *Splitter) detectProtocol(raw net.Conn) (to *subListener, conn net.Conn,
 	return to, conn, errors.Join(err, raw.SetDeadline(time.Time{}))
 }
 
-// preface distinguishes HTTP/2 from any HTTP/1.1 request.
+// preface is the start of the HTTP/2 connection preface. No HTTP/1.1 request begins with it.
 const preface = "PRI"
 
 func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
@@ -103,10 +105,10 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 	return s.http, meter(conn), nil
 }
 
-// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen protocol, so the connection
-// below it provides them.
+// byALPN chooses a server by the ALPN protocols that the client offered. crypto/tls retains only the negotiated
+// protocol, so the full list comes from the connection underneath TLS.
 //
-// HTTP/2 alone does not mean gRPC:
+// HTTP/2 alone does not imply gRPC:
 //
 //	offered         example          server
 //	http/1.1        a script         HTTP
@@ -124,7 +126,8 @@ func (s *Splitter) byALPN(c *tls.Conn) (*subListener, net.Conn, error) {
 	return s.byFirstRequest(c)
 }
 
-// prefixedConn is a connection whose first bytes have been read already. reader returns them again.
+// prefixedConn is a connection whose first bytes have already been read. reader replays them, and then continues with
+// the connection.
 type prefixedConn struct {
 	net.Conn
 	reader io.Reader
@@ -133,13 +136,13 @@ type prefixedConn struct {
 // Read implements net.Conn.
 func (c prefixedConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
-// acceptResult is a result of Accept.
+// acceptResult holds the return values for one call to Accept.
 type acceptResult struct {
 	conn net.Conn
 	err  error
 }
 
-// subListener is the listener of one server.
+// subListener is the listener for one of the two servers.
 type subListener struct {
 	splitter *Splitter
 	ready    chan acceptResult

@@ -18,19 +18,19 @@ import (
 )
 
 const (
-	// Browsers cannot set the header Authorization of a WebSocket. As in etcd, they may offer the subprotocols
-	// bearerProtocol and the token, or send the token in tokenCookie.
+	// Browsers cannot set the Authorization header for a WebSocket. As in etcd, they may instead offer two
+	// subprotocols, bearerProtocol and the token, or send the token in the cookie tokenCookie.
 	bearerProtocol = "Bearer"
 	tokenCookie    = "token"
-	// closeTimeout bounds the wait for sending the frame that ends a WebSocket.
+	// closeTimeout limits the time for sending the WebSocket close frame.
 	closeTimeout = time.Second
 )
 
-// withWebSocket serves a watch over WebSocket if the request asks for one, and passes other requests to h.
+// withWebSocket serves a watch over WebSocket if the request asks for an upgrade, and passes all other requests to h.
 func withWebSocket(o Options, h http.Handler) http.Handler {
-	// By default the upgrader rejects web pages of other sites, and does not compress.
+	// By default, the upgrader rejects cross-origin requests and does not compress.
 	upgrader := &websocket.Upgrader{Subprotocols: []string{bearerProtocol}}
-	headers := runtime.NewServeMux() // only for its rules that turn headers into metadata
+	headers := runtime.NewServeMux() // used only for its rules that convert headers to metadata
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != watchPath || !websocket.IsWebSocketUpgrade(r) {
@@ -46,7 +46,7 @@ func withWebSocket(o Options, h http.Handler) http.Handler {
 
 		conn, err := upgrader.Upgrade(w, r, nil)
 		if err != nil {
-			return // the upgrader has responded
+			return // the upgrader has already responded
 		}
 		conn.SetReadLimit(o.MaxRequestBytes)
 
@@ -55,7 +55,8 @@ func withWebSocket(o Options, h http.Handler) http.Handler {
 	})
 }
 
-// withToken returns the request with the header Authorization, if it has a token in another place.
+// withToken returns a copy of r in which a token from the subprotocols or the cookie is set as the Authorization
+// header.
 func withToken(r *http.Request) *http.Request {
 	r = r.Clone(r.Context())
 	if offered := websocket.Subprotocols(r); len(offered) == 2 && offered[0] == bearerProtocol {
@@ -66,7 +67,7 @@ func withToken(r *http.Request) *http.Request {
 	return r
 }
 
-// socket is a watch stream over WebSocket. Each message is one request or one response, in the JSON of the gateway.
+// socket is a watch stream over WebSocket. Each message is one request or response, in the gateway's JSON format.
 type socket struct {
 	Options
 	conn     *websocket.Conn
@@ -74,11 +75,11 @@ type socket struct {
 	httpCall *admission.HTTPCall
 }
 
-// serve runs the stream until either side ends it. The last message to the client has the reason.
+// serve runs the stream until either side ends it. The last message to the client contains the reason.
 func (s *socket) serve(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer s.conn.Close() // it also ends forwardRequests
+	defer s.conn.Close() // this also ends forwardRequests
 
 	stream := inProcessConn{s.GRPC}.start(ctx, pb.Watch_Watch_FullMethodName)
 	go func() {
@@ -95,13 +96,14 @@ func (s *socket) serve(ctx context.Context) {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	}
 
-	// Both fail if the client is gone.
+	// Both writes fail if the client has gone.
 	_ = s.write("error", status.Convert(err).Proto())
 	closing := websocket.FormatCloseMessage(websocket.CloseGoingAway, "")
 	_ = s.conn.WriteControl(websocket.CloseMessage, closing, time.Now().Add(closeTimeout))
 }
 
-// forwardRequests returns nil if the stream has ended, so that its status reaches the client.
+// forwardRequests forwards the client's messages to the gRPC stream. It returns nil if that stream has ended, so that
+// the stream's own status reaches the client.
 func (s *socket) forwardRequests(ctx context.Context, stream *call) error {
 	ended := false
 	send := func(text []byte) error {
@@ -126,7 +128,8 @@ func (s *socket) forwardRequests(ctx context.Context, stream *call) error {
 	}
 }
 
-// forwardRequest waits any time for a message to begin, and ReadTimeout for its end.
+// forwardRequest forwards one message. It waits indefinitely for the message to begin, and up to ReadTimeout for it to
+// end.
 func (s *socket) forwardRequest(ctx context.Context, send func([]byte) error) error {
 	if err := s.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
@@ -155,7 +158,8 @@ func (s *socket) forwardResponses(stream *call) error {
 	}
 }
 
-// write sends an object with one field. It is one frame, as in etcd; progressConn renews the deadline.
+// write sends a JSON object with a single field. As in etcd, the object is one WebSocket frame. progressConn renews the
+// deadline during a large write.
 func (s *socket) write(field string, value any) error {
 	text, err := s.json.Marshal(map[string]any{field: value})
 	s.httpCall.EndEncoding()

@@ -12,19 +12,20 @@ import (
 	"raftsman.dev/node/invariants"
 )
 
-// HTTPServers are the servers of ports that accept few connections. They close each connection after one request, so
-// that idle ones do not delay a probe.
+// HTTPServers runs the HTTP servers for ports that accept only a few connections. The servers close each connection
+// after one request, so that idle connections cannot delay a probe.
 type HTTPServers struct {
-	// Failed receives the error if a port can no longer accept connections.
+	// Failed is called with the error if a port can no longer accept connections.
 	Failed func(error)
 
 	servers []*http.Server
 	running sync.WaitGroup
 }
 
-// Serve starts a server.
+// Serve starts an HTTP server for h on l in the background.
 func (s *HTTPServers) Serve(l net.Listener, h http.Handler) {
-	// The write timeout includes the handler, which may hash the whole store. A profile extends it by its own duration.
+	// The write timeout includes the handler's run time, and a handler may hash the whole store. The profiler extends
+	// the timeout by the profile's duration.
 	server := &http.Server{
 		Handler:           ExitOnPanic(h),
 		ReadHeaderTimeout: 5 * time.Second,
@@ -43,7 +44,7 @@ func (s *HTTPServers) Serve(l net.Listener, h http.Handler) {
 	})
 }
 
-// Close waits for running requests, at most until ctx ends, and closes the servers.
+// Close waits for running requests to finish or for ctx to end, and then closes the servers.
 func (s *HTTPServers) Close(ctx context.Context) error {
 	var errs []error
 	for _, server := range s.servers {
@@ -55,7 +56,7 @@ func (s *HTTPServers) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// ExitOnPanic makes a panic of h end the process. net/http would only end the request.
+// ExitOnPanic wraps h so that a panic terminates the process. net/http would recover and abort only the request.
 func ExitOnPanic(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer invariants.ExitOnPanic(http.ErrAbortHandler)

@@ -10,61 +10,64 @@ import (
 	"time"
 )
 
-// userTimeout is how long sent data may stay unacknowledged, or unread by the peer. grpc-go uses the same value, but
-// sets it only on connections that are not wrapped.
+// userTimeout is how long sent data may remain unacknowledged or unread by the peer. grpc-go uses the same value, but
+// sets it only on unwrapped TCP connections.
 const userTimeout = 20 * time.Second
 
-// maxHandshakeBytes bounds what a client may send in its handshake: crypto/tls would buffer 256 KiB. A
-// handshake with a chain of three RSA certificates has about 8 KiB.
+// maxHandshakeBytes limits how much a client may send during its handshake. crypto/tls alone would buffer 256 KiB. A
+// handshake with a chain of three RSA certificates takes about 8 KiB.
 const maxHandshakeBytes = 32 << 10
 
 var errLargeHandshake = errors.New("the handshake is larger than 32 KiB")
 
-// Handshake prepares an accepted connection, and returns the connection that the server uses. If trusted is false, the
-// connection is served, but remains untrusted.
+// Handshake prepares an accepted connection, for example by performing the TLS handshake, and returns the connection
+// for the server to use. If trusted is false, the connection is served, but may be evicted like a connection that is
+// still in its handshake.
 type Handshake func(raw net.Conn) (_ net.Conn, trusted bool, _ error)
 
-// Options configure a port.
+// Options configures a Listener.
 type Options struct {
-	// MaxConnections is how many connections may be open at the same time. One more for each address may wait.
+	// MaxConnections is how many connections may be open at the same time. In addition, one connection per listen
+	// address may be waiting for a slot.
 	MaxConnections int
-	// UntrustedBytes bounds the bytes that all open untrusted connections together have sent. Values below 128 KiB mean
-	// 128 KiB.
+	// UntrustedBytes limits the total bytes that the open untrusted connections have sent. Values below 128 KiB are
+	// treated as 128 KiB.
 	UntrustedBytes int
-	// Idle is how long a connection must have been idle before it may be closed in favor of a waiting one.
+	// Idle is how long a connection must have been idle before it may be closed to make room for a waiting connection.
 	Idle time.Duration
-	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes
-	// longer than HandshakeTimeout.
+	// Handshake runs on a separate goroutine for each connection. The connection is closed if the handshake fails or
+	// takes longer than HandshakeTimeout.
 	Handshake        Handshake
 	HandshakeTimeout time.Duration
 }
 
-// Listener is a listener with a limit on its open connections. It returns them after their handshake.
+// Listener is a net.Listener that limits its open connections, and returns each connection only after its handshake.
+// The package doc explains which connections are evicted when it is full.
 type Listener struct {
 	addresses []string
 	sockets   []net.Listener // one for each address
-	waiting   sync.Mutex     // held while a connection waits for a slot: slots wakes only one
+	waiting   sync.Mutex     // held while a connection waits for a slot, because slots wakes one waiter
 	options   Options
 	slots     *slots
 	closed    context.Context
-	stop      context.CancelFunc // ends closed
-	start     sync.Once          // of run, by the first Accept: a port without a server performs no handshakes
+	stop      context.CancelFunc // cancels closed
+	start     sync.Once          // the first Accept starts run, so an unserved port does no handshakes
 	running   sync.WaitGroup
 	ready     chan net.Conn
 	failed    chan error
 }
 
-// Bind opens the socket for an address: host:port, or UnixPrefix and a path.
+// Bind opens a listening socket. The address is host:port, or UnixPrefix followed by a path.
 type Bind func(address string) (net.Listener, error)
 
-// TCP is the Bind of the operating system for host:port.
+// TCP is a Bind that opens a real TCP socket on host:port.
 func TCP(address string) (net.Listener, error) {
 	config := net.ListenConfig{Control: setUserTimeout}
 	return config.Listen(context.Background(), "tcp", address)
 }
 
-// Listen listens on all addresses, or on none of them. They share the limits. Without addresses, Accept
-// waits until Close. The error comes from package net.
+// Listen listens on all the addresses, which share the limits, or fails without listening on any. If there are no
+// addresses, Accept blocks until Close. The error comes from package net.
 func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
 		addresses: addresses,
@@ -85,7 +88,7 @@ func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	return l, nil
 }
 
-// Addr returns the first address. Without addresses, its text is empty.
+// Addr returns the first address. If there is none, it returns an address whose string is empty.
 func (l *Listener) Addr() net.Addr {
 	if len(l.sockets) == 0 {
 		return &net.IPAddr{}
@@ -93,8 +96,8 @@ func (l *Listener) Addr() net.Addr {
 	return l.sockets[0].Addr()
 }
 
-// Accept returns the next connection that has a slot and has completed its handshake. The error is
-// net.ErrClosed after Close, or comes from the TCP listener.
+// Accept returns the next connection that has a slot and has completed its handshake. The error is net.ErrClosed after
+// Close, and otherwise comes from the underlying listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.start.Do(func() {
 		for i, socket := range l.sockets {
@@ -112,7 +115,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// run accepts the connections of one address until the listener is closed.
+// run accepts connections on one socket until the listener is closed.
 func (l *Listener) run(socket net.Listener, address string) {
 	for l.closed.Err() == nil {
 		inner, err := socket.Accept()
@@ -147,10 +150,10 @@ func (l *Listener) run(socket net.Listener, address string) {
 	}
 }
 
-// handshake passes a connection to Accept, or closes it.
+// handshake runs the handshake for c, and then passes c to Accept or closes it.
 func (l *Listener) handshake(c *conn) {
 	release := context.AfterFunc(l.closed, func() { _ = c.Close() })
-	// Fails only on a closed connection, like all further calls.
+	// This call and the later ones fail only on a closed connection.
 	_ = c.SetDeadline(time.Now().Add(l.options.HandshakeTimeout))
 	prepared, trusted, err := l.options.Handshake(c)
 	release()
@@ -173,7 +176,7 @@ func (l *Listener) handshake(c *conn) {
 	}
 }
 
-// Close stops listening and ends the handshakes. Connections that Accept has returned stay open.
+// Close stops listening and aborts the handshakes in progress. Connections that Accept has returned stay open.
 func (l *Listener) Close() error {
 	l.stop()
 	var errs []error
@@ -191,18 +194,18 @@ type conn struct {
 	net.Conn
 	slots    *slots
 	address  string     // see AddressOf
-	ip       netip.Addr // zero for all clients of Unix sockets
+	ip       netip.Addr // zero for all Unix socket clients
 	accepted time.Time
 	lastUsed atomic.Int64 // Unix time in ns
 
-	// Only the goroutine of the handshake writes these.
+	// These fields are written only by the handshake goroutine.
 	established    bool
 	trusted        bool
 	handshakeBytes int
 }
 
-// AddressOf returns the address, as it was passed to Listen, that has accepted a connection. Each wrapper around
-// the connection must have the method NetConn, as tls.Conn does.
+// AddressOf returns the listen address, as it was passed to Listen, on which c was accepted. Every wrapper around the
+// connection must have a NetConn method, as tls.Conn does.
 func AddressOf(c net.Conn) string {
 	switch c := c.(type) {
 	case *conn:
@@ -213,7 +216,7 @@ func AddressOf(c net.Conn) string {
 	return ""
 }
 
-// NetConn returns the underlying connection, as the method of tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 func (c *conn) Read(b []byte) (int, error) {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// testTimeout is the time limit for what the tests wait for.
+// testTimeout limits every wait in the tests.
 const testTimeout = 10 * time.Second
 
 func open(t *testing.T, o Options) *Listener {
@@ -37,7 +37,7 @@ func dial(t *testing.T, l *Listener) net.Conn {
 	return c
 }
 
-// connect connects a client and accepts it.
+// connect dials the listener and accepts the connection.
 func connect(t *testing.T, l *Listener) (client, server net.Conn) {
 	t.Helper()
 	client = dial(t, l)
@@ -49,7 +49,7 @@ func connect(t *testing.T, l *Listener) (client, server net.Conn) {
 	return client, server
 }
 
-// sendByte sends a byte from one end to the other.
+// sendByte checks that a byte written to from arrives at to.
 func sendByte(t *testing.T, from, to net.Conn) {
 	t.Helper()
 	if _, err := from.Write([]byte{1}); err != nil {
@@ -60,8 +60,8 @@ func sendByte(t *testing.T, from, to net.Conn) {
 	}
 }
 
-// TestLongestIdleConnectionIsClosed: a connection beyond the limit replaces the one that has been idle for the longest
-// time, and no other.
+// TestLongestIdleConnectionIsClosed checks that a connection beyond the limit evicts the longest-idle connection, and
+// no other.
 func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	l := open(t, Options{MaxConnections: 3, Idle: time.Millisecond})
 	first, firstServer := connect(t, l)
@@ -87,7 +87,8 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	}
 }
 
-// TestActiveConnectionsStayOpen: while all connections are active, another one waits until one of them ends.
+// TestActiveConnectionsStayOpen checks that while all connections are active, a new connection waits until one of them
+// ends.
 func TestActiveConnectionsStayOpen(t *testing.T) {
 	l := open(t, Options{MaxConnections: 1, Idle: time.Hour})
 	client, server := connect(t, l)
@@ -123,7 +124,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 	}
 }
 
-// TestCloseEndsWait: a closed listener does not wait for a slot.
+// TestCloseEndsWait checks that Close unblocks Accept and closes the connection that is waiting for a slot.
 func TestCloseEndsWait(t *testing.T) {
 	l := open(t, Options{MaxConnections: 1, Idle: time.Hour})
 	client, server := connect(t, l)

@@ -9,28 +9,29 @@ import (
 	"time"
 )
 
-// idleConnection is how long a connection must be idle before it may be closed for another one that waits. Clients
-// that ping every 30 s, such as kube-apiserver, keep theirs.
+// idleConnection is how long a connection must be idle before it may be closed to make room for a waiting connection.
+// Clients that ping every 30 s, such as kube-apiserver, keep their connections.
 const idleConnection = 40 * time.Second
 
-// handshakeTimeout is how long a client may take for its first bytes and the TLS handshake, as in etcd.
+// handshakeTimeout is how long a client may take to send its first bytes and complete the TLS handshake, as in etcd.
 const handshakeTimeout = 10 * time.Second
 
-// clientHandshakeBytes is what a client sends in a typical handshake, rounded up. All clients may connect at the same
-// time.
+// clientHandshakeBytes is the rounded-up size of a typical client handshake. The client port allows this much for every
+// client, because all clients may connect at the same time.
 const clientHandshakeBytes = 4 << 10
 
 // Ports are a member's four listeners.
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
-// Addresses are where they listen, as host:port; an empty host is every address.
+// Addresses holds the listen addresses of the four ports, as host:port. An empty host means all of the machine's
+// addresses.
 type Addresses struct{ Client, Peer, Metrics, Admin []string }
 
-// Handshakes are their handshakes.
+// Handshakes holds the handshake function for each of the four ports.
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 
-// OpenPorts opens all four ports, or none. The server of the client port must keep at most clients connections, a
-// result of d.Clients. The error names the flag of the address that cannot be used.
+// OpenPorts opens all four ports, or none. clients must be a result of d.Clients, and the client port's server must
+// keep at most that many connections. The error identifies the flag whose address cannot be used.
 func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
 	client := Options{
 		Handshake:      h.Client,
@@ -64,7 +65,7 @@ func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int)
 	return p, nil
 }
 
-// bindAdvice returns what the user can do about an error of Listen.
+// bindAdvice returns advice for the user about an error from Listen.
 func bindAdvice(err error) string {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -76,14 +77,14 @@ func bindAdvice(err error) string {
 	}
 }
 
-// handshakeSlots is how many connections the client port accepts beyond those that its server keeps. A new client can
-// thus always show who it is, and the server decides who has to leave.
+// handshakeSlots returns how many connections the client port accepts in addition to those that its server keeps. A new
+// client can therefore always authenticate, and the server then decides which connection to evict.
 func handshakeSlots(clients int) int { return max(minUntrusted, clients/8) }
 
-// Clients returns how many of the wanted client connections the descriptors allow.
+// Clients returns wanted, or a lower number of client connections if the descriptors do not allow that many.
 func (d Descriptors) Clients(wanted int) int { return min(wanted, d.Client-handshakeSlots(d.Client)) }
 
-// Close closes what is open; closing twice is harmless.
+// Close closes the ports that are open. It is idempotent.
 func (p *Ports) Close() error {
 	var errs []error
 	for _, l := range []net.Listener{p.Client, p.Peer, p.Metrics, p.Admin} {
@@ -97,20 +98,20 @@ func (p *Ports) Close() error {
 	return errors.Join(errs...)
 }
 
-// Descriptors says how the file descriptors of a member's process are divided: connections that each port serves, and
-// files that the store keeps open. The rest is for connections that wait, the log, the connections to other members,
-// snapshots and the runtime.
+// Descriptors is the budget for the process's file descriptors: the connections that each port serves, and the files
+// that the store keeps open. The remainder is for waiting connections, the log, connections to other members, snapshots
+// and the Go runtime.
 type Descriptors struct{ Client, Peer, Metrics, Admin, Store int }
 
 const (
-	// minDescriptors is the lowest limit of open files with which a member starts: it leaves clients 48 connections.
+	// minDescriptors is the lowest open file limit with which a member starts. It allows 48 client connections.
 	minDescriptors = 256
-	// internalDescriptors are for the log, the connections to other members, snapshots and the runtime.
+	// internalDescriptors is the budget for the log, connections to other members, snapshots and the Go runtime.
 	internalDescriptors = 64
 )
 
-// ProcessDescriptors divides the descriptors that this process may open. Go's package os has raised the soft limit to
-// the hard one when the program started. It fails if the limit cannot be read, or is too low for a member.
+// ProcessDescriptors returns the budget for this process's open file limit. (Go's os package has already raised the
+// soft limit to the hard limit at startup.) It fails if the limit cannot be read, or is too low for a member.
 func ProcessDescriptors() (Descriptors, error) {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
@@ -119,8 +120,9 @@ func ProcessDescriptors() (Descriptors, error) {
 	return divide(l.Cur)
 }
 
-// divide divides a limit of open files. Pebble keeps 74 files open at least and 1000 by default, and exceeds its
-// bound by the files that it writes and the files of long reads: a quarter is left for them.
+// divide computes the budget for an open file limit. Pebble needs at least 74 open files, and uses 1000 by default. It
+// exceeds its limit by the files that it is writing and the files that long reads hold, so the budget leaves an extra
+// quarter for those.
 func divide(limit uint64) (Descriptors, error) {
 	if limit < minDescriptors {
 		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs at least %d: "+
@@ -136,7 +138,7 @@ func divide(limit uint64) (Descriptors, error) {
 	}
 
 	left := n - internalDescriptors - d.Peer - d.Metrics - d.Admin - d.Store - d.Store/4
-	d.Client = left / 5 * 4 // a quarter more may wait, see the package documentation
+	d.Client = left / 5 * 4 // leave room for a quarter more connections that are not yet served
 	return d, nil
 }
 

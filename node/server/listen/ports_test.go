@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestDivideDescriptors: no limit is exceeded, every port gets its part, and a limit that is too low is rejected with
-// the remedy.
+// TestDivideDescriptors checks that the budget stays within the limit and gives every port a share, and that a limit
+// that is too low is rejected with a remedy.
 func TestDivideDescriptors(t *testing.T) {
 	for limit := uint64(minDescriptors); limit < 1<<24; limit += 1 + limit/7 {
 		d, err := divide(limit)

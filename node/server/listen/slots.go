@@ -7,22 +7,24 @@ import (
 	"time"
 )
 
-// minUntrusted is how many untrusted connections may displace idle connections, so that a few clients can connect to a
-// full port at the same time. Further untrusted connections displace each other.
+// minUntrusted is how many untrusted connections may evict idle trusted connections, so that a few clients can connect
+// to a full port at the same time. Beyond that number, untrusted connections evict each other.
 const minUntrusted = 4
 
-// minUntrustedBytes is the lowest Options.UntrustedBytes: enough for about 50 handshakes at the same time.
+// minUntrustedBytes is the minimum for Options.UntrustedBytes. It is enough for about 50 concurrent handshakes.
 const minUntrustedBytes = 128 << 10
 
-// slots limits the open connections of a port.
+// slots limits a port's open connections, and decides which connection to evict when the port is full. A connection
+// starts out untrusted, and becomes trusted when its handshake has authenticated the client. Untrusted connections can
+// be evicted at any time, but trusted connections only when they are idle.
 type slots struct {
 	options Options
-	freed   chan struct{} // receives a signal when a connection is closed
+	freed   chan struct{} // signaled when a connection is closed
 	mu      struct {
 		sync.Mutex
 		trusted        map[*conn]struct{}
-		untrusted      map[*conn]int // the bytes that each has sent, up to maxHandshakeBytes
-		untrustedBytes int           // their sum
+		untrusted      map[*conn]int // bytes that each connection has sent, capped at maxHandshakeBytes
+		untrustedBytes int           // sum of the values in untrusted
 	}
 }
 
@@ -33,7 +35,7 @@ func newSlots(o Options) *slots {
 	return p
 }
 
-// await waits until there is a slot for the connection. It returns false when ctx ends.
+// await waits until c has a slot. It returns false if ctx ends first.
 func (p *slots) await(ctx context.Context, c *conn) bool {
 	for {
 		wait := p.admit(c)
@@ -49,7 +51,8 @@ func (p *slots) await(ctx context.Context, c *conn) bool {
 	}
 }
 
-// admit takes a slot. If there is none, it closes another connection, or returns the time until it may do so.
+// admit gives c a slot and returns 0, evicting another connection if necessary. If no connection may be evicted yet, it
+// returns how long to wait before trying again.
 func (p *slots) admit(c *conn) (wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +67,7 @@ func (p *slots) admit(c *conn) (wait time.Duration) {
 	return 0
 }
 
-// charge counts bytes that an untrusted connection has sent, and closes untrusted connections until their total is
+// charge records bytes that an untrusted connection has sent, and evicts untrusted connections until the total is
 // within the limit.
 func (p *slots) charge(c *conn, bytes int) {
 	p.mu.Lock()
@@ -83,7 +86,7 @@ func (p *slots) charge(c *conn, bytes int) {
 
 func (p *slots) closeLocked(c *conn) {
 	p.removeLocked(c)
-	_ = c.Conn.Close() // its server receives the error
+	_ = c.Conn.Close() // the connection's server then gets an error
 }
 
 func (p *slots) removeLocked(c *conn) {
@@ -92,7 +95,7 @@ func (p *slots) removeLocked(c *conn) {
 	delete(p.mu.trusted, c)
 }
 
-// nextToCloseLocked returns the connection to be closed next, and for how long it is still protected.
+// nextToCloseLocked returns the connection to evict next, and how much longer that connection is protected.
 func (p *slots) nextToCloseLocked() (next *conn, wait time.Duration) {
 	if len(p.mu.untrusted) >= minUntrusted || len(p.mu.trusted) == 0 {
 		return p.nextUntrustedLocked(byConnections), 0
@@ -114,8 +117,8 @@ func (p *slots) nextToCloseLocked() (next *conn, wait time.Duration) {
 func byConnections(int) int { return 1 }
 func byBytes(bytes int) int { return bytes }
 
-// nextUntrustedLocked returns the oldest untrusted connection from the IP address whose untrusted connections have the
-// greatest total weight.
+// nextUntrustedLocked finds the IP address whose untrusted connections have the greatest total weight, and returns that
+// address's oldest untrusted connection.
 func (p *slots) nextUntrustedLocked(weight func(bytes int) int) (next *conn) {
 	count := map[netip.Addr]int{}
 	for c, bytes := range p.mu.untrusted {
@@ -136,7 +139,7 @@ func (p *slots) nextUntrustedLocked(weight func(bytes int) int) (next *conn) {
 	return next
 }
 
-// trust protects a connection from being closed as untrusted, unless that has happened already.
+// trust marks c as trusted, unless it has already been evicted.
 func (p *slots) trust(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

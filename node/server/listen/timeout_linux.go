@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout sets the option on the listening socket, from which accepted connections inherit it.
+// setUserTimeout sets TCP_USER_TIMEOUT on a listening socket. Accepted connections inherit the option.
 func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	var err error
 	controlled := c.Control(func(fd uintptr) {

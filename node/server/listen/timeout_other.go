@@ -4,5 +4,5 @@ package listen
 
 import "syscall"
 
-// setUserTimeout does nothing: other systems have no such option.
+// setUserTimeout does nothing, because only Linux has TCP_USER_TIMEOUT.
 func setUserTimeout(_, _ string, _ syscall.RawConn) error { return nil }

@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// UnixPrefix begins the address of a Unix socket, and is followed by its path. All other addresses are host:port.
+// UnixPrefix is the prefix of a Unix socket address, and is followed by the socket's path. All other addresses have the
+// form host:port.
 const UnixPrefix = "unix://"
 
 // IsUnix reports whether an address is a Unix socket.
 func IsUnix(address string) bool { return strings.HasPrefix(address, UnixPrefix) }
 
-// System returns the Bind of the operating system. socketMode holds the permissions of its Unix sockets.
+// System returns a Bind that opens real TCP and Unix sockets. socketMode specifies the permissions of the Unix sockets.
 func System(socketMode fs.FileMode) Bind {
 	return func(address string) (net.Listener, error) {
 		if path, ok := strings.CutPrefix(address, UnixPrefix); ok {
@@ -26,7 +27,7 @@ func System(socketMode fs.FileMode) Bind {
 	}
 }
 
-// listenUnix creates a socket file, which the listener removes when it is closed.
+// listenUnix listens on a new socket file, which is removed when the listener is closed.
 func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	if isStale(path) {
 		if err := os.Remove(path); err != nil {
@@ -44,8 +45,8 @@ func listenUnix(path string, mode fs.FileMode) (net.Listener, error) {
 	return unixListener{socket}, nil
 }
 
-// isStale reports whether a killed process has left a socket at a path. A mistyped path must not delete another kind of
-// file, or take the clients from a running server.
+// isStale reports whether path is a socket that a killed process has left behind. The check ensures that a mistyped
+// path neither deletes another kind of file, nor takes over a running server's socket.
 func isStale(path string) bool {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode().Type() != fs.ModeSocket {
@@ -71,6 +72,7 @@ func (l unixListener) Accept() (net.Conn, error) {
 
 type unixConn struct{ net.Conn }
 
-// RemoteAddr is the same host:port for all clients. A client chooses the name of its own socket, so with that name it
-// could use the share of another host, or forge the address in the audit log.
+// RemoteAddr returns the same host:port for all clients. The real address is the name of the client's socket, which the
+// client chooses. It could use that name to take another host's share of resources, or to forge its address in the
+// audit log.
 func (unixConn) RemoteAddr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "unix:0"} }

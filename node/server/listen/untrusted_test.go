@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// echoPort serves a port whose handshake is one line, and trusts the line "trusted". It echoes all further data.
+// echoPort serves a port whose handshake consists of one line, and which trusts a client that sends the line "trusted".
+// After the handshake it sends "+", and then echoes all data.
 func echoPort(t *testing.T, o Options) *Listener {
 	o.Handshake = func(c net.Conn) (net.Conn, bool, error) {
 		line, err := bufio.NewReader(c).ReadString('\n')
@@ -31,7 +32,7 @@ func echoPort(t *testing.T, o Options) *Listener {
 	return l
 }
 
-// begin connects from an address of the loopback device and sends some text.
+// beginHandshake connects from the given loopback address and sends text.
 func begin(t *testing.T, l *Listener, ip, text string) net.Conn {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}).Dial("tcp", l.Addr().String())
@@ -40,14 +41,14 @@ func begin(t *testing.T, l *Listener, ip, text string) net.Conn {
 	}
 	t.Cleanup(func() { c.Close() })
 	_ = c.SetDeadline(time.Now().Add(testTimeout))
-	_, _ = io.WriteString(c, text) // the port may have closed it already
+	_, _ = io.WriteString(c, text) // the port may already have closed the connection
 	return c
 }
 
-// finish ends the line of the handshake, and waits until the connection is served.
+// finishHandshake ends the handshake line, and waits until the connection is served.
 func finish(t *testing.T, c net.Conn) net.Conn {
 	t.Helper()
-	_, _ = io.WriteString(c, "\n") // the read reports a failure
+	_, _ = io.WriteString(c, "\n") // the read below reports any failure
 	if _, err := c.Read(make([]byte, 1)); err != nil {
 		t.Fatalf("the connection is not served: %v", err)
 	}
@@ -61,8 +62,8 @@ func wantClosed(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestFloodDisplacesOnlyItself: untrusted connections displace neither a trusted connection nor a slow handshake from
-// another address.
+// TestFloodEvictsOnlyItself checks that a flood of untrusted connections evicts neither a trusted connection nor a slow
+// handshake from another address.
 func TestFloodDisplacesOnlyItself(t *testing.T) {
 	for name, text := range map[string]string{"silent": "", "slow": "x", "served without trust": "x\n"} {
 		t.Run(name, func(t *testing.T) {
@@ -81,7 +82,8 @@ func TestFloodDisplacesOnlyItself(t *testing.T) {
 	}
 }
 
-// TestHandshakeLimits: a handshake ends after its time, after too many bytes, and with the listener.
+// TestHandshakeLimits checks that a handshake is aborted when it times out, when it is too large, and when the listener
+// is closed.
 func TestHandshakeLimits(t *testing.T) {
 	wantClosed(t,
 		begin(t, echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond}), "127.0.0.1", "x"))
@@ -95,8 +97,9 @@ func TestHandshakeLimits(t *testing.T) {
 	wantClosed(t, slow)
 }
 
-// TestBytesOfUntrustedConnections: on a port with free slots, untrusted connections that send much displace each other,
-// but not an address with more connections. Trusted connections do not count.
+// TestBytesOfUntrustedConnections checks the byte limit on a port with free slots. Untrusted connections that send a
+// lot evict each other, but not the connections of an address that has more connections and has sent less. The bytes of
+// trusted connections do not count.
 func TestBytesOfUntrustedConnections(t *testing.T) {
 	large := strings.Repeat("x", maxHandshakeBytes-1)
 	for name, text := range map[string]string{"in the handshake": large, "served without trust": "\n" + large} {
@@ -114,7 +117,7 @@ func TestBytesOfUntrustedConnections(t *testing.T) {
 
 			wantClosed(t, first)
 			for _, c := range slow {
-				_, _ = io.WriteString(finish(t, c), large) // the read reports a failure
+				_, _ = io.WriteString(finish(t, c), large) // the read below reports any failure
 				if _, err := io.CopyN(io.Discard, c, int64(len(large))); err != nil {
 					t.Fatal(err)
 				}

@@ -1,12 +1,13 @@
-// Package login checks passwords, and issues and verifies tokens. A login writes nothing to the log.
+// Package login checks passwords, and issues and verifies auth tokens. A login writes nothing to the Raft log.
 //
-// Both kinds of tokens are JWTs with etcd's claims: username, revision and exp. A token is valid if its revision lies
-// between the user's number (see package auth) and the current auth revision.
+// There are two kinds of token, and both are JWTs with etcd's claims: username, revision and exp. A token is valid if
+// its revision is at least the user's number (auth.User.Number, which is raised to invalidate the user's tokens), and
+// at most the current auth revision.
 //
 //   - A "simple" token is signed with HMAC-SHA256. The key is auth.State.TokenKey followed by the user's password hash.
-//     Both are replicated, so every member can verify the token, also after a restart or a snapshot, without
-//     configuration. As in etcd, each use extends its life on the member that receives it.
-//   - A "jwt" token is signed with a configured key and has a fixed life.
+//     Both are replicated, so every member can verify the token without configuration, even after a restart or a
+//     snapshot. As in etcd, each use extends the token's lifetime on the member that receives it.
+//   - A "jwt" token is signed with a configured key, and has a fixed lifetime.
 package login
 
 import (
@@ -21,38 +22,38 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// Errors of a login.
+// Errors that Login returns.
 var (
 	ErrNotEnabled = errors.New("authentication is not enabled")
 	ErrFailed     = errors.New("invalid user name or password")
 	ErrVerifyOnly = errors.New("this member cannot issue tokens: add priv-key to its --auth-token")
 )
 
-// Config holds the settings of a Service. They have the meaning of etcd's flags.
+// Config holds a Service's settings. They have the same meaning as the corresponding etcd flags.
 type Config struct {
 	// Token is "simple", the default, or "jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION".
 	Token string
-	// TTLSeconds is how long a simple token stays valid without use. Default 300.
+	// TTLSeconds is how long an unused simple token stays valid. The default is 300.
 	TTLSeconds uint32
-	// BcryptCost is the cost of new password hashes, 4 to 31. Default 10.
+	// BcryptCost is the bcrypt cost for new password hashes, from 4 to 31. The default is 10.
 	BcryptCost int
-	// Now is the clock. Default time.Now.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 }
 
-// Service is safe for concurrent use.
+// Service checks passwords, and issues and verifies tokens. It is safe for concurrent use.
 type Service struct {
 	signer signer
 	now    func() time.Time
 	tokens cache[claims] // verified tokens
 
 	cost      int
-	compare   func(hash, password []byte) error // bcrypt's
+	compare   func(hash, password []byte) error // bcrypt.CompareHashAndPassword; tests replace it
 	passwords cache[struct{}]                   // verified pairs of a hash and a password
-	salt      string                            // of the keys in passwords
+	salt      string                            // random salt for the keys in passwords
 }
 
-// New checks the settings and reads the key files. The error names the flag and says how to correct it.
+// New validates the settings and reads the key files. The error identifies the flag and explains how to correct it.
 func New(cfg Config) (*Service, error) {
 	s := &Service{
 		now:     cfg.Now,
@@ -75,13 +76,14 @@ func New(cfg Config) (*Service, error) {
 	return s, nil
 }
 
-// maxCached bounds the entries of a cache. A full cache of tokens takes about 3 MiB.
+// maxCached is the maximum number of entries in a cache. A full token cache takes about 3 MiB.
 const maxCached = 1 << 14
 
-// digest is the SHA-256 of a secret. Caches do not hold the secret itself.
+// digest is the SHA-256 hash of a secret. The caches use it as their key, so that they never hold the secret itself.
 type digest = [sha256.Size]byte
 
-// cache is a bounded map. When half of its entries are new, it drops the older half.
+// cache is a bounded map with two generations. When the newer generation reaches half of maxCached, the older
+// generation is dropped.
 type cache[V any] struct {
 	mu           sync.Mutex
 	newer, older map[digest]V

@@ -30,7 +30,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// fixture has the user root without a password, and the user u with the password p.
+// fixture is a Service with a fake clock and two users: root without a password, and u with the password p.
 type fixture struct {
 	*Service
 	state *auth.State
@@ -45,7 +45,7 @@ func newFixture(token string) *fixture {
 	return f
 }
 
-// start replaces the service by one without caches, as on another member.
+// start replaces the service with a new one that has empty caches, like the service on another member.
 func (f *fixture) start(token string) {
 	f.Service = must(New(Config{Token: token, BcryptCost: 4, Now: func() time.Time { return f.clock }}))
 }
@@ -66,7 +66,7 @@ func (f *fixture) accepts(token string) bool {
 	return err == nil
 }
 
-// keyOptions writes a key pair and returns the options that name its files.
+// keyOptions writes a key pair to files, and returns the --auth-token options that refer to them.
 func keyOptions(t *testing.T, key crypto.Signer) (private, public string) {
 	write := func(kind string, der []byte) string {
 		path := filepath.Join(t.TempDir(), "key")
@@ -211,7 +211,7 @@ func TestForgedTokens(t *testing.T) {
 	}
 }
 
-// TestNumberOfHashes: a correct password is hashed once, and every failure costs one hash.
+// TestNumberOfHashes checks that a correct password is hashed only once, and that every failure costs exactly one hash.
 func TestNumberOfHashes(t *testing.T) {
 	f := newFixture("simple")
 	var hashes atomic.Int64
@@ -234,6 +234,7 @@ func TestNumberOfHashes(t *testing.T) {
 		}
 	}
 
+	// bcrypt must really hash against the placeholder, and not reject it as malformed.
 	err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil)
 	if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
 		t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)

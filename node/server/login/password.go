@@ -9,16 +9,17 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// maxPasswordBytes is how much of a password bcrypt uses.
+// maxPasswordBytes is how many bytes of a password bcrypt uses.
 const maxPasswordBytes = 72
 
-// ErrPasswordTooLong means that a new password has more than 72 bytes.
+// ErrPasswordTooLong means that a new password is longer than 72 bytes.
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
-// Hash returns the hash of a new password. The error is ErrPasswordTooLong.
-// If u is not nil and has this password already, the result is its present hash.
+// Hash returns the hash for a new password, or ErrPasswordTooLong. If u is not nil and already has this password, Hash
+// returns u's current hash.
 func (s *Service) Hash(u *auth.User, password string) (string, error) {
-	// The comparison below ignores further bytes, and could take a longer password for the present password.
+	// Check the length first. The comparison below ignores the excess bytes, so it could mistake a longer password for
+	// the current one.
 	if len(password) > maxPasswordBytes {
 		return "", ErrPasswordTooLong
 	}
@@ -30,10 +31,11 @@ func (s *Service) Hash(u *auth.User, password string) (string, error) {
 	return string(hash), err
 }
 
-// Login checks a password and returns a token. Errors: ErrNotEnabled, ErrFailed or ErrVerifyOnly.
+// Login checks a password and returns a token. The error is ErrNotEnabled, ErrFailed or ErrVerifyOnly.
 //
-// Like Hash it may keep a processor busy for 50 ms, so the caller queues the calls. It must queue all of them. If
-// correct passwords did not wait, a client could try passwords at any rate by canceling the logins that do.
+// Like Hash, Login may use 50 ms of CPU time, so the caller must queue the calls. It must queue all of them, including
+// those with a cached password. If correct passwords skipped the queue, a client could test passwords at any rate by
+// canceling every login that has to wait.
 func (s *Service) Login(state *auth.State, name, password string) (string, error) {
 	if !state.Enabled() {
 		return "", ErrNotEnabled
@@ -45,11 +47,12 @@ func (s *Service) Login(state *auth.State, name, password string) (string, error
 	return s.issue(state, u)
 }
 
-// checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct
-// password is hashed only once: etcd's clients log in for every stream, and all at once after an outage.
+// checkPassword verifies a user's password. Every failure costs one bcrypt hash, so that the timing does not reveal
+// which users exist. A correct password is cached after the first hash, because etcd clients log in for every stream,
+// and all log in at once after an outage.
 func (s *Service) checkPassword(u *auth.User, password string) error {
 	if u == nil || u.Hash == "" {
-		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters
+		_ = s.compare(s.placeholderHash(), []byte(password)) // only the duration matters
 		return ErrFailed
 	}
 

@@ -10,19 +10,22 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// The bounds of a simple token follow from the longest name of a user.
+// The limits for a simple token are derived from the maximum length of a user name.
 const (
-	// maxSimpleBytes: JSON has up to 6 bytes for a byte of the name, which are 8 in base64. The rest is below 256.
+	// maxSimpleBytes is the maximum token length. Each byte of the name takes up to 6 bytes in JSON, and so 8 in
+	// base64. The rest of the token takes less than 256 bytes.
 	maxSimpleBytes = 8*limit.NameBytes + 256
-	// maxSimpleBrackets bounds the nesting of the claims: they are one object, and a name may consist of brackets.
+	// maxSimpleBrackets limits the nesting depth of the claims. They are a single JSON object, but a user name may
+	// consist entirely of brackets.
 	maxSimpleBrackets = 1 + limit.NameBytes
 )
 
-// checkSignature returns nil if a token is signed with the right key, and otherwise ErrNewer or auth.ErrInvalidToken.
+// checkSignature returns nil if the token is signed with the correct key, and otherwise ErrNewer or
+// auth.ErrInvalidToken.
 //
-// It must precede the JWT library, which decodes a token into maps and lists before it verifies it. Any caller can send
-// a token, and 27 KB of nested lists take megabytes of stack. A bound on the length would not be enough, and would
-// refuse the large tokens of other issuers.
+// It must be called before the JWT library, which decodes a token into maps and lists before verifying it. Anyone can
+// send a token, and 27 KB of nested lists take megabytes of stack to decode. A length limit would not be enough, and
+// would reject the large tokens that other issuers create.
 func (s *Service) checkSignature(state *auth.State, token string) error {
 	parts := strings.SplitN(token, ".", 3) // header, claims, signature
 	tooLong := s.signer.simple && len(token) > maxSimpleBytes
@@ -49,8 +52,8 @@ func (s *Service) checkSignature(state *auth.State, token string) error {
 	return nil
 }
 
-// simpleKeyFor returns the key for the unverified claims of a simple token. It decodes only the two that select the
-// key. The decoder skips all others without recursion.
+// simpleKeyFor returns the verification key for a simple token, based on its unverified claims. It decodes only the two
+// claims that select the key. The JSON decoder skips all other claims without recursion.
 func (s *Service) simpleKeyFor(state *auth.State, encodedClaims string) (any, error) {
 	text, err := base64.RawURLEncoding.DecodeString(encodedClaims)
 	brackets := bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("["))

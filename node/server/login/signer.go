@@ -12,10 +12,10 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// defaultTTL is the life of both kinds of tokens, as in etcd.
+// defaultTTL is the default lifetime for both kinds of token, as in etcd.
 const defaultTTL = 5 * time.Minute
 
-// signer says how tokens are signed.
+// signer holds the method, lifetime and keys for signing and verifying tokens, as configured with --auth-token.
 type signer struct {
 	simple          bool
 	method          jwt.SigningMethod
@@ -104,7 +104,8 @@ func parseKeys[A, B any](
 	return nil
 }
 
-// checkKeys signs and verifies once, so that unsuitable keys stop the start and not the first login.
+// checkKeys signs and verifies a test message, so that unsuitable keys are detected at startup instead of at the first
+// login.
 func (s *signer) checkKeys() error {
 	if s.public == nil {
 		return errors.New("the key is missing: set priv-key to a file that contains it")

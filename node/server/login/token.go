@@ -10,11 +10,11 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// ErrNewer means that a token may belong to a later state than the given one. It may be valid once this member has
-// caught up.
+// ErrNewer means that a token may have been issued in a later auth state than this member has. It may become valid once
+// the member has caught up.
 var ErrNewer = errors.New("the token is newer than this member's state")
 
-// holder says whose token it is.
+// holder holds the JWT claims that identify a token's user.
 type holder struct {
 	User     string `json:"username"`
 	Revision uint64 `json:"revision"`
@@ -26,14 +26,14 @@ type payload struct {
 	jwt.RegisteredClaims
 }
 
-// claims are what a verified token proves.
+// claims holds what a verified token proves: who the caller is, and until when.
 type claims struct {
 	caller  auth.Caller
 	expires time.Time
 }
 
-// simpleKey returns the key of a user's simple tokens. The password hash alone is not enough: etcd's snapshots contain
-// it.
+// simpleKey returns the signing key for a user's simple tokens. The password hash alone would not be secret enough,
+// because snapshots in etcd's format contain it.
 func simpleKey(state *auth.State, u *auth.User) []byte { return []byte(state.TokenKey() + u.Hash) }
 
 func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
@@ -46,12 +46,12 @@ func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
 	}
 
 	p := payload{holder: holder{User: u.Name, Revision: u.Number}}
-	p.ExpiresAt = jwt.NewNumericDate(s.now().Add(s.signer.ttl + time.Second - 1)) // rounded up to whole seconds
+	p.ExpiresAt = jwt.NewNumericDate(s.now().Add(s.signer.ttl + time.Second - 1)) // round up to whole seconds
 	return jwt.NewWithClaims(s.signer.method, p).SignedString(key)
 }
 
-// Verify returns the caller that a token proves. auth.State.RightsOf decides whether that user still exists. With an
-// error, ErrNewer or auth.ErrInvalidToken, the caller is auth.InvalidCaller.
+// Verify checks a token and returns its caller. Use auth.State.RightsOf to check that this user still exists. On
+// failure, it returns auth.InvalidCaller together with ErrNewer or auth.ErrInvalidToken.
 func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 	key, now := sha256.Sum256([]byte(token)), s.now()
 	c, ok := s.tokens.get(key)
@@ -70,7 +70,7 @@ func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 	return c.caller, nil
 }
 
-// Extend extends a simple token that Verify has accepted, unless it has expired.
+// Extend extends the lifetime of a simple token that Verify has accepted, unless the token has already expired.
 func (s *Service) Extend(token string) {
 	if !s.signer.simple {
 		return
@@ -105,7 +105,7 @@ func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	return claims{caller: auth.Caller{Name: u.Name, Number: u.Number}, expires: p.ExpiresAt.Time}, nil
 }
 
-// keyFor returns the key that verifies a token. The holder is not verified yet.
+// keyFor returns the key for verifying a token whose claims, h, have not been verified yet.
 func (s *Service) keyFor(state *auth.State, h holder) (any, error) {
 	u := state.User(h.User)
 	switch {
@@ -115,7 +115,7 @@ func (s *Service) keyFor(state *auth.State, h holder) (any, error) {
 		return nil, auth.ErrInvalidToken
 	case !s.signer.simple:
 		return s.signer.public, nil
-	case !state.Enabled(): // auth.Enable sets the token key without a new revision
+	case !state.Enabled(): // auth.Enable sets the token key without incrementing the revision
 		return nil, ErrNewer
 	case state.TokenKey() == "" || u.Hash == "":
 		return nil, auth.ErrInvalidToken

@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// allocatedBy returns how many bytes of the heap f allocates.
+// allocatedBy returns how many heap bytes f allocates.
 func allocatedBy(f func()) int {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -22,8 +22,8 @@ func allocatedBy(f func()) int {
 	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
-// TestForgedTokenCostsLittleMemory: without a valid signature, a token costs a few copies of itself, whatever its JSON
-// would become.
+// TestForgedTokenCostsLittleMemory checks that rejecting a token with an invalid signature allocates only a few copies
+// of the token, however large its JSON would be once decoded.
 func TestForgedTokenCostsLittleMemory(t *testing.T) {
 	const copies, fixedBytes = 4, 48 << 10
 	part := func(fields string) string { return base64.RawURLEncoding.EncodeToString([]byte("{"+fields+"}")) + "." }
@@ -61,7 +61,7 @@ func TestForgedTokenCostsLittleMemory(t *testing.T) {
 }
 
 func TestSimpleTokenOfLongestName(t *testing.T) {
-	for _, letter := range []string{"<", "[", "{"} { // JSON has six bytes for the first
+	for _, letter := range []string{"<", "[", "{"} { // "<" is escaped as six bytes in JSON
 		f := newFixture("simple")
 		name := strings.Repeat(letter, limit.NameBytes)
 		f.change(auth.Change{Op: auth.AddUser, User: name, Hash: f.state.User("u").Hash})
@@ -72,7 +72,7 @@ func TestSimpleTokenOfLongestName(t *testing.T) {
 	}
 }
 
-// TestLargeTokenOfAnotherIssuer: an issuer may add any headers and claims, as with etcd.
+// TestLargeTokenOfAnotherIssuer checks that an external issuer may add any headers and claims, as with etcd.
 func TestLargeTokenOfAnotherIssuer(t *testing.T) {
 	key := ecKey()
 	_, public := keyOptions(t, key)
