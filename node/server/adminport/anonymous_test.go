@@ -41,7 +41,7 @@ func TestAnonymousCallsAreAuditedAtBoundedRate(t *testing.T) {
 				postTo(h, url, "")
 			}
 			if lines != want {
-				t.Errorf("%s: %d lines, want %d", url, lines, want)
+				t.Errorf("%d calls to %s logged %d lines, want %d", calls, url, lines, want)
 			}
 		}
 	})
@@ -54,7 +54,7 @@ func TestLargeRequestNeedsCertificate(t *testing.T) {
 	for url, accepted := range map[string]bool{"http://10.0.0.1/": false, "https://10.0.0.1/": true} {
 		postTo(Protect(read, nil, logr.Discard()), url, strings.Repeat("{},", 100_000))
 		if (err == nil) != accepted {
-			t.Errorf("read a large body at %s: got %v, want accepted: %v", url, err, accepted)
+			t.Errorf("reading a large body at %s: error = %v, want success = %v", url, err, accepted)
 		}
 	}
 }

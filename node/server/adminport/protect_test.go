@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/json"
+	"fmt"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -52,9 +53,19 @@ func TestProtect(t *testing.T) {
 		}
 
 		Protect(admin.NewHandler(member), []string{"member.example"}, log).ServeHTTP(w, r)
-		if w.Code != c.code || len(lines) != 1 || !strings.Contains(lines[0], c.audit) ||
-			len(lines[0]) > 2*maxAuditBytes {
-			t.Errorf("%s %.40s: status %d, log %q", c.method, c.url, w.Code, lines)
+		call := fmt.Sprintf("%s %.40s", c.method, c.url)
+		if w.Code != c.code {
+			t.Errorf("%s: status = %d, want %d", call, w.Code, c.code)
+		}
+		if len(lines) != 1 {
+			t.Errorf("%s: log = %q, want one line", call, lines)
+			continue
+		}
+		if !strings.Contains(lines[0], c.audit) {
+			t.Errorf("%s: audit line = %s, want it to contain %s", call, lines[0], c.audit)
+		}
+		if len(lines[0]) > 2*maxAuditBytes {
+			t.Errorf("%s: the audit line has %d bytes, want at most %d", call, len(lines[0]), 2*maxAuditBytes)
 		}
 	}
 }
@@ -73,6 +84,6 @@ func TestAuditLineHasNoPasswordHash(t *testing.T) {
 	Protect(admin.NewHandler(UnusableMember{}), nil, log).ServeHTTP(httptest.NewRecorder(), request)
 
 	if !strings.Contains(logged, "bank") || strings.Contains(logged, "secret") {
-		t.Errorf("the log has %s", logged)
+		t.Errorf("log = %s, want the user name but no password hash", logged)
 	}
 }

@@ -20,7 +20,7 @@ func TestCreateChecksHosts(t *testing.T) {
 	} {
 		err := Create(filepath.Join(t.TempDir(), "certs"), "test", []string{host}, time.Now(), time.Hour)
 		if (err == nil) != valid {
-			t.Errorf("host %q: error %v, want valid = %v", host, err, valid)
+			t.Errorf("Create with host %q: error = %v, want valid = %v", host, err, valid)
 		}
 	}
 }

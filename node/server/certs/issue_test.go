@@ -46,9 +46,9 @@ func TestIssueChecksTheCAs(t *testing.T) {
 			case c.want == "":
 				check(err)
 			case err == nil || !strings.Contains(err.Error(), c.want):
-				t.Errorf("error %v, want %q", err, c.want)
+				t.Errorf("Issue: error = %v, want it to contain %q", err, c.want)
 			case len(must(os.ReadDir(parent))) > 0:
-				t.Error("the failure has left files")
+				t.Error("Issue failed but left files behind")
 			}
 		})
 	}
@@ -67,7 +67,7 @@ func TestIssueCopiesNoKeyOfCA(t *testing.T) {
 
 	trusted := must(os.ReadFile(Options{Dir: filepath.Join(dir, DirMember)}.Files(Peer).CA))
 	if !bytes.Equal(trusted, certificate) {
-		t.Errorf("the member gets more than the CA's certificate:\n%s", trusted)
+		t.Errorf("the member's CA file is:\n%s\nwant only the CA's certificate", trusted)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestHostsAreNamesOrAddresses(t *testing.T) {
 		"-":             false,
 	} {
 		if err := checkRequest(filepath.Join(t.TempDir(), "new"), []string{host}, time.Hour); (err == nil) != valid {
-			t.Errorf("%q: the error is %v, want valid=%v", host, err, valid)
+			t.Errorf("checkRequest with host %q: error = %v, want valid = %v", host, err, valid)
 		}
 	}
 }

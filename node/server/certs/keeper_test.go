@@ -74,7 +74,7 @@ func (f *fixture) update(name, text string) {
 func (f *fixture) wantLogged(text string, want int) {
 	f.t.Helper()
 	if all := strings.Join(f.lines, "\n"); strings.Count(all, text) != want {
-		f.t.Errorf("want %q %d times in the log:\n%s", text, want, all)
+		f.t.Errorf("the log contains %q %d times, want %d:\n%s", text, strings.Count(all, text), want, all)
 	}
 }
 
@@ -167,8 +167,8 @@ func TestModes(t *testing.T) {
 			got = append(got, err == nil)
 		}
 
-		if !slices.Equal(got, []bool{c.plain, c.anonymous, c.certified}) {
-			t.Errorf("%+v: accepted %v", c, got)
+		if want := []bool{c.plain, c.anonymous, c.certified}; !slices.Equal(got, want) {
+			t.Errorf("%s port in mode %q accepts [plain anonymous certified] = %v, want %v", c.port, c.mode, got, want)
 		}
 	}
 }
@@ -185,15 +185,17 @@ func TestSingleFiles(t *testing.T) {
 
 	for _, o.PlainMetrics = range []bool{false, true} {
 		check(f.load(o))
-		_, err := f.connect(Metrics, nil)
-		if (err == nil) != o.PlainMetrics || f.MayMonitor(&tls.ConnectionState{}) != o.PlainMetrics {
-			t.Errorf("PlainMetrics is %v: %v", o.PlainMetrics, err)
+		if _, err := f.connect(Metrics, nil); (err == nil) != o.PlainMetrics {
+			t.Errorf("plain-text scrape: error = %v, want success = %v", err, o.PlainMetrics)
+		}
+		if got := f.MayMonitor(&tls.ConnectionState{}); got != o.PlainMetrics {
+			t.Errorf("MayMonitor without a certificate = %v, want %v", got, o.PlainMetrics)
 		}
 	}
 
 	must(f.connect(Admin, other.as(DirOperator)))
 	if _, err := f.connect(Admin, f.as(DirOperator)); err == nil {
-		t.Error("the admin port trusts the peer's CAs beside its own")
+		t.Error("the admin port accepted a certificate from the peer CA, want it to trust only its own CA")
 	}
 
 	old := f.as(DirClient)
@@ -228,8 +230,8 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 	} {
 		f.update(step.file, step.text)
 		for name, c := range open {
-			if isOpen(c) == slices.Contains(step.closes, name) {
-				t.Errorf("step %d: the connection of the %s is open: %v", i, name, isOpen(c))
+			if want := !slices.Contains(step.closes, name); isOpen(c) != want {
+				t.Errorf("step %d: connection of the %s: open = %v, want %v", i, name, isOpen(c), want)
 			}
 			if !isOpen(c) {
 				delete(open, name)
@@ -254,7 +256,7 @@ func TestReloadWaitsForWriter(t *testing.T) {
 		t.Error("the reload closed the connection of a client whose CA is in the second half of the bundle")
 	}
 	if _, err := f.connect(Client, other.as(DirClient)); err != nil {
-		t.Errorf("the reload did not load the complete bundle: %v", err)
+		t.Errorf("client of the first CA in the bundle: error = %v, want nil", err)
 	}
 }
 
@@ -266,7 +268,7 @@ func TestStartWaitsForWriter(t *testing.T) {
 
 	finishWrite := sync.OnceFunc(func() { check(os.WriteFile(f.path(pki.FileClientCA), []byte(complete), 0o600)) })
 	if _, err := load(t.Context(), f.options, time.Now, during(finishWrite), f.log); err != nil {
-		t.Error(err)
+		t.Errorf("load while a file is being written: error = %v, want nil", err)
 	}
 }
 
@@ -282,8 +284,12 @@ func TestReloadReportsEndlessWriter(t *testing.T) {
 	})
 	f.update(pki.FileClientMode, "Allow")
 
-	if s := f.Status(); s.Digest != digest || !strings.Contains(s.Problem, "change continuously") {
-		t.Errorf("the status is %+v, want the digest %s and a problem", s, digest)
+	s := f.Status()
+	if s.Digest != digest {
+		t.Errorf("Digest = %s, want the previous digest %s", s.Digest, digest)
+	}
+	if want := "change continuously"; !strings.Contains(s.Problem, want) {
+		t.Errorf("Problem = %q, want it to contain %q", s.Problem, want)
 	}
 }
 
@@ -296,7 +302,7 @@ func TestReloadDuringHandshake(t *testing.T) {
 		return nil
 	}
 	if _, err := f.connect(Peer, slow); err == nil {
-		t.Error("accepted")
+		t.Error("the handshake succeeded although its CA was removed in the meantime, want an error")
 	}
 	f.wantLogged("no valid member CA", 1)
 }
@@ -321,7 +327,7 @@ func TestDialPeerVerifies(t *testing.T) {
 
 		c, err := f.DialPeer(t.Context(), new(net.Dialer).DialContext, l.Addr().String())
 		if (err == nil) != (name == "member") {
-			t.Errorf("DialPeer to %q returns %v, want success only for a member", name, err)
+			t.Errorf("DialPeer to %q: error = %v, want success only for a member", name, err)
 		}
 		if err == nil {
 			c.Close()
@@ -335,7 +341,7 @@ func TestUnusableFiles(t *testing.T) {
 	f := newFixture(t)
 	f.update(pki.FileClientMode, "Require")
 	digest := f.Status().Digest
-	for i, c := range []struct{ file, text, says string }{
+	for i, c := range []struct{ file, text, want string }{
 		{pki.FileMemberCert, "garbage", "no certificate found"},
 		{pki.FileServerKey, f.read(pki.FileMemberKey), "does not match"},
 		{pki.FileClientCA, "", "no certificate found"},
@@ -348,26 +354,35 @@ func TestUnusableFiles(t *testing.T) {
 		f.Reload(f.t.Context())
 		_, err := load(t.Context(), f.options, time.Now, f.settle, f.log)
 		s := f.Status()
-		if s.Digest != digest || s.Problem != fmt.Sprint(err) || !strings.Contains(s.Problem, c.says) ||
-			!strings.Contains(s.Problem, f.path(c.file)) {
-			t.Errorf("%s: %+v; at a start: %v", c.file, s, err)
+		if s.Digest != digest {
+			t.Errorf("bad %s: Digest = %s, want the previous digest %s", c.file, s.Digest, digest)
+		}
+		if s.Problem != fmt.Sprint(err) {
+			t.Errorf("bad %s: Problem = %q, want the error from load, %v", c.file, s.Problem, err)
+		}
+		if !strings.Contains(s.Problem, c.want) || !strings.Contains(s.Problem, f.path(c.file)) {
+			t.Errorf("bad %s: Problem = %q, want it to contain the file's path and %q", c.file, s.Problem, c.want)
 		}
 
 		f.wantLogged("cannot reload", i+1)
 		must(f.connect(Client, f.as(DirClient)))
 		f.update(c.file, good)
 		if f.Status().Problem != "" {
-			t.Errorf("%s is restored: %+v", c.file, f.Status())
+			t.Errorf("after restoring %s: Problem = %q, want none", c.file, f.Status().Problem)
 		}
 	}
+}
 
-	for says, files := range map[string]Files{
+// TestUnusablePeerFileErrorHasFlag checks that the error for an individual file mentions that file's flag.
+func TestUnusablePeerFileErrorHasFlag(t *testing.T) {
+	f := newFixture(t)
+	for want, files := range map[string]Files{
 		"does not identify a member": f.options.Files(Client),
 		"not a regular file":         {Cert: f.dir},
 	} {
 		err := f.load(Options{Peer: files})
-		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), says) {
-			t.Errorf("%v, want %q", err, says)
+		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), want) {
+			t.Errorf("load: error = %v, want it to contain --peer-cert-file and %q", err, want)
 		}
 	}
 }
@@ -388,8 +403,11 @@ func TestPlainClients(t *testing.T) {
 		for _, c := range f.Status().PlainClients {
 			got += fmt.Sprintf("%s=%d ", c.Address, c.Connections)
 		}
-		if s := f.Stats(Client); got != want || s.Plain != 2 || s.Anonymous != 1 {
-			t.Errorf("listed %q, want %q; %+v", got, want, s)
+		if got != want {
+			t.Errorf("PlainClients = %q, want %q", got, want)
+		}
+		if s := f.Stats(Client); s.Plain != 2 || s.Anonymous != 1 {
+			t.Errorf("Stats has %d plain and %d anonymous connections, want 2 and 1", s.Plain, s.Anonymous)
 		}
 		f.clock = f.clock.Add(plainRetention + time.Second)
 	}
@@ -400,7 +418,7 @@ func TestPlainClients(t *testing.T) {
 
 	listed, kept := len(f.Status().PlainClients), len(f.mu.plainClosed)
 	if listed != maxPlainClients || kept != maxPlainClients {
-		t.Errorf("%d addresses are listed and %d kept", listed, kept)
+		t.Errorf("%d addresses are listed and %d are stored, want %d for both", listed, kept, maxPlainClients)
 	}
 }
 
@@ -416,7 +434,7 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	f.wantLogged("needs one of [spiffe://raftsman.dev/cluster/demo/member]", 2)
 	f.wantLogged(`"subject"="CN=operator"`, 2)
 	if n := f.Stats(Peer).FailedHandshakes; n != 6 {
-		t.Errorf("%d failures are counted", n)
+		t.Errorf("FailedHandshakes = %d, want 6", n)
 	}
 }
 
@@ -425,16 +443,19 @@ func TestCreate(t *testing.T) {
 	must(f.connect(Admin, must(OperatorConfig(CredentialFiles(filepath.Join(f.dir, DirOperator))))))
 	key := f.read(pki.FileMemberKey)
 	err := Create(f.dir, "demo", []string{"a"}, f.clock, time.Hour)
-	if !errors.Is(err, os.ErrExist) || f.read(pki.FileMemberKey) != key {
-		t.Errorf("over an existing set: %v", err)
+	if !errors.Is(err, os.ErrExist) {
+		t.Errorf("Create in an existing directory: error = %v, want os.ErrExist", err)
+	}
+	if f.read(pki.FileMemberKey) != key {
+		t.Error("Create in an existing directory overwrote the member's key")
 	}
 	if mode := must(os.Stat(f.path(pki.FileMemberKey))).Mode(); mode != 0o600 {
-		t.Errorf("a key has the mode %v", mode)
+		t.Errorf("mode of a key file = %v, want 0600", mode)
 	}
 
 	err = Create(f.dir+"2", "a/b", []string{"a"}, f.clock, time.Hour)
 	if !strings.Contains(fmt.Sprint(err), "--cluster") {
-		t.Errorf("a name with a slash: %v", err)
+		t.Errorf("Create with a slash in the cluster name: error = %v, want it to mention --cluster", err)
 	}
 }
 
@@ -479,7 +500,7 @@ func TestFallbackCertificate(t *testing.T) {
 
 	f.update(pki.FileFallbackCert, "")
 	if got := presented(Client, "localhost"); got != "own" {
-		t.Errorf("the port presents %q after the fallback was removed", got)
+		t.Errorf("after the fallback was removed, the port presents %q, want \"own\"", got)
 	}
 }
 
@@ -490,14 +511,14 @@ func TestWarningBeforeExpiry(t *testing.T) {
 	f.clock = f.clock.Add(40 * time.Minute)
 	f.Reload(f.t.Context())
 	if warning := f.Status().Expiring; warning != "" {
-		t.Errorf("after two thirds of the lifetime: %s", warning)
+		t.Errorf("Expiring after two thirds of the lifetime = %q, want no warning", warning)
 	}
 
 	f.clock = f.clock.Add(15 * time.Minute)
 	f.Reload(f.t.Context())
 	f.Reload(f.t.Context())
 	if f.Status().Expiring == "" {
-		t.Error("no warning five minutes before the expiry")
+		t.Error("Expiring is empty five minutes before the expiry, want a warning")
 	}
 	f.wantLogged("needs to be renewed", 1)
 }

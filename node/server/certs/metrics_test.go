@@ -34,17 +34,17 @@ func TestTLSMetricsFollowFiles(t *testing.T) {
 		t.Helper()
 		got := metricstest.Scrape(t, r)
 		if got["raftsman_tls_reload_failed"] != reloadFailed {
-			t.Errorf("raftsman_tls_reload_failed is not %v: %v", reloadFailed, got)
+			t.Errorf("raftsman_tls_reload_failed = %v, want %v", got["raftsman_tls_reload_failed"], reloadFailed)
 		}
 
 		for kind, lifetime := range map[string]time.Duration{"certificate": time.Hour, "ca": certs.CALifetime} {
 			name := "raftsman_tls_" + kind + "_expiry_timestamp_seconds"
 			peer := name + `{port="peer"}`
 			if want := float64(now.Add(lifetime).Unix()); got[peer] != want {
-				t.Errorf("%s of the peer port is %v, want %v", name, got[peer], want)
+				t.Errorf("%s = %v, want %v", peer, got[peer], want)
 			}
 			if _, exists := got[name+`{port="client"}`]; exists {
-				t.Errorf("the client port has no certificate, but %s", name)
+				t.Errorf("%s has a series for the client port, want none without a certificate", name)
 			}
 		}
 	}

@@ -29,11 +29,11 @@ func TestRenewedCAKeepsConnections(t *testing.T) {
 	renewed := must(x509.CreateCertificate(rand.Reader, pair.Leaf, pair.Leaf, pair.Leaf.PublicKey, pair.PrivateKey))
 	f.update(pki.FileClientCA, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: renewed})))
 	if !isOpen(c) {
-		t.Error("the renewal of the CA has closed the connection")
+		t.Error("renewing the CA closed the connection, want it to stay open")
 	}
 
 	f.update(pki.FileClientCA, string(must(pki.NewCA("company", f.clock, time.Hour)).Cert))
 	if isOpen(c) {
-		t.Error("another CA with the same name keeps the connection open")
+		t.Error("the connection stayed open after its CA was replaced by one with a new key, want it closed")
 	}
 }

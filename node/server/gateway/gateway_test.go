@@ -51,7 +51,7 @@ func (callerEcho) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, e
 	md, _ := metadata.FromIncomingContext(ctx)
 	out, _ := metadata.FromOutgoingContext(ctx)
 	if len(out) != 0 {
-		return nil, errors.New("the caller's metadata would go on to other members")
+		return nil, errors.New("the context has outgoing metadata, which would be forwarded to other members")
 	}
 
 	caller := fmt.Sprintf("%s %q %v", name, md.Get("authorization"), p.Addr)
@@ -148,8 +148,11 @@ func TestCallerIdentity(t *testing.T) {
 		err = json.NewDecoder(resp.Body).Decode(&response)
 		resp.Body.Close()
 		c.CloseIdleConnections()
-		if got := string(response.PrevKV.Key); err != nil || !strings.HasPrefix(got, name+` ["token"] 127.0.0.1:`) {
-			t.Errorf("called by %s, the service sees %s (%v)", name, got, err)
+		if err != nil {
+			t.Errorf("%s: decode the response: %v", name, err)
+		}
+		if got, want := string(response.PrevKV.Key), name+` ["token"] 127.0.0.1:`; !strings.HasPrefix(got, want) {
+			t.Errorf("the service sees the caller %q, want the prefix %q", got, want)
 		}
 	}
 }
@@ -217,12 +220,12 @@ func TestCalls(t *testing.T) {
 	c := inProcessConn{server}
 	_, err := pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{})
 	if status.Code(err) != codes.InvalidArgument || status.Convert(err).Message() != "etcdserver: key is not provided" {
-		t.Errorf("an error of the service: %v", err)
+		t.Errorf("Put without a key: error = %v, want %v", err, rpctypes.ErrGRPCEmptyKey)
 	}
 
 	_, err = pb.NewLeaseClient(c).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{})
 	if status.Code(err) != codes.Unimplemented {
-		t.Errorf("an unknown service: %v", err)
+		t.Errorf("call to an unknown service: error = %v, want code Unimplemented", err)
 	}
 
 	watch := func(ctx context.Context) pb.Watch_WatchClient {
@@ -232,7 +235,7 @@ func TestCalls(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := w.Recv(); err != nil || r.WatchId != 1 {
-			t.Fatalf("the first answer: %v, %v", r, err)
+			t.Fatalf("first watch response = %v, %v; want watch ID 1", r, err)
 		}
 		return w
 	}
@@ -241,18 +244,18 @@ func TestCalls(t *testing.T) {
 	canceled := watch(ctx)
 	cancel()
 	if _, err := canceled.Recv(); status.Code(err) != codes.Canceled {
-		t.Errorf("after its client has gone: %v", err)
+		t.Errorf("Recv after cancellation: error = %v, want code Canceled", err)
 	}
 
 	ended := watch(t.Context())
 	server.Stop()
 	if _, err := ended.Recv(); status.Code(err) != codes.Unavailable {
-		t.Errorf("after the server has stopped: %v", err)
+		t.Errorf("Recv after the server stopped: error = %v, want code Unavailable", err)
 	}
 
 	_, err = pb.NewKVClient(c).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 	if status.Code(err) != codes.Unavailable {
-		t.Errorf("on a server that has stopped: %v", err)
+		t.Errorf("Put on a stopped server: error = %v, want code Unavailable", err)
 	}
 }
 
@@ -300,7 +303,7 @@ func TestSplit(t *testing.T) {
 
 		got := make([]byte, len(x.begins))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != x.begins {
-			t.Errorf("%q arrives as %q, %v", x.begins, got, err)
+			t.Errorf("the server read %q (error %v), want %q", got, err, x.begins)
 		}
 
 		_, _ = client.Close(), server.Close()
@@ -318,7 +321,7 @@ func TestSplitClosesConnections(t *testing.T) {
 	defer silent.Close()
 
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("a client that sends nothing: %v", err)
+		t.Errorf("Read by a silent client: error = %v, want io.EOF", err)
 	}
 
 	s, address := newSplitter(t, testTimeout)
@@ -335,10 +338,10 @@ func TestSplitClosesConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := waiting.Read(make([]byte, 1)); err == nil {
-		t.Error("a client that was not accepted is still connected")
+		t.Error("Read by a client that was never accepted succeeded, want the connection to be closed")
 	}
 	if _, err := s.HTTP().Accept(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("accept after the port was closed: %v", err)
+		t.Errorf("Accept after Close: error = %v, want net.ErrClosed", err)
 	}
 }
 
@@ -351,7 +354,7 @@ func TestRefusalBeforeTheRequest(t *testing.T) {
 	client := pb.NewMaintenanceClient(inProcessConn{refuse})
 
 	if _, err := client.Status(t.Context(), &pb.StatusRequest{}); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a call with one response: %v", err)
+		t.Errorf("unary call: error = %v, want code PermissionDenied", err)
 	}
 
 	stream, err := client.Snapshot(t.Context(), &pb.SnapshotRequest{})
@@ -359,6 +362,6 @@ func TestRefusalBeforeTheRequest(t *testing.T) {
 		_, err = stream.Recv()
 	}
 	if status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a stream of responses: %v", err)
+		t.Errorf("streaming call: error = %v, want code PermissionDenied", err)
 	}
 }

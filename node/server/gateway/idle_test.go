@@ -76,7 +76,7 @@ func TestClosedConnectionIsFreed(t *testing.T) {
 		runtime.GC()
 		runtime.GC() // sync.Pool contents survive one collection
 		if marker.Value() != nil {
-			t.Error("the server still holds the connection")
+			t.Error("the server still references the closed connection, want it to be garbage collected")
 		}
 	})
 }
@@ -92,7 +92,7 @@ func TestOnlyIdleConnectionsAreClosed(t *testing.T) {
 
 				<-time.After(2 * testIdleTimeout)
 				if closed := conn.Err() != nil; closed != want {
-					t.Errorf("%s, HTTP/2 %v: closed is %v, want %v", path, useHTTP2, closed, want)
+					t.Errorf("%s, useHTTP2=%v: closed = %v, want %v", path, useHTTP2, closed, want)
 				}
 			})
 		}

@@ -43,6 +43,6 @@ func TestUnreadPage(t *testing.T) {
 	}
 
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("got %v, want a write that exceeds its deadline", err)
+		t.Errorf("Write to a client that does not read: error = %v, want os.ErrDeadlineExceeded", err)
 	}
 }

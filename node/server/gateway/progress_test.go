@@ -37,7 +37,7 @@ func TestMessageIsOneChunk(t *testing.T) {
 
 	var size int
 	if _, err := fmt.Fscanf(wire, "%x", &size); err != nil || size != len(message) {
-		t.Errorf("the first chunk has %d of %d bytes: %v", size, len(message), err)
+		t.Errorf("size of the first chunk = %d (error %v), want %d", size, err, len(message))
 	}
 }
 
@@ -61,9 +61,11 @@ func TestSlowReader(t *testing.T) {
 		_ = c.SetWriteDeadline(began.Add(testTimeout))
 		_, err := c.Write(make([]byte, 2*partsRead*progressBytes))
 
-		want := partsRead*pause + testTimeout
-		if took := time.Since(began); took != want || !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("the write has ended after %v with %v, want a timeout after %v", took, err, want)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("Write: error = %v, want os.ErrDeadlineExceeded", err)
+		}
+		if took, want := time.Since(began), partsRead*pause+testTimeout; took != want {
+			t.Errorf("Write took %v, want %v", took, want)
 		}
 	})
 }

@@ -75,7 +75,7 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := second.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the connection that was idle for the longest time is still open: %v", err)
+		t.Errorf("Read on the longest-idle connection: error = %v, want io.EOF", err)
 	}
 	sendByte(t, first, firstServer)
 	sendByte(t, third, thirdServer)
@@ -83,7 +83,7 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	l.slots.mu.Lock()
 	defer l.slots.mu.Unlock()
 	if n := len(l.slots.mu.trusted); n != 3 {
-		t.Errorf("%d connections are open, the bound is 3", n)
+		t.Errorf("%d connections are open, want 3", n)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 	sendByte(t, client, server)
 	select {
 	case <-accepted:
-		t.Fatal("a connection beyond the bound is served")
+		t.Fatal("Accept returned a connection beyond the limit, want it to wait")
 	case <-time.After(20 * time.Millisecond):
 	}
 
@@ -120,7 +120,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 		defer c.Close()
 		sendByte(t, late, c)
 	case <-time.After(testTimeout):
-		t.Fatal("a slot was freed and the connection that waits for it is not served")
+		t.Fatal("Accept did not return the waiting connection after a slot was freed")
 	}
 }
 
@@ -142,16 +142,16 @@ func TestCloseEndsWait(t *testing.T) {
 	select {
 	case err := <-failed:
 		if !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept fails with %v", err)
+			t.Errorf("Accept after Close: error = %v, want net.ErrClosed", err)
 		}
 	case <-time.After(testTimeout):
-		t.Fatal("accept waits for a slot on a closed listener")
+		t.Fatal("Accept is still blocked after Close")
 	}
 
 	if err := late.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := late.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the connection that waited is still open: %v", err)
+		t.Errorf("Read on the waiting connection: error = %v, want the connection to be closed", err)
 	}
 }

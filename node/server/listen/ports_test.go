@@ -17,12 +17,15 @@ func TestDivideDescriptors(t *testing.T) {
 		}
 		client := d.Client + d.Client/4
 		sum := client + d.Peer + d.Metrics + d.Admin + d.Store + internalDescriptors
-		if sum > int(limit) || min(d.Client, d.Peer, d.Metrics, d.Admin, d.Store) < 8 {
-			t.Errorf("%d descriptors are divided into %+v", limit, d)
+		if sum > int(limit) {
+			t.Errorf("divide(%d) = %+v, which needs %d descriptors; want at most the limit", limit, d, sum)
+		}
+		if min(d.Client, d.Peer, d.Metrics, d.Admin, d.Store) < 8 {
+			t.Errorf("divide(%d) = %+v, want at least 8 for every field", limit, d)
 		}
 	}
 	if _, err := divide(minDescriptors - 1); err == nil || !strings.Contains(err.Error(), "ulimit") {
-		t.Errorf("a limit that is too low is answered with %v", err)
+		t.Errorf("divide below the minimum: error = %v, want it to mention ulimit", err)
 	}
 }
 
@@ -35,7 +38,7 @@ func TestAdviceFitsTheBindError(t *testing.T) {
 
 		_, err := OpenPorts(bind, Addresses{Client: []string{"192.0.2.1:2379"}}, Handshakes{}, Descriptors{}, 1)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("after %q, the error is %v, want %q", cause, err, want)
+			t.Errorf("OpenPorts after %q: error = %v, want it to contain %q", cause, err, want)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 
 	mustListenUnix(t, "socket")
 	if info, err := os.Stat("socket"); err != nil || info.Mode().Perm() != 0o660 {
-		t.Errorf("the socket is %v, %v; want the mode 0660", info, err)
+		t.Errorf("Stat of the new socket = %v, %v; want mode 0660", info, err)
 	}
 
 	if err := os.WriteFile("file", nil, 0o600); err != nil {
@@ -32,7 +32,7 @@ func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 	}
 	for _, path := range []string{"socket", "file"} {
 		if _, err := System(0o660)(UnixPrefix + path); err == nil {
-			t.Errorf("the %s was replaced", path)
+			t.Errorf("listening on the existing %s succeeded, want an error", path)
 		}
 	}
 }
@@ -54,6 +54,6 @@ func TestUnixClientCannotChooseItsAddress(t *testing.T) {
 	defer accepted.Close()
 
 	if got := accepted.RemoteAddr().String(); got != "unix:0" {
-		t.Errorf("the client has the address %s", got)
+		t.Errorf("RemoteAddr = %s, want unix:0", got)
 	}
 }

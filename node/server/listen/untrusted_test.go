@@ -50,7 +50,7 @@ func finish(t *testing.T, c net.Conn) net.Conn {
 	t.Helper()
 	_, _ = io.WriteString(c, "\n") // the read below reports any failure
 	if _, err := c.Read(make([]byte, 1)); err != nil {
-		t.Fatalf("the connection is not served: %v", err)
+		t.Fatalf("Read after the handshake: error = %v, want the connection to be served", err)
 	}
 	return c
 }
@@ -58,7 +58,7 @@ func finish(t *testing.T, c net.Conn) net.Conn {
 func wantClosed(t *testing.T, c net.Conn) {
 	t.Helper()
 	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatal("the connection is still open")
+		t.Fatal("the connection is still open, want it to be closed")
 	}
 }
 
@@ -85,8 +85,8 @@ func TestFloodDisplacesOnlyItself(t *testing.T) {
 // TestHandshakeLimits checks that a handshake is aborted when it times out, when it is too large, and when the listener
 // is closed.
 func TestHandshakeLimits(t *testing.T) {
-	wantClosed(t,
-		begin(t, echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond}), "127.0.0.1", "x"))
+	impatient := echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond})
+	wantClosed(t, begin(t, impatient, "127.0.0.1", "x"))
 
 	l := echoPort(t, Options{MaxConnections: 8})
 	slow := begin(t, l, "127.0.0.1", "x")

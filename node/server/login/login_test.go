@@ -72,8 +72,9 @@ func keyOptions(t *testing.T, key crypto.Signer) (private, public string) {
 		path := filepath.Join(t.TempDir(), "key")
 		return must(path, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
 	}
-	return ",priv-key=" + write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))), ",pub-key=" + write(
-		"PUBLIC KEY", must(x509.MarshalPKIXPublicKey(key.Public())))
+	private = ",priv-key=" + write("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key)))
+	public = ",pub-key=" + write("PUBLIC KEY", must(x509.MarshalPKIXPublicKey(key.Public())))
+	return private, public
 }
 
 func ecKey() crypto.Signer { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
@@ -91,23 +92,23 @@ func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 		f := newFixture("jwt,sign-method=" + method + private)
 		token := f.login()
 
-		f.change(auth.Change{Op: auth.AddUser, User: "v"}, auth.Change{Op: auth.AddRole, Role: "r"}, auth.Change{
-			Op:   auth.GrantRole,
-			User: "u",
-			Role: "r",
-		})
+		f.change(
+			auth.Change{Op: auth.AddUser, User: "v"},
+			auth.Change{Op: auth.AddRole, Role: "r"},
+			auth.Change{Op: auth.GrantRole, User: "u", Role: "r"},
+		)
 		if method != "HS512" {
 			f.start("jwt,sign-method=" + method + public)
 		}
 
 		f.clock = f.clock.Add(defaultTTL - time.Second)
 		if !f.accepts(token) {
-			t.Errorf("%s: the token is refused", method)
+			t.Errorf("%s: the token was rejected one second before its expiry, want it accepted", method)
 		}
 
 		f.clock = f.clock.Add(time.Second)
 		if f.accepts(token) {
-			t.Errorf("%s: the token has not expired", method)
+			t.Errorf("%s: the token was accepted at its expiry, want it rejected", method)
 		}
 	}
 }
@@ -123,16 +124,20 @@ func TestTokenEndsWithItsUser(t *testing.T) {
 		} {
 			f := newFixture(kind)
 			token, hash := f.login(), f.state.User("u").Hash
-			before := f.accepts(token)
+			if !f.accepts(token) {
+				t.Errorf("%s: a fresh token was rejected, want it accepted", kind)
+			}
+
 			for _, op := range ops {
 				f.change(auth.Change{Op: op, User: "u", Hash: hash, TokenKey: "k"})
 			}
+			if f.accepts(token) {
+				t.Errorf("%s: the cached token was accepted after %v, want it rejected", kind, ops)
+			}
 
-			cached := f.accepts(token)
 			f.start(kind)
-			if !before || cached || f.accepts(token) {
-				t.Errorf("%s, %v: accepted before %t, from the cache %t, elsewhere %t",
-					kind, ops, before, cached, f.accepts(token))
+			if f.accepts(token) {
+				t.Errorf("%s: another member accepted the token after %v, want it rejected", kind, ops)
 			}
 		}
 	}
@@ -143,8 +148,8 @@ func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
 	token := f.login()
 	for i, idle := range []time.Duration{defaultTTL - 1, defaultTTL - 1, defaultTTL} {
 		f.clock = f.clock.Add(idle)
-		if f.accepts(token) != (idle < defaultTTL) {
-			t.Fatalf("use %d, after %v: accepted %t", i, idle, f.accepts(token))
+		if got, want := f.accepts(token), idle < defaultTTL; got != want {
+			t.Fatalf("use %d, after %v without use: accepted = %t, want %t", i, idle, got, want)
 		}
 	}
 }
@@ -176,7 +181,7 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 		f.start("simple")
 		f.state = c.issuer
 		if _, err := f.Verify(c.verifier, f.login()); !errors.Is(err, c.err) {
-			t.Errorf("%s: %v, want %v", name, err, c.err)
+			t.Errorf("%s: Verify: error = %v, want %v", name, err, c.err)
 		}
 	}
 }
@@ -205,8 +210,8 @@ func TestForgedTokens(t *testing.T) {
 		"no signature":  sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
 		"empty":         "",
 	} {
-		if f.accepts(token) != (name == "valid") {
-			t.Errorf("%s: accepted %t", name, f.accepts(token))
+		if got, want := f.accepts(token), name == "valid"; got != want {
+			t.Errorf("%s: accepted = %t, want %t", name, got, want)
 		}
 	}
 }
@@ -224,20 +229,22 @@ func TestNumberOfHashes(t *testing.T) {
 		f.login()
 	}
 	if n := hashes.Swap(0); n != 1 {
-		t.Errorf("10 logins took %d hashes", n)
+		t.Errorf("10 logins took %d hashes, want 1", n)
 	}
 
 	for _, name := range []string{"u", "root", "unknown"} {
-		_, err := f.Login(f.state, name, "")
-		if !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
-			t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
+		if _, err := f.Login(f.state, name, ""); !errors.Is(err, ErrFailed) {
+			t.Errorf("Login as %s with a wrong password: error = %v, want ErrFailed", name, err)
+		}
+		if n := hashes.Swap(0); n != 1 {
+			t.Errorf("Login as %s with a wrong password took %d hashes, want 1", name, n)
 		}
 	}
 
 	// bcrypt must really hash against the placeholder, and not reject it as malformed.
 	err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil)
 	if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
-		t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)
+		t.Errorf("comparison with the placeholder hash: error = %v, want a mismatch", err)
 	}
 }
 
@@ -247,7 +254,7 @@ func TestCacheIsBounded(t *testing.T) {
 		c.put(digest{byte(i), byte(i >> 8)}, i)
 	}
 	if n := len(c.newer) + len(c.older); n > maxCached {
-		t.Fatalf("%d entries", n)
+		t.Fatalf("the cache has %d entries, want at most %d", n, maxCached)
 	}
 }
 
@@ -264,7 +271,7 @@ func TestInvalidSettings(t *testing.T) {
 		"one key pair":      {Token: "jwt,sign-method=ES256" + private + otherPublic},
 	} {
 		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v, want %q", cfg, err, want)
+			t.Errorf("New(%+v): error = %v, want it to contain %q", cfg, err, want)
 		}
 	}
 }

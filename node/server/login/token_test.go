@@ -51,9 +51,12 @@ func TestForgedTokenCostsLittleMemory(t *testing.T) {
 			} {
 				var accepted bool
 				allocated := allocatedBy(func() { accepted = f.accepts(token) })
-				if accepted || allocated > copies*len(token)+fixedBytes {
-					t.Errorf("%.6s, %.12s as the %s: accepted %t; %d bytes take %d",
-						kind, value, place, accepted, len(token), allocated)
+				if accepted {
+					t.Errorf("%.6s, %.12s as the %s: the forged token was accepted", kind, value, place)
+				}
+				if want := copies*len(token) + fixedBytes; allocated > want {
+					t.Errorf("%.6s, %.12s as the %s: allocated %d bytes, want at most %d",
+						kind, value, place, allocated, want)
 				}
 			}
 		}
@@ -67,7 +70,7 @@ func TestSimpleTokenOfLongestName(t *testing.T) {
 		f.change(auth.Change{Op: auth.AddUser, User: name, Hash: f.state.User("u").Hash})
 
 		if !f.accepts(must(f.Login(f.state, name, "p"))) {
-			t.Errorf("the token of the user %.8s... is refused", name)
+			t.Errorf("the token of user %.8s... was rejected, want it accepted", name)
 		}
 	}
 }
@@ -87,6 +90,6 @@ func TestLargeTokenOfAnotherIssuer(t *testing.T) {
 	token.Header["kid"] = "first"
 
 	if !f.accepts(must(token.SignedString(key))) {
-		t.Error("the token is refused")
+		t.Error("the token was rejected, want it accepted")
 	}
 }
