@@ -32,7 +32,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 		var request excerpt
 		response := &auditedResponse{ResponseWriter: w}
 		if err := checkBrowser(r, hosts); err != nil {
-			refuse(response, http.StatusForbidden, err.Error())
+			writeError(response, http.StatusForbidden, err.Error())
 		} else {
 			recorded := *r
 			recorded.Body = io.NopCloser(io.TeeReader(r.Body, &request))
@@ -62,7 +62,7 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 		isLoopback := !ok || local.IP.IsLoopback()
 
 		if err := checkBrowser(r, hosts); err != nil && isLoopback {
-			refuse(w, http.StatusForbidden, err.Error())
+			writeError(w, http.StatusForbidden, err.Error())
 			return
 		}
 		h.ServeHTTP(w, r)
@@ -74,7 +74,7 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isAnonymous(r) && isRequired() {
-			refuse(w, http.StatusForbidden, "this page requires a client certificate, or a member with "+otherwise)
+			writeError(w, http.StatusForbidden, "this page requires a client certificate, or a member with "+otherwise)
 			return
 		}
 		h.ServeHTTP(w, r)
@@ -82,7 +82,7 @@ func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string
 }
 
 // writeError responds with an admin.Error.
-func refuse(w http.ResponseWriter, status int, message string) {
+func writeError(w http.ResponseWriter, status int, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	// This fails only if the client has disconnected.
@@ -147,12 +147,12 @@ func (w *auditedResponse) Write(b []byte) (int, error) {
 }
 
 func (w *auditedResponse) result() string {
-	var refusal admin.Error
+	var rejection admin.Error
 	switch {
 	case w.failure == 0:
 		return "ok"
-	case json.Unmarshal(w.body, &refusal) == nil:
-		return refusal.Error()
+	case json.Unmarshal(w.body, &rejection) == nil:
+		return rejection.Error()
 	}
 	return http.StatusText(w.failure)
 }

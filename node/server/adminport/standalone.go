@@ -35,11 +35,11 @@ func Standalone(m Member, clientsUseTLS bool) http.Handler {
 
 		switch {
 		case err != nil:
-			refuse(w, http.StatusServiceUnavailable, "nothing was changed: "+err.Error())
+			writeError(w, http.StatusServiceUnavailable, "nothing was changed: "+err.Error())
 		case isAdministrator(r):
 			full.ServeHTTP(w, r)
 		default:
-			refuse(w, http.StatusForbidden, "the client port is protected, and this port has no TLS: "+
+			writeError(w, http.StatusForbidden, "the client port is protected, and this port has no TLS: "+
 				"use etcdctl as root, or give the member certificates for its peer port")
 		}
 	}
@@ -49,7 +49,7 @@ func Standalone(m Member, clientsUseTLS bool) http.Handler {
 	mux.HandleFunc("POST /v1/change", change)
 	mux.HandleFunc("POST /v1/transfer", change)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		refuse(w, http.StatusNotFound,
+		writeError(w, http.StatusNotFound,
 			"without --managed, this port serves only GET /v1/status, POST /v1/change and POST /v1/transfer")
 	})
 	return mux

@@ -20,7 +20,7 @@ const tlsHandshakeRecord = 0x16
 const firstReadBytes = 1024
 
 // plainTextResponse is the response to a plain-text HTTP request on a port that requires TLS.
-const plainTextRefusal = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n"
+const plainTextResponse = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n"
 
 // Handshake returns the listen.Handshake function for a port. The function's caller must set a deadline, and close the
 // connection on error. On the HTTP ports, a TLS connection is returned as a *tls.Conn.
@@ -69,7 +69,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	switch {
 	case !c.secure && !c.exempt && p.mode == pki.ModeRequire:
 		if c.port != Peer {
-			_, _ = io.WriteString(c, plainTextRefusal) // best effort
+			_, _ = io.WriteString(c, plainTextResponse) // best effort
 		}
 		return nil, errPlainText
 	case !c.secure:

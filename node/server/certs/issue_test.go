@@ -56,7 +56,7 @@ func TestIssueChecksTheCAs(t *testing.T) {
 
 // TestIssueDoesNotCopyCAKey checks that the CA's key is not copied if it is in the same file as the CA's certificate,
 // as some other tools store it.
-func TestIssueCopiesNoKeyOfCA(t *testing.T) {
+func TestIssueDoesNotCopyCAKey(t *testing.T) {
 	own := newFixture(t)
 	ca := caFiles(own.dir, memberCA)
 	certificate := must(os.ReadFile(ca.Cert))

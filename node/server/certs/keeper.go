@@ -130,7 +130,7 @@ func (k *Keeper) use(files contents) (err error) {
 		}
 	}
 
-	if err := k.checkListKept(files); err != nil {
+	if err := k.checkCRLKept(files); err != nil {
 		return err
 	}
 
@@ -157,7 +157,7 @@ func (k *Keeper) use(files contents) (err error) {
 
 // checkCRLKept returns an error if a non-empty revocation list has disappeared from the TLS directory. The file is
 // optional, so without this check its deletion would let the revoked clients back in.
-func (k *Keeper) checkListKept(files contents) error {
+func (k *Keeper) checkCRLKept(files contents) error {
 	path := k.options.path(pki.FileClientCRL)
 	_, exists := files[path]
 	inUse := k.current.Load()

@@ -80,7 +80,7 @@ func (f *fixture) wantLogged(text string, want int) {
 
 // clientFrom returns the TLS config for a client that trusts any server, and presents the certificate in one of
 // Create's subdirectories.
-func (f *fixture) as(dir string) *tls.Config {
+func (f *fixture) clientFrom(dir string) *tls.Config {
 	files := CredentialFiles(filepath.Join(f.dir, dir))
 	if dir == DirMember {
 		files = Options{Dir: f.path("")}.Files(Peer)
@@ -139,7 +139,7 @@ func TestOldVersionIsExplained(t *testing.T) {
 
 // TestClientModes checks which clients each port accepts in each client mode. The mode applies to the client and
 // metrics ports, and never opens up the peer and admin ports.
-func TestModes(t *testing.T) {
+func TestClientModes(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
 		port                        Port
@@ -162,7 +162,7 @@ func TestModes(t *testing.T) {
 
 		f.update(pki.FileClientMode, c.mode)
 		var got []bool
-		for _, config := range []*tls.Config{nil, anonymous(), f.as(holder)} {
+		for _, config := range []*tls.Config{nil, anonymous(), f.clientFrom(holder)} {
 			_, err := f.connect(c.port, config)
 			got = append(got, err == nil)
 		}
@@ -193,12 +193,12 @@ func TestSingleFiles(t *testing.T) {
 		}
 	}
 
-	must(f.connect(Admin, other.as(DirOperator)))
-	if _, err := f.connect(Admin, f.as(DirOperator)); err == nil {
+	must(f.connect(Admin, other.clientFrom(DirOperator)))
+	if _, err := f.connect(Admin, f.clientFrom(DirOperator)); err == nil {
 		t.Error("the admin port accepted a certificate from the peer CA, want it to trust only its own CA")
 	}
 
-	old := f.as(DirClient)
+	old := f.clientFrom(DirClient)
 	old.MaxVersion = tls.VersionTLS12
 	must(f.connect(Client, old))
 }
@@ -210,10 +210,10 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 	open := map[string]net.Conn{
 		"plain client":     must(f.connect(Client, nil)),
 		"anonymous client": must(f.connect(Client, anonymous())),
-		"member":           must(f.connect(Peer, f.as(DirMember))),
-		"operator":         must(f.connect(Admin, f.as(DirOperator))),
-		"client":           must(f.connect(Client, f.as(DirClient))),
-		"scraper":          must(f.connect(Metrics, f.as(DirClient))),
+		"member":           must(f.connect(Peer, f.clientFrom(DirMember))),
+		"operator":         must(f.connect(Admin, f.clientFrom(DirOperator))),
+		"client":           must(f.connect(Client, f.clientFrom(DirClient))),
+		"scraper":          must(f.connect(Metrics, f.clientFrom(DirClient))),
 		"probe":            must(f.connect(Metrics, anonymous())),
 	}
 
@@ -244,7 +244,7 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 // though the first half is a valid CA bundle too.
 func TestReloadWaitsForWriter(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
-	client := must(f.connect(Client, f.as(DirClient)))
+	client := must(f.connect(Client, f.clientFrom(DirClient)))
 	firstHalf := other.read(pki.FileClientCA)
 	bundle := firstHalf + f.read(pki.FileClientCA)
 
@@ -255,7 +255,7 @@ func TestReloadWaitsForWriter(t *testing.T) {
 	if !isOpen(client) {
 		t.Error("the reload closed the connection of a client whose CA is in the second half of the bundle")
 	}
-	if _, err := f.connect(Client, other.as(DirClient)); err != nil {
+	if _, err := f.connect(Client, other.clientFrom(DirClient)); err != nil {
 		t.Errorf("client of the first CA in the bundle: error = %v, want nil", err)
 	}
 }
@@ -296,7 +296,7 @@ func TestReloadReportsEndlessWriter(t *testing.T) {
 // TestReloadDuringHandshake checks that a client cannot keep using a removed CA by delaying its handshake.
 func TestReloadDuringHandshake(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
-	slow := f.as(DirMember)
+	slow := f.clientFrom(DirMember)
 	slow.VerifyConnection = func(tls.ConnectionState) error {
 		f.update(pki.FileMemberCA, other.read(pki.FileMemberCA))
 		return nil
@@ -311,9 +311,9 @@ func TestReloadDuringHandshake(t *testing.T) {
 func TestDialPeerVerifies(t *testing.T) {
 	f := newFixture(t)
 	for name, config := range map[string]*tls.Config{
-		"member":     f.as(DirMember),
-		"operator":   f.as(DirOperator),
-		"another CA": newFixture(t).as(DirMember),
+		"member":     f.clientFrom(DirMember),
+		"operator":   f.clientFrom(DirOperator),
+		"another CA": newFixture(t).clientFrom(DirMember),
 	} {
 		l := must(tls.Listen("tcp", "127.0.0.1:0", config))
 		defer l.Close()
@@ -365,7 +365,7 @@ func TestUnusableFiles(t *testing.T) {
 		}
 
 		f.wantLogged("cannot reload", i+1)
-		must(f.connect(Client, f.as(DirClient)))
+		must(f.connect(Client, f.clientFrom(DirClient)))
 		f.update(c.file, good)
 		if f.Status().Problem != "" {
 			t.Errorf("after restoring %s: Problem = %q, want none", c.file, f.Status().Problem)
@@ -389,7 +389,7 @@ func TestUnusablePeerFileErrorHasFlag(t *testing.T) {
 
 // TestStatusListsPlainClients checks that the status lists the client port's plain-text clients by address, keeps
 // disconnected clients for plainRetention, and has a bounded size.
-func TestPlainClients(t *testing.T) {
+func TestStatusListsPlainClients(t *testing.T) {
 	f := newFixture(t)
 	f.update(pki.FileClientMode, "Allow")
 	must(f.connectFrom(1, Client, nil))
@@ -426,7 +426,7 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	f := newFixture(t)
 	for range 2 {
 		for range 3 {
-			_, _ = f.connect(Peer, f.as(DirOperator))
+			_, _ = f.connect(Peer, f.clientFrom(DirOperator))
 		}
 		f.clock = f.clock.Add(failureLogInterval)
 	}
@@ -438,7 +438,7 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	}
 }
 
-func TestCreate(t *testing.T) {
+func TestCreateWritesUsableFilesOnce(t *testing.T) {
 	f := newFixture(t)
 	must(f.connect(Admin, must(OperatorConfig(CredentialFiles(filepath.Join(f.dir, DirOperator))))))
 	key := f.read(pki.FileMemberKey)
@@ -471,7 +471,7 @@ func TestFallbackCertificate(t *testing.T) {
 	}
 	presented := func(port Port, host string) string {
 		names := make(chan string, 1)
-		config := f.as(DirClient)
+		config := f.clientFrom(DirClient)
 		config.ServerName = host
 		config.VerifyConnection = func(s tls.ConnectionState) error {
 			names <- s.PeerCertificates[0].Subject.CommonName

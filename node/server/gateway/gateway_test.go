@@ -213,7 +213,7 @@ func TestSlowBody(t *testing.T) {
 
 // TestInProcessCallsEnd checks that an in-process call ends in the same ways as a network call: with the service's
 // status, when its context is canceled, or when the server stops.
-func TestCalls(t *testing.T) {
+func TestInProcessCallsEnd(t *testing.T) {
 	server := newServer()
 	defer server.Stop()
 
@@ -282,7 +282,7 @@ func newSplitter(t *testing.T, timeout time.Duration) (*Splitter, net.Addr) {
 
 // TestSplitRoutesByFirstBytes checks that a connection's first bytes determine its server, and that the server still
 // receives those bytes.
-func TestSplit(t *testing.T) {
+func TestSplitRoutesByFirstBytes(t *testing.T) {
 	s, address := newSplitter(t, testTimeout)
 	for _, x := range []struct {
 		begins string
@@ -347,7 +347,7 @@ func TestSplitClosesConnections(t *testing.T) {
 
 // TestRejectionBeforeTheRequest checks that a call that the server ends before reading the request returns the server's
 // status.
-func TestRefusalBeforeTheRequest(t *testing.T) {
+func TestRejectionBeforeTheRequest(t *testing.T) {
 	refuse := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.PermissionDenied)))
 	})

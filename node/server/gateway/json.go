@@ -309,10 +309,10 @@ func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 }
 
 // isTrustedHost reports whether a request's host, which may include a port, is an IP address or is in hosts.
-func isTrustedHost(hosts []string, of string) bool {
-	host, _, err := net.SplitHostPort(of)
+func isTrustedHost(hosts []string, hostPort string) bool {
+	host, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
-		host = strings.Trim(of, "[]")
+		host = strings.Trim(hostPort, "[]")
 	}
 	_, err = netip.ParseAddr(host)
 	return err == nil || slices.Contains(hosts, strings.ToLower(host))

@@ -33,7 +33,7 @@ func echoPort(t *testing.T, o Options) *Listener {
 }
 
 // beginHandshake connects from the given loopback address and sends text.
-func begin(t *testing.T, l *Listener, ip, text string) net.Conn {
+func beginHandshake(t *testing.T, l *Listener, ip, text string) net.Conn {
 	t.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}).Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -46,7 +46,7 @@ func begin(t *testing.T, l *Listener, ip, text string) net.Conn {
 }
 
 // finishHandshake ends the handshake line, and waits until the connection is served.
-func finish(t *testing.T, c net.Conn) net.Conn {
+func finishHandshake(t *testing.T, c net.Conn) net.Conn {
 	t.Helper()
 	_, _ = io.WriteString(c, "\n") // the read below reports any failure
 	if _, err := c.Read(make([]byte, 1)); err != nil {
@@ -64,18 +64,18 @@ func wantClosed(t *testing.T, c net.Conn) {
 
 // TestFloodEvictsOnlyItself checks that a flood of untrusted connections evicts neither a trusted connection nor a slow
 // handshake from another address.
-func TestFloodDisplacesOnlyItself(t *testing.T) {
+func TestFloodEvictsOnlyItself(t *testing.T) {
 	for name, text := range map[string]string{"silent": "", "slow": "x", "served without trust": "x\n"} {
 		t.Run(name, func(t *testing.T) {
 			l := echoPort(t, Options{MaxConnections: 8, Idle: time.Nanosecond})
-			idle := finish(t, begin(t, l, "127.0.0.2", "trusted"))
-			slow := begin(t, l, "127.0.0.1", "trusted")
-			first := begin(t, l, "127.0.0.2", text)
+			idle := finishHandshake(t, beginHandshake(t, l, "127.0.0.2", "trusted"))
+			slow := beginHandshake(t, l, "127.0.0.1", "trusted")
+			first := beginHandshake(t, l, "127.0.0.2", text)
 			for range 50 {
-				begin(t, l, "127.0.0.2", text)
+				beginHandshake(t, l, "127.0.0.2", text)
 			}
-			finish(t, begin(t, l, "127.0.0.2", "trusted"))
-			finish(t, slow)
+			finishHandshake(t, beginHandshake(t, l, "127.0.0.2", "trusted"))
+			finishHandshake(t, slow)
 			sendByte(t, idle, idle)
 			wantClosed(t, first)
 		})
@@ -86,11 +86,11 @@ func TestFloodDisplacesOnlyItself(t *testing.T) {
 // is closed.
 func TestHandshakeLimits(t *testing.T) {
 	impatient := echoPort(t, Options{MaxConnections: 8, HandshakeTimeout: time.Millisecond})
-	wantClosed(t, begin(t, impatient, "127.0.0.1", "x"))
+	wantClosed(t, beginHandshake(t, impatient, "127.0.0.1", "x"))
 
 	l := echoPort(t, Options{MaxConnections: 8})
-	slow := begin(t, l, "127.0.0.1", "x")
-	wantClosed(t, begin(t, l, "127.0.0.1", strings.Repeat("x", maxHandshakeBytes)))
+	slow := beginHandshake(t, l, "127.0.0.1", "x")
+	wantClosed(t, beginHandshake(t, l, "127.0.0.1", strings.Repeat("x", maxHandshakeBytes)))
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -107,17 +107,17 @@ func TestBytesOfUntrustedConnections(t *testing.T) {
 			l := echoPort(t, Options{MaxConnections: 64})
 			var slow []net.Conn
 			for range 8 {
-				slow = append(slow, begin(t, l, "127.0.0.1", "trusted"))
+				slow = append(slow, beginHandshake(t, l, "127.0.0.1", "trusted"))
 			}
 
-			first := begin(t, l, "127.0.0.2", text)
+			first := beginHandshake(t, l, "127.0.0.2", text)
 			for range minUntrustedBytes / maxHandshakeBytes {
-				begin(t, l, "127.0.0.2", text)
+				beginHandshake(t, l, "127.0.0.2", text)
 			}
 
 			wantClosed(t, first)
 			for _, c := range slow {
-				_, _ = io.WriteString(finish(t, c), large) // the read below reports any failure
+				_, _ = io.WriteString(finishHandshake(t, c), large) // the read below reports any failure
 				if _, err := io.CopyN(io.Discard, c, int64(len(large))); err != nil {
 					t.Fatal(err)
 				}
