@@ -117,10 +117,11 @@ func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err er
 		return err
 	}
 
+	memory := grpclimit.ResponseMemory(ctx)
 	if t.IsSmall() { // a small read needs no processor slot
-		err = grpclimit.ResponseMemory(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
+		err = memory.Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
 	} else {
-		err = grpclimit.ResponseMemory(ctx).Scan(ctx, read)
+		err = memory.Scan(ctx, read)
 	}
 	return res, err
 }

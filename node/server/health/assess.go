@@ -332,7 +332,8 @@ func diagnose(o observation) admin.Unhealthy {
 	case s.Rebuilding:
 		return unhealthyBecause(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
 	case o.logWrite > o.read/2 && o.diskFull: // not CauseDiskFull, because this member acknowledges nothing
-		return unhealthyBecause(admin.CauseDisk, "its disk is full, and does not complete the writes to the log in time")
+		return unhealthyBecause(admin.CauseDisk,
+			"its disk is full, and does not complete the writes to the log in time")
 	case o.logWrite > o.read/2:
 		return unhealthyBecause(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":
