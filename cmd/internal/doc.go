@@ -1,15 +1,16 @@
-// Package internal holds what the commands use, but packages node and controllers do not.
+// Package internal holds the code that only the command-line programs use. The packages node and controllers do not
+// depend on it.
 //
 //	local    starts, bootstraps and stops a cluster of processes on one machine, for `raftsman local`
-//	page     the live page: shows a cluster in a browser, for `raftsman local` and `kubectl raft ui`
+//	page     serves the live page, a web UI that shows a cluster, for `raftsman local` and `kubectl raft ui`
 //	status   the status screen and its checks, for `raftsman status` and `kubectl raft status`
-//	usage    the tree of what fills a store, for `raftsman usage` and `kubectl raft usage`
-//	revert   sets keys back to an earlier state, for `raftsman revert` and `kubectl raft revert`
+//	usage    shows storage usage by key prefix, for `raftsman usage` and `kubectl raft usage`
+//	revert   reverts keys to an earlier state, for `raftsman revert` and `kubectl raft revert`
 //	kube     reads and changes a RaftCluster and reaches its members from outside Kubernetes, for `kubectl raft`
-//	help     groups in --help, and the errors for unknown commands
-//	output   the flag --output, exit codes, confirmations, sizes and times
-//	process  the log, the memory limit and the signals of a member and of the operator
-//	release  the version of all programs
+//	help     groups commands and flags in --help, and builds the errors for unknown commands
+//	output   the --output flag, exit codes, confirmation prompts, and the formatting of sizes and durations
+//	process  sets up logging, the memory limit and signal handling for a member or the operator
+//	release  the version number shared by all programs
 //
-// Only kube may import Kubernetes' clients and types, because raftsman links the other packages.
+// Only kube may import Kubernetes clients and types, because the other packages are linked into the raftsman binary.
 package internal

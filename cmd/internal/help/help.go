@@ -1,4 +1,5 @@
-// Package help gives the commands of a program their help, and the errors for unknown commands and flags.
+// Package help customizes cobra's help output. It groups commands and flags under titles, wraps the text, and returns
+// errors with suggestions for unknown commands and flags.
 package help
 
 import (
@@ -13,18 +14,18 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Width is the number of columns that help may use. Flags and paragraphs are wrapped to it; indented lines and
-// the short descriptions of commands must be written to fit.
+// Width is the maximum line length of help output. Flag descriptions and paragraphs are wrapped automatically. Indented
+// lines and the short command descriptions are not wrapped, so they must be written to fit.
 const Width = 100
 
-// The keys of annotations.
+// The keys of the cobra annotations in which this package stores its settings.
 const (
-	groupKey   = "group"    // of a flag: the title of its group
-	titlesKey  = "groups"   // of a command: the titles of its groups of flags, each followed by a newline
-	insteadKey = "instead " // of a command, followed by the name of a subcommand that it lacks: what to use
+	groupKey   = "group"    // on a flag: the title of the flag's group
+	titlesKey  = "groups"   // on a command: the titles of its flag groups, each followed by a newline
+	insteadKey = "instead " // on a command, followed by a subcommand name: the advice set by Instead
 )
 
-// Install sets up the help and the errors of a program. Call it after all commands have been added.
+// Install sets up the help output and the usage errors of a program. Call it after all commands have been added.
 func Install(root *cobra.Command) {
 	cobra.AddTemplateFunc("groupedFlags", groupedFlags)
 	root.SetUsageTemplate(strings.NewReplacer(
@@ -33,20 +34,21 @@ func Install(root *cobra.Command) {
 	).Replace(root.UsageTemplate()))
 
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		// In `backup restore --from x`, the mistake is the command and not its flag.
+		// In `backup restore --from x`, report the unknown command "restore" rather than the unknown flag.
 		takesArguments := strings.Contains(cmd.Use, "[") // such as "kubectl-raft [NAME]"
 		if args := cmd.Flags().Args(); len(args) > 0 && cmd.HasSubCommands() && !takesArguments {
 			return Unknown(cmd, args[0])
 		}
 
-		// etcd also accepts -data-dir, which here is a row of one-letter flags.
+		// etcd also accepts -data-dir with a single dash, but pflag parses that as a series of one-letter flags.
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && len(unknown.GetSpecifiedShortnames()) > 1 {
 			err = fmt.Errorf("%w (long flags need two dashes)", err)
 		}
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
 
-	// cobra would add its own commands only when it runs, and they accept unknown names as well.
+	// cobra normally adds its help and completion commands only at execution. Add them now, so that the loop below also
+	// makes them reject unknown names.
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range All(root) {
@@ -57,7 +59,7 @@ func Install(root *cobra.Command) {
 		case cmd.Name() == "help":
 			cmd.Args = knownTopic
 		case !cmd.Runnable():
-			// Without an action, cobra prints the help and succeeds, whatever the arguments are.
+			// If a command has no action, cobra prints the help and succeeds, whatever the arguments are.
 			cmd.Args = NoSubcommand
 			cmd.Flags().SetInterspersed(false) // in `raftsman operator --help`, the flag is not meant for cmd
 			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
@@ -68,7 +70,7 @@ func Install(root *cobra.Command) {
 // paragraph matches consecutive lines that are not indented.
 var paragraph = regexp.MustCompile(`(?m)^\S.*(\n\S.*)*`)
 
-// wrap wraps a paragraph again if one of its lines is too long.
+// wrap rewraps a paragraph if any of its lines is longer than Width.
 func wrap(text string) string {
 	if !slices.ContainsFunc(strings.Split(text, "\n"), func(line string) bool { return len(line) > Width }) {
 		return text
@@ -85,7 +87,7 @@ func wrap(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// All returns a command and all commands below it.
+// All returns cmd and all its descendants.
 func All(cmd *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{cmd}
 	for _, sub := range cmd.Commands() {
@@ -94,7 +96,8 @@ func All(cmd *cobra.Command) []*cobra.Command {
 	return all
 }
 
-// NoSubcommand checks the arguments of a command that takes none: an argument can only be an unknown subcommand.
+// NoSubcommand is the argument validator for a command that takes no arguments. It reports the first argument as an
+// unknown subcommand.
 func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return Unknown(cmd, args[0])
@@ -102,6 +105,7 @@ func NoSubcommand(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// knownTopic is the argument validator for the help command. It rejects a topic that is not a command.
 func knownTopic(help *cobra.Command, args []string) error {
 	cmd, rest, err := help.Root().Find(args)
 	if err != nil || !cmd.HasSubCommands() {
@@ -110,16 +114,17 @@ func knownTopic(help *cobra.Command, args []string) error {
 	return NoSubcommand(cmd, rest)
 }
 
-// Instead sets the advice for a subcommand that people expect, but that cmd does not have.
+// Instead sets the advice that Unknown gives for a subcommand that users are likely to try, but that cmd does not have.
 func Instead(cmd *cobra.Command, name, advice string) { annotate(cmd, insteadKey+name, advice) }
 
-// Unknown returns the error for a subcommand that cmd does not have. It says what to use.
+// Unknown returns the error for a subcommand that cmd does not have. The error suggests an alternative.
 func Unknown(cmd *cobra.Command, name string) error {
 	advice := cmp.Or(cmd.Annotations[insteadKey+name], suggest(cmd, name), "see "+cmd.CommandPath()+" --help")
 	return fmt.Errorf("%s has no command %q: %s", cmd.CommandPath(), name, advice)
 }
 
-// suggest names a command that has this name elsewhere in the program, or a similar subcommand; "" if there is none.
+// suggest proposes a command with the same name elsewhere in the program, or else a subcommand with a similar name. It
+// returns "" if there is neither.
 func suggest(cmd *cobra.Command, name string) string {
 	for _, other := range All(cmd.Root()) {
 		if other.Name() == name {
@@ -143,7 +148,7 @@ func AddCommands(parent *cobra.Command, title string, commands ...*cobra.Command
 	}
 }
 
-// AddFlags calls register. The help lists the flags that it adds under a title, such as "TLS".
+// AddFlags calls register, and lists the flags that register adds under the given title in the help, such as "TLS".
 func AddFlags(cmd *cobra.Command, title string, register func(*cobra.Command)) {
 	var before []*pflag.Flag
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { before = append(before, f) })

@@ -1,5 +1,5 @@
-// Package output is what the commands for people have in common: the flag --output, exit codes, confirmations, and
-// the way in which they write sizes and times.
+// Package output provides the conventions that the interactive commands share: the --output flag, exit codes,
+// confirmation prompts, and the formatting of sizes and durations.
 package output
 
 import (
@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Format is the value of the flag --output.
+// Format is the value of the --output flag.
 type Format string
 
 const (
@@ -29,7 +29,7 @@ const (
 
 var formats = []string{string(Text), string(JSON), string(YAML)}
 
-// Register adds the flag to a command.
+// Register adds the --output flag to cmd.
 func (f *Format) Register(cmd *cobra.Command) {
 	*f = Text
 	cmd.Flags().VarP(f, "output", "o", "output format: text, json or yaml")
@@ -53,7 +53,8 @@ func (f *Format) String() string { return string(*f) }
 // Type implements pflag.Value.
 func (*Format) Type() string { return "FORMAT" }
 
-// Write writes a value as JSON or as a YAML document, or calls asText. It returns the error of encoding or writing.
+// Write writes value as JSON or as a YAML document. For the text format, it calls asText instead. It returns any
+// encoding or write error.
 func (f *Format) Write(w io.Writer, value any, asText func(io.Writer)) error {
 	switch *f {
 	case JSON:
@@ -70,19 +71,20 @@ func (f *Format) Write(w io.Writer, value any, asText func(io.Writer)) error {
 		return err
 	}
 
-	buffered := bufio.NewWriter(w) // it keeps the first error
+	buffered := bufio.NewWriter(w) // remembers the first write error, so asText need not check
 	asText(buffered)
 	return buffered.Flush()
 }
 
-// ExitCode is an error that ends a program with this code and without a message: the command has written its result.
+// ExitCode is an error that makes the program exit with this code, without printing a message. A command returns it
+// after it has printed its own result.
 type ExitCode int
 
 // Error implements error.
 func (c ExitCode) Error() string { return "exit code " + strconv.Itoa(int(c)) }
 
-// Finish returns the exit code for the result of a command. It writes an error that is not an ExitCode to w, and
-// returns 1 for it.
+// Finish returns the exit code for the error that a command returned. If err is neither nil nor an ExitCode, Finish
+// prints it to w and returns 1.
 func Finish(w io.Writer, program string, err error) int {
 	if err == nil {
 		return 0
@@ -95,7 +97,7 @@ func Finish(w io.Writer, program string, err error) int {
 	return 1
 }
 
-// Confirm asks a question. The end of the input and a signal mean no.
+// Confirm asks a yes/no question and reports whether the user answered yes. End of input and a signal count as no.
 func Confirm(cmd *cobra.Command, question string) bool {
 	fmt.Fprint(cmd.ErrOrStderr(), question, " [y/N] ")
 
@@ -113,7 +115,7 @@ func Confirm(cmd *cobra.Command, question string) bool {
 	}
 }
 
-// Bytes returns a size such as "512 B" or "1.5 GiB".
+// Bytes formats a size, such as "512 B" or "1.5 GiB".
 func Bytes(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
@@ -128,11 +130,11 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", value, units[unit])
 }
 
-// Duration returns a length of time as kubectl writes ages, such as "42s" or "3h5m". A negative one, which differences
-// between clocks cause, counts as zero.
+// Duration formats d the way kubectl prints ages, such as "42s" or "3h5m". A negative duration, which clock skew can
+// cause, is printed as zero.
 func Duration(d time.Duration) string { return duration.HumanDuration(max(d, 0)) }
 
-// Count returns a number with its noun, such as "1 key" or "2 keys".
+// Count formats a number with a singular or plural noun, such as "1 key" or "2 keys".
 func Count[N int | int32 | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -1,5 +1,5 @@
-// Package process sets up what a member and the operator both need from their process: the log, the memory limit, and
-// the signals that stop it.
+// Package process contains the process setup that members and the operator share: logging, the memory limit and
+// shutdown signals.
 package process
 
 import (
@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/config/memorylimit"
 )
 
-// LogLevelUsage is the help of the flag --log-level.
+// LogLevelUsage is the help text of the --log-level flag.
 const LogLevelUsage = "minimum log level: debug, info, warn or error; panic and fatal are treated as error"
 
 // NewLog returns a logger that writes one JSON object per line to standard error. It fails for an unknown level.
@@ -36,8 +36,8 @@ func NewLog(level string) (logr.Logger, error) {
 	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
 }
 
-// LimitMemory sets Go's memory limit for this process. It returns the memory from which the sizes of buffers and caches
-// are derived, and fails if the limit cannot be read.
+// LimitMemory sets the Go runtime's memory limit for this process. It returns the available memory, from which the
+// caller derives buffer and cache sizes. It fails if the limit cannot be read.
 func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 	limit, err := memorylimit.Measure()
 	if err != nil {
@@ -55,10 +55,11 @@ func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 	return limit, nil
 }
 
-// UntilSignal returns a context that also ends when the process receives a signal to stop.
+// UntilSignal returns a copy of ctx that is canceled when the process receives SIGINT, SIGTERM, SIGHUP or one of the
+// additional signals.
 func UntilSignal(ctx context.Context, further ...os.Signal) (context.Context, context.CancelFunc) {
 	signals := append([]os.Signal{os.Interrupt, syscall.SIGTERM}, further...)
-	if !signal.Ignored(syscall.SIGHUP) { // under nohup it must stay ignored
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup, SIGHUP must stay ignored
 		signals = append(signals, syscall.SIGHUP)
 	}
 	return signal.NotifyContext(ctx, signals...)

@@ -1,4 +1,5 @@
-// Package usage asks a member what fills its store, and shows the answer as a tree.
+// Package usage implements the usage command, which requests storage usage by key prefix from a member and prints the
+// result as a tree.
 package usage
 
 import (
@@ -20,7 +21,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// Help is the description of a command that calls Options.Run.
+// Help is the long description for commands that call Options.Run.
 const Help = `Show storage usage by key prefix: the number of keys, their size and the size of their history. The
 largest prefixes are listed first.
 
@@ -30,20 +31,20 @@ most a quarter of a CPU core. The command requires the root role, because the ou
 names.`
 
 const (
-	// maxMessageBytes has room for the largest tree, even if all its prefixes consist of escapes.
+	// maxMessageBytes is large enough for the largest tree, even if every byte of every prefix has to be escaped.
 	maxMessageBytes = 32 << 20
-	// progressInterval is the time between two lines of progress.
+	// progressInterval is the interval between progress messages.
 	progressInterval = 5 * time.Second
 )
 
-// Options are the flags of a command.
+// Options holds the flags of the usage command.
 type Options struct {
 	prefix  string
 	request api.Request
 	format  output.Format
 }
 
-// Register adds the flags to a command, and their validation.
+// Register adds the flags to cmd, and validates them in cmd.PreRunE.
 func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
@@ -59,7 +60,8 @@ func (o *Options) Register(cmd *cobra.Command) {
 	}
 }
 
-// Run asks the member behind a connection, and writes the result to the command's output. Errors name the member.
+// Run requests the usage over conn and writes the result to the command's output. member is the name of the member at
+// the other end, and appears in the output and in errors.
 func (o *Options) Run(ctx context.Context, cmd *cobra.Command, conn grpc.ClientConnInterface, member string) error {
 	reported := time.Now()
 	result, err := Ask(ctx, conn, o.request, func(scanned int64) {
@@ -75,6 +77,7 @@ func (o *Options) Run(ctx context.Context, cmd *cobra.Command, conn grpc.ClientC
 	return o.format.Write(cmd.OutOrStdout(), result, func(w io.Writer) { Write(w, member, result) })
 }
 
+// remedy returns advice to append to the error message, or "" if there is none.
 func remedy(err error) string {
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated:
@@ -85,8 +88,8 @@ func remedy(err error) string {
 	return ""
 }
 
-// Ask makes a member scan its store, and waits for the result. It calls progress about once per second. Errors come
-// from gRPC.
+// Ask requests a scan of the member's store and waits for the result. It calls progress about once per second. gRPC
+// errors are returned unwrapped.
 func Ask(
 	ctx context.Context,
 	conn grpc.ClientConnInterface,
@@ -106,7 +109,7 @@ func Ask(
 	if err != nil {
 		return api.Result{}, err
 	}
-	_ = stream.SendMsg(wrapperspb.Bytes(encoded)) // RecvMsg returns the reason of a failure
+	_ = stream.SendMsg(wrapperspb.Bytes(encoded)) // if this fails, RecvMsg returns the cause
 
 	for {
 		var received wrapperspb.BytesValue
@@ -125,7 +128,7 @@ func Ask(
 	}
 }
 
-// Write writes a result as a tree.
+// Write prints r as a tree.
 func Write(w io.Writer, member string, r api.Result) {
 	history := "never compacted"
 	if r.Compacted > 0 {
@@ -159,7 +162,7 @@ type row struct {
 	api.Size
 }
 
-// appendChildren appends the rows below a node. Each shows only the part of its prefix that it adds.
+// appendChildren appends a row for each descendant of n. A row's label omits the prefix of its parent.
 func appendChildren(rows []row, n api.Node, indent string) []row {
 	rest := n.Rest()
 	hasRest := len(n.Children) > 0 && rest != api.Size{}
