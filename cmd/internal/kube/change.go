@@ -18,18 +18,18 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Restart requests a rolling restart. It returns the error of the API server.
+// Restart requests a rolling restart. It returns any API server error.
 func (c Cluster) Restart(ctx context.Context, now time.Time) error {
 	return c.annotate(ctx, api.AnnotationRestartedAt, now.UTC().Format(time.RFC3339))
 }
 
-// SetPaused sets spec.paused. It returns the error of the API server.
+// SetPaused sets spec.paused. It returns any API server error.
 func (c Cluster) SetPaused(ctx context.Context, paused bool) error {
 	return c.patch(ctx, map[string]any{"spec": map[string]any{"paused": paused}})
 }
 
-// Replaceable returns the member with a name or an ID. It returns an error if there is none, if the operator would not
-// replace it, or if the replacement of another member is still pending.
+// Replaceable looks up a member by name or ID and checks that it can be replaced. It returns an error if there is no
+// such member, if the operator would not replace it, or if the replacement of another member is still pending.
 func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
 	var found []api.MemberStatus
 	var names []string
@@ -62,12 +62,12 @@ func (c Cluster) Replaceable(nameOrID string) (api.MemberStatus, error) {
 	return found[0], nil
 }
 
-// Replace requests the replacement of a member. It returns the error of the API server.
+// Replace requests the replacement of member m. It returns any API server error.
 func (c Cluster) Replace(ctx context.Context, m api.MemberStatus) error {
 	return c.annotate(ctx, api.AnnotationReplaceMember, m.ID)
 }
 
-// FinalizeUpgrade requests that the operator raise the cluster version. It returns the error of the API server.
+// FinalizeUpgrade asks the operator to raise the cluster version. It returns any API server error.
 func (c Cluster) FinalizeUpgrade(ctx context.Context, to string) error {
 	return c.annotate(ctx, api.AnnotationFinalizeUpgrade, to)
 }
@@ -76,7 +76,8 @@ func (c Cluster) annotate(ctx context.Context, key, value string) error {
 	return c.patch(ctx, map[string]any{"metadata": map[string]any{"annotations": map[string]string{key: value}}})
 }
 
-// patch changes only the given fields, so a plugin that is older than the operator removes none.
+// patch applies a merge patch to the RaftCluster. Unlike an update, a patch preserves fields that this plugin does not
+// know because it is older than the operator.
 func (c Cluster) patch(ctx context.Context, fields map[string]any) error {
 	patch, err := json.Marshal(fields)
 	if err != nil {
@@ -90,22 +91,22 @@ func (c Cluster) patch(ctx context.Context, fields map[string]any) error {
 	return nil
 }
 
-// BackupOptions select the name and the target of a backup. Without Schedule and Claim, the target comes from the
-// cluster's only schedule, or else from spec.backup.
+// BackupOptions specifies the name and the target of a backup. If neither Schedule nor Claim is set, the target is
+// taken from the cluster's only schedule, or from spec.backup if there is no schedule.
 type BackupOptions struct {
-	// Name of the RaftBackup; empty for the name of the cluster and the time.
+	// Name is the name of the RaftBackup. The default is the cluster name followed by a timestamp.
 	Name string
 	// Schedule is the RaftBackupSchedule whose settings are used.
 	Schedule string
 	// Claim is the PersistentVolumeClaim to which the backup is written.
 	Claim string
-	// IgnoreSchedules uses spec.backup, if the cluster has one.
+	// IgnoreSchedules prefers spec.backup, if it is set, to the schedules.
 	IgnoreSchedules bool
 	Verify          bool
 }
 
-// CreateBackup creates a RaftBackup. No schedule deletes it. It returns an error if the target is missing or ambiguous,
-// and the errors of the API server.
+// CreateBackup creates a RaftBackup that belongs to no schedule, and so is never deleted automatically. It returns an
+// error if the target is missing or ambiguous, or if an API request fails.
 func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Time) (*api.RaftBackup, error) {
 	spec, err := c.backupSpec(ctx, o)
 	if err != nil {
@@ -125,6 +126,7 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 	return backup, nil
 }
 
+// backupSpec chooses the backup target as described at BackupOptions. An empty spec inherits the cluster's spec.backup.
 func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.RaftBackupSpec, err error) {
 	if o.Claim != "" {
 		spec.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(o.Claim)}}
@@ -158,8 +160,8 @@ func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.Raft
 	return spec, fmt.Errorf("%s has no backup target: set --claim, or spec.backup (docs/guides/backup.md)", c.Name)
 }
 
-// AwaitBackup updates a RaftBackup until it is complete, and calls progress with each new state before that. It returns
-// an error if the backup fails or cannot be read, or if ctx ends.
+// AwaitBackup polls the RaftBackup into backup until it is complete, and calls progress whenever its state changes in
+// the meantime. It returns an error if the backup fails or cannot be read, or if ctx is done.
 func (c Cluster) AwaitBackup(ctx context.Context, backup *api.RaftBackup, progress func(state string)) error {
 	last := ""
 	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (done bool, _ error) {

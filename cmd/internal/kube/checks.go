@@ -20,7 +20,11 @@ import (
 	"raftsman.dev/controllers/cluster/authority"
 )
 
-// The topics of the checks that need Kubernetes.
+// This file adds the Kubernetes-specific checks to the output of `kubectl raft status`. Each check belongs to a topic,
+// and may refer to a runbook. Pass and Undetermined take effect only if the topic has no check yet, so the functions
+// below add problems first and then fall back to those two.
+
+// The topics of the checks that apply only on Kubernetes.
 const (
 	topicOperator  = "operator"
 	topicSpec      = "spec"
@@ -29,7 +33,8 @@ const (
 	topicRestore   = "restore"
 )
 
-// accessResult returns the result for something that could not be read. A missing right is no fault of the cluster.
+// accessResult returns the severity of a failed read. A missing permission is only a note, because it does not indicate
+// a problem with the cluster.
 func accessResult(err error) status.Result {
 	if _, missing := errors.AsType[missingRight](err); missing || apierrors.IsForbidden(err) {
 		return status.Note
@@ -37,12 +42,12 @@ func accessResult(err error) status.Result {
 	return status.Warning
 }
 
-// warn adds a warning with the message of a condition.
+// warn adds a warning with the condition's message.
 func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Condition) {
 	s.Add(topic, status.Warning, runbookOf(condition), "%s", c.Status.FullMessage(condition))
 }
 
-// runbookOf returns the runbook for the reason of a condition; empty if it has none.
+// runbookOf returns the runbook for the condition's reason, or "" if there is none.
 func runbookOf(condition metav1.Condition) string {
 	if slices.Contains(api.Runbooks(), condition.Reason) {
 		return condition.Reason
@@ -50,11 +55,11 @@ func runbookOf(condition metav1.Condition) string {
 	return ""
 }
 
-// checkConditions adds what only the operator knows.
+// checkConditions adds the checks that are based on the RaftCluster's conditions, which only the operator can evaluate.
 func (c Cluster) checkConditions(s *status.Cluster) {
 	ready := c.condition(api.ConditionReady)
 	stalled := c.condition(api.ConditionStalled)
-	// The members' own answers describe these reasons better, and are never out of date.
+	// Skip these reasons: querying the members directly gives more precise and more recent information.
 	aboutMembers := []string{api.ReasonQuorumLost, api.ReasonMemberUnhealthy, api.ReasonNodeNotReady}
 
 	switch {
@@ -89,7 +94,8 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	s.Undetermined(topicPlacement, "the operator checks it only while it reports no other problem")
 }
 
-// passOnRecord adds a check that has passed according to the RaftCluster, unless its status is out of date.
+// passOnRecord marks a topic as passed based on the status that the operator recorded in the RaftCluster. If that
+// status is out of date, it marks the topic as undetermined instead.
 func passOnRecord(s *status.Cluster, topic, message string) {
 	if s.Outdated || s.Recorded.State != s.Verdict.State {
 		s.Undetermined(topic, "the status of the RaftCluster is out of date")
@@ -97,6 +103,7 @@ func passOnRecord(s *status.Cluster, topic, message string) {
 	s.Pass(topic, "%s (according to the operator)", message)
 }
 
+// checkArchive checks that continuous archiving works, and that something prunes the archive.
 func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBackupSchedule]) {
 	const topic = status.TopicArchive
 	if !c.Archives() {
@@ -118,7 +125,7 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBac
 	}
 
 	switch {
-	case recorded.Schedule == "": // the leader prunes
+	case recorded.Schedule == "": // no schedule has written here, so the leader prunes the archive
 	case schedules.err != nil:
 		s.Add(topic, status.Undetermined, "", "it is unknown whether a schedule prunes the archive")
 	case !slices.ContainsFunc(schedules.value, c.prunesArchive):
@@ -128,7 +135,8 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBac
 	}
 }
 
-// prunesArchive reports whether a schedule deletes old backups beside the archive, and with them its old parts.
+// prunesArchive reports whether the schedule deletes old backups in the archive's location, which also deletes the old
+// parts of the archive.
 func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
 	archive := &c.Spec.Backup.Target
 	target := cmp.Or(schedule.Spec.Backup.Target, archive)
@@ -136,7 +144,7 @@ func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
 	return samePlace(target, archive) && !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
 }
 
-// samePlace reports whether two locations have the same objects. Their credentials may differ.
+// samePlace reports whether two locations refer to the same objects, even if their credentials differ.
 func samePlace(a, b *api.Location) bool {
 	switch {
 	case a.S3 != nil && b.S3 != nil:
@@ -148,8 +156,8 @@ func samePlace(a, b *api.Location) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// checkRestore says if the cluster has begun with data that is salvaged or may be forged. That is a note, because
-// nothing could ever clear a warning.
+// checkRestore reports whether the cluster was restored from data that was salvaged or could have been forged. It adds
+// a note rather than a warning, because the user could never clear the warning.
 func (c Cluster) checkRestore(s *status.Cluster) {
 	r := c.Status.Restore
 	if inPlace := c.Status.RestoreInPlace; inPlace != nil && inPlace.Phase == api.PhaseComplete {
@@ -170,6 +178,7 @@ func (c Cluster) checkRestore(s *status.Cluster) {
 	}
 }
 
+// checkCertificates checks for certificate problems, plain-text clients and overdue renewals.
 func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 	const topic = status.TopicCertificates
 	if problem := c.Status.TLS.Problem; problem != "" {
@@ -191,8 +200,8 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		return
 	}
 
-	// The operator renews a certificate when a third of its lifetime is left. If it does not run, it cannot report that
-	// a renewal is overdue.
+	// The operator renews a certificate when a third of its lifetime is left. Check the expiry here too, because an
+	// operator that is not running cannot report an overdue renewal.
 	overdue := s.CertificateExpirationTime.Sub(now) < authority.Lifetime(c.RaftCluster)/6
 	expiry := describeExpiry(s.CertificateExpirationTime, now)
 	if overdue && c.Status.TLS.Problem == "" {
@@ -201,6 +210,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 	s.Pass(topic, "the earliest %s", expiry)
 }
 
+// checkOperator checks that an operator is running for this cluster, and that it keeps the status up to date.
 func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod]) {
 	recorded, actual := s.Recorded.State, s.Verdict.State
 	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
@@ -235,7 +245,7 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 	}
 }
 
-// describeBackups sets the line about backups.
+// describeBackups sets s.LastBackupTime and s.Backups, the summary of the newest and the next backup.
 func (c Cluster) describeBackups(
 	s *status.Cluster,
 	backups reading[[]api.RaftBackup],
@@ -246,7 +256,7 @@ func (c Cluster) describeBackups(
 		return
 	}
 
-	// A backup from before this RaftCluster was created has the data of an earlier cluster with the same name.
+	// Ignore backups that are older than this RaftCluster. They belong to an earlier cluster with the same name.
 	last := ""
 	offer := func(name string, at *metav1.Time) {
 		if at != nil && !at.Before(&c.CreationTimestamp) && at.After(s.LastBackupTime) {
@@ -268,7 +278,7 @@ func (c Cluster) describeBackups(
 	}
 
 	parts := []string{"no backup is complete", "no backup is scheduled"}
-	if s.Archive != "" { // it can be restored, so it begins with a backup
+	if s.Archive != "" { // a restorable archive always starts with a base backup
 		parts[0] = "the archive has its own base backup; no RaftBackup is complete"
 	}
 	if last != "" {
@@ -284,9 +294,12 @@ func (c Cluster) describeBackups(
 	s.Backups = strings.Join(parts, "; ")
 }
 
-// scheduleTolerance is how late a schedule may be. It covers a restart of the operator, and an inexact clock.
+// scheduleTolerance is how late a scheduled backup may start without a warning. It allows for an operator restart and
+// for clock skew.
 const scheduleTolerance = 5 * time.Minute
 
+// checkBackups checks for suspended, failing and overdue schedules, and for failed manual backups. Call describeBackups
+// first.
 func (c Cluster) checkBackups(
 	s *status.Cluster,
 	backups reading[[]api.RaftBackup],
@@ -315,7 +328,7 @@ func (c Cluster) checkBackups(
 		}
 	}
 
-	// A schedule reports its own failures. Another one matters until a later backup has succeeded.
+	// Failures of scheduled backups were reported above. Report a failed manual backup until a later backup succeeds.
 	for _, b := range backups.value {
 		failed := meta.FindStatusCondition(b.Status.Conditions, api.BackupFailed)
 		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupTime)

@@ -22,9 +22,12 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Source completes the selection of a state with the location and the keys of the cluster's backups. A backupName that
-// names a RaftBackup needs neither, because the operator reads them from it. It returns an error if the cluster has no
-// backups, and the errors of the API server.
+// A clone is a separate single-member RaftCluster that is restored from another cluster's backups. It lets the user
+// inspect an earlier state, or test a restore, without affecting the original cluster.
+
+// Source completes r, which selects the state to restore, with the location and the keys of the cluster's backups. If
+// r.BackupName refers to a RaftBackup, the location and the public keys are omitted, because the operator reads them
+// from that object. Source returns an error if the cluster has no backups, or if an API request fails.
 func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.RestoreOptions, error) {
 	own := c.Spec.Backup
 	if own != nil {
@@ -62,14 +65,15 @@ func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.Restore
 	return &r, nil
 }
 
-// NewClone returns a RaftCluster of one member that restores a result of Source. It has what the members of c need to
-// run and to reach the backups. It has nothing that would let it pass for c: no backups of its own, no users or
-// certificates of the spec, no Service of another type, and no labels by which a deployment tool claims objects.
+// NewClone builds a single-member RaftCluster that restores r, which must come from Source. The clone inherits the
+// settings that c's members need to run and to reach the backups. It omits everything that could make it act as c or be
+// mistaken for c: the backup settings, the users and certificates in the spec, the Service template, and the labels by
+// which deployment tools track their objects.
 func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	spec := c.Spec.DeepCopy()
 	spec.Replicas = new(int32(1))
 	spec.Bootstrap = api.BootstrapSpec{Restore: &api.RestoreSpec{RestoreOptions: *r}}
-	spec.Image = cmp.Or(c.Status.Image, spec.Image) // the image of the spec may be refused or broken
+	spec.Image = cmp.Or(c.Status.Image, spec.Image) // the image in the spec may be rejected or broken
 	spec.DisruptionBudget.Enabled = new(false)
 
 	spec.Paused = false
@@ -81,11 +85,11 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	spec.TLS = api.TLSSpec{MinVersion: spec.TLS.MinVersion}
 	spec.ServiceTemplate = api.ServiceTemplate{}
 
-	// A cloud identity is bound to the name of the ServiceAccount.
+	// Share c's ServiceAccount, because cloud workload identities are bound to the ServiceAccount name.
 	spec.ServiceAccountName = api.ObjectName(resource.ServiceAccountName(c.RaftCluster))
 	spec.ServiceAccountTemplate = api.MetadataTemplate{}
 
-	// The members of c may already occupy every node that these rules allow.
+	// Drop the spreading rules, because c's members may already occupy every node that the rules allow.
 	pod := &spec.PodTemplate.Spec
 	pod.TopologySpreadConstraints = nil
 	if pod.Affinity != nil {
@@ -120,8 +124,8 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	return clone
 }
 
-// unclaimed returns labels or annotations without those by which Helm, Flux, Argo CD, kapp or kubectl apply --prune
-// recognize their objects. A policy may demand the others.
+// withoutTrackingKeys returns a copy of the labels or annotations without the keys by which Helm, Flux, Argo CD, kapp
+// and kubectl apply --prune track their objects. Other keys are kept, because an admission policy may require them.
 func unclaimed(all map[string]string) map[string]string {
 	marks := []string{
 		api.LabelInstance, api.LabelManagedBy,
@@ -135,9 +139,9 @@ func unclaimed(all map[string]string) map[string]string {
 	return kept
 }
 
-// CreateClone creates a result of NewClone, and waits until it is ready. It calls progress with each new state before
-// that. If the restore fails or cannot run (ErrCloneBlocked), it deletes the clone and returns the cause. If ctx ends,
-// the clone stays.
+// CreateClone creates object, which must come from NewClone, and waits until it is ready. It calls progress whenever
+// the state changes in the meantime. If the restore fails or cannot run (ErrCloneBlocked), CreateClone deletes the
+// clone and returns the cause. If ctx is canceled, the clone is left in place.
 func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progress func(string)) (Cluster, error) {
 	clone := Cluster{object, c.client}
 	if err := clone.checkNoVolumes(ctx); err != nil {
@@ -161,11 +165,12 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 	return clone, errors.Join(clone.cloneFailure(), clone.DeleteClone(ctx))
 }
 
-// ErrCloneBlocked means that Kubernetes does not run a clone, for example because of a quota. The backups may be fine.
+// ErrCloneBlocked means that Kubernetes cannot run the clone, for example because of a ResourceQuota. It does not
+// indicate a problem with the backups.
 var ErrCloneBlocked = errors.New("the clone cannot run")
 
-// rejectionTolerance is how long the API server may reject the objects of a clone. A quota needs some seconds to
-// release the objects of the previous clone.
+// rejectionTolerance is how long CreateClone keeps waiting while the API server rejects the clone's objects. A
+// ResourceQuota takes a few seconds to reflect the deletion of the previous clone.
 const rejectionTolerance = 20 * time.Second
 
 // isRejected reports whether the API server rejects an object of a new cluster. A Pod that exists but cannot be
@@ -176,13 +181,13 @@ func (c Cluster) isRejected() bool {
 	return reason == api.ReasonRequestRefused || (reason == api.ReasonPodBlocked && hasNoPod)
 }
 
-// cloneFailure returns why a clone is stalled or rejected.
+// cloneFailure returns an error that explains why the clone is stalled or rejected.
 func (c Cluster) cloneFailure() error {
 	progressing := c.condition(api.ConditionProgressing)
 	restore := c.Status.Restore
 	switch {
 	case restore != nil && restore.JobError != "":
-		// The advice in the condition concerns objects that are about to be deleted.
+		// Omit the advice in the condition, because it refers to objects that are about to be deleted.
 		return errors.New("nothing was restored: " + restore.JobError)
 	case progressing.Reason == api.ReasonPodBlocked, progressing.Reason == api.ReasonRequestRefused:
 		return fmt.Errorf("%w: %s", ErrCloneBlocked, c.Status.FullMessage(progressing))
@@ -190,8 +195,8 @@ func (c Cluster) cloneFailure() error {
 	return errors.New(c.stalledMessage())
 }
 
-// checkNoVolumes returns an error if a new cluster would adopt volumes that were kept. A clone would delete them with
-// itself.
+// checkNoVolumes returns an error if the clone would adopt claims retained from an earlier cluster with the same name.
+// Deleting the clone would then delete that cluster's data.
 func (c Cluster) checkNoVolumes(ctx context.Context) error {
 	var claims corev1.PersistentVolumeClaimList
 	if err := c.client.Objects.List(ctx, &claims, client.InNamespace(c.Namespace)); err != nil {
@@ -210,18 +215,18 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 	return nil
 }
 
-// stalledMessage returns the whole message of the condition Stalled, which must be present.
+// stalledMessage returns the full message of the Stalled condition, which must be present.
 func (c Cluster) stalledMessage() string {
 	return c.Status.FullMessage(c.condition(api.ConditionStalled))
 }
 
-// isUnusedByClone reports whether a claim was created for a clone that has never served.
+// isUnusedByClone reports whether the claim was created for a clone that never served clients.
 func isUnusedByClone(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Labels[api.LabelCloneOf] != "" && claim.Annotations[api.AnnotationMember] == ""
 }
 
-// DeleteClone deletes a clone, also one that is so new that it does not own its claim yet. It returns the error of the
-// API server.
+// DeleteClone deletes the clone. It also deletes the clone's claim if the claim is so new that it has no owner
+// reference yet. It returns any API server error.
 func (c Cluster) DeleteClone(ctx context.Context) error {
 	objects := c.client.Objects
 	err := objects.Delete(ctx, c.RaftCluster, client.Preconditions{UID: &c.UID})
@@ -240,17 +245,18 @@ func (c Cluster) DeleteClone(ctx context.Context) error {
 	return nil
 }
 
-// is reports whether a condition is True for the current spec.
+// is reports whether the condition of the given type is True for the current generation of the spec.
 func (c Cluster) is(kind string) bool {
 	condition := meta.FindStatusCondition(c.Status.Conditions, kind)
 	return condition != nil && condition.Status == metav1.ConditionTrue && condition.ObservedGeneration == c.Generation
 }
 
-// await reads the RaftCluster again and again until check is done or fails. It calls progress with each new message of
-// the condition Progressing. The API server may be unreachable meanwhile.
+// await polls the RaftCluster into c until check reports done or fails. It calls check only once the operator has
+// observed the current spec, and calls progress whenever the message of the Progressing condition changes. It keeps
+// polling while the API server is unreachable.
 func (c Cluster) await(ctx context.Context, progress func(string), check func() (done bool, _ error)) error {
 	const interval = 500 * time.Millisecond
-	const operatorDelay = 3 * time.Second // a shorter wait for the operator is not worth a line
+	const operatorDelay = 3 * time.Second // do not report shorter waits for the operator
 
 	last := ""
 	began := time.Now()

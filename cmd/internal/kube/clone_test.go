@@ -12,7 +12,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// released is a RaftCluster with everything that a clone must keep, change or leave out.
+// originalYAML is a Helm-managed RaftCluster with every kind of setting that a clone must keep, change or omit.
 const released = `
 metadata:
   namespace: default
@@ -41,6 +41,7 @@ status:
   signing: {publicKey: current}
 `
 
+// cloneYAML is the expected clone of originalYAML.
 const cloned = `
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
@@ -87,7 +88,8 @@ func TestNewClone(t *testing.T) {
 	}
 }
 
-// TestCloneLeavesKeptVolumes: a clone would adopt the volumes of a deleted cluster of its name, and delete them later.
+// A clone must not be created if a deleted cluster with the same name left claims behind, because the clone would adopt
+// those claims and later delete them.
 func TestCloneLeavesKeptVolumes(t *testing.T) {
 	scheme, err := newScheme()
 	if err != nil {
@@ -105,7 +107,8 @@ func TestCloneLeavesKeptVolumes(t *testing.T) {
 	}
 }
 
-// TestCloneDeletedAtOnce: a claim that the operator has not given an owner yet blocks no other clone, and is deleted.
+// If a clone is deleted before the operator has set an owner on its claim, the claim must not block the next clone, and
+// DeleteClone must delete it.
 func TestCloneDeletedAtOnce(t *testing.T) {
 	scheme, err := newScheme()
 	if err != nil {

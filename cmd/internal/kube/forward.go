@@ -20,13 +20,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// errNotListening is the error of a connection to a port of a Pod on which no process listens.
+// errNotListening is returned by a forwarded connection if no process listens on the Pod's port.
 var errNotListening = errors.New("connection refused: the member is not listening")
 
-// forwarder connects to Pods through the API server. Unlike client-go's PortForwarder, it opens no local port, respects
-// the caller's deadline, and returns the reason of a failure to the caller.
+// forwarder connects to Pods by port-forwarding through the API server. Unlike client-go's PortForwarder, it opens no
+// local port, respects the caller's deadline, and returns the cause of a failure to the caller.
 type forwarder struct {
-	// open starts port-forwarding to a Pod. It cannot be cancelled, and takes long if the node is powered off.
+	// open starts port-forwarding to a Pod. It cannot be canceled, and blocks for a long time if the node is down.
 	open func(client.ObjectKey) (httpstream.Connection, error)
 
 	requests atomic.Int64
@@ -35,7 +35,8 @@ type forwarder struct {
 	tunnels map[client.ObjectKey]*tunnel
 }
 
-// tunnel carries all connections to one Pod. conn and err are set when opened is closed.
+// tunnel is the port-forwarding session that multiplexes all connections to one Pod. conn and err are valid once opened
+// is closed.
 type tunnel struct {
 	opened chan struct{}
 	conn   httpstream.Connection
@@ -52,7 +53,7 @@ func newForwarder(config *rest.Config, core rest.Interface) *forwarder {
 		}
 		overSPDY := spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, url)
 
-		// Some proxies in front of API servers pass only WebSockets.
+		// Try WebSockets first, because some proxies in front of API servers do not support SPDY.
 		overWebSocket, err := portforward.NewSPDYOverWebsocketDialerForStreaming(url, config)
 		if err != nil {
 			return nil, err
@@ -69,7 +70,7 @@ func newForwarder(config *rest.Config, core rest.Interface) *forwarder {
 	return &forwarder{open: open, tunnels: map[client.ObjectKey]*tunnel{}}
 }
 
-// tunnelTo returns the tunnel to a Pod. It starts to open one if there is none, or if the last one has ended.
+// tunnelTo returns the tunnel to the Pod. If there is none, it starts opening one in the background.
 func (f *forwarder) tunnelTo(pod client.ObjectKey) *tunnel {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +92,7 @@ func (f *forwarder) tunnelTo(pod client.ObjectKey) *tunnel {
 	return t
 }
 
-// forget makes the next connection to a Pod open another tunnel than t.
+// forget drops t, so that the next connection to the Pod opens a new tunnel.
 func (f *forwarder) forget(pod client.ObjectKey, t *tunnel) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -101,7 +102,7 @@ func (f *forwarder) forget(pod client.ObjectKey, t *tunnel) {
 	}
 }
 
-// dial connects to a port of a Pod. That no process listens there shows only at the first read.
+// dial connects to a port of the Pod. If no process listens on the port, dial succeeds and the first read fails.
 func (f *forwarder) dial(ctx context.Context, pod client.ObjectKey, port int) (net.Conn, error) {
 	t := f.tunnelTo(pod)
 	select {
@@ -113,10 +114,11 @@ func (f *forwarder) dial(ctx context.Context, pod client.ObjectKey, port int) (n
 		return nil, fmt.Errorf("port-forward: %w", t.err)
 	}
 
-	// A tunnel leads to one instance of a Pod, and does not always end with it. So any failure ends the tunnel.
+	// A tunnel leads to one instance of the Pod, and may stay open after that instance is gone. Discard the tunnel
+	// after any failure, so that the next connection reaches the current instance.
 	discard := func() {
 		f.forget(pod, t)
-		go t.conn.Close() // it waits for a node that may be powered off
+		go t.conn.Close() // Close waits for the node, which may be down
 	}
 
 	near, far := net.Pipe()
@@ -131,8 +133,8 @@ func (f *forwarder) dial(ctx context.Context, pod client.ObjectKey, port int) (n
 	return conn, nil
 }
 
-// relay copies between a connection and a port at the other end of a tunnel, until one side has closed. It returns the
-// failure that the node reports.
+// relay copies data in both directions between conn and a port at the other end of the tunnel, until one side closes.
+// It returns the failure that the node reports, if any.
 func relay(tunnel httpstream.Connection, conn net.Conn, port int, request int64) error {
 	create := func(kind string) (httpstream.Stream, error) {
 		header := http.Header{}
@@ -147,12 +149,12 @@ func relay(tunnel httpstream.Connection, conn net.Conn, port int, request int64)
 		return fmt.Errorf("port-forward: %w", err)
 	}
 	defer tunnel.RemoveStreams(failures)
-	_ = failures.Close() // only for writing
+	_ = failures.Close() // closes only the write side
 
-	// An unread stream would block the others of the tunnel.
+	// Read the error stream concurrently, because an unread stream blocks the tunnel's other streams.
 	reported := make(chan string, 1)
 	go func() {
-		text, _ := io.ReadAll(failures) // an error ends the data, too
+		text, _ := io.ReadAll(failures) // a read error also ends the data stream
 		reported <- string(text)
 	}()
 
@@ -169,7 +171,8 @@ func relay(tunnel httpstream.Connection, conn net.Conn, port int, request int64)
 	received, _ := io.Copy(conn, data)
 	_ = data.Reset()
 
-	// Nodes also report that an established connection was reset, which is no failure of the tunnel.
+	// The node also reports the reset of an established connection. That is not a tunnel failure, so ignore the report
+	// if any data was received.
 	text := <-reported
 	switch {
 	case text == "" || received > 0:
@@ -180,7 +183,8 @@ func relay(tunnel httpstream.Connection, conn net.Conn, port int, request int64)
 	return errors.New("port-forward: " + text)
 }
 
-// forwardedConn is a connection that reports why forwarding has failed, in place of the end of the pipe.
+// forwardedConn is a connection whose Read and Write return the cause of a forwarding failure instead of the underlying
+// pipe's generic error.
 type forwardedConn struct {
 	net.Conn
 	failure atomic.Pointer[error]

@@ -21,13 +21,13 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// The names of the containers whose state and log matter. Admission may add others.
+// The names of the containers whose state and logs the plugin reads. Admission webhooks may inject other containers.
 const (
 	memberContainer   = "member"
 	operatorContainer = "operator"
 )
 
-// reading is the result of a request to the API server.
+// readResult is the result of an API request.
 type reading[T any] struct {
 	value T
 	err   error
@@ -50,8 +50,9 @@ func start[T any](ctx context.Context, read func(context.Context) (T, error)) fu
 
 func (c *Client) timeout() time.Duration { return cmp.Or(c.Timeout, status.Timeout) }
 
-// Inspect returns the status of the cluster within Client.Timeout. What cannot be read in that time becomes a check.
-// Unless head is nil, it is called with what the RaftCluster and its backups say, without waiting for the members.
+// Inspect collects the status of the cluster within Client.Timeout. Anything that cannot be read in time is reported as
+// a check. If head is not nil, Inspect calls it with the partial status from the RaftCluster and its backups before
+// waiting for the members, so that the caller can print the first lines early.
 func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *status.Cluster {
 	ctx, cancel := context.WithTimeout(ctx, c.client.timeout())
 	defer cancel()
@@ -92,7 +93,7 @@ func (c Cluster) differsFromRecord(m status.Member) bool {
 	return m.Ready != slices.ContainsFunc(c.Status.Members, wasReady)
 }
 
-// describe returns what the RaftCluster says about the cluster as a whole.
+// describe returns the cluster-wide part of the status, based only on the RaftCluster.
 func (c Cluster) describe(now time.Time) *status.Cluster {
 	s := &status.Cluster{
 		Name:      c.Name,
@@ -125,7 +126,7 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 	return s
 }
 
-// describeRollback says until when an upgrade that is not finalized can be taken back.
+// describeRollback explains until when an unfinalized upgrade can be rolled back.
 func (c Cluster) describeRollback() string {
 	const until = "you can roll back until "
 	upgrade := cmp.Or(c.Status.Upgrade, &api.UpgradeStatus{})
@@ -153,18 +154,19 @@ func describeExpiry(at, now time.Time) string {
 	return "expires in " + output.Duration(at.Sub(now))
 }
 
-// condition returns a condition of the RaftCluster; the zero value if it has none of this type.
+// condition returns the RaftCluster's condition of the given type, or the zero value if there is none.
 func (c Cluster) condition(kind string) metav1.Condition {
 	return *cmp.Or(meta.FindStatusCondition(c.Status.Conditions, kind), &metav1.Condition{})
 }
 
+// recordedVerdict returns the cluster's availability as the operator last recorded it in the conditions.
 func (c Cluster) recordedVerdict() status.Verdict {
 	v := status.Verdict{Source: status.SourceOperator}
 	available := c.condition(api.ConditionAvailable)
 	forms := c.condition(api.ConditionInitialized).Status == metav1.ConditionFalse && c.Status.ReadyReplicas == 0
 
 	switch {
-	case available.Status == metav1.ConditionTrue && forms: // it has a quorum, but is not open to clients
+	case available.Status == metav1.ConditionTrue && forms: // has a quorum, but does not serve clients yet
 		v.State, v.Why = status.Unavailable, api.ReasonForming
 	case available.Status == metav1.ConditionTrue:
 		v.State = status.Available
@@ -183,7 +185,7 @@ func (c Cluster) recordedVerdict() status.Verdict {
 	return v
 }
 
-// describeOperation returns what the operator does; empty if it does nothing.
+// describeOperation describes the operator's current operation, or returns "" if the operator is idle.
 func (c Cluster) describeOperation(now time.Time) string {
 	progressing := c.condition(api.ConditionProgressing)
 	message := c.Status.FullMessage(progressing)
@@ -198,8 +200,8 @@ func (c Cluster) describeOperation(now time.Time) string {
 	return ""
 }
 
-// askMembers returns the members with their reports. An error says why they could not be asked; they are then returned
-// as Kubernetes knows them.
+// askMembers queries each member for its status report. If the members cannot be queried, it returns the cause,
+// together with the members as Kubernetes describes them.
 func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Pod]) ([]status.Member, error) {
 	reach := start(ctx, c.metricsPorts)
 	members := c.members(ctx, pods())
@@ -220,7 +222,7 @@ func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Po
 		return ports.value.url(m.Name)
 	})
 
-	// The error of a refused upgrade has only the text of the API server's answer.
+	// A rejected port-forward request yields an untyped error, so match the text of the API server's response.
 	refused := func(m status.Member) bool { return strings.Contains(m.Silence, `resource "pods/portforward"`) }
 	if slices.ContainsFunc(asked.Members, refused) {
 		return members, missingRight("create pods/portforward")
@@ -228,7 +230,7 @@ func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Po
 	return asked.Members, nil
 }
 
-// missingRight is an error that names what the user may not do.
+// missingPermission is an error that describes an action that the user is not authorized to perform.
 type missingRight string
 
 func (r missingRight) Error() string { return "this requires permission to " + string(r) }
@@ -252,7 +254,7 @@ func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (membe
 		})
 	}
 
-	if pods.err != nil { // the RaftCluster alone has to do
+	if pods.err != nil { // fall back to the RaftCluster alone
 		return members
 	}
 
@@ -271,7 +273,7 @@ func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (membe
 	return members
 }
 
-// addPod adds the state of a member's Pod, and returns what it shows about the member.
+// addPod adds the state of the member's Pod to m, and returns whether the member is stopped, not ready or ready.
 func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod) admin.Probe {
 	i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.Name })
 	if i < 0 {
@@ -300,7 +302,7 @@ func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod
 	switch {
 	case m.Silence != "":
 		return admin.ProbeStopped
-	case m.Ready || slices.ContainsFunc(pod.Status.ContainerStatuses, memberIsReady): // whatever a sidecar does
+	case m.Ready || slices.ContainsFunc(pod.Status.ContainerStatuses, memberIsReady): // ignore unready sidecars
 		return admin.ProbeReady
 	}
 	return admin.ProbeNotReady
@@ -319,7 +321,7 @@ func isReady(pod *corev1.Pod) bool {
 	return podCondition(pod, corev1.PodReady).Status == corev1.ConditionTrue && pod.DeletionTimestamp == nil
 }
 
-// nodeIsNotReady reports whether Kubernetes has lost contact with the node of a Pod.
+// nodeIsNotReady reports whether Kubernetes has lost contact with the Pod's node.
 func (c *Client) nodeIsNotReady(ctx context.Context, pod *corev1.Pod) bool {
 	if pod.Spec.NodeName == "" {
 		return false
@@ -327,12 +329,12 @@ func (c *Client) nodeIsNotReady(ctx context.Context, pod *corev1.Pod) bool {
 
 	var node corev1.Node
 	if err := c.Objects.Get(ctx, client.ObjectKey{Name: pod.Spec.NodeName}, &node); err != nil {
-		return resource.LostByNode(pod) // the role view may not read nodes
+		return resource.LostByNode(pod) // the "view" ClusterRole cannot read nodes
 	}
 	return !resource.NodeIsReady(&node)
 }
 
-// whyNotRunning returns why the member's container of a Pod does not run; empty if it does.
+// whyNotRunning explains why the Pod's member container is not running, or returns "" if it is running.
 func whyNotRunning(pod *corev1.Pod) string {
 	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled.Status == corev1.ConditionFalse {
 		return "its Pod has no node: " + admin.Shorten(scheduled.Message, 400)

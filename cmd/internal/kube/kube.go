@@ -1,10 +1,10 @@
-// Package kube does the work of `kubectl raft`: it reads and changes a RaftCluster, and reaches its members from
-// outside Kubernetes.
+// Package kube implements the operations of `kubectl raft`. It reads and changes a RaftCluster, and connects to its
+// members from outside Kubernetes.
 //
-// It needs neither the operator nor a quorum. It reaches members through port-forwarding, to which NetworkPolicies do
-// not apply: the metrics port with the certificate of the Secret NAME-metrics, which gives no access to keys, and the
-// client port with the certificate of NAME-client. What the user may not read is left out, and the missing right is
-// named.
+// Inspecting a cluster requires neither the operator nor a quorum. Members are reached by port-forwarding, which
+// NetworkPolicies do not restrict. Connections to the metrics port use the certificate in the Secret NAME-metrics,
+// which gives no access to keys. Connections to the client port use the certificate in NAME-client. If the user is not
+// authorized to read something, the output omits it and reports the missing permission.
 package kube
 
 import (
@@ -33,15 +33,15 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// fieldOwner is the field manager of the plugin's changes. It must not begin with "kubectl": Flux takes over the fields
-// of all such managers, and would then remove a request for a restore or a recovery because Git does not have it.
+// fieldOwner is the field manager for the plugin's changes. It must not start with "kubectl", because Flux takes over
+// the fields of all such managers. Flux would then remove a restore or recovery request, which is not in Git.
 const fieldOwner = client.FieldOwner("raftsman-plugin")
 
-// Client is the connection to one namespace of a Kubernetes cluster.
+// Client accesses one namespace of a Kubernetes cluster.
 type Client struct {
 	Namespace string
 	Objects   client.Client
-	// Timeout is how long Inspect waits; 0 means status.Timeout.
+	// Timeout limits the duration of Inspect. Zero means status.Timeout.
 	Timeout time.Duration
 	// Dial connects to a port of a Pod.
 	Dial func(ctx context.Context, pod client.ObjectKey, port int) (net.Conn, error)
@@ -52,7 +52,7 @@ type Client struct {
 // New returns a Client. It sends no request, and fails only if the configuration is invalid.
 func New(config *rest.Config, namespace string) (*Client, error) {
 	config = rest.CopyConfig(config)
-	config.QPS = -1 // a command sends few requests, but all at once
+	config.QPS = -1 // disable rate limiting: a command sends few requests, but all at once
 
 	scheme, err := newScheme()
 	if err != nil {
@@ -87,7 +87,7 @@ func newScheme() (*runtime.Scheme, error) {
 	return scheme, errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme))
 }
 
-// newMapper returns a mapper for the kinds that the plugin uses. Discovery would take further requests.
+// newMapper returns a static RESTMapper for the kinds that the plugin uses, which avoids API discovery requests.
 func newMapper() meta.RESTMapper {
 	namespaced := map[schema.GroupVersion][]string{
 		api.GroupVersion():          {api.Kind, api.KindBackup, api.KindBackupSchedule},
@@ -106,13 +106,13 @@ func newMapper() meta.RESTMapper {
 	return mapper
 }
 
-// Cluster is one RaftCluster, as it was when it was read.
+// Cluster is a RaftCluster as it was last read, together with the Client that read it.
 type Cluster struct {
 	*api.RaftCluster
 	client *Client
 }
 
-// List returns the RaftClusters of the namespace, or of all. It returns the error of the API server.
+// List returns the RaftClusters in the client's namespace, or in all namespaces. It returns any API server error.
 func (c *Client) List(ctx context.Context, allNamespaces bool) ([]Cluster, error) {
 	namespace := c.Namespace
 	if allNamespaces {
@@ -135,8 +135,8 @@ func (c *Client) List(ctx context.Context, allNamespaces bool) ([]Cluster, error
 	return clusters, nil
 }
 
-// Get returns the RaftCluster with a name, or the only one of the namespace if the name is empty. It returns an error
-// if there is no such cluster, or if it cannot be read.
+// Get returns the RaftCluster with the given name. If name is empty, it returns the namespace's only RaftCluster. It
+// returns an error if there is no such cluster, or if the cluster cannot be read.
 func (c *Client) Get(ctx context.Context, name string) (Cluster, error) {
 	if name == "" {
 		return c.only(ctx)
@@ -189,8 +189,8 @@ func (c Cluster) pods(ctx context.Context) ([]corev1.Pod, error) {
 	return list.Items, err
 }
 
-// operatorPods returns the Pods of all operators. The RaftCluster does not say where its operator runs, so this needs
-// the right to list Pods in all namespaces.
+// operatorPods returns the Pods of all Raftsman operators. It searches every namespace, and so requires permission to
+// list Pods cluster-wide.
 func (c *Client) operatorPods(ctx context.Context) ([]corev1.Pod, error) {
 	var list corev1.PodList
 	operators := client.MatchingLabels{api.LabelName: "raftsman", api.LabelComponent: "operator"}

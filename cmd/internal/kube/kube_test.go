@@ -29,14 +29,15 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// world is a Kubernetes cluster with the healthy RaftCluster demo. Connections to its members hang.
+// fakeKube describes a fake Kubernetes cluster that contains a healthy three-member RaftCluster named demo. Tests
+// modify it and then call open. Connections to the members hang until the test ends.
 type world struct {
 	cluster *api.RaftCluster
-	pods    []*corev1.Pod // the members, and then the operator
+	pods    []*corev1.Pod // the three member Pods, followed by the operator Pod
 	others  []client.Object
-	// viewer forbids what the role view may not read.
+	// viewer restricts the client like the "view" ClusterRole, which cannot read Secrets or nodes.
 	viewer bool
-	logs   map[string]string // by Pod
+	logs   map[string]string // log contents by Pod name
 }
 
 func newWorld() *world {
@@ -82,7 +83,7 @@ func (w *world) addPod(name string, labels map[string]string) {
 	w.pods = append(w.pods, pod)
 }
 
-// loseNode does to a Pod what the node controller does.
+// loseNode marks the Pod with the given index as not ready, as the node controller does when a node is lost.
 func (w *world) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = corev1.ConditionFalse }
 
 func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
@@ -93,7 +94,7 @@ func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 	return schedule
 }
 
-// addPrunedArchiveInAzure is addPrunedArchive, and returns the schedule's own copy of the target.
+// addPrunedArchiveInAzure is like addPrunedArchive with an Azure target. It returns the schedule's copy of the target.
 func (w *world) addPrunedArchiveInAzure() *api.AzureLocation {
 	schedule := w.addPrunedArchive()
 	w.cluster.Spec.Backup.Target = api.Location{Azure: &api.AzureLocation{StorageAccount: "a", Container: "own"}}
@@ -101,7 +102,7 @@ func (w *world) addPrunedArchiveInAzure() *api.AzureLocation {
 	return schedule.Backup.Target.Azure
 }
 
-// addPrunedArchive enables the archive, and returns the spec of a schedule that deletes its old parts.
+// addPrunedArchive enables archiving, adds a schedule that prunes the archive, and returns the schedule's spec.
 func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 	w.cluster.Spec.Backup = &api.BackupSpec{Target: api.Location{S3: &api.S3Location{Bucket: "own"}}}
 	w.cluster.Status.Archive = &api.ArchiveStatus{
@@ -115,12 +116,13 @@ func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 	return spec
 }
 
-// upgrade begins an upgrade that the operator finalizes by itself.
+// upgrade adds an unfinalized upgrade to the status. Automatic finalization is enabled by default.
 func (w *world) upgrade() *api.UpgradeStatus {
 	w.cluster.Status.Upgrade = &api.UpgradeStatus{TargetVersion: "0.3"}
 	return w.cluster.Status.Upgrade
 }
 
+// open builds a fake client from w, and reads the RaftCluster through it.
 func (w *world) open(t *testing.T) Cluster {
 	t.Helper()
 	scheme, err := newScheme()
@@ -156,6 +158,7 @@ func (w *world) open(t *testing.T) Cluster {
 	return cluster
 }
 
+// getAsViewer is a Get interceptor that denies access to Secrets and nodes.
 func getAsViewer(
 	ctx context.Context,
 	c client.WithWatch,
@@ -170,6 +173,7 @@ func getAsViewer(
 	return c.Get(ctx, key, o)
 }
 
+// The first lines of the status must be available immediately, even if no member responds.
 func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newWorld().open(t)
@@ -209,7 +213,8 @@ func TestRequestTimeoutExtendsTheWait(t *testing.T) {
 	})
 }
 
-// TestPodsThatCannotBeListedProveNothing uses the status during a replacement, which has one name twice.
+// If the Pods cannot be listed, the verdict must come from the operator's status. The test uses the status during a
+// replacement, which lists one name twice.
 func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
 	w := newWorld()
 	w.viewer = true
@@ -224,6 +229,8 @@ func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
 	}
 }
 
+// Each case changes the healthy cluster, and checks the status output and exit code for a user who may not read Secrets
+// and therefore cannot query the members.
 func TestStatusWithTheRoleView(t *testing.T) {
 	tests := []struct {
 		want   string
@@ -361,7 +368,7 @@ func TestBackupTarget(t *testing.T) {
 	tests := []struct {
 		schedules []string
 		options   BackupOptions
-		want      string // the claim, or "" for an error
+		want      string // the target claim, "inherited" for spec.backup, or "" for an error
 	}{
 		{nil, BackupOptions{}, "inherited"},
 		{nil, BackupOptions{Schedule: "a"}, ""},
@@ -418,6 +425,7 @@ func TestLogsAreMergedByTime(t *testing.T) {
 	}
 }
 
+// The test plants "secret" wherever a report must redact, and "visible-..." wherever it must not.
 func TestReportHasNothingConfidential(t *testing.T) {
 	const key = "secret\\\"\x00secret"
 	line, err := json.Marshal(map[string]string{
@@ -453,6 +461,7 @@ func TestReportHasNothingConfidential(t *testing.T) {
 	}
 }
 
+// unzip returns the concatenated contents of all files in a zip archive.
 func unzip(t *testing.T, file []byte) string {
 	t.Helper()
 	archive, err := zip.NewReader(bytes.NewReader(file), int64(len(file)))
@@ -473,7 +482,8 @@ func unzip(t *testing.T, file []byte) string {
 	return all.String()
 }
 
-// TestForwardingToASilentNode: callers keep their deadlines and share one attempt, which is repeated if it fails.
+// While a node does not respond, dials must respect their own deadlines and share one attempt to open the tunnel. After
+// that attempt fails, the next dial must start a new one.
 func TestForwardingToASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failures := make(chan error)
@@ -493,6 +503,7 @@ func TestForwardingToASilentNode(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		// Fail the shared attempt.
 		failures <- io.EOF
 		synctest.Wait()
 
@@ -503,6 +514,7 @@ func TestForwardingToASilentNode(t *testing.T) {
 	})
 }
 
+// The status lists demo-0 twice, because its Pod has a new, empty volume. Only demo-1 still has its data.
 func TestMembersAfterLostVolumes(t *testing.T) {
 	c := Cluster{RaftCluster: &api.RaftCluster{}}
 	c.Status.Members = []api.MemberStatus{

@@ -22,27 +22,27 @@ import (
 const (
 	// logTimeout is how long a node may take to start sending a log.
 	logTimeout = 5 * time.Second
-	// reattachInterval is how often a followed log looks for new and restarted Pods.
+	// reattachInterval is how often follow checks for new and restarted Pods.
 	reattachInterval = 2 * time.Second
 	maxLineBytes     = 1 << 20
 )
 
-// LogLine is a line in the log of a member or of the operator. Time is when its node has received it.
+// LogLine is a log line from a member or the operator. Time is when the Pod's node recorded the line.
 type LogLine struct {
 	Time   time.Time `json:"time"`
 	Source string    `json:"source"`
 	Text   string    `json:"text"`
 }
 
-// LogOptions select the lines of each Pod.
+// LogOptions selects which lines are read from each Pod.
 type LogOptions struct {
-	// Since is the age of the oldest line; 0 is no limit.
+	// Since is the maximum age of a line. Zero means no limit.
 	Since time.Duration
-	// Tail is the greatest number of lines; negative is no limit.
+	// Tail is the maximum number of lines. A negative value means no limit.
 	Tail int64
 	// Previous reads the logs of the containers before their last restart.
 	Previous bool
-	// Follow continues with new lines until the context ends, also with the lines of new Pods.
+	// Follow streams new lines, including those from new Pods, until the context is done.
 	Follow bool
 }
 
@@ -50,13 +50,13 @@ type LogOptions struct {
 type logSource struct {
 	pod        client.ObjectKey
 	isOperator bool
-	// last is the time of the last line that was read.
+	// last is the timestamp of the last line that was read.
 	last    time.Time
 	reading sync.Mutex
 }
 
-// Logs passes the lines of the members, and the operator's lines about this cluster, to emit, in the order of their
-// time. Logs that cannot be read are reported to onError. It returns an error if no log can be read.
+// Logs calls emit, in timestamp order, for the members' log lines and for the operator's log lines about this cluster.
+// It calls onError for each log that cannot be read, and returns an error if no log can be read.
 func (c Cluster) Logs(ctx context.Context, o LogOptions, emit func(LogLine), onError func(error)) error {
 	pods, err := c.pods(ctx)
 	if err != nil {
@@ -87,7 +87,8 @@ func (c Cluster) Logs(ctx context.Context, o LogOptions, emit func(LogLine), onE
 	return nil
 }
 
-// addSources adds the Pods that are new. With restartedOnly it adds only those that have a previous log.
+// addSources adds a source for each Pod that has none yet. If restartedOnly is set, it skips Pods that have never
+// restarted, because they have no previous log.
 func addSources(sources map[client.ObjectKey]*logSource, pods []corev1.Pod, restartedOnly bool) {
 	restarted := func(c corev1.ContainerStatus) bool { return c.RestartCount > 0 }
 	for _, pod := range pods {
@@ -99,7 +100,7 @@ func addSources(sources map[client.ObjectKey]*logSource, pods []corev1.Pod, rest
 	}
 }
 
-// readBacklog returns the lines that exist now, sorted, and one error for each source that has failed.
+// readBacklog returns the existing log lines sorted by time, and one error for each source that failed.
 func (c Cluster) readBacklog(
 	ctx context.Context,
 	sources map[client.ObjectKey]*logSource,
@@ -119,7 +120,7 @@ func (c Cluster) readBacklog(
 		results = append(results, start(ctx, func(ctx context.Context) (own []LogLine, err error) {
 			err = c.readLog(ctx, source, options, func(line LogLine) { own = append(own, line) })
 			if source.last.IsZero() {
-				source.last = began // following must not return the lines that the options have excluded
+				source.last = began // so that follow does not emit old lines that the options excluded
 			}
 			return own, err
 		}))
@@ -135,7 +136,7 @@ func (c Cluster) readBacklog(
 	return lines, errs
 }
 
-// follow emits new lines as they arrive, until ctx ends.
+// follow emits new lines as they arrive, until ctx is done.
 func (c Cluster) follow(ctx context.Context, sources map[client.ObjectKey]*logSource, emit func(LogLine)) {
 	var readers sync.WaitGroup
 	defer readers.Wait()
@@ -147,7 +148,7 @@ func (c Cluster) follow(ctx context.Context, sources map[client.ObjectKey]*logSo
 		emit(line)
 	}
 
-	// Errors are expected while Pods restart. The next round tries again.
+	// Ignore errors, which are expected while Pods restart. The next iteration retries.
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		pods, _ := c.pods(ctx)
 		operators, _ := c.client.operatorPods(ctx)
@@ -168,7 +169,7 @@ func (c Cluster) follow(ctx context.Context, sources map[client.ObjectKey]*logSo
 	}, reattachInterval)
 }
 
-// readLog emits the lines of a source that are newer than those that it has read before.
+// readLog emits the lines of s that are newer than s.last, and advances s.last.
 func (c Cluster) readLog(ctx context.Context, s *logSource, options corev1.PodLogOptions, emit func(LogLine)) error {
 	name := s.pod.Name
 	options.Container = memberContainer
@@ -179,7 +180,7 @@ func (c Cluster) readLog(ctx context.Context, s *logSource, options corev1.PodLo
 	options.Timestamps = true
 	after := s.last
 	if !after.IsZero() {
-		options.SinceTime = new(metav1.NewTime(after)) // in whole seconds
+		options.SinceTime = new(metav1.NewTime(after)) // truncated to seconds, so duplicates are skipped below
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -200,7 +201,7 @@ func (c Cluster) readLog(ctx context.Context, s *logSource, options corev1.PodLo
 	for lines.Scan() {
 		stamp, text, _ := strings.Cut(lines.Text(), " ")
 		at, err := time.Parse(time.RFC3339Nano, stamp)
-		if err != nil { // the kubelet's own message, in place of a log
+		if err != nil { // the kubelet sent an error message instead of the log
 			return fmt.Errorf("read the log of Pod %s: %.200s", s.pod.Name, lines.Text())
 		}
 		if !at.After(after) {
@@ -219,12 +220,12 @@ func (c Cluster) readLog(ctx context.Context, s *logSource, options corev1.PodLo
 	return nil
 }
 
-// isAbout reports whether a line of the operator concerns this cluster: it names it, or is an error that names no
-// object.
+// isAbout reports whether an operator log line is relevant to this cluster: it either refers to this cluster, or is an
+// error that refers to no object.
 func (c Cluster) isAbout(text string) bool {
 	var line struct{ Level, Namespace, Name string }
 	if err := json.Unmarshal([]byte(text), &line); err != nil {
-		return true // such as a panic
+		return true // not a structured line, for example a panic
 	}
 
 	if line.Namespace == "" {

@@ -22,10 +22,10 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// keyCA is the key of the CA certificates in a Secret with a client certificate.
+// keyCA is the key under which a client certificate Secret stores the CA certificates.
 const keyCA = "ca.crt"
 
-// certificate reads a Secret with a client certificate. Its name is the cluster's name and a suffix.
+// certificate reads the client certificate from the Secret whose name is the cluster name followed by suffix.
 func (c Cluster) certificate(ctx context.Context, suffix string) (etcdclient.Config, error) {
 	var secret corev1.Secret
 	if err := c.client.Objects.Get(ctx, c.key(c.Name+suffix), &secret); err != nil {
@@ -39,7 +39,7 @@ func (c Cluster) certificate(ctx context.Context, suffix string) (etcdclient.Con
 	return etcdclient.Config{CA: data[keyCA], Cert: data[corev1.TLSCertKey], Key: data[corev1.TLSPrivateKeyKey]}, nil
 }
 
-// tlsConfig returns the settings for connections to any member with the certificate of a Secret.
+// tlsConfig returns a TLS configuration for connecting to any member with the client certificate that suffix selects.
 func (c Cluster) tlsConfig(ctx context.Context, suffix string) (*tls.Config, error) {
 	files, err := c.certificate(ctx, suffix)
 	if err != nil {
@@ -54,16 +54,17 @@ func (c Cluster) tlsConfig(ctx context.Context, suffix string) (*tls.Config, err
 	return config, nil
 }
 
-// metricsPorts is the way to the metrics ports of the members.
+// metricsPorts is an HTTP client for the members' metrics ports.
 type metricsPorts struct {
 	http   *http.Client
 	scheme string
 }
 
-// url returns the base URL of a member's port.
+// url returns the base URL of the member's metrics port.
 func (p metricsPorts) url(member string) string { return p.scheme + "://" + member }
 
-// metricsPorts returns an error if the ports need a certificate that cannot be read.
+// metricsPorts returns a client that reaches the metrics ports by port-forwarding. If the client certificate cannot be
+// read, it falls back to plain HTTP if the cluster allows that, and returns an error otherwise.
 func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
 	config, err := c.tlsConfig(ctx, "-metrics")
 	transport := &http.Transport{
@@ -72,7 +73,7 @@ func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
 			member, _, _ := strings.Cut(address, ":")
 			return c.client.Dial(ctx, c.key(member), resource.MetricsPort)
 		},
-		TLSHandshakeTimeout: 2 * c.client.timeout(), // a handshake outlives its request
+		TLSHandshakeTimeout: 2 * c.client.timeout(), // a handshake continues after its request is canceled
 	}
 
 	ports := metricsPorts{http: &http.Client{Transport: transport}, scheme: "https"}
@@ -86,7 +87,8 @@ func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
 
 func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDisable }
 
-// ChooseMember returns a member that answers, if possible one with a role. It returns an error if none can.
+// ChooseMember returns the name of a responsive member, preferably one with the given role. It returns an error if no
+// member responds.
 func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
 	best := bestMember(c.Inspect(ctx, nil).Members, role)
 	if best == "" {
@@ -95,12 +97,13 @@ func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) 
 	return best, nil
 }
 
-// bestMember returns the name of the member that is most likely to serve a request; empty if none answers.
+// bestMember returns the name of the member that is most likely to serve a request, or "" if no member responds.
 func bestMember(members []status.Member, role string) string {
 	best, bestScore := "", 0
 	for _, m := range members {
 		hasData := m.Role != strings.ToLower(string(api.RoleUnjoined))
 
+		// The criteria are in order of importance. The score is the number of leading criteria that the member meets.
 		score := 0
 		for _, merit := range []bool{m.Silence == "", hasData, m.Ready, m.Role == role} {
 			if !merit {
@@ -116,8 +119,8 @@ func bestMember(members []status.Member, role string) string {
 	return best
 }
 
-// DialRoot returns a connection to the client port of a member, as the user root. It fails if the Secret NAME-client
-// cannot be read.
+// DialRoot connects to the member's client port as the etcd user root. It fails if the Secret NAME-client cannot be
+// read.
 func (c Cluster) DialRoot(ctx context.Context, member string) (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()
 	if c.clientsUseTLS() {
@@ -135,9 +138,9 @@ func (c Cluster) DialRoot(ctx context.Context, member string) (*grpc.ClientConn,
 		grpc.WithTransportCredentials(security), grpc.WithContextDialer(dial))
 }
 
-// ForwardClients forwards one port on loopback to the client port of each member until ctx ends. It writes the
-// certificate of root to dir, and returns the environment variables with which etcdctl uses both. Failures of single
-// connections go to onError.
+// ForwardClients forwards a loopback port to the client port of each member until ctx is done. It writes the root
+// user's certificate to dir, and returns the environment variables that make etcdctl use those ports and that
+// certificate. It calls onError when an individual connection fails.
 func (c Cluster) ForwardClients(
 	ctx context.Context,
 	members []string,
@@ -146,7 +149,9 @@ func (c Cluster) ForwardClients(
 ) (environment []string, err error) {
 	host := "http://127.0.0.1"
 	if c.clientsUseTLS() {
-		host = "https://localhost" // only for a name do members replace a user's certificate that lacks it
+		// Use a host name, not an IP address, so that the client sends SNI. If a user-provided server certificate does
+		// not cover the requested name, the member then presents its own certificate instead.
+		host = "https://localhost"
 		if environment, err = c.writeRootCertificate(ctx, dir); err != nil {
 			return nil, err
 		}
@@ -167,6 +172,7 @@ func (c Cluster) ForwardClients(
 	return append(environment, "ETCDCTL_ENDPOINTS="+strings.Join(endpoints, ",")), nil
 }
 
+// writeRootCertificate writes the root user's client certificate to dir, and returns the matching etcdctl variables.
 func (c Cluster) writeRootCertificate(ctx context.Context, dir string) (environment []string, err error) {
 	files, err := c.certificate(ctx, "-client")
 	if err != nil {
@@ -199,7 +205,8 @@ func (c Cluster) acceptClients(ctx context.Context, listener net.Listener, membe
 	}
 }
 
-// forwardClient returns an error if the connection fails before the member has sent anything.
+// forwardClient relays one local connection to the member's client port. It returns an error only if the connection
+// fails before the member has sent any data.
 func (c Cluster) forwardClient(ctx context.Context, local net.Conn, member string) error {
 	remote, err := c.client.Dial(ctx, c.key(member), resource.ClientPort)
 	if err != nil {

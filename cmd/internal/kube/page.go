@@ -14,10 +14,10 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// slowReadInterval is how often the page's source reads the events, the backups and the certificate again.
+// slowReadInterval is how often pageSource reloads the events, the backups and the client certificate.
 const slowReadInterval = 5 * time.Second
 
-// pageSource describes a cluster to the live page.
+// pageSource supplies the live page (`kubectl raft ui`) with the current state of a RaftCluster.
 type pageSource struct {
 	cluster    Cluster
 	ports      metricsPorts
@@ -27,7 +27,8 @@ type pageSource struct {
 	readAt     time.Time
 }
 
-// PageSource returns the source of the live page. It returns an error if the members' certificate cannot be read.
+// PageSource returns the data source for the live page. It returns an error if the client certificate for the members'
+// metrics ports cannot be read.
 func (c Cluster) PageSource(ctx context.Context) (page.Source, error) {
 	ports, err := c.metricsPorts(ctx)
 	if err != nil {
@@ -36,6 +37,7 @@ func (c Cluster) PageSource(ctx context.Context) (page.Source, error) {
 	return (&pageSource{cluster: c, ports: ports}).describe, nil
 }
 
+// describe implements page.Source.
 func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 	c, err := s.cluster.client.Get(ctx, s.cluster.Name)
 	if err != nil {
@@ -64,7 +66,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 	described.Complete = err == nil
 	members := c.members(ctx, reading[[]corev1.Pod]{pods, err})
 
-	// During a replacement the RaftCluster lists a name with two IDs. The page has one row for each Pod.
+	// During a replacement, the RaftCluster lists the same name with two IDs. The page shows only one row per Pod.
 	sameName := func(a, b status.Member) bool { return a.Name == b.Name }
 	for _, m := range slices.CompactFunc(members, sameName) {
 		row := page.Member{
@@ -82,7 +84,8 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 	return described, nil
 }
 
-// describeProtection returns what the status screen says about the certificates, and about backups if there may be any.
+// describeProtection returns the certificate and backup parts of the status. It omits the backup part if the cluster is
+// known not to use backups.
 func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster {
 	described := c.describe(now)
 	c.checkCertificates(described, now)
@@ -99,13 +102,13 @@ func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster
 	c.describeBackups(described, s.backups, s.schedules, now)
 	c.checkBackups(described, s.backups, s.schedules, now)
 	if described.LastBackupTime.IsZero() {
-		described.Backups = "" // the target may have backups without a RaftBackup, such as the archive's own
+		described.Backups = "" // the target may hold backups without a RaftBackup, such as base backups
 	}
 	return *described
 }
 
-// readSlowly reads what changes rarely. After an error the backups are unknown, and the page continues with the
-// certificate and the events that it has.
+// refreshSlowData reloads the data that rarely changes. If a read fails, the backups are shown as unknown, whereas the
+// previous certificate and events remain in use.
 func (s *pageSource) readSlowly(ctx context.Context, c Cluster) {
 	s.readAt = time.Now()
 	backups := start(ctx, c.backups)
@@ -131,6 +134,7 @@ func (s *pageSource) readSlowly(ctx context.Context, c Cluster) {
 	}
 }
 
+// lastSeen returns the time at which the event last occurred.
 func lastSeen(e corev1.Event) time.Time {
 	switch {
 	case e.Series != nil:

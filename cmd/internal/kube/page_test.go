@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
+// The live page shows a topic as unknown if the topic has a check but no description.
 func TestPageHasBackupsAndCertificates(t *testing.T) {
 	w := newWorld()
 	describe := func() status.Cluster {
@@ -23,21 +24,25 @@ func TestPageHasBackupsAndCertificates(t *testing.T) {
 		return described.Status
 	}
 
+	// A new cluster uses no backups, and its certificate expiry is not known yet.
 	if s := describe(); s.Has(status.TopicBackups) || !s.Has(status.TopicCertificates) || s.Certificates != "" {
 		t.Errorf("a new cluster: want no backups and unknown certificates, got %+v", s)
 	}
 
+	// Without permission to list the backups, their state is unknown.
 	var forbidden pageSource
 	forbidden.backups.err = errors.New("forbidden")
 	if s := forbidden.describeProtection(w.open(t), time.Now()); !s.Has(status.TopicBackups) || s.Backups != "" {
 		t.Errorf("without the list: want unknown backups, got %+v", s)
 	}
 
+	// An archive may contain backups even though there is no RaftBackup, so the state is still unknown.
 	w.addPrunedArchive()
 	if s := describe(); !s.Has(status.TopicBackups) || s.Backups != "" {
 		t.Errorf("an archive without a RaftBackup: want unknown backups, got %+v", s)
 	}
 
+	// A successful backup and an expired certificate are described.
 	schedule := w.addSchedule("daily", "claim")
 	schedule.Status.LastSuccessfulBackup = "daily-1"
 	schedule.Status.LastSuccessfulTime = &metav1.Time{Time: time.Now().Add(-10 * time.Hour)}
@@ -48,6 +53,7 @@ func TestPageHasBackupsAndCertificates(t *testing.T) {
 		t.Errorf("backups: %q; certificates: %q", s.Backups, s.Certificates)
 	}
 
+	// A late schedule causes a warning only after scheduleTolerance.
 	for late, warns := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
 		schedule.Status.NextScheduleTime = &metav1.Time{Time: time.Now().Add(-late)}
 		s := describe()
@@ -56,6 +62,7 @@ func TestPageHasBackupsAndCertificates(t *testing.T) {
 		}
 	}
 
+	// Backups that are older than the RaftCluster belong to an earlier cluster.
 	w.cluster.CreationTimestamp = metav1.Now()
 	if s := describe(); strings.Contains(s.Backups, "daily-1") {
 		t.Errorf("a new cluster has the backup of its predecessor: %q", s.Backups)

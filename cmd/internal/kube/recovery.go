@@ -10,11 +10,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// errRecoveryRefused is the operator's refusal of one survivor.
+// This file is the client side of recovery from quorum loss. A recovery rebuilds the cluster from the data of one
+// remaining member, the survivor, and abandons the other members. See request.go for the protocol with the operator.
+
+// errRecoveryRefused means that the operator rejected a recovery from one particular survivor.
 var errRecoveryRefused = errors.New("the operator rejected the recovery")
 
-// Survivors returns the members that answer with data while there is no quorum. The member with the newest log comes
-// first, as in an election (Raft thesis §3.6.1).
+// Survivors returns the members that still respond and have data after quorum loss. They are sorted with the most
+// up-to-date log first, by the rule that elections use (Raft thesis §3.6.1).
 func (c Cluster) Survivors() (survivors []api.MemberStatus) {
 	for _, m := range c.Status.Members {
 		answers := m.Role == api.RoleVoter || m.Role == api.RoleLearner
@@ -32,7 +35,7 @@ func (c Cluster) Survivors() (survivors []api.MemberStatus) {
 	return survivors
 }
 
-// isReplaced reports whether a member's Pod now answers as another member. The status lists such a Pod twice.
+// isReplaced reports whether m's Pod now runs a different member. The status lists such a Pod twice.
 func (c Cluster) isReplaced(m api.MemberStatus) bool {
 	replaces := func(other api.MemberStatus) bool { return other.Name == m.Name && other.Role != api.RoleUnknown }
 	return m.Role == api.RoleUnknown && slices.ContainsFunc(c.Status.Members, replaces)
@@ -44,6 +47,7 @@ func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) err
 	return c.await(ctx, progress, func() (done bool, _ error) { return !c.MayServe(), c.recoverable() })
 }
 
+// recoverable returns an error if the operator would not start a recovery now.
 func (c Cluster) recoverable() error {
 	if c.is(api.ConditionAvailable) {
 		return fmt.Errorf("the operator reports that %s has a quorum, and needs no recovery\n"+
@@ -53,17 +57,18 @@ func (c Cluster) recoverable() error {
 	return c.Restorable()
 }
 
-// PlanRecovery requests a recovery from the best survivor that the operator accepts, and returns that member. The plan
-// is then in c.Status.Recovery. No member changes before BeginRecovery. An error is the operator's refusal of the best
-// survivor, or comes from the API server. The caller must call RemoveRecoveryRequest unless the recovery begins.
+// PlanRecovery requests a recovery plan for the best survivor that the operator accepts, and returns that survivor. The
+// plan is stored in c.Status.Recovery. No member is changed until BeginRecovery is called. The error is either the
+// operator's rejection of the best survivor or an API server error. Unless the recovery then begins, the caller must
+// call RemoveRecoveryRequest.
 //
-// acceptDataLoss is api.RecoverySpec.AcceptDataLoss.
+// For acceptDataLoss, see api.RecoverySpec.AcceptDataLoss.
 func (c Cluster) PlanRecovery(
 	ctx context.Context, acceptDataLoss bool, progress func(string),
 ) (api.MemberStatus, error) {
 	c.Spec.Recovery = nil // RemoveRecoveryRequest must not remove the request of another client
 
-	// The newest log may be on a damaged or full volume, which only the operator knows.
+	// Try each survivor in turn. The newest log may be on a damaged or full volume, which only the operator can detect.
 	var refusal error
 	for _, survivor := range c.Survivors() {
 		err := c.planRecoveryFrom(ctx, survivor.Name, acceptDataLoss, progress)
@@ -105,8 +110,8 @@ func (c Cluster) planRecoveryFrom(
 	})
 }
 
-// BeginRecovery confirms the plan that PlanRecovery has obtained, and waits until the operator has begun it. It returns
-// an error if the plan is no longer valid, and the errors of the API server.
+// BeginRecovery confirms the plan from PlanRecovery, and waits until the operator has started the recovery. It returns
+// an error if the plan is no longer valid, or if an API request fails.
 func (c Cluster) BeginRecovery(ctx context.Context, progress func(string)) error {
 	request := *c.Spec.Recovery
 	request.Confirm = c.Status.Recovery.Plan
@@ -120,8 +125,8 @@ func (c Cluster) BeginRecovery(ctx context.Context, progress func(string)) error
 	})
 }
 
-// AwaitRecovery waits until the recovery in progress has ended, removes its request, and waits until the survivor
-// serves clients. It returns an error if the recovery is canceled, or if the operator needs a person.
+// AwaitRecovery waits until the running recovery ends, removes the request from the spec, and then waits until the
+// survivor serves clients. It returns an error if the recovery is canceled or requires manual intervention.
 func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error {
 	err := c.await(ctx, progress, func() (done bool, _ error) {
 		recovery := c.Status.Recovery
@@ -131,7 +136,7 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 		return !recovery.InProgress(), nil
 	})
 	if err != nil {
-		return err // the request must stay, because its removal could cancel the recovery
+		return err // keep the request, because removing it could cancel the recovery
 	}
 
 	recovery := c.Status.Recovery
@@ -152,7 +157,7 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 	})
 }
 
-// RemoveRecoveryRequest removes spec.recovery, even if ctx has ended. It returns the error of the API server.
+// RemoveRecoveryRequest removes spec.recovery, even if ctx is done. It returns any API server error.
 func (c Cluster) RemoveRecoveryRequest(ctx context.Context) error {
 	if c.Spec.Recovery == nil {
 		return nil

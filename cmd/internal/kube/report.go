@@ -27,20 +27,21 @@ import (
 )
 
 const (
-	// reportTimeout is how long each file of a report may take.
+	// reportTimeout limits the time for collecting the files of a report, which are read concurrently.
 	reportTimeout = 30 * time.Second
-	// reportLines is the number of lines from each log.
+	// reportLines is the maximum number of lines taken from each log.
 	reportLines  = 10_000
 	maxPageBytes = 8 << 20
 
 	redacted = admin.Redacted
 )
 
-// reportFile returns the content of one file of a report. With an error, it may return a part of the content.
+// reportFile produces the content of one file in a report. It may return partial content together with an error.
 type reportFile func(context.Context) ([]byte, error)
 
-// Report writes a zip file for a bug report. It reads no keys and no values, includes no Secret, and removes the names
-// of keys from what it reads. It returns what could not be read, which the zip file lists too, and the error of w.
+// Report writes a zip file with diagnostics for a bug report. It reads no stored keys or values, includes no Secrets,
+// and redacts key names from everything that it collects. It returns a list of the files that could not be read, which
+// the zip file also contains as missing.txt, and any error from writing to w.
 func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) (missing []string, err error) {
 	files := c.reportFiles(ctx)
 	files["version.txt"] = text("kubectl-raft " + pluginVersion + "\n")
@@ -78,6 +79,7 @@ func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) 
 	return missing, errors.Join(err, archive.Close())
 }
 
+// reportFiles returns the files of a report by name.
 func (c Cluster) reportFiles(ctx context.Context) map[string]reportFile {
 	s := c.Inspect(ctx, nil)
 	var screen strings.Builder
@@ -115,6 +117,7 @@ func text(content string) reportFile {
 	return func(context.Context) ([]byte, error) { return []byte(content), nil }
 }
 
+// objects returns a file that contains the result of read as redacted YAML.
 func objects[T any](read func(context.Context) (T, error)) reportFile {
 	return func(ctx context.Context) ([]byte, error) {
 		value, err := read(ctx)
@@ -125,6 +128,7 @@ func objects[T any](read func(context.Context) (T, error)) reportFile {
 	}
 }
 
+// labelled returns a file that contains the objects of list's type that carry the cluster's label.
 func (c Cluster) labelled(list client.ObjectList) reportFile {
 	return objects(func(ctx context.Context) (client.ObjectList, error) { return list, c.list(ctx, list) })
 }
@@ -142,7 +146,7 @@ func (c Cluster) logFile(o LogOptions) reportFile {
 	}
 }
 
-// page reads a page of a member's metrics port.
+// page returns a file that contains the response to a GET request for path on the member's metrics port.
 func (c Cluster) page(m status.Member, path string) reportFile {
 	return func(ctx context.Context) ([]byte, error) {
 		ports, err := c.metricsPorts(ctx)
@@ -167,7 +171,7 @@ func (c Cluster) page(m status.Member, path string) reportFile {
 	}
 }
 
-// redactedYAML returns Kubernetes objects without the fields that may hold secrets or parts of keys.
+// redactedYAML encodes Kubernetes objects as YAML, without the fields that may contain secrets or parts of keys.
 func redactedYAML(objects any) ([]byte, error) {
 	encoded, err := json.Marshal(objects)
 	if err != nil {
@@ -175,7 +179,8 @@ func redactedYAML(objects any) ([]byte, error) {
 	}
 
 	var tree any
-	// YAML folds long lines, which would separate a key from the word before it.
+	// Redact the text while it is still JSON. YAML folds long lines, which could separate a key name from the preceding
+	// word that the patterns match.
 	if err := json.Unmarshal(redactText(encoded), &tree); err != nil {
 		return nil, err
 	}
@@ -183,7 +188,7 @@ func redactedYAML(objects any) ([]byte, error) {
 	return yaml.Marshal(tree)
 }
 
-// redactFields changes decoded JSON in place. parent is the name of the field that holds it.
+// redactFields redacts decoded JSON in place. parent is the name of the field that contains tree.
 func redactFields(tree any, parent string) {
 	switch node := tree.(type) {
 	case []any:
@@ -205,13 +210,14 @@ func redactFields(tree any, parent string) {
 	}
 }
 
-// The ways in which members name keys: in a field of a log line, quoted in an error, and as a row of the store. In
-// JSON, the quotes of an error are escaped once more.
+// These patterns match key names in JSON log lines. keyField matches the log fields that can contain a key.
+// quotedKeyJSON matches a quoted key or store row inside an error message, whose quotes JSON has escaped a second time.
 var (
 	keyField      = regexp.MustCompile(`"(key|prefix|target|request)":"(\\.|[^"\\])*"`)
 	quotedKeyJSON = regexp.MustCompile(`\b(keys?|row) \\"(\\\\\\.|\\\\[^\\]|[^"\\\n])*(\\")?`)
 )
 
+// redactText replaces the key names in content.
 func redactText(content []byte) []byte {
 	content = keyField.ReplaceAll(content, []byte(`"$1":"`+redacted+`"`))
 	content = quotedKeyJSON.ReplaceAll(content, []byte("$1 "+redacted))

@@ -14,14 +14,18 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A restore in place and a recovery use the same protocol. The plugin writes a request into a field of the spec, and
-// the operator answers with a plan. The plugin adds the hash of that plan to the request, and the operator begins.
+// In-place restore and recovery use the same protocol with the operator:
+//  1. The plugin writes a request to one of these spec fields.
+//  2. The operator publishes a plan in the status.
+//  3. The plugin confirms the plan by adding its hash to the request.
+//  4. The operator starts the operation.
 const (
 	restoreField  = "restoreInPlace"
 	recoveryField = "recovery"
 )
 
-// request writes a request, and then works like await. It fails if another client changes the request meanwhile.
+// request writes value to a spec field, and then waits like await. It fails if another client changes the request in
+// the meantime.
 func (c Cluster) request(
 	ctx context.Context,
 	field string,
@@ -33,20 +37,20 @@ func (c Cluster) request(
 		return err
 	}
 
-	written := c.Spec.DeepCopy() // with the defaults
+	written := c.Spec.DeepCopy() // includes the defaults that the API server applied
 	return c.await(ctx, progress, func() (done bool, _ error) {
 		if equality.Semantic.DeepEqual(c.Spec.RestoreInPlace, written.RestoreInPlace) &&
 			equality.Semantic.DeepEqual(c.Spec.Recovery, written.Recovery) {
 			return check()
 		}
 
-		c.Spec = *written // the caller may remove its own request, but not that of the other client
+		c.Spec = *written // so that the caller's cleanup does not remove the other client's request
 		return false, fmt.Errorf("another client has changed spec.%s: if a GitOps tool reverts it, suspend the tool; "+
 			"then check kubectl raft status -n %s %s, and try again", field, c.Namespace, c.Name)
 	})
 }
 
-// setRequest replaces a field of the spec. A merge patch would keep the fields of an earlier request.
+// setRequest replaces a spec field. It uses a JSON patch, because a merge patch would keep parts of an earlier request.
 func (c Cluster) setRequest(ctx context.Context, field string, value any) error {
 	if err := c.patchJSON(ctx, patchOperation{Op: "add", Path: "/spec/" + field, Value: value}); err != nil {
 		return fmt.Errorf("set spec.%s of RaftCluster %s/%s: %w", field, c.Namespace, c.Name, err)
@@ -54,13 +58,13 @@ func (c Cluster) setRequest(ctx context.Context, field string, value any) error 
 	return nil
 }
 
-// removeRequest removes a field of the spec if it still has a value. It does so even if ctx has ended.
+// removeRequest removes a spec field if the field still equals value. It works even if ctx is done.
 func (c Cluster) removeRequest(ctx context.Context, field string, value any) error {
 	err := c.patchJSON(context.WithoutCancel(ctx),
 		patchOperation{Op: "test", Path: "/spec/" + field, Value: value},
 		patchOperation{Op: "remove", Path: "/spec/" + field},
 	)
-	if err != nil && !apierrors.IsInvalid(err) { // the API server reports a failed test as invalid
+	if err != nil && !apierrors.IsInvalid(err) { // the API server reports a failed "test" operation as Invalid
 		return fmt.Errorf("remove spec.%s of RaftCluster %s/%s: %w", field, c.Namespace, c.Name, err)
 	}
 	return nil
@@ -73,7 +77,8 @@ type patchOperation struct {
 	Value any    `json:"value,omitempty"`
 }
 
-// patchJSON patches the RaftCluster unless it has been created again, and stores the result in c.
+// patchJSON applies a JSON patch to the RaftCluster and stores the result in c. It fails if the RaftCluster has been
+// deleted and recreated since it was read.
 func (c Cluster) patchJSON(ctx context.Context, operations ...patchOperation) error {
 	isSame := patchOperation{Op: "test", Path: "/metadata/uid", Value: c.UID}
 	patch, _ := json.Marshal(append(operations, isSame)) // API types can always be encoded

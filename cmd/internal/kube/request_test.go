@@ -18,7 +18,7 @@ import (
 
 func ignoreProgress(string) {}
 
-// withStatus returns a cluster on an API server that gives each RaftCluster the status of the moment of a read.
+// withStatus returns a cluster whose fake API server calls status to fill in the status on every RaftCluster read.
 func withStatus(t *testing.T, spec api.RaftClusterSpec, status func() api.RaftClusterStatus) Cluster {
 	scheme, err := newScheme()
 	if err != nil {
@@ -41,6 +41,7 @@ func withStatus(t *testing.T, spec api.RaftClusterSpec, status func() api.RaftCl
 	return Cluster{cluster, &Client{Objects: interceptor.NewClient(objects, interceptor.Funcs{Get: get})}}
 }
 
+// statusWith returns a status whose only condition is True and has the given type and reason.
 func statusWith(kind, reason string) api.RaftClusterStatus {
 	condition := metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: reason, Message: reason}
 	return api.RaftClusterStatus{Conditions: []metav1.Condition{condition}}
@@ -100,7 +101,8 @@ func TestRestoreDoesNotWaitForResumedOperations(t *testing.T) {
 	}
 }
 
-// TestRejectedClone checks that a full quota ends the wait, unless it only lags behind the deletion of another clone.
+// CreateClone must fail if a quota keeps rejecting the clone's Pod, but tolerate a short rejection, which occurs while
+// the quota still counts a deleted clone.
 func TestRejectedClone(t *testing.T) {
 	for rejectedFor, want := range map[time.Duration]error{10 * time.Second: nil, time.Minute: ErrCloneBlocked} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,7 +10,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restorable returns why the operator would begin neither a restore in place nor a recovery now; nil if it might.
+// Restorable returns an error if the cluster's state currently rules out both an in-place restore and a recovery. If it
+// returns nil, the operator may still reject the request for other reasons.
 func (c Cluster) Restorable() error {
 	switch {
 	case c.Status.RestoreInPlace.InProgress():
@@ -34,13 +35,13 @@ func (c Cluster) pausedError() error {
 	return fmt.Errorf("%s is paused: run kubectl raft resume -n %s %[1]s first", c.Name, c.Namespace)
 }
 
-// MayServe reports whether the cluster serves clients, or the operator does not know.
+// MayServe reports whether the cluster may be serving clients, that is, whether its Available condition is not False.
 func (c Cluster) MayServe() bool {
 	return !meta.IsStatusConditionFalse(c.Status.Conditions, api.ConditionAvailable)
 }
 
-// Archive returns the last known state of the archive, which is zero if there is none. working reports whether the
-// archive receives the writes now.
+// Archive returns the last known status of the backup archive, or the zero value if there is no archive. working
+// reports whether writes are currently being archived.
 func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
 	if c.Status.Archive == nil || !c.Archives() {
 		return api.ArchiveStatus{}, false
@@ -50,16 +51,16 @@ func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
 	return *c.Status.Archive, reason == api.ReasonChangesArchived || reason == api.ReasonRestoreAmbiguous
 }
 
-// CheckRestore asks the operator whether it would perform a restore in place now. No member changes. An error is the
-// operator's refusal, or comes from the API server. The request's field ClusterID is ignored.
+// CheckRestore is a dry run: it asks the operator whether it would perform the in-place restore now, without changing
+// any member. The error is either the operator's rejection or an API server error. request.ClusterID is ignored.
 func (c Cluster) CheckRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) error {
 	err := c.planRestore(ctx, request, progress)
 	return errors.Join(err, c.removeRestoreRequest(ctx))
 }
 
-// BeginRestore requests a restore in place of the cluster that c has read, confirms its plan, and waits until it has
-// begun. It then removes the request from the spec, as it does after a refusal: the operator no longer needs it. An
-// error is the operator's refusal, or comes from the API server.
+// BeginRestore requests an in-place restore, confirms the operator's plan, and waits until the restore has started.
+// Whether it succeeds or fails, it then removes the request from the spec, because the operator no longer needs it. The
+// error is either the operator's rejection or an API server error.
 func (c Cluster) BeginRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) (err error) {
 	defer func() { err = errors.Join(err, c.removeRestoreRequest(ctx)) }()
 
@@ -81,12 +82,13 @@ func (c Cluster) BeginRestore(ctx context.Context, request api.RestoreInPlaceSpe
 	})
 }
 
-// ErrOtherRestore means that the cluster is no longer the one that the user has decided to restore.
+// ErrOtherRestore means that another restore or a recovery has changed the cluster since c was read, so the user's
+// decision to restore may no longer apply.
 var ErrOtherRestore = errors.New("another restore or a recovery has started in the meantime")
 
 // planRestore writes an unconfirmed request, and waits for the operator's plan.
 func (c Cluster) planRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) error {
-	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{} // if the write fails, there is no request of ours to remove
+	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{} // if the write fails, the cleanup must remove nothing
 
 	request.ClusterID = api.ID(c.Status.ClusterID)
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
@@ -94,7 +96,7 @@ func (c Cluster) planRestore(ctx context.Context, request api.RestoreInPlaceSpec
 	})
 }
 
-// checkRestorePlan returns an error unless the status has a plan that waits for its confirmation.
+// checkRestorePlan returns an error unless the status contains a plan that is waiting for confirmation.
 func (c Cluster) checkRestorePlan() error {
 	restore := c.Status.RestoreInPlace
 	switch {
@@ -113,7 +115,7 @@ func (c Cluster) removeRestoreRequest(ctx context.Context) error {
 	return c.removeRequest(ctx, restoreField, c.Spec.RestoreInPlace)
 }
 
-// CancelRestore requests that the restore in progress is canceled. It returns an error if there is none that can be.
+// CancelRestore asks the operator to cancel the running restore. It returns an error if no restore can be canceled.
 func (c Cluster) CancelRestore(ctx context.Context) error {
 	restore := c.Status.RestoreInPlace
 	switch {
@@ -126,9 +128,10 @@ func (c Cluster) CancelRestore(ctx context.Context) error {
 	return c.setRequest(ctx, restoreField, api.RestoreInPlaceSpec{Cancel: restore.Plan})
 }
 
-// AwaitMembers waits until a restore or a recovery has ended, and the cluster is ready. It also returns once the
-// cluster serves and has resumed a rolling update or a modification of its volumes, which may never end. It calls
-// progress with each new state. It returns an error if the operator needs a person.
+// AwaitMembers waits until the cluster is ready after a restore or a recovery, and calls progress whenever the state
+// changes. If the cluster is available and has resumed a rolling update or a volume modification, AwaitMembers returns
+// early with ready set to false, because those operations may never finish. It returns an error if manual intervention
+// is required.
 func (c Cluster) AwaitMembers(ctx context.Context, progress func(string)) (ready bool, err error) {
 	err = c.await(ctx, progress, func() (done bool, _ error) {
 		if c.is(api.ConditionStalled) {
