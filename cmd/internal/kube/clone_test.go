@@ -1,7 +1,6 @@
 package kube
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -101,9 +100,9 @@ func TestCloneLeavesKeptVolumes(t *testing.T) {
 	c.Namespace = kept.Namespace
 
 	clone := c.NewClone("copy", &api.RestoreOptions{})
-	_, err = c.CreateClone(t.Context(), clone, func(string) { t.Fatal("it is created") })
+	_, err = c.CreateClone(t.Context(), clone, func(string) { t.Fatal("the clone was created despite the claim") })
 	if err == nil || !strings.Contains(err.Error(), kept.Name) {
-		t.Errorf("the error is %v", err)
+		t.Errorf("CreateClone: error = %v, want one that mentions claim %s", err, kept.Name)
 	}
 }
 
@@ -120,10 +119,13 @@ func TestCloneDeletedAtOnce(t *testing.T) {
 	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(claim).Build()
 	clone := Cluster{&api.RaftCluster{ObjectMeta: object("copy")}, &Client{Objects: objects}}
 
-	if err := errors.Join(clone.checkNoVolumes(t.Context()), clone.DeleteClone(t.Context())); err != nil {
-		t.Fatal(err)
+	if err := clone.checkNoVolumes(t.Context()); err != nil {
+		t.Fatalf("checkNoVolumes: error = %v, want nil", err)
+	}
+	if err := clone.DeleteClone(t.Context()); err != nil {
+		t.Fatalf("DeleteClone: error = %v, want nil", err)
 	}
 	if objects.Get(t.Context(), clone.key(claim.Name), claim) == nil {
-		t.Error("the claim is left")
+		t.Error("the claim still exists after DeleteClone, want it deleted")
 	}
 }

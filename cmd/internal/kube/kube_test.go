@@ -186,15 +186,19 @@ func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
 			}
 		})
 
-		if !strings.Contains(head.String(), "Available; survives 1 failure (according to the operator)") {
-			t.Errorf("printed at once: %q", &head)
+		const wantHead = "Available; survives 1 failure (according to the operator)"
+		if !strings.Contains(head.String(), wantHead) {
+			t.Errorf("immediate output = %q, want it to contain %q", &head, wantHead)
 		}
-		if took := time.Since(began); took != status.Timeout || !errors.Is(status.Exit(s), status.ExitWarning) {
-			t.Errorf("three silent members took %v, and give %v", took, status.Exit(s))
+		if took := time.Since(began); took != status.Timeout {
+			t.Errorf("Inspect took %v, want %v", took, status.Timeout)
+		}
+		if got := status.Exit(s); !errors.Is(got, status.ExitWarning) {
+			t.Errorf("Exit = %v, want %v", got, status.ExitWarning)
 		}
 		for _, m := range s.Members {
-			if !strings.Contains(m.Silence, "no answer in time") {
-				t.Errorf("%s is explained by %q", m.Name, m.Silence)
+			if want := "no answer in time"; !strings.Contains(m.Silence, want) {
+				t.Errorf("%s: Silence = %q, want it to contain %q", m.Name, m.Silence, want)
 			}
 		}
 	})
@@ -208,7 +212,7 @@ func TestRequestTimeoutExtendsTheWait(t *testing.T) {
 		began := time.Now()
 		c.Inspect(t.Context(), nil)
 		if took := time.Since(began); took != time.Minute {
-			t.Errorf("the members had %v to answer", took)
+			t.Errorf("Inspect took %v, want %v", took, time.Minute)
 		}
 	})
 }
@@ -225,7 +229,7 @@ func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
 		List: func(context.Context, client.WithWatch, client.ObjectList, ...client.ListOption) error { return io.EOF },
 	})
 	if v := c.Inspect(t.Context(), nil).Verdict; v.Source != status.SourceOperator {
-		t.Errorf("%s, according to the %s", v, v.Source)
+		t.Errorf("source of the verdict %q = %s, want %s", v, v.Source, status.SourceOperator)
 	}
 }
 
@@ -233,7 +237,7 @@ func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
 // and therefore cannot query the members.
 func TestStatusWithTheRoleView(t *testing.T) {
 	tests := []struct {
-		want   string
+		want   string // a regular expression that the output must match
 		exit   error
 		change func(*world)
 	}{
@@ -337,13 +341,16 @@ func TestStatusWithTheRoleView(t *testing.T) {
 
 		var text strings.Builder
 		s.Write(&text)
-		if !regexp.MustCompile(test.want).MatchString(text.String()) || !errors.Is(status.Exit(s), test.exit) {
-			t.Errorf("want %s and %v, got %v:\n%s", test.want, test.exit, status.Exit(s), &text)
+		if !regexp.MustCompile(test.want).MatchString(text.String()) {
+			t.Errorf("status output:\n%s\nwant a match for %#q", &text, test.want)
+		}
+		if got := status.Exit(s); !errors.Is(got, test.exit) {
+			t.Errorf("case %#q: Exit = %v, want %v; output:\n%s", test.want, got, test.exit, &text)
 		}
 
 		for _, check := range s.Checks {
 			if check.Runbook != "" && !slices.Contains(api.Runbooks(), check.Runbook) {
-				t.Errorf("%q has the unknown runbook %q", check.Message, check.Runbook)
+				t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
 			}
 		}
 	}
@@ -352,15 +359,20 @@ func TestStatusWithTheRoleView(t *testing.T) {
 func TestReplaceNamesTheID(t *testing.T) {
 	c := newWorld().open(t)
 	m, err := c.Replaceable("demo-1")
-	if err == nil {
-		err = c.Replace(t.Context(), m)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if id := c.Annotations[api.AnnotationReplaceMember]; err != nil || id != "id1" {
-		t.Fatalf("the annotation is %q: %v", id, err)
+	if err := c.Replace(t.Context(), m); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := c.Annotations[api.AnnotationReplaceMember], "id1"; got != want {
+		t.Fatalf("annotation = %q, want %q", got, want)
 	}
 
-	if _, err := c.Replaceable("demo-2"); err == nil || !strings.Contains(err.Error(), "demo-1 is still pending") {
-		t.Errorf("a second request would cancel the first: %v", err)
+	// A second request would overwrite the annotation, and so cancel the first one.
+	const want = "demo-1 is still pending"
+	if _, err := c.Replaceable("demo-2"); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Replaceable(demo-2): error = %v, want one that contains %q", err, want)
 	}
 }
 
@@ -395,7 +407,8 @@ func TestBackupTarget(t *testing.T) {
 			got = string(backup.Spec.Target.Volume.ClaimName)
 		}
 		if got != test.want {
-			t.Errorf("%+v: the backup goes to %q (%v)", test, got, err)
+			t.Errorf("schedules %q, options %+v: target = %q (error: %v), want %q",
+				test.schedules, test.options, got, err, test.want)
 		}
 	}
 }
@@ -420,8 +433,11 @@ func TestLogsAreMergedByTime(t *testing.T) {
 		`operator {"namespace":"default","name":"demo"}`,
 		"demo-0 four",
 	}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q (%v), want %q", got, err, want)
+	if err != nil {
+		t.Errorf("Logs: error = %v, want nil", err)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("errors and lines = %q, want %q", got, want)
 	}
 }
 
@@ -453,11 +469,11 @@ func TestReportHasNothingConfidential(t *testing.T) {
 
 	for _, text := range []string{"visible-cause", "visible-account", "visible-name", "1.2.3", "no route to host"} {
 		if !strings.Contains(all, text) {
-			t.Errorf("the report lacks %q", text)
+			t.Errorf("the report does not contain %q, want it included", text)
 		}
 	}
 	if leak := regexp.MustCompile(fmt.Sprintf(".*(secret|%x).*", "secret")).FindString(all); leak != "" {
-		t.Errorf("the report has the line %s", leak)
+		t.Errorf("the report contains the line %q, want the secret redacted", leak)
 	}
 }
 
@@ -500,7 +516,7 @@ func TestForwardingToASilentNode(t *testing.T) {
 
 		for range 2 {
 			if err := dial(); !errors.Is(err, context.DeadlineExceeded) {
-				t.Fatal(err)
+				t.Fatalf("dial while the node does not respond: error = %v, want DeadlineExceeded", err)
 			}
 		}
 		// Fail the shared attempt.
@@ -509,7 +525,7 @@ func TestForwardingToASilentNode(t *testing.T) {
 
 		go func() { failures <- net.ErrClosed }()
 		if err := dial(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("the next attempt returns %v", err)
+			t.Errorf("dial after a failed attempt: error = %v, want %v from a new attempt", err, net.ErrClosed)
 		}
 	})
 }
@@ -526,9 +542,9 @@ func TestMembersAfterLostVolumes(t *testing.T) {
 
 	members := c.members(t.Context(), reading[[]corev1.Pod]{err: errors.New("forbidden")})
 	if len(members) != 3 {
-		t.Errorf("got %+v, want each Pod once", members)
+		t.Errorf("members = %+v, want 3, one for each Pod", members)
 	}
 	if best := bestMember(members, status.RoleLeader); best != "demo-1" {
-		t.Errorf("requests go to %s, want the survivor", best)
+		t.Errorf("bestMember = %q, want the survivor demo-1", best)
 	}
 }

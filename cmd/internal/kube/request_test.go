@@ -52,15 +52,18 @@ func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
 	c := withStatus(t, spec, func() api.RaftClusterStatus { return api.RaftClusterStatus{} })
 
 	if _, err := c.PlanRecovery(t.Context(), false, ignoreProgress); err == nil {
-		t.Fatal("a recovery was planned without a survivor")
+		t.Fatal("PlanRecovery without a survivor succeeded, want an error")
 	}
 	if err := c.RemoveRecoveryRequest(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 
 	var stored api.RaftCluster
-	if err := c.client.Objects.Get(t.Context(), c.key(c.Name), &stored); err != nil || stored.Spec.Recovery == nil {
-		t.Errorf("the request of another client is gone (error: %v)", err)
+	if err := c.client.Objects.Get(t.Context(), c.key(c.Name), &stored); err != nil {
+		t.Fatal(err)
+	}
+	if stored.Spec.Recovery == nil {
+		t.Error("spec.recovery was removed, want the other client's request to remain")
 	}
 }
 
@@ -75,7 +78,7 @@ func TestSurvivorLostAfterRecovery(t *testing.T) {
 
 		err := c.AwaitRecovery(ctx, ignoreProgress)
 		if err == nil || !strings.Contains(err.Error(), api.ReasonAllMembersLost) {
-			t.Errorf("got %v, want the message of the operator", err)
+			t.Errorf("AwaitRecovery: error = %v, want one that contains %q", err, api.ReasonAllMembersLost)
 		}
 	})
 }
@@ -116,7 +119,7 @@ func TestRejectedClone(t *testing.T) {
 
 			_, err := c.CreateClone(t.Context(), c.NewClone("copy", &api.RestoreOptions{}), ignoreProgress)
 			if !errors.Is(err, want) {
-				t.Errorf("rejected for %v: got %v, want %v", rejectedFor, err, want)
+				t.Errorf("Pod rejected for %v: CreateClone error = %v, want %v", rejectedFor, err, want)
 			}
 		})
 	}
