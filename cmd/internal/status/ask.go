@@ -17,9 +17,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// Ask requests the status of all members at the same time, until ctx ends. baseURL returns the URL of a member's
-// metrics port, or "" for one that is not to be asked. A Silence that the caller has set is kept unless the member
-// answers, because it is the cause of the error.
+// Ask requests a status report from all members concurrently, and waits until they have responded or ctx is done.
+// baseURL returns the URL of a member's metrics port, or "" to skip the member. If a request fails and the caller has
+// already set NoAnswerReason, Ask keeps that reason, because it is the root cause of the failure.
 func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Member) string) {
 	var requests sync.WaitGroup
 	for i := range c.Members {
@@ -43,7 +43,7 @@ func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Mem
 	requests.Wait()
 }
 
-// explain returns why a request has failed, in a few words.
+// explain returns a short, user-facing reason for a failed request.
 func explain(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -62,24 +62,26 @@ func explain(err error) string {
 	return err.Error()
 }
 
-// Endpoints say where Discover looks for members.
+// Endpoints specifies where Discover looks for members.
 type Endpoints struct {
-	// URLs are client ports or metrics ports.
+	// URLs are the base URLs of client ports or metrics ports.
 	URLs []string
-	// Default says that the user has not named them, so there need not be a member for each.
+	// Default is set if the URLs are the defaults rather than the user's choice. In that case it is not a problem if
+	// nothing listens at some of them.
 	Default bool
 }
 
-// Discover asks the members of the cluster that some endpoints belong to. It also asks the other members of the
-// membership, assuming that the ports of all members are at the same distance from each other. It returns an error if
-// no member answers.
+// Discover finds the cluster behind the endpoints and requests a status report from each of its members. The first
+// response determines the cluster and its membership. For members that are not among the endpoints, Discover guesses
+// the URL from the peer address (see guessURLs). It returns an error if no member responds.
 func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*Cluster, error) {
 	first, err := firstAnswer(ctx, client, endpoints.URLs)
 	if err != nil {
 		return nil, err
 	}
 
-	// At first there is one row for each URL, named after it.
+	// Query all known and guessed URLs. Until the responses are matched to members, asked has one row per URL, and the
+	// row's Name is that URL.
 	guessed := guessURLs(first)
 	urls := slices.Clone(endpoints.URLs)
 	for _, base := range guessed {
@@ -93,12 +95,14 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 	}
 	asked.Ask(ctx, client, func(m Member) string { return m.Name })
 
+	// Drop the default endpoints at which no member responds or is expected.
 	if endpoints.Default {
 		expected := slices.Collect(maps.Values(guessed))
 		isUnused := func(m Member) bool { return m.Report == nil && !slices.Contains(expected, m.Name) }
 		asked.Members = slices.DeleteFunc(asked.Members, isUnused)
 	}
 
+	// Build the result with one row per member.
 	c := &Cluster{ClusterID: first.report.ClusterID}
 	for _, e := range first.members() {
 		c.Members = append(c.Members, asked.rowOf(e, guessed[e.ID]))
@@ -109,14 +113,14 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 		c.checkEndpoints(asked, endpoints.URLs)
 	}
 
-	// The other commands use only the first default endpoint, so they would not reach this cluster.
+	// The other commands use only the first default endpoint. Tell the user if that would not reach this cluster.
 	isFirstURL := func(m Member) bool { return m.Name == endpoints.URLs[0] }
 	if len(c.Silent()) == 0 && !slices.ContainsFunc(asked.Members, isFirstURL) {
 		c.Add(topicEndpoints, Note, "", "this cluster was found at %s, not at the default endpoint", first.base)
 	}
 
-	// A running member also refuses connections, at a port that it has not opened or published. So with a quorum, only
-	// the leader's report says who has failed.
+	// A refused connection does not prove that a member is down, because a running member may not have opened or
+	// published that port. As long as there is a quorum, rely on the leader's report to find failed members.
 	if c.observation().Verdict().Quorum != admin.QuorumPresent {
 		c.markStopped(asked, endpoints.URLs, guessed)
 	}
@@ -128,8 +132,9 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 // topicEndpoints is the topic of the checks that Discover adds.
 const topicEndpoints = "endpoints"
 
-// checkEndpoints warns of the endpoints that lead to no member of this cluster, and so have no row. For example, a
-// machine that has lost its data and its settings forms a cluster of its own, which looks healthy by itself.
+// checkEndpoints warns about endpoints that do not lead to a member of this cluster, and so do not appear in the table.
+// For example, a machine that has lost its data and its configuration forms a new cluster, which looks healthy in
+// isolation.
 func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 	for _, m := range asked.Members {
 		if !slices.Contains(endpoints, m.Name) {
@@ -141,7 +146,7 @@ func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 		case r != nil && r.State == admin.StateJoined && r.ClusterID != c.ClusterID:
 			c.Add(topicEndpoints, Warning, "", "%s belongs to another cluster, %s, with other data: "+
 				"correct --endpoints, or stop the wrong member", m.Name, r.ClusterID)
-		case len(c.Silent()) > 0: // it may be the endpoint of a silent member, which gets its own warning
+		case len(c.Silent()) > 0: // may be the endpoint of an unresponsive member, which gets its own warning
 		case r == nil:
 			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.Silence)
 		case !slices.ContainsFunc(c.Members, func(row Member) bool { return row.ID == r.MemberID }):
@@ -150,8 +155,8 @@ func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 	}
 }
 
-// markStopped marks the members whose endpoints refuse connections. A URL that is only guessed proves nothing, because
-// the member may listen elsewhere.
+// markStopped marks a member as stopped if its endpoint refuses connections. Only the given endpoints count. A refusal
+// at a guessed URL proves nothing, because the member may listen elsewhere.
 func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[string]string) {
 	var refused []string
 	unanswered := 0
@@ -164,7 +169,8 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 		}
 	}
 
-	// If every silent member has an endpoint that refuses, it does not matter which member has which.
+	// If there are as many refusing endpoints as unresponsive members, all those members are stopped, and there is no
+	// need to know which endpoint belongs to which member.
 	allRefuse := len(refused) == unanswered && len(refused) == len(c.Silent())
 	for i, m := range c.Members {
 		if m.Report == nil && (allRefuse || slices.Contains(refused, guessed[m.ID])) {
@@ -173,10 +179,11 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 	}
 }
 
-// rowOf returns the row of a member from rows by URL. base is where it was expected.
+// rowOf returns the row for membership entry e, given that c has one row per queried URL. base is the URL at which the
+// member is expected.
 func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	m := Member{Name: e.Name, ID: e.ID, Silence: "its address is not known: add it to --endpoints"}
-	if e.Name == "" { // a member that was added before its start has only its peer address
+	if e.Name == "" { // a member that was added but has not started yet has no name
 		m.Name = e.PeerAddress
 	}
 
@@ -198,8 +205,8 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	return m
 }
 
-// namedRows returns the rows by URL, each with the name of its member if that has answered. They take the place of the
-// membership while a cluster forms.
+// namedRows returns c's per-URL rows, with the URL replaced by the member's name where a member has responded. These
+// rows are shown while a cluster is forming and has no membership yet.
 func (c *Cluster) namedRows() []Member {
 	rows := slices.Clone(c.Members)
 	for i, m := range rows {
@@ -225,13 +232,14 @@ func (a answer) members() []admin.Member {
 	return a.report.Membership.Members
 }
 
-// firstAnswer returns the first answer of a member that belongs to a cluster; otherwise the answer of any member.
+// firstAnswer queries all endpoints concurrently, and returns the first response from a member that has joined a
+// cluster. If there is no such member, it returns the response of any member.
 func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (answer, error) {
 	timeout := Timeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout/2) // the other half is for the requests to all members
+	ctx, cancel := context.WithTimeout(ctx, timeout/2) // leave the other half for querying all members
 	defer cancel()
 
 	answers := make(chan answer, len(endpoints))
@@ -266,7 +274,9 @@ func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (
 		strings.Join(reasons, ""))
 }
 
-// guessURLs returns the likely URLs of the same port of the other members, by member ID.
+// guessURLs returns the likely URL of each member, by member ID. It assumes that the offset between the queried port
+// and the peer port is the same on every member. For example, if port 2381 responded on a member with peer port 2380,
+// then a member with peer address b:2390 is expected at b:2391.
 func guessURLs(a answer) map[string]string {
 	members := a.members()
 	self := slices.IndexFunc(members, func(e admin.Member) bool { return e.ID == a.report.MemberID })
@@ -290,7 +300,7 @@ func guessURLs(a answer) map[string]string {
 	return guessed
 }
 
-// splitAddress returns the host and the port of an address; port 0 if it has none.
+// splitAddress returns the host and the port of an address. The port is 0 if the address has none.
 func splitAddress(address string) (host string, port int) {
 	host, digits, _ := net.SplitHostPort(address)
 	port, _ = strconv.Atoi(digits)

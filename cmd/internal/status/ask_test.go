@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// serveReport starts a fake member that responds to every request with report.
 func serveReport(t *testing.T, report *admin.Status) *httptest.Server {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(report)
@@ -19,6 +20,7 @@ func serveReport(t *testing.T, report *admin.Status) *httptest.Server {
 	return server
 }
 
+// statusOutput discovers the cluster at the endpoints, and returns the printed status.
 func screenOf(t *testing.T, endpoints Endpoints) string {
 	t.Helper()
 	c, err := Discover(t.Context(), admin.Client{}, endpoints)
@@ -32,7 +34,8 @@ func screenOf(t *testing.T, endpoints Endpoints) string {
 	return text.String()
 }
 
-// One member answers, and two endpoints refuse the connection. That alone does not show that two members have failed.
+// One member responds, and two endpoints refuse connections. That alone does not prove that two members have failed, so
+// the verdict must depend on the first member's report and on whether the user specified the endpoints.
 func TestDiscoverWithRefusedConnections(t *testing.T) {
 	loseQuorum := func(r *admin.Status) { r.Quorate = false }
 	tests := []struct {
@@ -64,7 +67,8 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 	}
 }
 
-// While a cluster forms, there is no membership that names the members. The missing member is the one that matters.
+// A forming cluster has no membership that lists its members. The status must still show the endpoint that does not
+// respond, because the cluster is waiting for that member.
 func TestDiscoverWhileClusterForms(t *testing.T) {
 	serve := func(name string) *httptest.Server {
 		return serveReport(t, &admin.Status{MemberID: name, Name: name, State: admin.StateUnjoined})
@@ -85,7 +89,8 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 	}
 }
 
-// The first answer selects the cluster. Whichever that is, the status must not hide an endpoint outside of it.
+// The first response determines the cluster. Whichever cluster that is, the status must report an endpoint that does
+// not belong to it.
 func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 	serveAlone := func(clusterID string) string {
 		_, report := healthy()
@@ -103,7 +108,7 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 	for _, test := range []struct {
 		urls      []string
 		isDefault bool
-		want      string // a pattern for the end of the screen
+		want      string // a regular expression for the last line of the output
 	}{
 		{[]string{one, other}, false, `warning .* belongs to another cluster.*`},
 		{[]string{one, other}, true, `warning .* belongs to another cluster.*`},

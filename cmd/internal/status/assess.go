@@ -22,11 +22,11 @@ const (
 	TopicCertificates = "certificates"
 )
 
-// TopicBackups is the topic of checks that the caller adds, because members do not report backups.
+// TopicBackups is the topic of the backup checks. The caller adds these, because members do not report backups.
 const TopicBackups = "backups"
 
-// The runbooks of the checks that Assess adds. api/v1beta1 has the same names, but importing it would link Kubernetes'
-// types into raftsman. A test compares them.
+// The runbooks that Assess refers to. These duplicate constants in api/v1beta1, because importing that package would
+// link Kubernetes types into the raftsman binary. A test checks that they match.
 const (
 	runbookQuorumLost         = "QuorumLost"
 	runbookMemberUnhealthy    = "MemberUnhealthy"
@@ -37,7 +37,8 @@ const (
 	runbookMemberUnreachable  = "MemberUnreachable"
 )
 
-// Assess replaces what the caller knows about the members by what they report, and sets the verdict and the checks.
+// Assess updates the members from their status reports, which take precedence over what the caller filled in. It then
+// computes the verdict and adds the checks.
 func (c *Cluster) Assess() {
 	seen := c.observation()
 	leader, membership := seen.Leader(), seen.Membership()
@@ -58,6 +59,7 @@ func (c *Cluster) Assess() {
 	c.CheckArchive(leader)
 }
 
+// observation converts c to the input from which package admin determines the leader and the quorum.
 func (c *Cluster) observation() admin.Observation {
 	seen := admin.Observation{ClusterID: c.ClusterID, Complete: c.Complete}
 	for _, m := range c.Members {
@@ -77,7 +79,7 @@ func (c *Cluster) joined() (reports []*admin.Status) {
 	return reports
 }
 
-// Silent returns the names of the members without a report.
+// Silent returns the names of the members that have not returned a status report.
 func (c *Cluster) Silent() (names []string) {
 	for _, m := range c.Members {
 		if m.Report == nil {
@@ -96,20 +98,21 @@ func (c *Cluster) countReady() (n int) {
 	return n
 }
 
-// isUnknown reports whether nothing shows if a member serves clients now.
+// isUnknown reports whether there is no evidence of whether the member currently serves clients.
 func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.ProbeUnknown }
 
-// migrates reports whether the member copies another cluster.
+// migrates reports whether the member is copying data from another cluster in a live migration.
 func (m Member) migrates() bool { return m.Report != nil && m.Report.Migration != nil }
 
-// converts reports whether the member converts etcd's data.
+// converts reports whether the member is converting an etcd data directory.
 func (m Member) converts() bool { return m.Report != nil && m.Report.Conversion != "" }
 
+// update fills in m from its own report, the membership and the leader's report. Each of them may be nil.
 func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
 		m.Role = string(r.State)
-		m.Ready = r.Ready && r.CompletesReads() // its probe fails only some seconds after it has lost the leader
+		m.Ready = r.Ready && r.CompletesReads() // the readiness probe fails only seconds after losing the leader
 		m.Version = r.Version
 		m.Disk = diskState(r.Disk)
 	}
@@ -126,16 +129,18 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 		m.Role = RoleLeader
 	}
 	if p, ok := leader.ProgressOf(m.ID); ok {
-		if p.Match > 0 { // a new leader knows nothing of a member that has not answered it
+		if p.Match > 0 { // Match is 0 until the member has replied to this leader
 			m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
 		}
-		if m.Report == nil && !p.Active && m.Probe.MayServe() { // Kubernetes notices a failed node much later
+		if m.Report == nil && !p.Active && m.Probe.MayServe() {
+			// The leader notices a failed node long before Kubernetes does.
 			m.Ready, m.Probe = false, admin.ProbeNotReady
 		}
 	}
 }
 
-// updateRole takes the role from a membership, and the ID of a member that has not answered.
+// updateRole sets the role from the membership. If the member's ID is unknown, it looks the member up by name and sets
+// the ID too.
 func (m *Member) updateRole(membership *admin.Membership) {
 	for _, e := range membership.Members {
 		if e.ID != m.ID && (m.ID != "" || e.Name != m.Name) {
@@ -149,13 +154,13 @@ func (m *Member) updateRole(membership *admin.Membership) {
 	}
 }
 
-// repliesToLeader reports whether the leader has had a reply from a member within the last election timeout.
+// repliesToLeader reports whether the leader has received a reply from the member within the last election timeout.
 func repliesToLeader(leader *admin.Status, id string) bool {
 	p, _ := leader.ProgressOf(id)
 	return id == leader.MemberID || p.Active
 }
 
-// obstacleTo returns why the leader, which may be nil, cannot connect to a member; empty if that is not known.
+// obstacleTo returns the reason why the leader cannot connect to the member, or "" if none is known. leader may be nil.
 func obstacleTo(leader *admin.Status, id string) string {
 	if leader == nil {
 		return ""
@@ -164,7 +169,7 @@ func obstacleTo(leader *admin.Status, id string) string {
 	return p.Obstacle
 }
 
-// diskState returns the words of status.members[].disk of a RaftCluster.
+// diskState classifies a disk with the values that a RaftCluster uses in status.members[].disk.
 func diskState(d *admin.Disk) string {
 	switch {
 	case d == nil:
@@ -179,7 +184,7 @@ func diskState(d *admin.Disk) string {
 	return "ok"
 }
 
-// verdict puts what the observation proves into words.
+// verdict turns the quorum analysis in proven into the verdict that is shown to the user.
 func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	joined := c.joined()
 	if c.Recorded != nil && len(joined) == 0 {
@@ -214,7 +219,7 @@ func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	return v
 }
 
-// restriction says which requests an available cluster refuses; empty if none are known.
+// restriction describes which requests an available cluster rejects, or returns "" if no restriction is known.
 func (c *Cluster) restriction(leader *admin.Status) string {
 	isFull := func(r *admin.Status) bool { return r.Disk != nil && r.Disk.Out }
 	hasSpace := func(e admin.Member) bool {
@@ -235,7 +240,8 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 	return ""
 }
 
-// verdictWithoutMembers corrects the recorded verdict by the readiness of the Pods, which is known without an operator.
+// verdictWithoutMembers returns the verdict when no member of the cluster has responded. It starts from the operator's
+// recorded verdict, and corrects that using Pod readiness, which stays current even if the operator is down.
 func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	recorded := *c.Recorded
 	ready := fmt.Sprintf("%d of %d members are ready", c.countReady(), len(c.Members))
@@ -249,7 +255,7 @@ func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	case c.countReady() >= admin.Majority(len(c.Members)):
 		return Verdict{State: Available, Source: SourcePods}
 	}
-	// A Pod stays ready for a while after its member has lost the quorum, or its node has failed.
+	// The ready Pods prove nothing, because a Pod stays ready for a while after quorum loss or a node failure.
 	return Verdict{State: Unknown, Source: SourcePods, Why: ready}
 }
 
@@ -260,7 +266,7 @@ func (c *Cluster) checkQuorum() {
 	switch v.State {
 	case Available:
 		result := Passed
-		if v.Why != "" { // it refuses some requests, and another check has the remedy
+		if v.Why != "" { // some requests are rejected; another check gives the remedy
 			result = Note
 		}
 		c.Add(TopicQuorum, result, "", "%s", message)
@@ -273,7 +279,7 @@ func (c *Cluster) checkQuorum() {
 	}
 }
 
-// outageRunbook returns the runbook for a cluster that does not serve; empty if that is expected, as during a restore.
+// outageRunbook returns the runbook for an unavailable cluster, or "" if the outage is expected, as during a restore.
 func (c *Cluster) outageRunbook() string {
 	if c.Recorded == nil || c.Recorded.State != Unavailable {
 		return runbookQuorumLost
@@ -316,7 +322,7 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 	}
 }
 
-// passIfAllAnswer adds a check that has passed if it rests on the reports of all members, and else an unknown check.
+// passIfAllAnswer marks the topic as passed if all members have responded, and as undetermined otherwise.
 func (c *Cluster) passIfAllAnswer(topic, message string) {
 	silent := c.Silent()
 	switch {
@@ -329,7 +335,7 @@ func (c *Cluster) passIfAllAnswer(topic, message string) {
 	}
 }
 
-// problemOf returns the most important problem of a member; empty if it has none.
+// problemOf returns the member's most important problem, or "" if it has none. The cases are in order of importance.
 func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	r := m.Report
 	isStandalone := c.Recorded == nil
@@ -351,7 +357,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	case r.Conversion != "":
 		return r.Conversion
 	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.migrates):
-		return "" // there is no cluster to join before the cut-over
+		return "" // there is no cluster to join until the migration cuts over
 	case r.State != admin.StateJoined && obstacleTo(leader, m.ID) != "":
 		return "it has not joined the cluster: the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case r.State != admin.StateJoined:
@@ -370,7 +376,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	case r.Unhealthy != nil:
 		return fmt.Sprintf("it is unhealthy (%s): %s", r.Unhealthy.Cause, r.Unhealthy.Message)
 	case leader == nil:
-		return "" // the check of the quorum says it once for all members
+		return "" // the quorum check reports this once for all members
 	case obstacleTo(leader, m.ID) != "":
 		return "the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case m.Role == RoleLearner:
@@ -422,7 +428,7 @@ func (c *Cluster) checkDisks() {
 	c.passIfAllAnswer(TopicDisks, "no disk is filling up")
 }
 
-// describeSpace returns a member's free space, and the bound at which its state changes next.
+// describeSpace describes the member's free disk space and the threshold at which its disk state changes next.
 func describeSpace(r *admin.Status) string {
 	d := r.Disk
 	free := output.Bytes(d.FreeBytes) + " are free"
@@ -430,12 +436,12 @@ func describeSpace(r *admin.Status) string {
 	switch {
 	case !d.Low:
 		return free + ", and puts are rejected below " + output.Bytes(d.LowBytes)
-	case d.FreeBytes >= d.RecoveryBytes: // the log could not allocate a segment, so no bound explains the state
+	case d.FreeBytes >= d.RecoveryBytes: // no threshold applies: the WAL failed to allocate a segment
 		return free
 	case r.NoSpace:
 		return free + ", and puts are accepted again at " + output.Bytes(d.RecoveryBytes)
 	}
-	// A minority of followers without space stops no puts.
+	// Do not mention puts, because they continue if only a minority of followers is low on space.
 	return free + ", and the disk recovers at " + output.Bytes(d.RecoveryBytes)
 }
 
@@ -462,7 +468,7 @@ func (c *Cluster) checkVersions(leader *admin.Status) {
 	}
 }
 
-// CheckArchive sets the line about the archive from the leader's report, and adds its problems. leader may be nil.
+// CheckArchive sets c.Archive from the leader's report, and adds a check for any archiving problem. leader may be nil.
 func (c *Cluster) CheckArchive(leader *admin.Status) {
 	if leader == nil || leader.Archive == nil {
 		return
@@ -485,12 +491,13 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 	}
 }
 
-// WarnOfPruning adds the warning that the leader cannot prune the archive.
+// WarnOfPruning adds a warning that the leader cannot prune the archive.
 func (c *Cluster) WarnOfPruning(problem string) {
 	c.Add(TopicArchive, Warning, runbookArchiveFailing, "the leader could not prune the archive: %s", problem)
 }
 
-// DescribeArchive returns the line about an archive whose newest change has an age. replayBytes is nil if unknown.
+// DescribeArchive returns the status line for an archive whose newest change has the given revision and age.
+// replayBytes is nil if it is unknown.
 func DescribeArchive(revision int64, age time.Duration, replayBytes *int64) string {
 	text := fmt.Sprintf("contains the changes up to %s ago, revision %d", output.Duration(age), revision)
 	if replayBytes == nil {

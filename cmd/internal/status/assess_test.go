@@ -11,7 +11,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// healthy returns a cluster of the voters a, b and c, and the report of its leader a.
+// healthy returns a healthy cluster with the voters a, b and c, and the report of its leader, a.
 func healthy() (*Cluster, *admin.Status) {
 	c := &Cluster{ClusterID: "1"}
 	membership := &admin.Membership{}
@@ -37,6 +37,7 @@ func healthy() (*Cluster, *admin.Status) {
 	return c, leader
 }
 
+// freeze makes the member report a frozen disk.
 func freeze(m Member) {
 	m.Report.Ready = false
 	m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "frozen"}
@@ -58,6 +59,7 @@ func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 	}
 }
 
+// Each case changes the reports of a healthy cluster, and checks the printed status and the exit code.
 func TestAssess(t *testing.T) {
 	tests := []struct {
 		want   string
@@ -133,7 +135,8 @@ func TestAssess(t *testing.T) {
 		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
 		{"a: renew it", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Expiring: "renew it"} }},
 		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {
-			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing // the new half has two voters
+			// Joint consensus: the new configuration has two voters.
+			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing
 		}},
 		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			c.Members[1] = Member{Name: "b", Silence: "timeout"}
@@ -189,6 +192,7 @@ func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
 	}
 }
 
+// Behind is unknown for a member that has not replied to the current leader.
 func TestBehindOfAMemberThatTheLeaderHasNotReached(t *testing.T) {
 	c, leader := healthy()
 	leader.Commit = 9

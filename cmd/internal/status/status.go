@@ -1,8 +1,9 @@
-// Package status is the status screen of a cluster, with or without Kubernetes.
+// Package status collects and prints the status of a cluster, with or without Kubernetes.
 //
-// The caller fills a Cluster with what it knows. Cluster.Ask or Discover adds the reports of the members, and
-// Cluster.Assess derives the verdict and the checks from both. The screen shows the checks that have not passed;
-// `kubectl raft check` shows all.
+// The caller first fills in a Cluster with what it already knows. Cluster.Ask or Discover then adds each member's
+// status report. From both, Cluster.Assess derives the verdict, which says whether the cluster is available, and a list
+// of checks. The status commands print only the checks that did not pass, whereas `kubectl raft check` prints all of
+// them.
 package status
 
 import (
@@ -14,20 +15,21 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// Timeout is how long the members have to answer by default. A member without a quorum needs half of it.
+// Timeout is the default time that members have to respond. A member without a quorum takes half of this time.
 const Timeout = 3 * time.Second
 
-// Cluster is the status of a cluster, and the output of -o json.
+// Cluster is the status of a cluster. It is also the output format of -o json.
 type Cluster struct {
 	Name      string `json:"name,omitempty"`
 	Namespace string `json:"namespace,omitempty"`
 	ClusterID string `json:"clusterID,omitempty"`
 
-	// Verdict is the best one that is known. Recorded is the verdict in the RaftCluster, which may be out of date.
+	// Verdict is based on the best available information. Recorded is the verdict that the operator stored in the
+	// RaftCluster. It may be out of date, and is nil without an operator.
 	Verdict  Verdict  `json:"verdict"`
 	Recorded *Verdict `json:"recorded,omitempty"`
 
-	// Each of these is one line for people; empty if it does not apply.
+	// Each of these fields is a human-readable summary line, or empty if it does not apply.
 	Operation    string `json:"operation,omitempty"`
 	Backups      string `json:"backups,omitempty"`
 	Archive      string `json:"archive,omitempty"`
@@ -39,23 +41,24 @@ type Cluster struct {
 	Members []Member `json:"members"`
 	Checks  []Check  `json:"checks"`
 
-	// Complete says that no other members run. Outdated says that other Pods are ready than when Recorded was written.
+	// Complete is set if Members is known to include every running member. Outdated is set if the set of ready Pods has
+	// changed since Recorded was written.
 	Complete bool `json:"-"`
 	Outdated bool `json:"-"`
-	// UpgradeTo is the version of an upgrade that the operator has not finalized. Rollback says until when an upgrade
-	// can be taken back. Each is empty if it is not known.
+	// UpgradeTo is the target version of an upgrade that the operator has not finalized. Rollback explains until when
+	// the upgrade can be rolled back. Each is empty if it is unknown.
 	UpgradeTo string `json:"-"`
 	Rollback  string `json:"-"`
 }
 
-// Member is one member.
+// Member is the status of one member, and one row in the member table.
 type Member struct {
 	Name string `json:"name"`
 	ID   string `json:"id,omitempty"`
-	// Role is leader, voter or learner, or the state of a member outside the cluster.
+	// Role is leader, voter or learner. For a member that is not in the membership, it is the member's state.
 	Role  string `json:"role,omitempty"`
 	Ready bool   `json:"ready"`
-	// Behind is the number of committed entries that it lacks, as the leader reports it.
+	// Behind is the number of committed entries that the member lacks, according to the leader.
 	Behind *uint64 `json:"behind,omitempty"`
 	// Disk is ok, filling, low or full.
 	Disk    string `json:"disk,omitempty"`
@@ -63,15 +66,17 @@ type Member struct {
 	Node    string `json:"node,omitempty"`
 	Zone    string `json:"zone,omitempty"`
 
-	// Report is the member's answer. Silence says why a member has not answered, or cannot.
+	// Report is the status that the member returned. If it is nil, NoAnswerReason explains why the member did not or
+	// cannot respond.
 	Report  *admin.Status `json:"report,omitempty"`
 	Silence string        `json:"silence,omitempty"`
-	// Probe is what is known about it without a Report. Without both, Ready is only the last known state.
+	// Probe is what other sources, such as the Pod, reveal about a member without a Report. If there is neither a
+	// Report nor a Probe, Ready is only the last known state.
 	Probe admin.Probe `json:"probe,omitempty"`
-	// Runbook is the one for the Silence, if it is known better than by "a member is unhealthy".
+	// Runbook is the runbook for NoAnswerReason, if there is a more specific one than MemberUnhealthy.
 	Runbook string `json:"-"`
 
-	refused bool // the connection
+	refused bool // the member's port refused the connection
 }
 
 // The roles of members, as in status.members[].role of a RaftCluster.
@@ -104,15 +109,16 @@ const (
 type Verdict struct {
 	State  State  `json:"state"`
 	Source Source `json:"source"`
-	// Survives is the number of further members that may fail; nil if it is not known.
+	// Survives is the number of additional member failures that the cluster tolerates, or nil if it is unknown.
 	Survives *int `json:"survives,omitempty"`
-	// Why explains a State other than Available. From the operator, it is the reason of a condition.
+	// Why explains why the cluster is not available, or which requests an available cluster rejects. In a verdict from
+	// the operator, it is the reason of a condition.
 	Why string `json:"why,omitempty"`
-	// Runbook is the runbook for the reason that the operator gives; empty if it needs no person.
+	// Runbook is the runbook for the operator's reason. It is empty if no manual action is needed.
 	Runbook string `json:"-"`
 }
 
-// String returns the verdict as the end of a sentence about the cluster.
+// String formats the verdict, for example "Available; survives 1 failure".
 func (v Verdict) String() string {
 	switch {
 	case v.Why != "":
@@ -130,17 +136,18 @@ type Result string
 
 const (
 	Passed Result = "ok"
-	// Note is worth knowing, but is no fault.
+	// Note is informational, and does not indicate a fault.
 	Note Result = "note"
 	// Undetermined means that the information for the check is missing.
 	Undetermined Result = "unknown"
-	// Warning needs attention, while the cluster still serves its clients.
+	// Warning means that the cluster needs attention but still serves clients.
 	Warning Result = "warning"
 	// Failed means that clients cannot read or write.
 	Failed Result = "failed"
 )
 
-// Check is one finding. A topic has several if several members have a problem.
+// Check is one finding about a topic, such as "disks". A topic can have several checks, for example one for each member
+// with a problem.
 type Check struct {
 	Topic   string `json:"topic"`
 	Result  Result `json:"result"`
@@ -149,7 +156,7 @@ type Check struct {
 	Runbook string `json:"runbook,omitempty"`
 }
 
-// The exit codes of a command that shows a status. Any other error is also 1.
+// The exit codes of the status commands. Any other error also exits with code 1.
 const (
 	ExitUnknown output.ExitCode = 1
 	ExitWarning output.ExitCode = 2
@@ -163,7 +170,7 @@ const ExitHelp = `Exit codes:
   2  the cluster is available but needs attention
   3  clients cannot read or write`
 
-// Exit returns the exit code for the worst check of some clusters; nil for 0.
+// Exit returns the output.ExitCode for the worst check in any of the clusters, or nil for exit code 0.
 func Exit(clusters ...*Cluster) error {
 	has := func(result Result) bool {
 		return slices.ContainsFunc(clusters, func(c *Cluster) bool {
@@ -192,19 +199,19 @@ func (c *Cluster) Add(topic string, result Result, runbook, format string, args 
 	})
 }
 
-// Has reports whether a topic has a check.
+// Has reports whether the topic already has a check.
 func (c *Cluster) Has(topic string) bool {
 	return slices.ContainsFunc(c.Checks, func(check Check) bool { return check.Topic == topic })
 }
 
-// Pass adds a check that has passed, unless the topic has a finding.
+// Pass adds a passed check, unless the topic already has a check.
 func (c *Cluster) Pass(topic, format string, args ...any) {
 	if !c.Has(topic) {
 		c.Add(topic, Passed, "", format, args...)
 	}
 }
 
-// Undetermined adds a check whose information is missing, unless the topic has a finding.
+// Undetermined adds a check with the result Undetermined, unless the topic already has a check.
 func (c *Cluster) Undetermined(topic, format string, args ...any) {
 	if !c.Has(topic) {
 		c.Add(topic, Undetermined, "", format, args...)

@@ -9,17 +9,17 @@ import (
 	"text/tabwriter"
 )
 
-// labelWidth is the width of the labels in the head of the screen.
+// labelWidth is the minimum width of the labels in the header lines.
 const labelWidth = len("certificates")
 
-// Write writes the whole screen.
+// Write prints the full status: the header lines, the member table and the findings.
 func (c *Cluster) Write(w io.Writer) {
 	c.WriteHead(w)
 	c.WriteMembers(w)
 }
 
-// WriteHead writes the lines above the table. If the cluster has a recorded verdict, they do not depend on the members,
-// and can be written before these are asked.
+// WriteHead prints the header lines above the member table. If the cluster has a recorded verdict, these lines do not
+// depend on the members, and can be printed before the members have responded.
 func (c *Cluster) WriteHead(w io.Writer) {
 	verdict := c.Verdict.String()
 	if c.Recorded != nil {
@@ -46,7 +46,8 @@ func (c *Cluster) WriteHead(w io.Writer) {
 	}
 }
 
-// WriteMembers writes the table, and below it what the head does not say.
+// WriteMembers prints the member table, followed by the findings, worst first. It also prints the current verdict if
+// that differs from the recorded verdict in the header.
 func (c *Cluster) WriteMembers(w io.Writer) {
 	if len(c.Members) > 0 {
 		fmt.Fprintln(w)
@@ -56,7 +57,7 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 	var findings []Check
 	for _, check := range c.Checks {
 		correctsHead := check.Topic == TopicQuorum && c.Recorded != nil && c.Recorded.String() != c.Verdict.String()
-		// One missing source leaves many checks unknown. The screen names only that cause.
+		// One missing source of information leaves many checks undetermined. Print only the cause, not these checks.
 		isConsequence := check.Result == Undetermined && check.Topic != TopicQuorum
 		if (check.Result != Passed && !isConsequence) || correctsHead {
 			findings = append(findings, check)
@@ -72,6 +73,7 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 	}
 }
 
+// rank orders results by increasing severity.
 func (r Result) rank() int {
 	return slices.Index([]Result{Passed, Note, Undetermined, Warning, Failed}, r)
 }
@@ -83,7 +85,7 @@ func (c Check) text() string {
 	return c.Message + "   runbook: " + c.Runbook
 }
 
-// column is a column of the table of members. An optional one is left out if no member has a value.
+// column is a column of the member table. An optional column is omitted if no member has a value for it.
 type column struct {
 	title    string
 	value    func(Member) string
@@ -161,7 +163,7 @@ func (m Member) diskCell() string {
 	return fmt.Sprintf("%d %% free", 100*m.Report.Disk.FreeBytes/m.Report.Disk.SizeBytes)
 }
 
-// WriteChecks writes all checks, by topic.
+// WriteChecks prints all checks, grouped by topic.
 func (c *Cluster) WriteChecks(w io.Writer) {
 	firstOf := func(topic string) int {
 		return slices.IndexFunc(c.Checks, func(check Check) bool { return check.Topic == topic })
@@ -202,7 +204,7 @@ func WriteList(w io.Writer, clusters []*Cluster) {
 	writeRows(w, rows)
 }
 
-// attention returns the runbooks of the checks.
+// attention returns the ATTENTION column: a comma-separated list of the runbooks that the checks refer to.
 func (c *Cluster) attention() string {
 	var runbooks []string
 	for _, check := range c.Checks {
@@ -218,5 +220,5 @@ func writeRows(w io.Writer, rows [][]string) {
 	for _, row := range rows {
 		fmt.Fprintln(table, strings.Join(row, "\t"))
 	}
-	_ = table.Flush() // an error means that the reader has gone
+	_ = table.Flush() // fails only if the reader has closed the output
 }
