@@ -62,7 +62,7 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 
 		text := screenOf(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.isDefault})
 		if !strings.Contains(text, test.want) {
-			t.Errorf("the status lacks %q:\n%s", test.want, text)
+			t.Errorf("status output:\n%s\nwant it to contain %q", text, test.want)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 		stopped.URL + ": connection refused",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("the status lacks %q:\n%s", want, text)
+			t.Errorf("status output:\n%s\nwant it to contain %q", text, want)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 	} {
 		text := screenOf(t, Endpoints{URLs: test.urls, Default: test.isDefault})
 		if !regexp.MustCompile(test.want + `\n$`).MatchString(text) {
-			t.Errorf("the status does not end with %q:\n%s", test.want, text)
+			t.Errorf("status output:\n%s\nwant the last line to match %q", text, test.want)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestDiscoverDuringAConversion(t *testing.T) {
 	text := screenOf(t, Endpoints{URLs: []string{a.URL, etcd.URL}})
 	for _, want := range []string{"the conversion of etcd's data has not finished", "a: " + waiting, "may be etcd"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("got:\n%s\nwant %q", text, want)
+			t.Errorf("status output:\n%s\nwant it to contain %q", text, want)
 		}
 	}
 }

@@ -53,8 +53,9 @@ func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 
 		var text strings.Builder
 		c.Write(&text)
-		if warns := strings.Contains(text.String(), "has not joined"); warns != (migration == nil) {
-			t.Errorf("with the migration %v:\n%s", migration, &text)
+		warns := strings.Contains(text.String(), "has not joined")
+		if want := migration == nil; warns != want {
+			t.Errorf("migration %v: warns about unjoined members = %t, want %t:\n%s", migration, warns, want, &text)
 		}
 	}
 }
@@ -164,13 +165,16 @@ func TestAssess(t *testing.T) {
 
 		var text strings.Builder
 		c.Write(&text)
-		if !strings.Contains(text.String(), test.want) || !errors.Is(Exit(c), test.exit) {
-			t.Errorf("want %q and %v, got %v:\n%s", test.want, test.exit, Exit(c), &text)
+		if !strings.Contains(text.String(), test.want) {
+			t.Errorf("status output:\n%s\nwant it to contain %q", &text, test.want)
+		}
+		if got := Exit(c); !errors.Is(got, test.exit) {
+			t.Errorf("case %q: Exit = %v, want %v; output:\n%s", test.want, got, test.exit, &text)
 		}
 
 		for _, check := range c.Checks {
 			if check.Result.rank() >= Warning.rank() && !slices.Contains(api.Runbooks(), check.Runbook) {
-				t.Errorf("%q has the unknown runbook %q", check.Message, check.Runbook)
+				t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
 			}
 		}
 	}
@@ -187,7 +191,7 @@ func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
 		runbookMemberUnreachable,
 	} {
 		if !slices.Contains(api.Runbooks(), name) {
-			t.Errorf("api/v1beta1 has no runbook %s", name)
+			t.Errorf("api.Runbooks = %q, want it to include %s", api.Runbooks(), name)
 		}
 	}
 }
@@ -199,8 +203,13 @@ func TestBehindOfAMemberThatTheLeaderHasNotReached(t *testing.T) {
 	leader.Progress[0].Match = 7
 	c.Assess()
 
-	if b := c.Members[1].Behind; b == nil || *b != 2 || c.Members[2].Behind != nil {
-		t.Errorf("the members are %+v", c.Members)
+	if got := c.Members[1].Behind; got == nil {
+		t.Error("b: Behind = nil, want 2")
+	} else if *got != 2 {
+		t.Errorf("b: Behind = %d, want 2", *got)
+	}
+	if got := c.Members[2].Behind; got != nil {
+		t.Errorf("c: Behind = %d, want nil", *got)
 	}
 }
 
@@ -210,6 +219,6 @@ func TestGuessURLs(t *testing.T) {
 
 	got := guessURLs(answer{base: "https://alias:2381", report: report})
 	if want := map[string]string{"a": "https://alias:2381", "b": "https://[::1]:2391"}; !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("guessURLs = %v, want %v", got, want)
 	}
 }
