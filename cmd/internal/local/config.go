@@ -15,13 +15,14 @@ type Config struct {
 	// Binary is the raftsman executable; Args are additional flags for every member.
 	Binary string
 	Args   []string
-	// Members is the number of members, 1 to 9. If DataDir has the directories of more, all of them are started.
+	// Members is the number of members, from 1 to 9. If DataDir contains more member directories than that, all of them
+	// are started.
 	Members int
 	// DataDir holds a directory and a log file for each member. If it is empty, Run uses a temporary directory, and
 	// deletes it at the end.
 	DataDir string
-	// BasePort is the client port of member 0. Its peer, metrics and admin ports follow, and the ports of each further
-	// member are 10 higher.
+	// BasePort is the client port of member 0. Its peer, metrics and admin ports are the next three, and each further
+	// member's ports are 10 higher.
 	BasePort int
 	// Plain makes the peer and admin ports use plain text. Otherwise they use certificates that Run creates in DataDir.
 	Plain bool
@@ -33,7 +34,7 @@ type Config struct {
 	Out io.Writer
 }
 
-// Validate returns an error for invalid settings. It names the flag and says how to correct it.
+// Validate checks the settings. The error identifies the invalid flag and explains how to correct it.
 func (c *Config) Validate() error {
 	switch {
 	case c.Members < 1 || c.Members > maxMembers:
@@ -55,7 +56,7 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// clientScheme returns the scheme of the members' client URLs: https if the flags for every member configure TLS.
+// clientScheme returns the scheme of the members' client URLs, which is https if Args configures a server certificate.
 func (c *Config) clientScheme() string {
 	if c.flag("--cert-file") != "" {
 		return "https"
@@ -76,9 +77,9 @@ func (c *Config) flag(name string) string {
 	return ""
 }
 
-// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --trusted-ca-file the
-// command trusts the members' certificate itself. With it, the user must name a client's files: a server certificate
-// may not allow client authentication.
+// etcdctl returns an etcdctl command prefix with the flags needed to connect to the members. Without --trusted-ca-file,
+// the command trusts the server certificate directly. With that flag, the command contains placeholders for a client
+// certificate, because the server certificate may not allow client authentication.
 func (c *Config) etcdctl() string {
 	var urls []string
 	for _, m := range c.initialMembers() {
@@ -97,14 +98,14 @@ func (c *Config) etcdctl() string {
 	return cmd + " --cacert=" + ca + " --cert=CLIENT.crt --key=CLIENT.key"
 }
 
-// slots returns the names, files and addresses that members can have.
+// slots returns the name, files and addresses of every member that the group could have.
 func (c *Config) slots() []launch.Member {
 	fitting := (65536 - c.BasePort) / launch.PortsPerMember
 	return launch.Layout(c.DataDir, c.BasePort, min(maxMembers, fitting))
 }
 
-// initialMembers returns the members that have data, and as many new ones as are needed to reach Members. The buttons
-// of the page may have added and removed members in an earlier run.
+// initialMembers returns the members to start: all that already have data, plus enough new ones to reach c.Members. The
+// existing members may have gaps in their numbering, because members can be added and removed on the live page.
 func (c *Config) initialMembers() []launch.Member {
 	missing := c.Members
 	for _, m := range c.slots() {
@@ -131,8 +132,8 @@ func hasData(m launch.Member) bool {
 	return err == nil
 }
 
-// portsAreFree returns an error if another process listens on one of the ports: its responses would be taken for a new
-// member's.
+// portsAreFree returns an error if another process listens on one of the members' ports. That process's responses would
+// otherwise be mistaken for the new member's.
 func portsAreFree(members ...launch.Member) error {
 	for _, m := range members {
 		for _, address := range []string{m.Client, m.Peer, m.Metrics, m.Admin} {

@@ -10,10 +10,13 @@ import (
 	"raftsman.dev/cmd/internal/page"
 )
 
-// maxOperations bounds the operations that are kept for the page.
+// This file connects the group to the live page: it describes the member processes, and executes the commands that the
+// page's buttons send.
+
+// maxOperations is the maximum number of operations that are kept for the page's timeline.
 const maxOperations = 200
 
-// describeCluster is the page.Source.
+// describeCluster implements page.Source.
 func (g *group) describeCluster(context.Context) (page.Cluster, error) {
 	cluster := page.Cluster{
 		Name:     "local",
@@ -53,7 +56,7 @@ func (g *group) record(text string, warning bool) {
 	g.mu.operations = g.mu.operations[max(0, len(g.mu.operations)-maxOperations):]
 }
 
-// control is the page.Controls.
+// control implements page.Controls.
 func (g *group) control(ctx context.Context, command page.Command) error {
 	switch command.Action {
 	case page.ActionWrite:
@@ -75,7 +78,8 @@ func (g *group) control(ctx context.Context, command page.Command) error {
 	return fmt.Errorf("unknown action %q", command.Action)
 }
 
-// controlProcess does something to a member's process, and records it with a verb in the past tense.
+// controlProcess calls do for the named member on the main goroutine, and records the action in the timeline. verb
+// describes the action in the past tense.
 func (g *group) controlProcess(ctx context.Context, name, verb string, do func(member) error) error {
 	return g.call(ctx, func() error {
 		m, err := g.find(name)
@@ -91,7 +95,7 @@ func (g *group) controlProcess(ctx context.Context, name, verb string, do func(m
 	})
 }
 
-// changeMembership runs one change at a time.
+// changeMembership runs change, or fails if another membership change is in progress.
 func (g *group) changeMembership(change func() error) error {
 	if !g.changing.TryLock() {
 		return errors.New("another member is being added or removed: wait until that is done")

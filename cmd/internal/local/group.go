@@ -20,46 +20,49 @@ import (
 // Limits of a group.
 const (
 	maxMembers   = 9
-	tailBytes    = 2048 // of a log that is printed
+	tailBytes    = 2048 // how much of a failed member's log is printed
 	growTimeout  = 60 * time.Second
 	adminTimeout = 5 * time.Second
 	stopTimeout  = 15 * time.Second
 )
 
-// group is the set of running members.
+// group manages the member processes of a local cluster.
 type group struct {
 	cfg    Config
 	client admin.Client
 
-	// Only the goroutine of Run starts and signals processes, and changes the list of members.
+	// Only the main goroutine, which is the one that calls Run, starts and signals processes and changes the member
+	// list. Other goroutines send it functions on calls, and report exited processes on ended.
 	calls chan func()
 	ended chan *launch.Process
-	done  chan struct{} // closed when that goroutine no longer reads calls and ended
+	done  chan struct{} // closed when the main goroutine stops reading calls and ended
 
-	changing sync.Mutex // held while a button changes the membership
-	writing  atomic.Bool
-	written  atomic.Uint64
+	changing sync.Mutex // held during a membership change that was requested on the page
+	// writing is set while the page's write load is enabled. written counts the writes that were attempted.
+	writing atomic.Bool
+	written atomic.Uint64
 
 	mu struct {
 		sync.Mutex
-		members    []member // by name
+		members    []member // sorted by name
 		operations []page.Operation
 	}
 }
 
-// member is a member with its last process.
+// member is a member together with its most recent process.
 type member struct {
 	launch.Member
 	process *launch.Process
 	state   page.ProcessState
-	// exit says how the process has ended by itself. It is empty if a button has ended it.
+	// exit describes how the process exited. It is empty if the process is alive, or if the user killed it on the page.
 	exit string
 }
 
-// Run starts the members, bootstraps their cluster if there is none yet, adds all members, and keeps them running until
-// ctx ends. Meanwhile it serves the live page. It reports a member that ends by itself; the others continue. It returns
-// an error if the settings are invalid, a port is in use, the cluster is not complete within a minute, or all members
-// have ended by themselves.
+// Run starts the members, bootstraps the cluster if necessary, and adds any missing members to it. It then serves the
+// live page until ctx is done. If a member exits unexpectedly, Run reports that and leaves the others running.
+//
+// Run returns an error if the settings are invalid, if a port is in use, if the cluster is not complete within a
+// minute, or if all members have exited unexpectedly.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
@@ -103,7 +106,8 @@ func newGroup(cfg Config) (*group, error) {
 }
 
 func (g *group) run(ctx context.Context) error {
-	// The children end with the thread that started them, however this process ends.
+	// The kernel kills the children when the thread that started them exits, so they cannot outlive this process even
+	// if it crashes. Lock the thread so that it does not exit earlier.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer g.stopAll()
@@ -122,7 +126,7 @@ func (g *group) run(ctx context.Context) error {
 	return g.serve(ctx)
 }
 
-// serve serves the live page, and watches the members.
+// serve serves the live page and supervises the members.
 func (g *group) serve(ctx context.Context) error {
 	server, err := page.Listen(page.Config{Source: g.describeCluster, Controls: g.control, Port: g.cfg.PagePort})
 	if err != nil {
@@ -174,7 +178,8 @@ func (g *group) describe(pageURL string) {
 	fmt.Fprintf(g.cfg.Out, "ready: %s put hello world\n", g.cfg.etcdctl())
 }
 
-// watch runs the calls of the buttons and reports members that end, until ctx ends or all have ended by themselves.
+// watch is the main goroutine's loop. It runs the functions sent on g.calls and reports members that exit, until ctx is
+// done or all members have exited unexpectedly.
 func (g *group) watch(ctx context.Context) error {
 	for slices.ContainsFunc(g.members(), func(m member) bool { return m.exit == "" }) {
 		select {
@@ -189,7 +194,7 @@ func (g *group) watch(ctx context.Context) error {
 	return errors.New("all members have exited")
 }
 
-// call runs f on the goroutine of Run, and returns its error.
+// call runs f on the main goroutine, and returns f's error.
 func (g *group) call(ctx context.Context, f func() error) error {
 	result := make(chan error, 1)
 	select {

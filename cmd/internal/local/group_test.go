@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// adminPortInUse listens on a port whose three predecessors, which the member needs, are free.
+// adminPortInUse listens on a port that would be a member's admin port. The three ports below it, which the member
+// would use for clients, peers and metrics, are free.
 func adminPortInUse(t *testing.T) net.Listener {
 	t.Helper()
 	for range 100 {
@@ -38,7 +39,7 @@ func adminPortInUse(t *testing.T) net.Listener {
 	return nil
 }
 
-// TestPortsInUse: if another process uses a port, no member is started and nothing is written.
+// If another process uses one of a member's ports, Run must fail before it starts a member or writes a file.
 func TestPortsInUse(t *testing.T) {
 	l := adminPortInUse(t)
 	defer l.Close()
@@ -50,7 +51,7 @@ func TestPortsInUse(t *testing.T) {
 		DataDir:  dir,
 		BasePort: l.Addr().(*net.TCPAddr).Port - 3,
 		Out:      io.Discard,
-	} // the admin port
+	}
 
 	err := Run(t.Context(), cfg)
 	if err == nil || !strings.Contains(err.Error(), "--base-port") ||
@@ -62,7 +63,7 @@ func TestPortsInUse(t *testing.T) {
 	}
 }
 
-// TestEtcdctl: the printed command also works for members with TLS.
+// The etcdctl command that Run prints must include the TLS flags that the members require.
 func TestEtcdctl(t *testing.T) {
 	const (
 		serverFlags = "--cert-file a.crt --key-file a.key"
@@ -80,7 +81,7 @@ func TestEtcdctl(t *testing.T) {
 	}
 }
 
-// TestInitialMembers: a later start continues with the members that the page's buttons have left.
+// A restart must reuse the members that have data, even if members were added or removed on the live page.
 func TestInitialMembers(t *testing.T) {
 	for existing, want := range map[string]string{
 		"":            "m0 m1 m2",

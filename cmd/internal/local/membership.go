@@ -13,12 +13,15 @@ import (
 	"raftsman.dev/cmd/raftsman/launch"
 )
 
+// This file changes the membership of a local cluster through the admin API, as the operator does on Kubernetes. Each
+// change is a loop: read the members' status, request the next step from the leader, and repeat until done.
+
 // retryInterval is the pause between two steps of a membership change.
 const retryInterval = 50 * time.Millisecond
 
 var errNoLeader = errors.New("the cluster has no leader")
 
-// reporting is a running member with its status.
+// observedMember is a running member together with its status.
 type reporting struct {
 	launch.Member
 	status admin.Status
@@ -44,8 +47,8 @@ func (g *group) observe(ctx context.Context) (members []reporting, leader report
 	return members, leader, nil
 }
 
-// repeat calls step until it is done, for at most growTimeout. A process that ended delivers is an error; ended may be
-// nil.
+// repeat calls step until it reports done, for at most growTimeout. Errors from step are retried. repeat fails
+// immediately if it receives an exited process on ended, which may be nil.
 func (g *group) repeat(
 	ctx context.Context,
 	ended <-chan *launch.Process,
@@ -71,13 +74,14 @@ func (g *group) repeat(
 	}
 }
 
-// grow adds the missing members to the cluster: all at once as learners, then it promotes them in one joint change.
+// grow adds the missing members to the cluster. It first adds all of them as learners, and then promotes them in a
+// single joint-consensus change.
 func (g *group) grow(ctx context.Context, ended <-chan *launch.Process) error {
 	return g.repeat(ctx, ended, g.advance)
 }
 
-// advance requests the next change from the leader, which rejects a promotion until the learners have caught up. done
-// is true when all running members are voters of one cluster and serve clients.
+// advance performs one step of grow by requesting the next change from the leader. The leader rejects a promotion until
+// the learners have caught up. done is true once all running members are voters and serve clients.
 func (g *group) advance(ctx context.Context) (done bool, err error) {
 	members, leader, err := g.observe(ctx)
 	if err != nil {
@@ -95,7 +99,8 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 
 func isSettled(m *admin.Membership) bool { return m.Committed && !m.Joint }
 
-// nextChange adds the members that the leader does not know as learners. If there are none, it promotes the learners.
+// nextChange returns a request that adds, as learners, the members that are not in the leader's membership. If there
+// are none, the request promotes the learners.
 func (g *group) nextChange(leader admin.Status, members []reporting) admin.ChangeRequest {
 	suffrages := map[string]admin.Suffrage{}
 	for _, x := range leader.Membership.Members {
@@ -119,12 +124,12 @@ func (g *group) nextChange(leader admin.Status, members []reporting) admin.Chang
 	}
 
 	if len(change.AddLearners) > 0 {
-		change.Promote = nil // in the next step
+		change.Promote = nil // promote in a later step
 	}
 	return change
 }
 
-// add starts a new member in the first free place, and makes it a voter.
+// add starts a new member in the first free slot, and makes it a voter.
 func (g *group) add(ctx context.Context) error {
 	if _, _, err := g.observe(ctx); err != nil {
 		return fmt.Errorf("cannot add a member: %w", err)
@@ -150,7 +155,7 @@ func (g *group) add(ctx context.Context) error {
 	return g.grow(ctx, nil)
 }
 
-// remove removes a member: first from the membership, then its process, then its data.
+// remove removes the member from the membership, then kills its process, and then deletes its data.
 func (g *group) remove(ctx context.Context, name string) error {
 	if err := g.checkRemoval(ctx, name); err != nil {
 		return fmt.Errorf("cannot remove %s: %w", name, err)
@@ -176,7 +181,7 @@ func (g *group) remove(ctx context.Context, name string) error {
 	})
 }
 
-// checkRemoval returns an error if the cluster cannot commit the removal of a member, or would have no quorum after it.
+// checkRemoval returns an error if the cluster cannot commit the member's removal, or would lose its quorum afterwards.
 func (g *group) checkRemoval(ctx context.Context, name string) error {
 	if _, err := g.find(name); err != nil {
 		return err
@@ -208,8 +213,8 @@ func (g *group) checkRemoval(ctx context.Context, name string) error {
 	return nil
 }
 
-// advanceRemoval requests the removal of a member, or first the transfer of its leadership. done is true when the
-// membership without it is committed.
+// advanceRemoval performs one step of remove. It requests the member's removal, or a leadership transfer if the member
+// is the leader. done is true once a membership without the member is committed.
 func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err error) {
 	_, leader, err := g.observe(ctx)
 	if err != nil {
@@ -222,7 +227,8 @@ func (g *group) advanceRemoval(ctx context.Context, name string) (done bool, err
 		return isSettled(membership) && leader.Name != name, nil
 	}
 
-	// A leader that is removed under writes may find no voter with its whole log, and leaves them to a timeout.
+	// Transfer the leadership first. If a leader is removed under write load, it may find no voter that has its whole
+	// log to hand over to, and the cluster then has to wait for an election timeout.
 	if leader.Name == name {
 		request := admin.TransferRequest{ClusterID: leader.status.ClusterID}
 		return false, g.client.Transfer(ctx, g.cfg.adminURL(leader.Member), request)

@@ -10,9 +10,10 @@ import (
 	"raftsman.dev/cmd/raftsman/launch"
 )
 
-// Only the goroutine of Run calls the methods in this file that start or signal a process.
+// This file starts, signals and stops the member processes. The methods that do so must run on the main goroutine (the
+// one that calls Run); other goroutines use group.call.
 
-// startAll starts every member. The members of a new group bootstrap the cluster themselves.
+// startAll starts every member. If there is no cluster yet, the members bootstrap it themselves.
 func (g *group) startAll() error {
 	members := g.cfg.initialMembers()
 	for _, m := range members {
@@ -23,7 +24,7 @@ func (g *group) startAll() error {
 	return nil
 }
 
-// start starts the process of a member.
+// start starts the member's process, and sends the process on g.ended when it exits.
 func (g *group) start(m launch.Member, peers []launch.Member) error {
 	m.ClientTLS = g.cfg.clientScheme() == "https"
 	m.PeerTLS = !g.cfg.Plain
@@ -49,7 +50,7 @@ func (g *group) start(m launch.Member, peers []launch.Member) error {
 	return nil
 }
 
-// kill ends a member's process at once, as a power failure would, and waits until its ports are free.
+// kill kills the member's process without a graceful shutdown, and waits until its ports are free.
 func (g *group) kill(m member) error {
 	if err := g.signal(m, syscall.SIGKILL, page.ProcessStopped); err != nil {
 		return err
@@ -58,7 +59,7 @@ func (g *group) kill(m member) error {
 	return nil
 }
 
-// freeze suspends a member's process. Its connections stay open, as on a machine that hangs.
+// freeze suspends the member's process. Its connections stay open, as they do when a machine hangs.
 func (g *group) freeze(m member) error {
 	if m.state != page.ProcessRunning {
 		return fmt.Errorf("cannot freeze %s: it is %s", m.Name, m.state)
@@ -66,7 +67,7 @@ func (g *group) freeze(m member) error {
 	return g.signal(m, syscall.SIGSTOP, page.ProcessFrozen)
 }
 
-// revive resumes a frozen member, or starts a stopped one with its data.
+// revive resumes a frozen member, or restarts a stopped member with its existing data.
 func (g *group) revive(m member) error {
 	switch m.state {
 	case page.ProcessFrozen:
@@ -77,6 +78,7 @@ func (g *group) revive(m member) error {
 	return fmt.Errorf("cannot start %s: it is running", m.Name)
 }
 
+// signal sends a signal to the member's process, and records next as the new state.
 func (g *group) signal(m member, signal syscall.Signal, next page.ProcessState) error {
 	if err := m.process.Signal(signal); err != nil {
 		return fmt.Errorf("member %s: %w", m.Name, err)
@@ -87,8 +89,9 @@ func (g *group) signal(m member, signal syscall.Signal, next page.ProcessState) 
 	return nil
 }
 
-// noteExit takes the end of a process, and describes it with the end of its log. It returns "" if a button has ended
-// the process.
+// noteExit records that a process has exited, and returns a message about it, which includes the end of the member's
+// log if the member failed. consequence is appended to the first line. noteExit returns "" if the user killed the
+// process on the page.
 func (g *group) noteExit(process *launch.Process, consequence string) string {
 	for _, m := range g.members() {
 		if m.process != process || m.state == page.ProcessStopped {
@@ -100,7 +103,7 @@ func (g *group) noteExit(process *launch.Process, consequence string) string {
 		g.store(m)
 		g.record(fmt.Sprintf("The process of %s ended (%s).", m.Name, m.exit), !process.Succeeded())
 
-		// A removed member exits without an error, and the log of a killed member cannot say why.
+		// The log does not help if the member exited cleanly, as it does after its removal, or if it was killed.
 		if process.Succeeded() || process.Killed() {
 			return fmt.Sprintf("member %s ended (%s)%s\n", m.Name, m.exit, consequence)
 		}
@@ -141,7 +144,7 @@ func (g *group) layout() []launch.Member {
 	return all
 }
 
-// store adds a member to the list, or replaces the one of the same name.
+// store adds m to the member list, or replaces the member with the same name.
 func (g *group) store(m member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

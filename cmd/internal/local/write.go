@@ -11,18 +11,20 @@ import (
 	"time"
 )
 
+// This file implements the live page's write buttons, which send either a single write or a continuous write load.
+
 const (
-	// counterKey is the only key that the buttons write. Its value counts the writes.
+	// counterKey is the only key that the buttons write. Its value is the number of the write.
 	counterKey = "raftsman-local/counter"
-	// writeTimeout outlasts an election.
+	// writeTimeout is long enough for a write to wait out an election.
 	writeTimeout = 3 * time.Second
-	// loadInterval is the time between two writes of the load. loadPause follows a failure, or a check that finds the
-	// load switched off.
+	// loadInterval is the interval between writes while the load is enabled. loadPause is used instead after a failed
+	// write, and while the load is disabled.
 	loadInterval = 10 * time.Millisecond
 	loadPause    = 250 * time.Millisecond
 )
 
-// write puts the counter, as a client would: through the JSON gateway of a running member. The members take turns.
+// write puts the counter through the JSON gateway, like an ordinary client. It uses the running members round-robin.
 func (g *group) write(ctx context.Context) error {
 	running := g.running()
 	switch {
@@ -68,12 +70,12 @@ func put(ctx context.Context, address, key, value string) error {
 	}
 
 	refusal := struct{ Message string }{Message: response.Status}
-	_ = json.Unmarshal(text, &refusal) // without a message, the status remains
+	_ = json.Unmarshal(text, &refusal) // if the body has no message, keep the HTTP status
 	return errors.New(refusal.Message)
 }
 
-// runLoad writes the counter again and again while the load is switched on, until ctx ends. It continues after a
-// failure: the page shows when the cluster does not serve.
+// runLoad writes the counter continuously while the load is enabled, until ctx is done. It ignores failed writes,
+// because the page already shows when the cluster is unavailable.
 func (g *group) runLoad(ctx context.Context) {
 	for {
 		next := time.After(loadInterval)
