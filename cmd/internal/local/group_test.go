@@ -54,12 +54,18 @@ func TestPortsInUse(t *testing.T) {
 	}
 
 	err := Run(t.Context(), cfg)
-	if err == nil || !strings.Contains(err.Error(), "--base-port") ||
-		!strings.Contains(err.Error(), l.Addr().String()) {
-		t.Errorf("beside another process: %v", err)
+	for _, want := range []string{"--base-port", l.Addr().String()} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Run: error = %v, want one that contains %q", err, want)
+		}
 	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+
+	left, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(left) > 0 {
+		t.Errorf("the data directory contains %v, want it empty", left)
 	}
 }
 
@@ -76,7 +82,7 @@ func TestEtcdctl(t *testing.T) {
 	} {
 		cfg := Config{Members: 2, BasePort: 2379, Args: strings.Fields(args)}
 		if got := cfg.etcdctl(); got != want {
-			t.Errorf("%q: %s, want %s", args, got, want)
+			t.Errorf("member flags %q: command = %q, want %q", args, got, want)
 		}
 	}
 }
@@ -102,7 +108,7 @@ func TestInitialMembers(t *testing.T) {
 			names = append(names, m.Name)
 		}
 		if got := strings.Join(names, " "); got != want {
-			t.Errorf("with data of %q: %s, want %s", existing, got, want)
+			t.Errorf("existing directories %q: initialMembers = %q, want %q", existing, got, want)
 		}
 	}
 }
