@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// Summary and Help describe a command that calls Options.Run.
+// Summary and Help are the short and long descriptions for commands that call Options.Run.
 const (
 	Summary = "Undo accidental writes or deletes under a key prefix, without downtime"
 	Help    = `Revert the keys under a prefix to an earlier state, without downtime. Without --to-revision or
@@ -30,13 +30,13 @@ was made does not affect the revert. The command never prints values.`
 )
 
 const (
-	// exitSkipped ends a run that has skipped and named keys, or a dry run whose plan skips keys.
+	// exitSkipped is the exit code if any key was skipped, or would be skipped in a dry run.
 	exitSkipped = output.ExitCode(2)
-	// progressInterval is the time between two lines of progress.
+	// progressInterval is the minimum interval between progress messages.
 	progressInterval = 2 * time.Second
 )
 
-// Options are the flags of a command.
+// Options holds the flags of the revert command.
 type Options struct {
 	prefix      string
 	allKeys     bool
@@ -49,7 +49,7 @@ type Options struct {
 	limit       int64
 }
 
-// Register adds the flags to a command, and their validation. The command must already have its own flag --from.
+// Register adds the flags to cmd, and validates them in cmd.PreRunE. The caller must already have added a --from flag.
 func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
@@ -90,8 +90,9 @@ func (o *Options) validate(cmd *cobra.Command) error {
 	return nil
 }
 
-// Run lists the changes in a cluster, or reverts them. from has the old state; nil stands for the cluster's own
-// history. Run returns output.ExitCode(2) if it has skipped keys. Other errors say what to do next.
+// Run lists the recent changes in the cluster or reverts them, depending on the flags. from is a restored copy that
+// contains the old state, or nil to read the old state from the cluster's own history. Run returns output.ExitCode(2)
+// if it skipped keys. Other errors include advice for the user.
 func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error {
 	ctx := cmd.Context()
 	target, err := open(ctx, cluster, o.prefix)
@@ -149,7 +150,7 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	return p.apply(ctx)
 }
 
-// openCopy opens the cluster of --from.
+// openCopy opens the cluster given by --from, and rejects it if it is the target itself or has no keys.
 func openCopy(ctx context.Context, from Cluster, target *store) (*store, error) {
 	source, err := open(ctx, from, target.prefix)
 	switch {
@@ -166,14 +167,14 @@ func openCopy(ctx context.Context, from Cluster, target *store) (*store, error) 
 	return source, nil
 }
 
-// printer is the output of a command. Print keys with %q: they may contain escape sequences for the terminal.
+// printer writes the command's output. Always print keys with %q, because they may contain terminal escape sequences.
 type printer struct {
 	io.Writer
 	stderr       io.Writer
 	lastProgress time.Time
 }
 
-// progressf prints a line, unless it has just printed one.
+// progressf prints a progress message to stderr, at most once per progressInterval.
 func (p *printer) progressf(format string, args ...any) {
 	if time.Since(p.lastProgress) >= progressInterval {
 		p.lastProgress = time.Now()

@@ -1,36 +1,41 @@
 package revert
 
-// A script that deletes keys one by one fills the list with its last deletions, but the user needs its first. So a run
-// of single deletions is listed as one change:
+// A script that deletes keys one by one would fill the list of recent changes with its last deletions, but the user
+// needs the revision of its first. A series of single-key deletions, called a run, is therefore listed as one change:
 //
 //	revision   20     21     22        23     ...  61
 //	           del a  del b  put busy  del c  ...  del z    revisions 20 to 61: return to 19
 //
-// The history has no callers and no times, so a run is a guess. These limits keep ordinary traffic out of it.
+// The history records neither clients nor timestamps, so runs are detected heuristically. The following limits keep
+// ordinary traffic from being mistaken for a run.
 const (
-	// minRunKeys: fewer deletions fit into the list, where each keeps its revision.
+	// minRunKeys is the minimum length of a run. Fewer deletions fit into the list individually.
 	minRunKeys = 10
-	// maxGapRevisions bounds the distance of two deletions. It allows for one deletion per second while other prefixes
-	// get 1,000 writes per second.
+	// maxGapRevisions is the maximum number of revisions between two deletions in a run. It allows for one deletion per
+	// second while other prefixes receive 1,000 writes per second.
 	maxGapRevisions = 1000
-	// maxGapChanges bounds the other changes below the prefix between two deletions. An undo of the run takes them too.
+	// maxGapChanges is the maximum number of other changes under the prefix between two deletions in a run. Reverting
+	// the run also reverts those changes.
 	maxGapChanges = 10
-	// maxChurn ends the runs of a lock or a queue, which creates as many keys as it deletes, before minRunKeys.
+	// maxChurn is the limit for deletionRun.churn. A lock or a queue creates as many keys as it deletes, and exceeds
+	// this limit before its deletions reach minRunKeys.
 	maxChurn = minRunKeys - 2
 )
 
-// deletionRun collects single deletions that may belong together. The zero value is empty.
+// deletionRun collects single-key deletions that may form a run. The zero value is an empty run.
 type deletionRun struct {
-	first []change // at most minRunKeys
+	first []change // the first deletions, at most minRunKeys
+	// total summarizes all deletions as one change.
 	total change
 
 	// gapChanges counts the other changes since the last deletion.
 	gapChanges int
-	// churn rises by 2 for a created key and falls by 1 for a deletion. It grows unless deletions clearly prevail.
+	// churn increases by 2 for each created key and decreases by 1 for each deletion. It keeps growing unless deletions
+	// clearly outnumber creations.
 	churn int
 }
 
-// endsBefore reports whether a change at a revision is too far from the run to be part of it.
+// endsBefore reports whether the run has exceeded a limit, so that a change at revision cannot be part of it.
 func (r *deletionRun) endsBefore(revision int64) bool {
 	return revision-r.total.lastRevision > maxGapRevisions || r.gapChanges > maxGapChanges || r.churn > maxChurn
 }
@@ -51,12 +56,14 @@ func (r *deletionRun) addDeletion(c change) {
 	r.churn = max(r.churn-1, 0)
 }
 
+// addOther records a change that is not a single-key deletion.
 func (r *deletionRun) addOther(c change) {
 	r.gapChanges++
 	r.churn += 2 * c.created
 }
 
-// end empties the run, and returns the changes to list for it.
+// end resets the run, and returns the changes to list: the summary if the run was long enough, and otherwise the
+// individual deletions.
 func (r *deletionRun) end() []change {
 	changes := r.first
 	if len(changes) == minRunKeys {

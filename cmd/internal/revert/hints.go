@@ -11,15 +11,16 @@ import (
 	"raftsman.dev/node/shell"
 )
 
-// hints are the command lines that a revert suggests. They repeat the user's connection flags, so that they reach the
-// same cluster. They omit --yes, so that the user reviews the new plan.
+// hints holds the follow-up commands that revert suggests to the user. They repeat the user's connection flags, so that
+// they reach the same cluster. They omit --yes, so that the user reviews the new plan.
 type hints struct {
-	resume string // lacks --keep-after
+	resume string // repeats this revert; the caller may append --keep-after
 	base   string // has only the connection flags and the prefix
-	// fromCopy is the advice for a state that is compacted. It has several lines, and ends with a command.
+	// fromCopy is the multi-line advice for reverting to a revision that has been compacted. It ends with a command.
 	fromCopy string
 }
 
+// newHints builds the hints from the flags that the user set on cmd.
 func newHints(cmd *cobra.Command, cluster Cluster) hints {
 	resume := append([]string{cmd.CommandPath()}, cluster.Args...)
 	base := slices.Clone(resume)
@@ -30,7 +31,7 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 		words := flagWords(f)
 		switch {
 		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit":
-		case f.Name == "namespace": // it is in cluster.Args
+		case f.Name == "namespace": // already in cluster.Args
 		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"):
 			resume = append(resume, words...)
 		case f.Name == "deleted-only", f.Name == "dry-run":
@@ -61,7 +62,8 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 	return hints{resume: strings.Join(resume, " "), base: strings.Join(base, " "), fromCopy: fromCopy}
 }
 
-// flagWords returns a flag as a user would type it, but with a placeholder for kubectl's credentials.
+// flagWords returns the shell words that set the flag to its current value. It replaces kubectl credentials with a
+// placeholder.
 func flagWords(f *pflag.Flag) (words []string) {
 	name := "--" + f.Name
 	if list, ok := f.Value.(pflag.SliceValue); ok {

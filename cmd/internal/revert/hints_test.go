@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// The suggested commands must keep the connection flags, quote values for the shell, hide the token, and omit --yes and
+// --keep-after.
 func TestHints(t *testing.T) {
 	var o Options
 	cmd := &cobra.Command{Use: "revert"}

@@ -17,16 +17,20 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
+// This file lists the recent changes under a prefix, so that the user can find the revision to revert to. It reads the
+// history with a watch that starts at a past revision.
+
 const (
-	// searchedRevisions bounds the default search: a watch transfers all values, and a history may span years.
+	// searchedRevisions is how many revisions are searched by default. The search is limited because a watch transfers
+	// all values, and the history may span years.
 	searchedRevisions = 100_000
-	// maxLargest is the number of earlier changes that are listed for their size.
+	// maxLargest is the number of older changes that are listed because they affected many keys.
 	maxLargest = 10
-	// progressRequestInterval is how often etcd lets its watchers catch up.
+	// progressRequestInterval matches the interval at which etcd syncs watchers that are behind.
 	progressRequestInterval = 100 * time.Millisecond
 )
 
-// change is what one revision, or a run of single deletions, has done below the prefix.
+// change summarizes the writes under the prefix in one revision, or in a run of single-key deletions (see deletionRun).
 type change struct {
 	revision, lastRevision    int64 // they differ only for a run
 	firstKey                  []byte
@@ -65,14 +69,14 @@ func (c change) describeRun() string {
 	return fmt.Sprintf("%s: %q, ... (undo with --to-revision %d)", text, c.firstKey, c.revision-1)
 }
 
-// history selects the changes to list. Below a busy prefix a mistake is among the latest changes only for seconds, so
-// it also keeps the largest of the earlier changes.
+// history selects the changes to list. Under a busy prefix, a mistake drops out of the latest changes within seconds,
+// so history also keeps the largest of the older changes.
 type history struct {
 	limit   int64
-	latest  []change // by last revision
-	largest []change // by size; no puts of a single key
+	latest  []change // sorted by lastRevision, at most limit entries
+	largest []change // sorted by number of keys, descending; excludes single-key puts
 
-	// These are not in the lists yet, because they may still grow.
+	// These changes are not in the lists yet, because further events may extend them.
 	current change
 	run     deletionRun
 }
@@ -115,9 +119,10 @@ func (h *history) finish() {
 	h.keep(h.run.end()...)
 }
 
+// keep inserts changes into h.latest. Entries that no longer fit become candidates for h.largest.
 func (h *history) keep(changes ...change) {
 	for _, c := range changes {
-		// The end of a run is known only after later changes were kept.
+		// Insert in order, because a run is only known to have ended after later changes have been added.
 		i, _ := slices.BinarySearchFunc(h.latest, c, func(a, b change) int {
 			return cmp.Compare(a.lastRevision, b.lastRevision)
 		})
@@ -142,19 +147,21 @@ func (h *history) keepIfLarge(c change) {
 	h.largest = h.largest[:min(len(h.largest), maxLargest)]
 }
 
-// read adds the events from a revision up to s.revision. If they are compacted, it returns the compacted revision.
+// read adds the events from revision first through s.revision. If first has been compacted, it returns the compaction
+// revision.
 func (h *history) read(ctx context.Context, s *store, first int64, out *printer) (compacted int64, err error) {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
 
-	// etcd's client would join the fragments of a revision, which may have millions of events.
+	// Use the gRPC stream directly. etcd's client would reassemble all fragments of a revision in memory, and a
+	// revision may have millions of events.
 	stream, err := s.watch.Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return 0, err
 	}
 	create := &pb.WatchCreateRequest{Key: s.start, RangeEnd: s.end, StartRevision: first, Fragment: true}
 	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
-	_ = stream.Send(request) // Recv returns the reason of a failure
+	_ = stream.Send(request) // if this fails, Recv returns the cause
 
 	for {
 		r, err := stream.Recv()
@@ -181,8 +188,8 @@ func (h *history) read(ctx context.Context, s *store, first int64, out *printer)
 	}
 }
 
-// requestProgress asks for a response without events, which is the only sign that a quiet prefix has no more history.
-// It repeats the request, because etcd ignores it while the watcher catches up.
+// requestProgress requests a progress notification, which is the only way to learn that an idle prefix has no more
+// history. It repeats the request, because etcd ignores it while the watcher is catching up.
 func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 	progress := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
 	for stream.Send(&pb.WatchRequest{RequestUnion: progress}) == nil {
@@ -194,7 +201,7 @@ func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 	}
 }
 
-// list prints the changes that help to choose a revision.
+// list prints the latest and the largest changes, to help the user choose a revision.
 func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) error {
 	first := cmp.Or(o.since, max(s.revision-searchedRevisions+1, 1))
 	earlier := "were not searched. To include them, run:\n  " + next.base + " --since-revision 1"
@@ -209,7 +216,7 @@ func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) 
 			break
 		}
 
-		// The change at the compacted revision cannot be undone either: that needs the state before it.
+		// Skip the change at the compaction revision too, because undoing it requires the state before it.
 		first = compacted + 1
 		earlier = "are compacted. To undo them, " + next.fromCopy
 		h = history{limit: o.limit}

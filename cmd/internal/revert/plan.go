@@ -11,10 +11,13 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// maxExamples is the number of keys that a plan names for each kind of write.
+// This file plans a revert by comparing three states of each key: old is the state to return to, base is the state at
+// the revision of the plan, and live is the latest state. The package documentation has an example.
+
+// maxExamples is the number of example keys that a plan prints for each kind of write.
 const maxExamples = 3
 
-// action is what a revert does with one key.
+// action is the planned action for one key.
 type action int
 
 const (
@@ -26,13 +29,13 @@ const (
 	noAction
 )
 
-// row is a key in the three states of the package doc. A version is nil if the key is missing in that state.
+// row holds the versions of one key in the three states. A version is nil if the key does not exist in that state.
 type row struct {
 	key             []byte
 	old, base, live *mvccpb.KeyValue
 }
 
-// sameContent reports whether two versions of a key differ at most in their revisions.
+// sameContent reports whether two versions of a key have the same value and lease, or are both missing.
 func sameContent(a, b *mvccpb.KeyValue) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -40,11 +43,11 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 	return a.Lease == b.Lease && bytes.Equal(a.Value, b.Value)
 }
 
-// plan is a revert of target to a state of source. They are the same store unless --from is set.
+// plan describes how to revert target to a state of source. The two are the same store unless --from is set.
 type plan struct {
 	source, target *store
-	oldRevision    int64 // of source
-	baseRevision   int64 // of target
+	oldRevision    int64 // a revision of source
+	baseRevision   int64 // a revision of target
 	deletedOnly    bool
 	dryRun         bool
 	out            *printer
@@ -55,7 +58,7 @@ type plan struct {
 	spool    spool // empty in a dry run
 }
 
-// rows returns the keys of all three states in their order. It ends after an error.
+// rows merges the three states, and yields one row per key in key order. It stops after yielding an error.
 func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
 		old := p.source.cursor(p.oldRevision, p.hints.fromCopy)
@@ -84,7 +87,8 @@ func (p *plan) decide(r row) action {
 	case p.deletedOnly && r.base != nil:
 		return noAction
 	case r.old.GetLease() != 0 || r.base.GetLease() != 0:
-		// Such a key says that its owner is alive. Bringing it back or deleting it could give a lock two holders.
+		// A key with a lease signals that its owner is alive. Recreating or deleting the key could give a lock two
+		// holders.
 		return skipLeased
 	case r.live.GetModRevision() != r.base.GetModRevision():
 		return skipChanged
@@ -96,8 +100,8 @@ func (p *plan) decide(r row) action {
 	return changeKey
 }
 
-// record adds a key to the plan. A skipped key is named at once: a dry run has no file to keep the names in, and the
-// plan stays next to the question even after thousands of names.
+// record adds a key to the plan. It prints a skipped key immediately, for two reasons: a dry run has no file in which
+// to buffer the keys, and the summary stays next to the confirmation prompt even if thousands of keys are skipped.
 func (p *plan) record(r row) error {
 	a := p.decide(r)
 	p.counts[a]++
@@ -136,7 +140,7 @@ func (p *plan) changedReason() string {
 	return fmt.Sprint("it has changed after revision ", p.baseRevision)
 }
 
-// leaseReason says how a key differs that is skipped because of a lease.
+// leaseReason explains how a key that is skipped because of a lease differs from its old state.
 func leaseReason(r row) string {
 	switch {
 	case r.base == nil:
@@ -149,11 +153,13 @@ func leaseReason(r row) string {
 	return "it has changed, but has a lease"
 }
 
-// compare reads the states and makes the plan. It rejects a source that cannot be an earlier state of the target.
+// compare reads the three states and builds the plan. It rejects a source that cannot be an earlier state of the
+// target, or only warns about it with --deleted-only.
 //
-// A restore keeps the revisions of keys. If a true copy has a key of revision 70, it has all writes up to 70. So the
-// target has reached 70, and each version that the copy lacks is newer than 70. Keys with a lease prove nothing,
-// because they expire in the copy. An unrelated source passes if all its keys are older than those in the target.
+// That check relies on restores preserving key revisions. If a genuine copy has a key at revision 70, it contains all
+// writes up to 70. The target must then have reached revision 70, and every version in the target that the copy lacks
+// must be newer than 70. Keys with a lease are ignored, because they expire in the copy. The check does not detect an
+// unrelated source whose keys are all older than the target's.
 func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
 	oldestLacking := p.baseRevision + 1

@@ -14,8 +14,9 @@ import (
 // windowsDeleteOnClose is FILE_FLAG_DELETE_ON_CLOSE, which os.OpenFile passes on to Windows.
 const windowsDeleteOnClose = 0x04000000
 
-// spool keeps the writes of a plan in a temporary file: add them, rewind, and read them with next. The zero value is
-// empty and has no file, so a plan without writes needs no temporary directory.
+// spool buffers the planned writes in a temporary file. Call add for each write, then rewind, and then next to read the
+// writes back. The zero value is an empty spool. The file is created by the first add, so a plan without writes needs
+// no temporary directory.
 type spool struct {
 	file    *os.File
 	buffer  *bufio.Writer
@@ -23,12 +24,14 @@ type spool struct {
 	decoder *gob.Decoder
 }
 
-// createPrivateFile returns a file that disappears with the process, even if that is killed. Values may be secrets.
+// createPrivateFile creates a temporary file that disappears when the process exits, even if it is killed. This matters
+// because the values may be secrets.
 func createPrivateFile() (*os.File, error) {
 	const flags = os.O_RDWR | os.O_CREATE | os.O_EXCL
 	path := filepath.Join(os.TempDir(), "raftsman-revert-"+rand.Text())
 
-	// Windows cannot unlink this file while it is open. It ignores the mode, but each user has a temporary directory.
+	// Windows cannot unlink an open file. It also ignores the file mode, but each user has a private temporary
+	// directory.
 	if runtime.GOOS == "windows" {
 		return os.OpenFile(path, flags|windowsDeleteOnClose, 0o600)
 	}
@@ -58,7 +61,7 @@ func (s *spool) add(w write) error {
 	return withSpoolRemedy(s.encoder.Encode(w))
 }
 
-// rewind ends the adding. If it succeeds, all writes have found room in the file.
+// rewind finishes writing and prepares the spool for next. If it succeeds, all writes are stored in the file.
 func (s *spool) rewind() error {
 	if s.file == nil {
 		return nil
@@ -67,7 +70,7 @@ func (s *spool) rewind() error {
 	if err := s.buffer.Flush(); err != nil {
 		return withSpoolRemedy(err)
 	}
-	// A network file system may report only here that it is full.
+	// A network file system may not report that it is full until the file is synced.
 	if err := s.file.Sync(); err != nil {
 		return withSpoolRemedy(err)
 	}
@@ -77,7 +80,7 @@ func (s *spool) rewind() error {
 	return withSpoolRemedy(err)
 }
 
-// next must be called at most once for each write that was added.
+// next returns the next write. It must not be called more often than add was.
 func (s *spool) next() (write, error) {
 	var w write
 	err := s.decoder.Decode(&w)
@@ -90,7 +93,7 @@ func (s *spool) close() {
 	}
 }
 
-// withSpoolRemedy adds to an error of the file what the user can do about it. It returns nil for nil.
+// withSpoolRemedy adds advice for the user to a file error. It returns nil if err is nil.
 func withSpoolRemedy(err error) error {
 	if err == nil {
 		return nil

@@ -21,13 +21,14 @@ import (
 )
 
 const (
-	// attemptTimeout is above the 7 s after which a member gives up a request itself.
+	// attemptTimeout limits each attempt. It exceeds the 7 s after which a member times out a request itself.
 	attemptTimeout = 15 * time.Second
-	// retryPeriod outlasts an election, or the restart of a member.
+	// retryPeriod is long enough for an election or a member restart.
 	retryPeriod = 30 * time.Second
 
-	// A page has at most maxPageKeys and maxPageBytes, or one key of any size. Pages stop growing well below that
-	// size, at fullPageBytes, so that uneven values rarely cause a rejected response.
+	// Keys are read in pages. A page has at most maxPageKeys keys and maxPageBytes bytes, except that a page with a
+	// single key may have any size. The key limit stops growing once a page reaches fullPageBytes, well below the
+	// maximum, so that variations in value size rarely make a response too large.
 	maxPageKeys   = 1024
 	maxPageBytes  = 1 << 20
 	fullPageBytes = 256 << 10
@@ -35,14 +36,14 @@ const (
 
 // Cluster is a connection to Raftsman or etcd.
 type Cluster struct {
-	// Name stands for the cluster in messages.
+	// Name identifies the cluster in messages.
 	Name string
 	Conn grpc.ClientConnInterface
-	// Args select the cluster in a suggested command line. They are empty if flags select it.
+	// Args are the arguments that select the cluster in suggested commands. Args is empty if flags select the cluster.
 	Args []string
 }
 
-// store is the part of a cluster below a prefix.
+// store gives access to a cluster's keys under one prefix.
 type store struct {
 	name       string
 	kv         pb.KVClient
@@ -50,13 +51,14 @@ type store struct {
 	prefix     string
 	start, end []byte
 
-	// These are from the time of open.
+	// These fields describe the cluster at the time of open.
 	clusterID uint64
 	revision  int64
 	keys      int64
 }
 
-// open does not retry, so that a wrong address or certificate is reported at once.
+// open reads the cluster's ID, its revision and the number of keys under the prefix. It does not retry, so that a wrong
+// address or certificate is reported immediately.
 func open(ctx context.Context, c Cluster, prefix string) (*store, error) {
 	s := &store{
 		name:   c.Name,
@@ -80,7 +82,8 @@ func open(ctx context.Context, c Cluster, prefix string) (*store, error) {
 	return s, nil
 }
 
-// read fails with the code ResourceExhausted if a response for several keys exceeds maxPageBytes.
+// read sends a Range request with retries. If request.Limit is greater than 1 and the response exceeds maxPageBytes, it
+// fails with the code ResourceExhausted.
 func (s *store) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
 	maxBytes := math.MaxInt32
 	if request.Limit > 1 {
@@ -96,7 +99,8 @@ func (s *store) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeRe
 	return r, err
 }
 
-// retry repeats a request after temporary errors. A failed attempt may have been executed.
+// retry retries the request after temporary errors, for up to retryPeriod. The request must be safe to repeat, because
+// a failed attempt may still have been executed.
 func retry[R any](ctx context.Context, request func(context.Context) (R, error)) (R, error) {
 	began := time.Now()
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
@@ -121,7 +125,7 @@ func isTemporary(err error) bool {
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || overloaded
 }
 
-// withRemedy adds to the error of a request what the user can do about it.
+// withRemedy adds advice for the user to a request error.
 func withRemedy(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrGRPCPermissionDenied), errors.Is(err, rpctypes.ErrGRPCUserEmpty):
@@ -139,12 +143,12 @@ func withRemedy(err error) error {
 	return err
 }
 
-// cursor reads one state of a store in the order of keys.
+// cursor iterates over the store's keys at one revision, in key order.
 type cursor struct {
 	store *store
-	// revision 0 reads each page at the newest revision.
+	// revision is the revision to read. If it is 0, each page is read at the latest revision.
 	revision int64
-	// ifCompacted is the remedy for a compacted revision.
+	// ifCompacted is the advice to give if the revision has been compacted.
 	ifCompacted string
 
 	page  []*mvccpb.KeyValue
@@ -162,10 +166,11 @@ func (s *store) cursor(revision int64, ifCompacted string) *cursor {
 	}
 }
 
-// fill reads a page if the last page is used up. Afterwards the page is empty only at the end.
+// fill reads the next page if the current one is used up. Afterwards, c.page is empty only if no keys are left.
 //
-// A request can limit only the number of keys, not their size. So the limit doubles while pages are small. If large
-// values follow, gRPC rejects the response by its length without reading it, and the limit begins again at 1.
+// A Range request can limit the number of keys, but not their size. The limit therefore starts at 1, and doubles as
+// long as the pages are small. If large values follow, gRPC rejects the response based on its length, without reading
+// it, and the limit restarts at 1.
 func (c *cursor) fill(ctx context.Context) error {
 	for len(c.page) == 0 && c.next != nil {
 		r, err := c.store.read(ctx, &pb.RangeRequest{
@@ -196,7 +201,7 @@ func (c *cursor) fill(ctx context.Context) error {
 	return nil
 }
 
-// take moves past a key and returns its version. It returns nil if the cursor is at another key.
+// take returns the key's version and advances the cursor. If the cursor is not at that key, it returns nil.
 func (c *cursor) take(key []byte) *mvccpb.KeyValue {
 	if len(c.page) == 0 || !bytes.Equal(c.page[0].Key, key) {
 		return nil
@@ -207,7 +212,7 @@ func (c *cursor) take(key []byte) *mvccpb.KeyValue {
 	return version
 }
 
-// lowestKey returns the next key of any of the cursors, or nil if all are at their end.
+// lowestKey returns the smallest key that any of the cursors is at, or nil if all of them are exhausted.
 func lowestKey(ctx context.Context, cursors ...*cursor) (key []byte, err error) {
 	for _, c := range cursors {
 		if err := c.fill(ctx); err != nil {

@@ -22,14 +22,15 @@ import (
 )
 
 const (
-	// maxBatchKeys is the default of --max-txn-ops.
+	// maxBatchKeys equals the default of --max-txn-ops.
 	maxBatchKeys = 128
-	// maxBatchBytes is a third of the default of --max-request-bytes, because other writes wait for a transaction.
-	// A larger value gets a transaction of its own.
+	// maxBatchBytes is only a third of the default of --max-request-bytes, because a large transaction delays other
+	// writes. A larger value is written in a transaction of its own.
 	maxBatchBytes = 512 << 10
 )
 
-// kubernetesEncodings are the beginnings of a kube-apiserver's values: protobuf, encrypted, JSON (twice) and CBOR.
+// kubernetesEncodings are the prefixes of the values that kube-apiserver writes: protobuf, encrypted, JSON (two
+// variants) and CBOR.
 var kubernetesEncodings = []string{"k8s\x00", "k8s:enc:", `{"apiVersion":`, `{"kind":`, "\xd9\xd9\xf7"}
 
 func isKubernetesObject(version *mvccpb.KeyValue) bool {
@@ -38,18 +39,19 @@ func isKubernetesObject(version *mvccpb.KeyValue) bool {
 	})
 }
 
-// write sets a key back to its old value, or deletes it. The fields are exported for the encoder of the spool.
+// write is one planned write, which restores a key's old value or deletes the key. The fields are exported so that the
+// spool can encode them with gob.
 type write struct {
 	Key    []byte
 	Value  []byte
 	Delete bool
-	// IfRevision is the modification revision that the key must still have: 0 for a missing key.
+	// IfRevision is the mod revision that the key must still have, or 0 if the key must not exist.
 	IfRevision int64
-	// Alone gives the key its own revision; see writer.flush.
+	// Alone requests a separate transaction, and thus a separate revision, for this key. See writer.flush.
 	Alone bool
 }
 
-// result is the content that the key has after the write.
+// result returns the content of the key after the write, or nil if the write deletes the key.
 func (w write) result() *mvccpb.KeyValue {
 	if w.Delete {
 		return nil
@@ -57,26 +59,27 @@ func (w write) result() *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{Value: w.Value}
 }
 
-// writer carries out the writes of a plan. It must read no history: that may be compacted by now.
+// writer executes the writes of a plan. It must not read past revisions, because they may have been compacted by now.
 type writer struct {
 	plan     *plan
 	reverted atomic.Int64
 
-	mu      sync.Mutex // guards the rest during a flush
+	mu      sync.Mutex // guards the fields below, because flush commits concurrently
 	skipped int
-	// lastRevision is the highest revision in the response to a transaction.
+	// lastRevision is the highest revision in any transaction response.
 	lastRevision int64
 }
 
-// apply carries out a confirmed plan, and prints the result.
+// apply executes a confirmed plan, and prints the result.
 func (p *plan) apply(ctx context.Context) error {
-	// The confirmation may have taken minutes. An undo should not include what other clients have written meanwhile.
+	// Read the current revision, because the confirmation may have taken minutes. If the user later undoes this revert,
+	// that should not also undo what other clients wrote in the meantime.
 	now, err := p.target.read(ctx, &pb.RangeRequest{Key: p.target.start, CountOnly: true})
 	if err != nil {
 		return fmt.Errorf("nothing was changed: read from %s: %w", p.target.name, withRemedy(err))
 	}
 
-	// These lines precede the first write, because a process that is killed prints nothing more.
+	// Print these lines before the first write, so that the user has them even if the process is killed.
 	before := now.GetHeader().GetRevision()
 	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
 	fmt.Fprintf(p.out, "If the revert is interrupted, resume it with:\n  %s --keep-after %d\n",
@@ -99,6 +102,7 @@ func (p *plan) apply(ctx context.Context) error {
 	return nil
 }
 
+// writeAll reads the planned writes from the spool, and commits them in batches.
 func (w *writer) writeAll(ctx context.Context) error {
 	var batch []write
 	batchBytes := 0
@@ -110,7 +114,7 @@ func (w *writer) writeAll(ctx context.Context) error {
 		}
 		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.writes())
 
-		size := 2*len(next.Key) + len(next.Value) // the compare has the key too
+		size := 2*len(next.Key) + len(next.Value) // the key appears in both the compare and the operation
 		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
 			if err := w.flush(ctx, batch); err != nil {
 				return err
@@ -124,11 +128,12 @@ func (w *writer) writeAll(ctx context.Context) error {
 	return w.flush(ctx, batch)
 }
 
-// flush writes a batch, with a transaction for each Kubernetes object and one for all other keys.
+// flush writes a batch, using a separate transaction for each Kubernetes object and one transaction for all other keys.
 //
-// Kubernetes assumes that a revision changes one object. An API server ends a watch that falls behind in a burst. If
-// the informer has then received 50 of the 128 objects of revision 9, it resumes after 9 and never gets the other 78.
-// Other keys share revisions, so that a cluster that keeps a number of revisions keeps the history for an undo.
+// Kubernetes assumes that each revision changes only one object. An API server closes a watch that falls behind during
+// a burst. If the informer has by then received 50 of the 128 objects in revision 9, it resumes after revision 9 and
+// never sees the other 78. Other keys share a transaction to use few revisions, so that a cluster that retains a fixed
+// number of revisions still has the history needed to undo the revert.
 func (w *writer) flush(ctx context.Context, batch []write) error {
 	var transactions errgroup.Group
 	var shared []write
@@ -144,9 +149,9 @@ func (w *writer) flush(ctx context.Context, batch []write) error {
 	return cmp.Or(transactions.Wait(), err)
 }
 
-// commit writes a batch in one transaction. If a compare fails, or the cluster has lower limits, it halves the batch
-// until it has found the keys that cannot be written. A nested transaction for each key would save these requests, but
-// etcd executes nested puts even beyond its quota.
+// commit writes a batch in one transaction. If a compare fails or the request exceeds the cluster's limits, commit
+// splits the batch in half recursively until it has isolated the keys that cannot be written. One nested transaction
+// per key would save these requests, but etcd does not enforce its storage quota on nested puts.
 func (w *writer) commit(ctx context.Context, batch []write) error {
 	if len(batch) == 0 {
 		return nil
@@ -157,7 +162,8 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return target.kv.Txn(ctx, transaction(batch))
 	})
 
-	// Failed compares count too: an earlier attempt whose response was lost may have written the keys.
+	// Record the revision even if a compare failed, because an earlier attempt whose response was lost may have written
+	// the keys.
 	w.mu.Lock()
 	w.lastRevision = max(w.lastRevision, r.GetHeader().GetRevision())
 	w.mu.Unlock()
@@ -177,14 +183,15 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		}
 		return w.commit(ctx, batch[half:])
 
-	case err != nil: // a value that just fits into a put does not fit together with a compare
+	case err != nil: // the value fits into a plain put, but not together with a compare
 		w.skip(batch[0].Key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
 		return nil
 	}
 	return w.checkConflict(ctx, batch[0])
 }
 
-// checkConflict reads a key whose compare has failed. The cause may be an earlier attempt whose response was lost.
+// checkConflict handles a key whose compare has failed. If the key already has the intended content, for example from
+// an earlier attempt whose response was lost, it counts as reverted. Otherwise it is skipped.
 func (w *writer) checkConflict(ctx context.Context, failed write) error {
 	r, err := w.plan.target.read(ctx, &pb.RangeRequest{Key: failed.Key})
 	if err != nil {
@@ -211,8 +218,8 @@ func (w *writer) skip(key []byte, reason string) {
 	w.plan.printSkipped(key, reason)
 }
 
-// exceedsLimit reports whether a request was rejected for its size. The codes do not tell: a failed authentication has
-// the code of a member's limits, and NOSPACE has the code of gRPC's limit.
+// exceedsLimit reports whether a request was rejected as too large. The gRPC code alone is ambiguous: a failed
+// authentication has the same code as a member's size limits, and NOSPACE has the same code as gRPC's size limit.
 func exceedsLimit(err error) bool {
 	if errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) || errors.Is(err, rpctypes.ErrGRPCTooManyOps) {
 		return true
@@ -223,6 +230,7 @@ func exceedsLimit(err error) bool {
 	return byRaftsman || byGRPC
 }
 
+// transaction returns a transaction that performs all writes in the batch if none of the keys has changed.
 func transaction(batch []write) *pb.TxnRequest {
 	txn := &pb.TxnRequest{}
 	for _, w := range batch {
