@@ -32,6 +32,6 @@ func TestHints(t *testing.T) {
   raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN --deleted-only --from COPY`,
 	}
 	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}); got != want {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("newHints = %+v, want %+v", got, want)
 	}
 }
