@@ -8,9 +8,9 @@ import (
 	"runtime"
 )
 
-// OpenBrowser opens a URL in the program that the environment variable BROWSER names, or else in the desktop's
-// browser. It does not wait for the browser. It fails if there is no desktop, or the program cannot be started; the
-// caller should have printed the URL.
+// OpenBrowser opens url in the program specified by the BROWSER environment variable, or else in the desktop's default
+// browser. It does not wait for the browser to exit. It fails if there is no desktop or the program cannot be started,
+// so the caller should also print the URL.
 func OpenBrowser(url string) error {
 	command, err := browserCommand(runtime.GOOS, os.Getenv)
 	if err != nil {
@@ -26,7 +26,7 @@ func OpenBrowser(url string) error {
 	return nil
 }
 
-// browserCommand returns the command that opens the URL which is appended to it.
+// browserCommand returns the command that opens a URL on the given operating system. The caller appends the URL.
 func browserCommand(system string, getenv func(string) string) ([]string, error) {
 	switch {
 	case getenv("BROWSER") != "":

@@ -1,4 +1,4 @@
-// Package page serves the live page: one cluster's members, logs, elections and load, in a browser.
+// Package page serves the live page, a web UI that shows one cluster's members, logs, elections and load.
 //
 //	server, err := page.Listen(page.Config{Source: describeCluster})
 //	...
@@ -8,16 +8,17 @@
 //
 // # How data flows
 //
-// While a browser shows the page, the monitor asks the Source and every member's metrics port once per second, and adds
-// the answers to the observation. From that it computes a view, with every sentence already written, and sends it to
-// the browsers as a server-sent event. The scripts in assets/ only draw the view. While no browser is connected, no
-// member is asked.
+// While a browser has the page open, the monitor polls the Source and every member's metrics port once per second, and
+// accumulates the responses in an observation. From the observation it computes a view, which contains all the text to
+// display, and sends the view to the browsers as a server-sent event. The scripts in assets/ only render the view.
+// Members are not polled while no browser is connected.
 //
 // # Security
 //
-// The server listens on 127.0.0.1 only. Every path begins with a random secret, against other users of the machine. It
-// rejects a foreign Host header (DNS rebinding) and commands from other origins. The Content-Security-Policy allows
-// nothing but the embedded files. The browser cannot reach a member: no request is passed on.
+// The server listens only on 127.0.0.1. Every path starts with a random secret, which keeps out other users of the
+// machine. The server rejects foreign Host headers (DNS rebinding) and cross-origin commands. The
+// Content-Security-Policy allows only the embedded files. The server never proxies requests, so the browser cannot
+// reach a member.
 //
-// The package builds for Linux, macOS and Windows, and knows members only through package admin.
+// The package builds on Linux, macOS and Windows, and talks to members only through package admin.
 package page

@@ -10,19 +10,22 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// election is the story of one election, told from the events of its candidate, and so by one clock.
+// This file reconstructs leader elections from the Raft events that the members report (admin.Event), so that the page
+// can show why an election started, which steps it took, and who voted.
+
+// election describes one election. It is built from the candidate's events, so all times come from the same clock.
 type election struct {
-	// Time is when the candidate has won. Both Time and Term describe the last step while Won is false.
+	// Time is when the candidate won. While Won is false, Time and Term refer to the latest step.
 	Time      time.Time `json:"time"`
 	Term      uint64    `json:"term"`
 	Candidate string    `json:"candidate"`
 	Won       bool      `json:"won"`
-	// Cause is one sentence.
+	// Cause explains in one sentence why the election started.
 	Cause   string   `json:"cause"`
 	Steps   []step   `json:"steps"`
 	Ballots []ballot `json:"ballots"`
-	// FailoverSeconds is the time from the last message of the previous leader until the candidate has won; 0 if it is
-	// unknown, or if that leader has transferred its leadership.
+	// FailoverSeconds is the time from the previous leader's last message until the candidate won. It is 0 if that time
+	// is unknown, or if the previous leader transferred its leadership.
 	FailoverSeconds float64 `json:"failoverSeconds,omitempty"`
 }
 
@@ -34,7 +37,7 @@ type step struct {
 	Text  string          `json:"text"`
 }
 
-// ballot is one voter's answer to the candidate.
+// ballot is one voter's response to the candidate's vote request.
 type ballot struct {
 	Name string `json:"name"`
 	Vote vote   `json:"vote"`
@@ -67,9 +70,9 @@ func findElections(o *observation) []election {
 	return slices.SortedFunc(maps.Values(byTerm), func(a, b election) int { return cmp.Compare(a.Term, b.Term) })
 }
 
-// addWitnessed adds the elections that a member has seen as a follower, and whose winner's events are lost.
+// addWitnessed adds the elections that are known only from a follower's events, because the winner's events are lost.
 func addWitnessed(o *observation, byTerm map[uint64]election, events []admin.Event) {
-	var lastTerm uint64 // with a leader, since the member has started
+	var lastTerm uint64 // the last term in which the member had a leader since it started
 	for _, event := range events {
 		switch event.Kind {
 		case admin.EventStarted:
@@ -78,6 +81,7 @@ func addWitnessed(o *observation, byTerm map[uint64]election, events []admin.Eve
 			lastTerm = event.Term
 		case admin.EventFollowing:
 			known, isKnown := byTerm[event.Term]
+			// Prefer the winner's account, which has steps. Among followers, prefer the earliest.
 			isBetter := !isKnown || (known.Steps == nil && event.Time.Before(known.Time))
 
 			if lastTerm != 0 && event.Term > lastTerm && isBetter {
@@ -94,6 +98,7 @@ func addWitnessed(o *observation, byTerm map[uint64]election, events []admin.Eve
 	}
 }
 
+// witnessedCause returns the cause of an election for which only a follower's EventFollowing is available.
 func witnessedCause(o *observation, following admin.Event) string {
 	name, transfer, ok := o.findEvent(admin.EventTransfer, following.Term-1)
 	if ok && transfer.Peer == following.Peer {
@@ -102,7 +107,8 @@ func witnessedCause(o *observation, following admin.Event) string {
 	return "The cause is unknown: " + following.Peer + " has restarted since then, or does not answer."
 }
 
-// findEvent returns the last event of a kind that only the leader of a term reports, and the name of that leader.
+// findEvent returns the last event of the given kind in the term, and the name of the member that reported it. kind
+// must be one that only the term's leader reports.
 func (o *observation) findEvent(kind admin.EventKind, term uint64) (string, admin.Event, bool) {
 	for name, r := range o.reports {
 		for _, event := range slices.Backward(r.events) {
@@ -114,7 +120,7 @@ func (o *observation) findEvent(kind admin.EventKind, term uint64) (string, admi
 	return "", admin.Event{}, false
 }
 
-// wonElection tells the election that a member has won with events[elected].
+// wonElection builds the election that the named member won. events[elected] is its EventElected.
 func wonElection(o *observation, name string, events []admin.Event, elected int) election {
 	won := events[elected]
 	e := attempt(o, name, events[:elected])
@@ -133,8 +139,8 @@ func wonElection(o *observation, name string, events []admin.Event, elected int)
 	return e
 }
 
-// failoverTime returns how long the winner of an election had no leader, from its events since it last had one. The
-// result may be off by one heartbeat interval.
+// failoverTime returns how long the winner of an election was without a leader. events are the winner's events since it
+// last had a leader. The result may be off by one heartbeat interval.
 func failoverTime(events []admin.Event, won admin.Event) time.Duration {
 	for _, event := range events {
 		if event.Kind == admin.EventTimeout && event.Peer != "" {
@@ -144,7 +150,8 @@ func failoverTime(events []admin.Event, won admin.Event) time.Duration {
 	return 0
 }
 
-// attempt tells what a member has done to become leader since it last had one, up to the end of events.
+// electionAttempt builds an undecided election from the steps that the named member has taken since it last had a
+// leader.
 func attempt(o *observation, name string, events []admin.Event) election {
 	e := election{Candidate: name, Cause: name + " started, and found no leader."}
 
@@ -159,7 +166,7 @@ func attempt(o *observation, name string, events []admin.Event) election {
 		}
 	}
 
-	// Of several campaigns, the last one counts.
+	// Only the latest campaign is shown. Its Peer is set if a leadership transfer triggered it.
 	if campaign.Peer != "" {
 		e.Cause = transferCause(o, campaign.Peer, campaign.Term-1)
 		e.addStep(admin.Event{Time: campaign.Time, Kind: admin.EventTransfer},
@@ -171,7 +178,7 @@ func attempt(o *observation, name string, events []admin.Event) election {
 	return e
 }
 
-// sinceLastLeader returns the events since the member has started, or last found a leader.
+// sinceLastLeader returns the events since the member last started or learned of a leader.
 func sinceLastLeader(events []admin.Event) []admin.Event {
 	for i, event := range slices.Backward(events) {
 		switch event.Kind {
@@ -188,7 +195,7 @@ func (e *election) addStep(event admin.Event, title, text string) {
 	e.Steps = append(e.Steps, step{Time: event.Time, Kind: event.Kind, Title: title, Text: text})
 }
 
-// countVotes fills the ballots from the candidate's events, and adds the step of the votes.
+// countVotes fills in the ballots from the candidate's events, and adds the "Votes" step.
 func (e *election) countVotes(voters []admin.Member, events []admin.Event) {
 	votes := map[string]vote{e.Candidate: voteGranted}
 	granted := 1
@@ -216,7 +223,7 @@ func (e *election) countVotes(voters []admin.Member, events []admin.Event) {
 	})
 }
 
-// timeoutCause says why a member has started a pre-vote. It returns "" if the member had no leader before.
+// timeoutCause explains why a member started a pre-vote. It returns "" if the member had no leader before.
 func timeoutCause(o *observation, name string, timeout admin.Event) string {
 	leader, stepDown, ok := o.findEvent(admin.EventStepDown, timeout.Term)
 
@@ -233,6 +240,7 @@ func stepDownText(leader string, stepDown admin.Event) string {
 	return fmt.Sprintf("The leader %s stepped down: %s.", leader, stepDown.Reason)
 }
 
+// silenceText explains how the named member noticed that it had lost its leader.
 func silenceText(name string, timeout admin.Event) string {
 	if timeout.Stopped {
 		return fmt.Sprintf("The leader %s stopped: it closed its connection to %s, and no longer answered.",
@@ -248,13 +256,13 @@ func silenceText(name string, timeout admin.Event) string {
 		timeout.Peer, symptom, name, timeout.Silence.Seconds())
 }
 
-// transferCause says why the leader of a term has transferred its leadership.
+// transferCause explains why the leader of the given term transferred its leadership.
 func transferCause(o *observation, leader string, term uint64) string {
 	text := "The leader " + leader + " transferred its leadership"
 
 	_, event, ok := o.findEvent(admin.EventTransfer, term)
 	if !ok {
-		_, event, ok = o.findEvent(admin.EventStepDown, term) // a leader that is removed starts no transfer
+		_, event, ok = o.findEvent(admin.EventStepDown, term) // a removed leader reports only that it stepped down
 	}
 
 	if !ok {
@@ -263,8 +271,8 @@ func transferCause(o *observation, leader string, term uint64) string {
 	return text + " (" + event.Reason + ")."
 }
 
-// currentElection returns the election to show: while there is no leader, the attempt that has begun first; otherwise
-// the last one that was won. It returns nil if none is known.
+// currentElection returns the election to display. While there is no leader, that is the attempt that started first.
+// Otherwise it is the last election that was won. It returns nil if no election is known.
 func currentElection(o *observation, p *present, won []election) *election {
 	var current *election
 	for _, m := range p.members {
@@ -282,7 +290,7 @@ func currentElection(o *observation, p *present, won []election) *election {
 		current = &won[len(won)-1]
 	}
 
-	// After a rolling restart the members may have forgotten the last election. An older one would mislead.
+	// After a rolling restart, no member may remember the latest election. Showing an older one would be misleading.
 	if current != nil && p.leaderID != "" && current.Term < p.term {
 		return nil
 	}

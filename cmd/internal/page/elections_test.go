@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// happen adds events to a member's answer. They happen some seconds ago, by that member's clock.
+// addEvents adds events to the named member's response, dated secondsAgo by that member's clock.
 func (w *world) happen(name string, secondsAgo int, events ...admin.Event) {
 	answer := w.answers[name]
 	for _, event := range events {
@@ -17,7 +17,8 @@ func (w *world) happen(name string, secondsAgo int, events ...admin.Event) {
 	}
 }
 
-// win lets a win term 5 with the vote of c. transferredBy is empty after a timeout.
+// addElectionOfA makes member a win term 5 with c's vote. transferredBy is the leader that transferred its leadership
+// to a, or "" if the election followed a timeout.
 func (w *world) win(secondsAgo int, transferredBy string) {
 	w.happen("a", secondsAgo,
 		admin.Event{Kind: admin.EventCampaign, Term: 5, Peer: transferredBy},
@@ -38,6 +39,7 @@ func stepDown(term uint64, reason string) admin.Event {
 	return admin.Event{Kind: admin.EventStepDown, Term: term, Reason: reason}
 }
 
+// Each case maps the expected explanation to the events that the members report.
 func TestCauseOfAnElection(t *testing.T) {
 	causes := map[string]func(*world){
 		"a started, and found no leader.": func(w *world) {
@@ -97,7 +99,8 @@ func TestFailoverTime(t *testing.T) {
 
 func TestBallots(t *testing.T) {
 	w := newWorld("a", "b", "c")
-	w.happen("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true}) // a lost campaign
+	// A vote in an earlier, lost campaign.
+	w.happen("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true})
 	w.win(10, "")
 
 	want := []ballot{{"a", voteGranted}, {"b", voteMissing}, {"c", voteGranted}}
@@ -106,7 +109,8 @@ func TestBallots(t *testing.T) {
 	}
 }
 
-// TestNoElectionIsInvented: a member that starts finds a leader, which was elected at an unknown time.
+// A member that restarts and finds a leader has not witnessed an election, because that leader may have been elected at
+// any time. The page must show neither that election nor the older one in term 4.
 func TestNoElectionIsInvented(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.happen("b", 100, admin.Event{Kind: admin.EventElected, Term: 4})
@@ -117,6 +121,7 @@ func TestNoElectionIsInvented(t *testing.T) {
 	}
 }
 
+// Without a leader, the page shows the attempt that started first.
 func TestUndecidedElection(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.happen("b", 3, following("a", 5), timeout("a", 5))
@@ -130,7 +135,7 @@ func TestUndecidedElection(t *testing.T) {
 
 func TestTimeline(t *testing.T) {
 	w := newWorld("a", "b", "c")
-	w.answers["c"].Time = w.now.Add(-time.Hour) // a wrong clock
+	w.answers["c"].Time = w.now.Add(-time.Hour) // c's clock is an hour behind
 	w.cluster.Operations = []Operation{
 		{Time: w.now.Add(-window - time.Second), Text: "Too old."},
 		{Time: w.now.Add(-time.Second), Text: "A backup was taken."},
@@ -146,15 +151,17 @@ func TestTimeline(t *testing.T) {
 		}
 		return event
 	}
+	// Member d joins, is promoted and is removed.
 	w.happen("a", 50, change(10, "", admin.SuffrageLearner))
 	w.happen("a", 45, change(11, admin.SuffrageLearner, admin.SuffrageIncoming))
 	w.happen("a", 44, change(12, admin.SuffrageIncoming, admin.SuffrageVoter))
 	w.happen("a", 30, change(14, admin.SuffrageOutgoing, ""))
-	w.happen("b", 2, change(10, "", admin.SuffrageLearner)) // b catches up
+	w.happen("b", 2, change(10, "", admin.SuffrageLearner)) // b catches up and reports the same change late
 
+	// Member a replaces the leader b. Later, c alone loses contact with a.
 	w.happen("a", 10, timeout("b", 4))
 	w.win(10, "")
-	w.happen("c", 10, timeout("b", 4), following("a", 5)) // part of that election
+	w.happen("c", 10, timeout("b", 4), following("a", 5)) // covered by the election's entry
 	w.happen("c", 5, timeout("a", 5))
 
 	var got []string

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// FirstView asks a source and its members once, and returns what the page shows then.
+// FirstView polls the source and its members once, and returns the resulting view.
 func FirstView(ctx context.Context, source Source) *view {
 	m := newMonitor(Config{Source: source})
 	m.poll(ctx)

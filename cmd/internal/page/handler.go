@@ -15,7 +15,8 @@ import (
 //go:embed assets
 var assets embed.FS
 
-// contentTypes does not use package mime, whose table on Windows comes from the registry and may be wrong for scripts.
+// contentTypes maps file extensions to content types. Package mime is not used, because on Windows it reads the types
+// from the registry, where the entry for scripts may be wrong.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
@@ -30,16 +31,16 @@ var securityHeaders = map[string]string{
 		"require-trusted-types-for 'script'",
 	"Cross-Origin-Opener-Policy":   "same-origin",
 	"Cross-Origin-Resource-Policy": "same-origin",
-	"Referrer-Policy":              "no-referrer", // the URL has the secret
+	"Referrer-Policy":              "no-referrer", // the URL contains the secret
 	"X-Content-Type-Options":       "nosniff",
 	"Cache-Control":                "no-store",
 }
 
-// maxCommandBytes bounds the body of a command.
+// maxCommandBytes is the maximum size of a command's request body.
 const maxCommandBytes = 1 << 10
 
-// handler returns the handler of all paths. Commands run with ctx, so that closing the page does not leave a change of
-// the membership half done.
+// handler returns the server's root handler. Commands run with ctx rather than the request's context, so that closing
+// the page does not abort a membership change halfway.
 func (s *Server) handler(ctx context.Context) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /", serveAsset)
@@ -52,7 +53,7 @@ func (s *Server) handler(ctx context.Context) http.Handler {
 	return s.guard(http.StripPrefix("/"+s.secret, sameOriginOnly))
 }
 
-// guard passes on only requests that name this machine and have the secret.
+// guard sets the security headers, and rejects requests that lack the secret or whose Host is not a loopback name.
 func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range securityHeaders {
@@ -70,7 +71,8 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// isLoopback reports whether a Host header names this machine. Any port is accepted, for tunnels such as ssh -L.
+// isLoopback reports whether a Host header refers to this machine. Any port is accepted, to allow tunnels such as ssh
+// -L.
 func isLoopback(header string) bool {
 	host, _, err := net.SplitHostPort(header)
 	if err != nil {
@@ -124,7 +126,7 @@ func sendEvent(w http.ResponseWriter, v *view) error {
 	return http.NewResponseController(w).Flush()
 }
 
-// runCommand carries out the command of a button. The body of a response that is not 2xx is a message for the user.
+// runCommand executes the command that a button has sent. On failure, the response body is a message for the user.
 func (s *Server) runCommand(ctx context.Context, w http.ResponseWriter, r *http.Request) {
 	var command Command
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes)).Decode(&command); err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 )
 
+// The server must accept only requests that have the secret, a loopback Host and, for commands, the same origin.
 func TestAccess(t *testing.T) {
 	const (
 		page  = "http://127.0.0.1:80/SECRET/"
@@ -19,7 +20,7 @@ func TestAccess(t *testing.T) {
 	tests := []struct {
 		name   string
 		url    string
-		body   string // for a POST
+		body   string // if not empty, the request is a POST
 		header http.Header
 		code   int
 	}{
@@ -61,6 +62,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
+// serve sends one request to a server whose secret is "SECRET".
 func serve(cfg Config, url, body string, header http.Header) *httptest.ResponseRecorder {
 	request := httptest.NewRequest(http.MethodGet, url, strings.NewReader(body))
 	request.Header = header

@@ -9,21 +9,24 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// load holds the samples of all members, by the Unix time of their second.
+// This file computes the write throughput and latency charts from the per-second samples that the members report.
+
+// load holds the merged samples of all members, keyed by Unix time in seconds.
 type load map[int64]*second
 
-// second is one second of the whole cluster.
+// second holds the cluster-wide statistics for one second.
 type second struct {
-	commit uint64 // the highest commit index
+	commit uint64 // the highest commit index of any member
 	writes histogram
 }
 
-// histogram counts requests by their latency. The buckets may differ between members of different versions.
+// histogram counts requests by latency. It is a map because members of different versions may use different buckets.
 type histogram map[bucket]uint64
 
 // bucket is a range of latencies, in seconds.
 type bucket struct{ from, to float64 }
 
+// add merges one member's sample into l. bounds are the upper bounds of that member's latency buckets.
 func (l load) add(sample admin.Sample, bounds []float64) {
 	s := l[sample.Time.Unix()]
 	if s == nil {
@@ -36,7 +39,7 @@ func (l load) add(sample admin.Sample, bounds []float64) {
 		return
 	}
 
-	// The last bucket has no upper bound. As in Prometheus, its requests count as its lower bound.
+	// The last bucket has no upper bound. As in Prometheus, its requests are counted at its lower bound.
 	edges := slices.Concat([]float64{0}, bounds, bounds[len(bounds)-1:])
 	for i, n := range sample.Writes {
 		if n > 0 {
@@ -49,8 +52,7 @@ func (l load) dropBefore(t time.Time) {
 	maps.DeleteFunc(l, func(unix int64, _ *second) bool { return unix < t.Unix() })
 }
 
-// quantile returns the latency that the fraction q of the requests did not exceed, interpolated within its bucket. It
-// returns nil without requests.
+// quantile returns the q-quantile of the latencies, interpolated within its bucket. It returns nil if h is empty.
 func (h histogram) quantile(q float64) *float64 {
 	var rank float64
 	for _, n := range h {
@@ -68,21 +70,21 @@ func (h histogram) quantile(q float64) *float64 {
 	return nil
 }
 
-// curves are the values of the charts, for intervals of equal length. The last interval ends at End. A value is nil
-// where it is unknown.
+// curves holds the chart data, with one value per interval of StepSeconds. The last interval ends at End. Unknown
+// values are nil.
 type curves struct {
 	End         time.Time `json:"end"`
 	StepSeconds int64     `json:"stepSeconds"`
-	// Writes are committed entries per second. Median and P99 are latencies of write requests, in seconds.
+	// Writes is the number of committed entries per second. Median and P99 are write latencies in seconds.
 	Writes []*float64 `json:"writes"`
 	Median []*float64 `json:"median"`
 	P99    []*float64 `json:"p99"`
 }
 
-// zoom is the length of the curves and of their intervals, in seconds.
+// zoom is the time scale of the charts: their total span and the length of one interval, in seconds.
 type zoom struct{ span, step int64 }
 
-// zoom returns the shortest scale that holds all samples, so that the curves of a young cluster fill their charts.
+// zoom returns the shortest scale that covers all samples, so that the charts of a new cluster are not mostly empty.
 func (l load) zoom(now time.Time) zoom {
 	oldest := now.Unix()
 	for unix := range l {
@@ -111,19 +113,19 @@ func (l load) curves(now time.Time) curves {
 	return c
 }
 
-// commitRate returns the entries per second that were committed between two times.
+// commitRate returns the number of entries committed per second between two Unix times, or nil if it is unknown.
 func (l load) commitRate(from, to int64) *float64 {
 	first, last := l[from], l[to]
 	if first == nil || last == nil || first.commit == 0 {
 		return nil
 	}
 
-	// The highest index goes down if the member that had it stops reporting.
+	// The highest commit index decreases if the member that had it stops reporting.
 	committed := last.commit - min(first.commit, last.commit)
 	return new(float64(committed) / float64(to-from))
 }
 
-// writes returns the write requests that were answered between two times.
+// writes returns the latencies of the writes that completed in the interval (from, to].
 func (l load) writes(from, to int64) histogram {
 	sum := histogram{}
 	for unix := from + 1; unix <= to; unix++ {

@@ -16,9 +16,10 @@ func TestCurves(t *testing.T) {
 		l.add(admin.Sample{Time: time.Unix(unix, 0), Commit: commit, Writes: writes}, bounds)
 	}
 
+	// Two members report the same two seconds. Together they have 20, 60 and 20 writes in the three latency buckets.
 	add(998, 500)
 	add(999, 600, 0, 60, 0)
-	add(998, 100) // a second member, which catches up
+	add(998, 100) // the second member, which is catching up
 	add(999, 590, 20, 0, 20)
 
 	c := l.curves(now)
@@ -31,6 +32,7 @@ func TestCurves(t *testing.T) {
 		t.Errorf("%v writes/s, median %v, p99 %v", *c.Writes[last], *c.Median[last], *c.P99[last])
 	}
 
+	// An old sample makes the charts zoom out to the full window.
 	add(200, 1)
 	if c := l.curves(now); int64(len(c.Writes))*c.StepSeconds != int64(window.Seconds()) {
 		t.Errorf("with old samples: %d values of %d s", len(c.Writes), c.StepSeconds)

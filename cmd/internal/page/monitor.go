@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// pollInterval is the time between two views.
+	// pollInterval is the interval between views.
 	pollInterval = time.Second
-	// answerTimeout is how long a view waits for the members. A later answer is part of the next view.
+	// answerTimeout is how long a poll waits for the members. A later response is included in the next view.
 	answerTimeout = 600 * time.Millisecond
-	// requestTimeout bounds a request to a member, and a call of the Source.
+	// requestTimeout limits each request to a member, and each call to the Source.
 	requestTimeout = 5 * time.Second
 )
 
-// monitor polls the cluster while it has subscribers, and sends them the views.
+// monitor polls the cluster while it has subscribers, and sends them a view after each poll. A view is everything that
+// the page displays, and each open browser tab is a subscriber.
 type monitor struct {
 	cfg  Config
 	wake chan struct{}
@@ -26,9 +27,9 @@ type monitor struct {
 		subscribers map[chan *view]bool
 	}
 
-	// Only run uses these.
+	// Only the goroutine that calls run accesses these fields.
 	seen     *observation
-	asking   map[string]bool // the members with a request under way
+	asking   map[string]bool // the members with a request in flight
 	answers  chan answer
 	requests sync.WaitGroup
 }
@@ -53,7 +54,7 @@ func newMonitor(cfg Config) *monitor {
 	return m
 }
 
-// subscribe returns a channel with the views from now on. A subscriber that is slow misses views.
+// subscribe returns a channel that receives all future views. A slow subscriber misses views.
 func (m *monitor) subscribe() (views <-chan *view, unsubscribe func()) {
 	subscriber := make(chan *view, 1)
 
@@ -69,7 +70,7 @@ func (m *monitor) subscribe() (views <-chan *view, unsubscribe func()) {
 	}
 }
 
-// refresh requests a view before the next one is due.
+// refresh triggers a poll without waiting for the next tick.
 func (m *monitor) refresh() {
 	select {
 	case m.wake <- struct{}{}:
@@ -95,7 +96,7 @@ func (m *monitor) publish(v *view) {
 	}
 }
 
-// run polls until ctx ends.
+// run polls until ctx is done.
 func (m *monitor) run(ctx context.Context) {
 	defer m.requests.Wait()
 	ticker := time.NewTicker(pollInterval)
@@ -119,8 +120,8 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// poll asks the source, and then all members at once. It does not wait for a member that is still busy with an earlier
-// request, so a frozen member delays few views.
+// poll calls the Source, and then queries all members concurrently. It skips a member whose previous request is still
+// in flight, so that a frozen member does not delay every view.
 func (m *monitor) poll(ctx context.Context) {
 	sourceCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -148,7 +149,7 @@ func (m *monitor) poll(ctx context.Context) {
 	}
 }
 
-// ask starts a request to a member.
+// ask starts a request to the member. The result arrives on m.answers.
 func (m *monitor) ask(ctx context.Context, member Member) {
 	m.asking[member.Name] = true
 	options := admin.ActivityOptions{After: m.seen.reports[member.Name].activity.Cursor, Trace: true}

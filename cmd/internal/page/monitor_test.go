@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// network answers requests from a world, and counts them. A member without an answer hangs.
+// network is an http.RoundTripper that serves a fakeCluster's responses and counts the requests. A request to a member
+// without a response hangs.
 type network struct {
 	*world
 	requests atomic.Int64
@@ -31,7 +32,7 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	return recorder.Result(), err
 }
 
-// startMonitor monitors a world. Its source fails while sourceFails is set.
+// startMonitor starts a monitor for w. Its Source fails while sourceFails is set.
 func startMonitor(t *testing.T, w *world, sourceFails *atomic.Bool) (*monitor, *network) {
 	n := &network{world: w}
 	for i := range w.cluster.Members {

@@ -9,34 +9,34 @@ import (
 )
 
 const (
-	// window is how far the timeline and the curves reach into the past.
+	// window is how much history the timeline and the charts show.
 	window = 15 * time.Minute
-	// answerLifetime is how long an answer describes the present.
+	// answerLifetime is how long a member's response is considered current.
 	answerLifetime = 2500 * time.Millisecond
-	// maxEvents bounds the events that are kept of each member.
+	// maxEvents is the maximum number of events that are kept per member.
 	maxEvents = 1000
-	// maxSkew is the difference between a member's clock and this machine's from which on times are corrected. A
-	// smaller one cannot be told from the delay of an answer.
+	// maxSkew is the smallest clock skew between a member and this machine for which timestamps are corrected. A
+	// smaller skew cannot be distinguished from response latency.
 	maxSkew = 2 * time.Second
 )
 
-// observation is everything that the source and the members have reported.
+// observation accumulates everything that the Source and the members have reported. Views are computed from it.
 type observation struct {
 	cluster     Cluster
 	sourceError error
-	reports     map[string]*report // by name; one for each member of cluster
-	trace       *trace             // the newest one
+	reports     map[string]*report // by member name; has an entry for every member of cluster
+	trace       *trace             // the most recent trace
 	load        load
-	// archives says that the last leader has reported an archive. Followers do not report it.
+	// archives is set if the last leader reported a backup archive. Followers do not report the archive.
 	archives bool
 }
 
-// report is what one member has reported.
+// report holds the data received from one member.
 type report struct {
-	activity admin.Activity // the last one
-	received time.Time      // of activity; zero before the first answer
-	err      error          // of the last request
-	// events outlive the member's process. Their times are on this machine's clock.
+	activity admin.Activity // the last successful response
+	received time.Time      // when activity was received; zero before the first response
+	err      error          // the error from the last request
+	// events are kept across restarts of the member. Their times are converted to this machine's clock.
 	events []admin.Event
 }
 
@@ -44,7 +44,7 @@ func newObservation() *observation {
 	return &observation{reports: map[string]*report{}, load: load{}}
 }
 
-// setCluster takes the result of the Source.
+// setCluster records the result of calling the Source. After an error, the previous cluster is kept.
 func (o *observation) setCluster(cluster Cluster, err error) {
 	o.sourceError = err
 	if err != nil {
@@ -59,7 +59,7 @@ func (o *observation) setCluster(cluster Cluster, err error) {
 	}
 }
 
-// add takes a member's answer.
+// add merges a member's response into the observation.
 func (o *observation) add(a answer) {
 	r := o.reports[a.name]
 	r.err = a.err
@@ -69,7 +69,7 @@ func (o *observation) add(a answer) {
 
 	before, now := r.activity.Status.ClusterID, a.activity.Status.ClusterID
 	if before != "" && now != "" && before != now {
-		r.events = nil // their terms and indexes mean nothing in the new cluster
+		r.events = nil // terms and indexes from the old cluster are meaningless now
 	}
 
 	r.activity = a.activity
@@ -100,7 +100,7 @@ func (o *observation) add(a answer) {
 	}
 }
 
-// clockSkew returns what must be added to a member's times to get this machine's.
+// clockSkew returns the offset that converts the member's timestamps to this machine's clock.
 func clockSkew(a answer) time.Duration {
 	skew := a.received.Sub(a.activity.Time)
 	if skew.Abs() < maxSkew {
@@ -109,13 +109,13 @@ func clockSkew(a answer) time.Duration {
 	return skew.Round(time.Second)
 }
 
-// reporters returns the names of all members that were ever asked, including those that have left the cluster.
+// reporters returns the sorted names of all members ever seen, including those that have left the cluster.
 func (o *observation) reporters() []string { return slices.Sorted(maps.Keys(o.reports)) }
 
-// isHalted reports whether the caller knows that the member's process does not run.
+// isHalted reports whether the member's process is known to be frozen or stopped.
 func (m Member) isHalted() bool { return m.Process == ProcessFrozen || m.Process == ProcessStopped }
 
-// trace is a traced entry with the leader that has traced it.
+// trace is the timing of one log entry from proposal to apply, together with the leader that recorded it.
 type trace struct {
 	admin.Trace
 	Leader string `json:"leader"`

@@ -7,27 +7,28 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// present is the state of the cluster now, as far as the answers show it. Members can disagree, and the page may fail
-// to reach a member that works: the leader's report counts first, then the followers' reports.
+// presentState is the current state of the cluster, as far as the members' recent responses reveal it. Members can
+// disagree, and the page may be unable to reach a healthy member. The leader's report therefore takes precedence over
+// the followers' reports.
 type present struct {
 	members    []memberState
-	membership admin.Membership // the newest one that any member has reported
+	membership admin.Membership // from the leader, or else the newest that any member has reported
 
-	// leaderID is empty without a leader. leader is nil if the leader does not answer.
+	// leaderID is empty if there is no leader. leader is also nil if there is a leader that the page cannot reach.
 	leaderID string
 	leader   *memberState
 	term     uint64
 
-	// complete says that no other members run.
+	// complete is set if members is known to include every running member.
 	complete bool
 	verdict  admin.Verdict
 }
 
-// memberState is a member of the Cluster with its last report.
+// memberState combines the Source's description of a member with the member's last report.
 type memberState struct {
 	Member
 	*report
-	// answers says that the report is recent.
+	// answers is set if the member is responding, which means that the report is recent.
 	answers bool
 }
 
@@ -54,14 +55,15 @@ func newPresent(o *observation, now time.Time) *present {
 
 	p.findLeader()
 	if p.leader != nil && p.leader.status().Membership != nil {
-		p.membership = *p.leader.status().Membership // another member's may be one that was never committed
+		p.membership = *p.leader.status().Membership // a follower's membership may never have been committed
 	}
 
 	p.verdict = p.observedMembers().Verdict()
 	return p
 }
 
-// observedMembers returns the input of the verdict. The page causes no reads, so heartbeats must prove the quorum.
+// observedMembers returns the input for the quorum verdict. The page sends no linearizable reads that would prove a
+// quorum, so the verdict relies on heartbeats.
 func (p *present) observedMembers() admin.Observation {
 	seen := admin.Observation{
 		Complete: p.complete,
@@ -77,7 +79,8 @@ func (p *present) observedMembers() admin.Observation {
 	return seen
 }
 
-// findLeader finds the leader of the highest term that says so itself, or that a follower is in contact with.
+// findLeader determines the leader with the highest term. A member counts as a leader if it reports that role itself,
+// or if the page cannot reach it but a follower is in contact with it.
 func (p *present) findLeader() {
 	var highestTerm, leaderTerm uint64
 	for i := range p.members {
@@ -105,15 +108,15 @@ func (p *present) findLeader() {
 	}
 }
 
-// mayLeadUnseen reports whether a member may be running although it does not answer.
+// mayBeRunningUnseen reports whether the member does not respond to the page, but may still be running.
 func (p *present) mayLeadUnseen(id string) bool {
 	m := p.find(id)
 	return m == nil || (!m.answers && !m.isHalted())
 }
 
-// find returns the member with an ID, or nil. A member that has never answered is recognised by its name.
+// find returns the member with the given ID, or nil. A member that has never responded is matched by name.
 func (p *present) find(id string) *memberState {
-	if id == "" { // it would match every member that has never answered
+	if id == "" { // an empty ID would match every member that has never responded
 		return nil
 	}
 
@@ -126,7 +129,7 @@ func (p *present) find(id string) *memberState {
 	return nil
 }
 
-// name returns the name of a member of the membership, or else its ID.
+// name returns the member's name from the membership, or the ID if it is not in the membership.
 func (p *present) name(id string) string {
 	for _, member := range p.membership.Members {
 		if member.ID == id {
@@ -136,7 +139,7 @@ func (p *present) name(id string) string {
 	return id
 }
 
-// progress returns the leader's view of a member, if the leader answers.
+// progress returns the leader's replication progress for the member, if the leader responds.
 func (p *present) progress(id string) (admin.Progress, bool) {
 	if p.leader == nil {
 		return admin.Progress{}, false
@@ -144,7 +147,8 @@ func (p *present) progress(id string) (admin.Progress, bool) {
 	return p.leader.status().ProgressOf(id)
 }
 
-// isUp reports whether a member works with the leader. Without a leader it reports whether the member answers.
+// isUp reports whether the member is in contact with the leader. If there is no leader, it reports whether the member
+// responds to the page.
 func (p *present) isUp(id string) bool {
 	m := p.find(id)
 	answers := m != nil && m.answers
@@ -163,14 +167,15 @@ func (p *present) isUp(id string) bool {
 	return answers && m.activity.LeaderContact && m.status().Leader == p.leaderID
 }
 
-// isDown reports whether a member is known not to be up. Only the leader can tell that of a silent member that runs.
+// isDown reports whether the member is known not to be up. A member can be neither up nor down: if it may be running
+// but does not respond to the page, only the leader's report can decide.
 func (p *present) isDown(id string) bool {
 	m := p.find(id)
 	isKnown := p.leader != nil || (m != nil && (m.answers || m.Probe == admin.ProbeStopped))
 	return isKnown && !p.isUp(id)
 }
 
-// impairment says why a member that is up could not stand in for a failed one, or returns "".
+// impairment explains why a member that is up does not add to the cluster's failure tolerance, or returns "".
 func (p *present) impairment(id string) string {
 	progress, _ := p.progress(id)
 	status := &admin.Status{}
@@ -188,7 +193,7 @@ func (p *present) impairment(id string) string {
 	return status.Impairment()
 }
 
-// voters returns the members that vote in either half of the membership.
+// voters returns the voting members. In a joint configuration, it includes both the old and the new voters.
 func (p *present) voters() []admin.Member { return votersOf(p.membership.Members) }
 
 func votersOf(members []admin.Member) []admin.Member {

@@ -7,7 +7,9 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// topic is the state of the backups, the archive or the certificates, in the words of the status screen.
+// This file builds the data protection section of the live page, which covers backups, the archive and certificates.
+
+// topic is one item in that section. It uses the same wording as the status command.
 type topic struct {
 	Name  string `json:"name"`
 	Level level  `json:"level"`
@@ -20,7 +22,7 @@ type topic struct {
 func newProtection(o *observation, p *present) []topic {
 	described := o.cluster.Status
 	current := described
-	if o.sourceError != nil { // "the newest is 5m old" would stay on the page for hours
+	if o.sourceError != nil { // otherwise "the newest is 5m old" would stay on the page for hours
 		current = status.Cluster{}
 	}
 
@@ -37,7 +39,8 @@ func newProtection(o *observation, p *present) []topic {
 	return topics
 }
 
-// archive uses only a recent answer of the leader: the lag in an older answer may have grown since.
+// archive returns the archive topic. It uses only a recent response from the leader, because the archive lag may have
+// grown since an older response.
 func (p *present) archive() topic {
 	var s status.Cluster
 	if p.leader == nil {
@@ -48,7 +51,7 @@ func (p *present) archive() topic {
 	return newTopic(status.TopicArchive, s.Archive, s.Checks)
 }
 
-// newTopic combines a line of the status screen, which is empty if it is unknown, with the checks of its topic.
+// newTopic combines a summary line from package status, which is empty if unknown, with the checks for that topic.
 func newTopic(name, line string, checks []status.Check) topic {
 	t := topic{Name: name, Text: cmp.Or(line, "unknown")}
 	found := map[status.Result]bool{}

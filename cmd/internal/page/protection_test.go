@@ -12,22 +12,27 @@ import (
 
 func TestProtection(t *testing.T) {
 	w := newWorld("a", "b", "c")
+	// Each wanted topic is written as "{name level text [findings]}".
 	wantTopics := func(v *view, want ...string) {
 		t.Helper()
 		if got := fmt.Sprint(v.Protection); got != "["+strings.Join(want, " ")+"]" {
 			t.Errorf("the page shows %s, want %s", got, want)
 		}
 	}
+	// A cluster without backups, archive or certificates has no topics.
 	wantTopics(w.view())
 
+	// The archive is shown if it is configured, even before the leader reports it.
 	w.cluster.Archives = true
 	wantTopics(w.view(), "{archive unknown unknown []}")
 
+	// The archive is also shown if only the leader reports it.
 	w.cluster.Archives = false
 	w.status("a").Name = "a"
 	w.status("a").Archive = &admin.Archive{Problem: "denied"}
 	wantTopics(w.view(), "{archive warning unknown [a cannot archive changes: denied]}")
 
+	// All three topics are known.
 	w.status("a").Archive = &admin.Archive{Revision: 7, Until: w.now, RPOSeconds: 3, ReplayBytes: new(int64(512))}
 	s := &w.cluster.Status
 	s.Backups, s.Certificates = "1h old", "2d left"
@@ -38,7 +43,7 @@ func TestProtection(t *testing.T) {
 		"{archive ok contains the changes up to 3s ago, revision 7; a restore replays up to 512 B []}",
 		"{certificates warning 2d left [not renewed]}")
 
-	// Old information is not shown as the present.
+	// If the Source fails and the responses are old, all topics become unknown.
 	o := w.observe()
 	o.setCluster(Cluster{}, errors.New("the API server does not answer"))
 	wantTopics(newView(o, false, w.now.Add(answerLifetime)),

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// row is one member in the table.
+// row is one row in the page's member table.
 type row struct {
 	Name      string       `json:"name"`
 	Node      string       `json:"node"`
@@ -21,20 +21,20 @@ type row struct {
 	// Role is the member's Raft role, or else its state, such as "stopped" or "unjoined".
 	Role  string `json:"role"`
 	Level level  `json:"level"`
-	// Note says what is unusual about the member.
+	// Note describes anything unusual about the member.
 	Note string `json:"note"`
-	// Stale says that the member does not answer: the remaining fields are the last that are known.
+	// Stale is set if the member does not respond. The fields below then hold the last known values.
 	Stale bool `json:"stale"`
-	// Answered is the time of its last answer.
+	// Answered is the time of the member's last response.
 	Answered time.Time `json:"answered,omitzero"`
 
 	Term uint64      `json:"term"`
 	Disk *admin.Disk `json:"disk"`
-	// Held, Committed and Applied are log indexes.
+	// Held is the last index in the member's log. Committed and Applied are its commit index and applied index.
 	Held      uint64 `json:"held"`
 	Committed uint64 `json:"committed"`
 	Applied   uint64 `json:"applied"`
-	// Lag is the number of committed entries that the member lacks; nil on the leader, or if it is unknown.
+	// Lag is the number of committed entries that the member lacks. It is nil for the leader, and if it is unknown.
 	Lag *uint64 `json:"lag"`
 }
 
@@ -65,7 +65,7 @@ func (p *present) row(m *memberState) row {
 
 	id := p.idOf(m)
 	if progress, ok := p.progress(id); ok {
-		// A new leader's Match is 0 until the member has answered it.
+		// On a new leader, Match is 0 until the member has replied.
 		matched := max(progress.Match, status.Commit)
 		r.Held = max(r.Held, matched)
 
@@ -75,7 +75,7 @@ func (p *present) row(m *memberState) row {
 		}
 	}
 
-	// A follower that answered a moment after its leader would seem to be ahead of it, which no follower ever is.
+	// Cap the indexes at the leader's. A follower that responded slightly later would otherwise appear to be ahead.
 	if p.leader != nil && m.answers && status.Leader == p.leaderID {
 		r.Held = min(r.Held, p.leader.status().Last)
 		r.Committed = min(r.Committed, p.leader.status().Commit)
@@ -98,8 +98,8 @@ func (p *present) row(m *memberState) row {
 	return r
 }
 
-// idOf returns the ID of a member, or "" if neither it nor the membership has reported one.
-// During a replacement, the name of a silent member has two IDs. The ID that is up belongs to the running process.
+// idOf returns the member's ID, or "" if neither the member nor the membership has provided it. During a replacement,
+// the membership has two IDs for one name. In that case, the ID that is up belongs to the running process.
 func (p *present) idOf(m *memberState) string {
 	id := m.status().MemberID
 	for _, member := range p.membership.Members {
@@ -110,6 +110,7 @@ func (p *present) idOf(m *memberState) string {
 	return id
 }
 
+// describeAnswering returns the level and the note for a member that responds to the page.
 func (p *present) describeAnswering(m *memberState) (level, string) {
 	status := m.status()
 	impairment := p.impairment(status.MemberID)
@@ -135,6 +136,7 @@ func (p *present) describeAnswering(m *memberState) (level, string) {
 	return levelOK, ""
 }
 
+// describeSilent returns the level and the note for a member that does not respond to the page.
 func (p *present) describeSilent(m *memberState, id string) (level, string) {
 	switch {
 	case m.isHalted():
@@ -149,7 +151,7 @@ func (p *present) describeSilent(m *memberState, id string) (level, string) {
 	return levelCritical, m.silence()
 }
 
-// silence says why a member does not answer.
+// noAnswerReason explains why the member does not respond.
 func (m *memberState) silence() string {
 	reason := "no answer in time"
 	if m.URL == "" {

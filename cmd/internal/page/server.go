@@ -30,7 +30,8 @@ type Server struct {
 	monitor  *monitor
 }
 
-// Listen opens the port. It fails if the port is in use. Call Serve next, which also closes the port.
+// Listen opens the server's port, and fails if the port is in use. The caller must then call Serve, which closes the
+// port when it returns.
 func Listen(cfg Config) (*Server, error) {
 	listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(cfg.Port)))
 	if err != nil {
@@ -45,10 +46,10 @@ func Listen(cfg Config) (*Server, error) {
 	}, nil
 }
 
-// URL returns the address of the page. It contains a secret, without which the server answers no request.
+// URL returns the address of the page. It contains a secret, without which the server rejects every request.
 func (s *Server) URL() string { return "http://" + s.listener.Addr().String() + "/" + s.secret + "/" }
 
-// Serve serves the page until ctx ends, and then returns nil. It fails if the port no longer accepts connections.
+// Serve serves the page until ctx is done, and then returns nil. It returns an error if accepting connections fails.
 func (s *Server) Serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
@@ -63,7 +64,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	background.Go(func() { s.monitor.run(ctx) })
 	background.Go(func() {
 		<-ctx.Done()
-		_ = server.Close() // the error would come from closing the port twice
+		_ = server.Close() // fails only if the listener is already closed
 	})
 
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {

@@ -9,52 +9,52 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// Source returns what the caller knows about the cluster without asking its members. It is called once per second
-// while a browser shows the page, one call at a time, with a deadline. After an error the page shows the error, and
-// continues with the last Cluster.
+// Source returns what the caller knows about the cluster without querying the members, for example from Kubernetes.
+// While a browser has the page open, it is called once per second with a deadline, and never concurrently. If it fails,
+// the page shows the error and keeps using the previous Cluster.
 type Source func(ctx context.Context) (Cluster, error)
 
-// Cluster is a cluster as the caller knows it.
+// Cluster is the Source's description of a cluster.
 type Cluster struct {
 	// Name is the title of the page. Location is shown next to it, such as "namespace default".
 	Name     string
 	Location string
-	// Members are shown in this order. Complete says that no others run.
+	// Members are shown in this order. Complete is set if Members is known to include every running member.
 	Members  []Member
 	Complete bool
-	// Operator is one sentence about what the operator does now, such as "The operator restarts demo-1."; it may be
-	// empty.
+	// Operator is an optional sentence about the operator's current activity, such as "The operator restarts demo-1."
 	Operator string
-	// Operations are recent operations, in any order. The page shows the last 15 minutes.
+	// Operations lists recent operations in any order. The page shows those from the last 15 minutes.
 	Operations []Operation
-	// Writing says that the load of ActionStartLoad is running.
+	// Writing is set while the write load started by ActionStartLoad is running.
 	Writing bool
 
-	// Status has the lines and checks about backups and certificates. The page leaves out a topic without a check.
+	// Status holds the summary lines and checks about backups and certificates. The page omits a topic that has no
+	// check.
 	Status status.Cluster
-	// Archives says that the cluster should have an archive. Its state comes from the leader.
+	// Archives is set if the cluster is configured to archive its changes. The archive's state comes from the leader.
 	Archives bool
 }
 
-// Member is one member, and the way to its metrics port.
+// Member describes one member and how to reach its metrics port.
 type Member struct {
 	// Name is the member's name in the Raft membership.
 	Name string
-	// Node and Zone say where it runs; both may be empty.
+	// Node and Zone are where the member runs. Both may be empty.
 	Node string
 	Zone string
-	// ClientURL is where clients on this machine reach the member; it may be empty.
+	// ClientURL is the address at which clients on this machine reach the member. It may be empty.
 	ClientURL string
 
-	// URL is the base URL of the metrics port, such as https://demo-0:2381. If it is empty, the member is not asked.
+	// URL is the base URL of the metrics port, such as https://demo-0:2381. If it is empty, the member is not polled.
 	URL string
 	// HTTP sends the requests to URL; nil means http.DefaultClient. A member closes the connection after each request.
 	HTTP *http.Client
 
-	// Problem is shown if the member does not answer, in place of the error of the request: a few words, such as "its
-	// node is not ready". It may be empty.
+	// Problem is an optional short explanation, such as "its node is not ready". If the member does not respond, it is
+	// shown instead of the request error.
 	Problem string
-	// Probe is what the caller knows about a member whose process it does not run itself.
+	// Probe is the member's readiness, for a caller that does not run the member's process itself.
 	Probe admin.Probe
 	// Process is set only by a caller that runs the member's process itself.
 	Process ProcessState
@@ -69,7 +69,7 @@ const (
 	ProcessStopped ProcessState = "stopped"
 )
 
-// Operation is something that the operator or a person has done to the cluster.
+// Operation is an action that the operator or a user has performed on the cluster.
 type Operation struct {
 	Time time.Time
 	// Text is one sentence.
@@ -78,14 +78,14 @@ type Operation struct {
 	Warning bool
 }
 
-// Controls carries out the command of a button, and returns when it is done. The page shows the error. It may be called
-// concurrently.
+// Controls executes the command that a button has sent, and returns when the command has finished. The page displays
+// the error. Controls may be called concurrently.
 type Controls func(ctx context.Context, command Command) error
 
-// Command is what a button asks for.
+// Command is the request that a button sends.
 type Command struct {
 	Action Action `json:"action"`
-	// Member is the name of the member, for the actions that concern one.
+	// Member is the name of the target member, for actions that have one.
 	Member string `json:"member,omitempty"`
 }
 
@@ -96,7 +96,7 @@ const (
 	ActionWrite     Action = "write"     // write one key
 	ActionStartLoad Action = "startLoad" // keep writing that key
 	ActionStopLoad  Action = "stopLoad"
-	ActionKill      Action = "kill"   // end Member's process at once
+	ActionKill      Action = "kill"   // kill Member's process
 	ActionFreeze    Action = "freeze" // suspend Member's process
 	ActionStart     Action = "start"  // start Member's process, or resume it
 	ActionAdd       Action = "add"    // start a new member, and make it a voter

@@ -8,11 +8,11 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// summary is the top of the page.
+// summary is the headline at the top of the page, with the key figures.
 type summary struct {
 	Level level `json:"level"`
-	// Text says whether the cluster serves, and how many failures it survives. Detail says why, and what the operator
-	// does.
+	// Text states whether the cluster is serving, and how many failures it can survive. Detail lists the problems and
+	// the operator's current activity.
 	Text   string `json:"text"`
 	Detail string `json:"detail"`
 
@@ -20,16 +20,16 @@ type summary struct {
 	Term   uint64 `json:"term"`
 	Voters int    `json:"voters"`
 	Quorum int    `json:"quorum"`
-	// Up is the number of voters that are known to be up. Unknown is the number of further voters that may be up.
+	// Up is the number of voters that are known to be up. Unknown is the number of other voters that may be up.
 	Up      int `json:"up"`
 	Unknown int `json:"unknown"`
-	// Survives is the number of further failures that the cluster survives; nil if that is not known.
+	// Survives is the number of additional failures that the cluster tolerates, or nil if it is unknown.
 	Survives *int `json:"survives"`
 }
 
 func (p *present) summary(operator string) summary {
 	s := summary{Term: p.term, Voters: len(p.voters()), Quorum: admin.Majority(len(p.voters()))}
-	if p.verdict.Quorum != admin.QuorumLost { // otherwise the leader steps down within seconds
+	if p.verdict.Quorum != admin.QuorumLost { // a leader without a quorum steps down within seconds
 		s.Leader = p.name(p.leaderID)
 	}
 	for _, voter := range p.voters() {
@@ -54,7 +54,8 @@ func (p *present) summary(operator string) summary {
 	return s
 }
 
-// outage says why the cluster is not known to serve. It returns empty values if it serves.
+// outage returns the headline for a cluster that is not serving, or whose state is unknown. It returns empty values if
+// the cluster is serving.
 func (p *present) outage(s summary) (level, string) {
 	answers := func(m memberState) bool { return m.answers }
 	mayBeReady := func(m memberState) bool { return !m.answers && m.Probe.MayServe() }
@@ -97,7 +98,7 @@ func (p *present) describeLostQuorum(s summary) string {
 		s.Up, count(s.Voters, "voter"))
 }
 
-// service describes a cluster that serves.
+// service returns the headline for a cluster that is serving.
 func (p *present) service(hasProblems bool) (level, string) {
 	serves := "The cluster is serving"
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace }) {
@@ -119,7 +120,7 @@ func (p *present) service(hasProblems bool) (level, string) {
 	return levelOK, text
 }
 
-// problems returns a sentence for each thing that is wrong with the voters or the data.
+// problems returns one sentence for each problem with the voters or the data.
 func (p *present) problems() []string {
 	var down, sentences []string
 	for _, voter := range p.voters() {
@@ -145,15 +146,15 @@ func (p *present) problems() []string {
 	if p.leader != nil && len(p.leader.status().Alarms) > 0 {
 		sentences = append(sentences, "An alarm blocks writes.")
 	}
-	// A former leader keeps what it had suspected.
+	// Use only the current leader's report, because a former leader keeps reporting its last suspected divergence.
 	if p.leader != nil && p.leader.status().Suspected > p.leader.status().Attested {
 		sentences = append(sentences, "The members' states differ, and no majority agrees.")
 	}
 	return sentences
 }
 
-// singlePointOfFailure returns a node, or one of several zones, whose loss would stop a cluster that survives the
-// failure of any one member. It returns "" if there is none.
+// singlePointOfFailure returns a node or zone whose loss would stop the cluster, even though the cluster survives the
+// failure of any single member. Zones are considered only if there are several. It returns "" if there is none.
 func (p *present) singlePointOfFailure() string {
 	if n := p.verdict.Survives; n == nil || *n == 0 {
 		return ""
@@ -180,7 +181,7 @@ func (p *present) singlePointOfFailure() string {
 	return ""
 }
 
-// anyReports reports whether the status of a member that answers meets a condition.
+// anyReports reports whether the status of any responding member satisfies condition.
 func (p *present) anyReports(condition func(*admin.Status) bool) bool {
 	return slices.ContainsFunc(p.members, func(m memberState) bool { return m.answers && condition(m.status()) })
 }

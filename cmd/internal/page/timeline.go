@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// maxEntries bounds the timeline.
+	// maxEntries is the maximum length of the timeline.
 	maxEntries = 200
-	// electionSpan is how long after a leader's end an election still belongs to the same story.
+	// electionSpan is the time after the loss of a leader within which an election is shown as part of the same event.
 	electionSpan = 3 * time.Second
 )
 
@@ -33,7 +33,7 @@ const (
 	entryOperation  entryKind = "operation"
 )
 
-// newTimeline returns what has happened within the window, newest first.
+// newTimeline returns the events within the history window, newest first.
 func newTimeline(o *observation, elections []election, now time.Time) []entry {
 	entries := membershipEntries(o)
 
@@ -55,7 +55,8 @@ func newTimeline(o *observation, elections []election, now time.Time) []entry {
 	return entries[:min(len(entries), maxEntries)]
 }
 
-// memberEntries returns a member's starts, and its losses of a leader that no election has followed at once.
+// memberEntries returns entries for the times the member started, stepped down or lost its leader. The last two are
+// omitted if an election followed within electionSpan, because the election's entry already gives the cause.
 func memberEntries(name string, events []admin.Event, elections []election) []entry {
 	var entries []entry
 	for _, event := range events {
@@ -78,8 +79,8 @@ func memberEntries(name string, events []admin.Event, elections []election) []en
 	return entries
 }
 
-// membershipEntries returns an entry for each change of the membership. Every voter reports it; the first report has
-// the right time.
+// membershipEntries returns one entry for each membership change. Every voter reports the same change, so the earliest
+// report determines the time.
 func membershipEntries(o *observation) []entry {
 	first := map[uint64]admin.Event{}
 	for _, r := range o.reports {
@@ -100,8 +101,8 @@ func membershipEntries(o *observation) []entry {
 	return entries
 }
 
-// describeChange says how two memberships differ. It returns "" for the step into a joint configuration, because the
-// step out of it tells the result, and for a change of addresses.
+// describeChange describes the difference between two memberships. It returns "" for an address change, and for
+// entering a joint configuration, because the result is described when the joint configuration ends.
 func describeChange(before, after []admin.Member) string {
 	suffrages := map[string]admin.Suffrage{}
 	for _, member := range before {
@@ -132,7 +133,7 @@ func describeChange(before, after []admin.Member) string {
 		sentence(removed, "was removed. ", "were removed. "))
 }
 
-// sentence is agree with sorted names, or "" without names.
+// sentence is like withVerb, but sorts the names, and returns "" if there are none.
 func sentence(names []string, singular, plural string) string {
 	if len(names) == 0 {
 		return ""

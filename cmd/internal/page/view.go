@@ -11,9 +11,9 @@ type view struct {
 	Name     string    `json:"name"`
 	Location string    `json:"location"`
 	Time     time.Time `json:"time"`
-	// Problem is the error of the Source.
+	// Problem is the error that the Source returned, if any.
 	Problem string `json:"problem,omitempty"`
-	// Controls says that the page has buttons; Writing is Cluster.Writing.
+	// Controls is set if the page has buttons. Writing is a copy of Cluster.Writing.
 	Controls bool `json:"controls"`
 	Writing  bool `json:"writing"`
 
@@ -27,7 +27,7 @@ type view struct {
 	Protection []topic `json:"protection"`
 }
 
-// level says how good a state is. The page shows it by colour, shape and word.
+// level is the severity of a state. The page indicates it by color, icon and text.
 type level string
 
 const (
@@ -63,7 +63,7 @@ func newView(o *observation, controls bool, now time.Time) *view {
 	return v
 }
 
-// count returns a number with its noun, such as "1 failure" or "2 failures".
+// count formats a number with a singular or plural noun, such as "1 failure" or "2 failures".
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -80,7 +80,7 @@ func list(words []string) string {
 	return strings.Join(words[:last], ", ") + " and " + words[last]
 }
 
-// agree returns the names with the form of a verb that fits their number.
+// withVerb joins the names and appends the singular or the plural verb, as in "a is" or "a and b are".
 func agree(names []string, singular, plural string) string {
 	if len(names) == 1 {
 		return names[0] + " " + singular

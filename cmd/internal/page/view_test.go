@@ -10,14 +10,14 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// world is a cluster as its source and its members describe it. A member's ID is its name in upper case.
+// fakeCluster holds what the Source and the members report about a cluster. A member's ID is its name in upper case.
 type world struct {
 	now     time.Time
 	cluster Cluster
-	answers map[string]*admin.Activity // a member without one does not answer
+	answers map[string]*admin.Activity // by name; a member without an entry does not respond
 }
 
-// newWorld returns a healthy cluster whose first member leads term 5.
+// newFakeCluster returns a healthy cluster whose first member is the leader in term 5.
 func newWorld(names ...string) *world {
 	w := &world{now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), answers: map[string]*admin.Activity{}}
 	membership := &admin.Membership{Index: 1, Committed: true, Members: voters(names...)}
@@ -60,14 +60,14 @@ func voters(names ...string) (members []admin.Member) {
 
 func (w *world) status(name string) *admin.Status { return &w.answers[name].Status }
 
-// hide makes members unreachable for the page only.
+// hideFromPage makes the members unreachable from the page, but not from each other.
 func (w *world) hide(names ...string) {
 	for _, name := range names {
 		delete(w.answers, name)
 	}
 }
 
-// cutOff makes a follower unreachable for the leader a.
+// cutOff partitions a follower from the leader, a.
 func (w *world) cutOff(name string) {
 	w.answers[name].LeaderContact = false
 	for i, progress := range w.status("a").Progress {
@@ -77,7 +77,7 @@ func (w *world) cutOff(name string) {
 	}
 }
 
-// slowDisks makes members unhealthy.
+// slowDisks makes the members report a slow disk, and sets their readiness.
 func (w *world) slowDisks(ready bool, names ...string) {
 	for _, name := range names {
 		w.status(name).Ready = ready
@@ -85,7 +85,7 @@ func (w *world) slowDisks(ready bool, names ...string) {
 	}
 }
 
-// loseLeader makes a fail, and lets the others notice.
+// loseLeader makes the leader, a, fail, and makes the followers notice it.
 func (w *world) loseLeader() {
 	w.hide("a")
 	for _, answer := range w.answers {
@@ -93,6 +93,7 @@ func (w *world) loseLeader() {
 	}
 }
 
+// observe returns the observation after one poll of all members.
 func (w *world) observe() *observation {
 	o := newObservation()
 	o.setCluster(w.cluster, nil)
@@ -259,6 +260,7 @@ func TestOldAnswersSayNothingAboutNow(t *testing.T) {
 	}
 }
 
+// Member a still believes that it leads term 5, but b has won term 6.
 func TestDeposedLeader(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.status("b").Role = admin.RoleLeader
@@ -279,7 +281,7 @@ func TestRows(t *testing.T) {
 		w.status(name).Last = last
 	}
 	setLog("a", 98, 100, 103)
-	setLog("b", 104, 105, 109) // has answered later than a
+	setLog("b", 104, 105, 109) // b responded later than a, so its indexes must be capped
 	w.status("a").Progress[0].Match = 101
 	w.status("a").Progress[1].Match = 40
 
@@ -296,7 +298,8 @@ func TestRows(t *testing.T) {
 	}
 }
 
-// TestLagUnderANewLeader: the leader has no word from a member that failed before the election.
+// A new leader has no Match for members that failed before the election. The lag must come from the member's own last
+// report (b), and be unknown if there is none (c).
 func TestLagUnderANewLeader(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.status("a").Commit = 100
@@ -310,7 +313,8 @@ func TestLagUnderANewLeader(t *testing.T) {
 	}
 }
 
-// TestNewClusterUnderTheSameNames: after a recovery or a restore, terms and indexes may begin anew.
+// After a recovery or a restore, the cluster ID changes and terms may start again from a lower value. The page must
+// show the new cluster's election and trace, even though the old ones have a higher term.
 func TestNewClusterUnderTheSameNames(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.status("a").ClusterID = "old"

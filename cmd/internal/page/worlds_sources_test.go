@@ -22,9 +22,13 @@ import (
 	"raftsman.dev/hack/worlds"
 )
 
+// This file provides the fake API server and network for TestStatementsAreTrue. A worlds.Moment is a snapshot of a
+// simulated cluster, and includes the cluster's true state. The fakes expose that snapshot to the code under test, with
+// randomly chosen information missing.
+
 var errMissing = errors.New("this source is missing")
 
-// sources is the API server and the network of a moment, with gaps.
+// sources is a fake API server and network that serve one moment of a simulated cluster.
 type sources struct {
 	client.Client // only Get and List are used
 	moment        worlds.Moment
@@ -32,14 +36,15 @@ type sources struct {
 	gaps
 }
 
-// gaps is the information that is missing.
+// gaps selects the information that is unavailable.
 type gaps struct {
 	staleStatus, noPods, noBackups, noOperator, noForwarding bool
-	// late are the members that do not answer in time.
+	// late lists the members that do not respond in time.
 	late []string
 }
 
-// drawSources returns the sources of a moment. earlier is the status that an operator has left which no longer runs.
+// randomSources returns the sources for m, with random gaps. earlier is the previous status, which is served instead of
+// the current one to simulate an operator that has stopped.
 func drawSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
 	rng := rand.New(rand.NewPCG(m.Seed, uint64(m.Iteration)))
 	s := &sources{moment: m, recorded: m.Status}
@@ -89,7 +94,8 @@ func (s *sources) List(_ context.Context, into client.ObjectList, options ...cli
 	return nil
 }
 
-// podOf returns a Pod as Kubernetes shows it. The kubelet of a lost node has last reported a ready container.
+// podOf converts p to a Kubernetes Pod. On a lost node, the container still appears ready, because that is what the
+// kubelet last reported.
 func podOf(p worlds.Pod) corev1.Pod {
 	value := map[bool]corev1.ConditionStatus{true: corev1.ConditionTrue, false: corev1.ConditionFalse}
 	container := corev1.ContainerStatus{Name: api.MemberContainer, Ready: p.Ready || p.NodeLost}
@@ -110,7 +116,7 @@ func podOf(p worlds.Pod) corev1.Pod {
 	}
 }
 
-// forward is the plugin's way to a member.
+// forward implements kube.Client.Dial.
 func (s *sources) forward(ctx context.Context, pod client.ObjectKey, _ int) (net.Conn, error) {
 	if s.noForwarding {
 		return nil, errors.New(`cannot create resource "pods/portforward"`)
@@ -133,7 +139,7 @@ func (s *sources) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return near, nil
 }
 
-// pod returns the Pod with a name; the zero value if there is none.
+// pod returns the named Pod, or the zero value if there is none.
 func (s *sources) pod(name string) worlds.Pod {
 	for _, p := range s.moment.Pods {
 		if p.Name == name {
@@ -143,6 +149,7 @@ func (s *sources) pod(name string) worlds.Pod {
 	return worlds.Pod{}
 }
 
+// answerOnce serves one status or activity request on conn.
 func answerOnce(conn net.Conn, report admin.Status) {
 	defer conn.Close()
 	request, err := http.ReadRequest(bufio.NewReader(conn))
@@ -152,11 +159,11 @@ func answerOnce(conn net.Conn, report admin.Status) {
 
 	var body any = report
 	if request.URL.Path == "/v1/activity" {
-		report.Quorate = false // this request causes no read
+		report.Quorate = false // an activity request does not check the quorum
 		follows := report.Leader != "" && report.Role != admin.RoleLeader
 		body = admin.Activity{Status: report, Time: time.Now(), LeaderContact: follows}
 	}
 
 	fmt.Fprint(conn, "HTTP/1.0 200 OK\r\n\r\n")
-	_ = json.NewEncoder(conn).Encode(body) // the client reports an incomplete answer
+	_ = json.NewEncoder(conn).Encode(body) // the client detects an incomplete response
 }

@@ -31,9 +31,10 @@ var (
 	memberName  = regexp.MustCompile(`db-\d+`)
 )
 
-// TestStatementsAreTrue runs the operator's status, the plugin, `raftsman status` and the page on the planner's random
-// worlds, with random sources of information missing. No statement may contradict the world. So that "unknown" is no
-// way out, the verdict must be known if nothing is missing.
+// TestStatementsAreTrue checks that no status output ever contradicts the true state of the cluster. It replays the
+// random simulations ("worlds") of the operator's planner. At each step ("moment") it checks the RaftCluster status,
+// the kubectl plugin, `raftsman status` and the live page, with random sources of information missing. To rule out
+// output that always says "unknown", the verdict must be known whenever no source is missing.
 func TestStatementsAreTrue(t *testing.T) {
 	seed := cmp.Or(*firstSeed, rand.Uint64N(1_000_000_000))
 	a := &audit{t: t, made: map[string]int{}, untrue: map[string]int{}}
@@ -67,17 +68,18 @@ func TestStatementsAreTrue(t *testing.T) {
 	}
 }
 
-// audit compares statements with the truth of a moment, and counts them by kind.
+// audit compares the statements in status output with the true state of the current moment, and counts them by kind.
 type audit struct {
 	t *testing.T
 	*sources
-	// speaker has produced output, whose statements are being checked.
+	// component is the name of the program whose output is being checked.
 	speaker      string
 	output       any
 	made, untrue map[string]int
 }
 
-// check reports the first untrue statement of each kind.
+// check verifies one statement: if the output makes the statement (isMade), it must hold in the simulation (isTrue).
+// Only the first violation of each statement is reported.
 func (a *audit) check(statement string, isMade, isTrue bool) {
 	if !isMade {
 		return
@@ -103,7 +105,7 @@ func (a *audit) checkSurvives(n *int) {
 	}
 }
 
-// lacksSources reports whether something is missing that the verdict of the plugin or the page may need.
+// lacksSources reports whether any information is missing that the plugin or the page may need for a verdict.
 func (a *audit) lacksSources() bool { return a.noPods || a.noForwarding || len(a.late) > 0 }
 
 func (a *audit) checkOperator() {
@@ -149,6 +151,7 @@ func (a *audit) checkPlugin(c kube.Cluster) {
 	}
 }
 
+// checkStandalone checks the output of `raftsman status`, which does not use Kubernetes.
 func (a *audit) checkStandalone() {
 	var endpoints []string
 	for _, p := range a.moment.Pods {
@@ -158,7 +161,7 @@ func (a *audit) checkStandalone() {
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{DialContext: a.dial}}}
 	s, err := status.Discover(a.t.Context(), client, status.Endpoints{URLs: endpoints})
 	if err != nil {
-		return // it states only that no member answers
+		return // the error states only that no member responds
 	}
 
 	s.Assess()
@@ -172,6 +175,7 @@ func (a *audit) checkVerdict(v status.Verdict) {
 	a.checkSurvives(v.Survives)
 }
 
+// checkScreen checks the text that the status and check commands print for s.
 func (a *audit) checkScreen(s *status.Cluster) {
 	var screen strings.Builder
 	s.Write(&screen)
@@ -179,7 +183,7 @@ func (a *audit) checkScreen(s *status.Cluster) {
 	a.output = screen.String()
 	says := func(text string) bool { return strings.Contains(screen.String(), text) }
 
-	// A quotation of an operator that has stopped may be out of date.
+	// A verdict quoted from an operator that has stopped may be out of date.
 	if !a.staleStatus || s.Verdict.Source != status.SourceOperator {
 		a.checkVerdict(s.Verdict)
 	}
