@@ -75,8 +75,19 @@ func TestCauseOfAnElection(t *testing.T) {
 		w := newWorld("a", "b", "c")
 		change(w)
 
-		if got := w.view().Election; got == nil || got.Cause != want || got.Candidate != "a" || !got.Won {
-			t.Errorf("election %+v, want the cause %q", got, want)
+		got := w.view().Election
+		if got == nil {
+			t.Errorf("Election = nil, want one with the cause %q", want)
+			continue
+		}
+		if got.Cause != want {
+			t.Errorf("Cause = %q, want %q", got.Cause, want)
+		}
+		if got.Candidate != "a" {
+			t.Errorf("case %q: Candidate = %q, want a", want, got.Candidate)
+		}
+		if !got.Won {
+			t.Errorf("case %q: Won = false, want true", want)
 		}
 	}
 }
@@ -87,13 +98,13 @@ func TestFailoverTime(t *testing.T) {
 	w.happen("a", 12, following("b", 4), timeout("b", 4))
 	w.win(10, "")
 	if got := w.view().Election.FailoverSeconds; got != 3.2 {
-		t.Errorf("the failover took %v s, want 1.2 s of silence and 2 s for the election", got)
+		t.Errorf("FailoverSeconds = %v, want 3.2 (1.2 s without a heartbeat and 2 s for the election)", got)
 	}
 
 	w = newWorld("a", "b", "c")
 	w.win(10, "b")
 	if got := w.view().Election.FailoverSeconds; got != 0 {
-		t.Errorf("a transfer is shown as a failover of %v s", got)
+		t.Errorf("after a leadership transfer: FailoverSeconds = %v, want 0", got)
 	}
 }
 
@@ -105,7 +116,7 @@ func TestBallots(t *testing.T) {
 
 	want := []ballot{{"a", voteGranted}, {"b", voteMissing}, {"c", voteGranted}}
 	if got := w.view().Election.Ballots; !slices.Equal(got, want) {
-		t.Errorf("ballots %v, want %v", got, want)
+		t.Errorf("Ballots = %v, want %v", got, want)
 	}
 }
 
@@ -117,7 +128,7 @@ func TestNoElectionIsInvented(t *testing.T) {
 	w.happen("c", 10, following("b", 4), admin.Event{Kind: admin.EventStarted}, following("a", 5))
 
 	if got := w.view().Election; got != nil {
-		t.Errorf("election %+v", got)
+		t.Errorf("Election = %+v, want nil", got)
 	}
 }
 
@@ -128,8 +139,15 @@ func TestUndecidedElection(t *testing.T) {
 	w.happen("c", 4, following("a", 5), timeout("a", 5))
 	w.loseLeader()
 
-	if got := w.view().Election; got == nil || got.Won || got.Candidate != "c" {
-		t.Errorf("election %+v, want the attempt of c", got)
+	got := w.view().Election
+	if got == nil {
+		t.Fatal("Election = nil, want c's attempt")
+	}
+	if got.Won {
+		t.Error("Won = true, want false")
+	}
+	if got.Candidate != "c" {
+		t.Errorf("Candidate = %q, want c", got.Candidate)
 	}
 }
 

@@ -50,15 +50,16 @@ func TestAccess(t *testing.T) {
 			t.Errorf("%s: status %d, want %d", test.name, response.Code, test.code)
 		}
 		if !strings.HasPrefix(response.Header().Get("Content-Security-Policy"), "default-src 'none'") {
-			t.Errorf("%s: no Content-Security-Policy", test.name)
+			t.Errorf("%s: Content-Security-Policy = %q, want it to start with default-src 'none'",
+				test.name, response.Header().Get("Content-Security-Policy"))
 		}
 	}
 
 	if want := []Command{{Action: ActionKill, Member: "a"}}; !slices.Equal(commands, want) {
-		t.Errorf("commands %v, want %v", commands, want)
+		t.Errorf("executed commands = %v, want %v", commands, want)
 	}
 	if response := serve(Config{}, page+"commands", kill, nil); response.Code != http.StatusMethodNotAllowed {
-		t.Errorf("a command without controls: status %d", response.Code)
+		t.Errorf("a command without controls: status %d, want %d", response.Code, http.StatusMethodNotAllowed)
 	}
 }
 
@@ -83,15 +84,18 @@ func TestListensOnLoopbackWithANewSecret(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.HasPrefix(server.URL(), "http://127.0.0.1:") || slices.Contains(secrets, server.secret) {
-			t.Errorf("URL %s after the secrets %v", server.URL(), secrets)
+		if !strings.HasPrefix(server.URL(), "http://127.0.0.1:") {
+			t.Errorf("URL = %s, want one on 127.0.0.1", server.URL())
+		}
+		if slices.Contains(secrets, server.secret) {
+			t.Errorf("secret = %s, want one that differs from the earlier %v", server.secret, secrets)
 		}
 		secrets = append(secrets, server.secret)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := server.Serve(ctx); err != nil {
-			t.Error(err)
+			t.Errorf("Serve with a canceled context: error = %v, want nil", err)
 		}
 	}
 }

@@ -24,17 +24,29 @@ func TestCurves(t *testing.T) {
 
 	c := l.curves(now)
 	last := len(c.Writes) - 1
-	if len(c.Writes) != 60 || c.Writes[last-1] != nil || c.Median[last-1] != nil {
-		t.Fatalf("%d values; before the first sample %v and %v", len(c.Writes), c.Writes[last-1], c.Median[last-1])
+	if len(c.Writes) != 60 {
+		t.Fatalf("len(Writes) = %d, want 60", len(c.Writes))
+	}
+	if got := c.Writes[last-1]; got != nil {
+		t.Fatalf("Writes up to the first sample = %v, want nil", *got)
+	}
+	if got := c.Median[last-1]; got != nil {
+		t.Fatalf("Median up to the first sample = %v, want nil", *got)
 	}
 
-	if *c.Writes[last] != 100 || math.Abs(*c.Median[last]-0.0015) > 1e-9 || *c.P99[last] != 0.002 {
-		t.Errorf("%v writes/s, median %v, p99 %v", *c.Writes[last], *c.Median[last], *c.P99[last])
+	if got := *c.Writes[last]; got != 100 {
+		t.Errorf("Writes = %v per second, want 100", got)
+	}
+	if got := *c.Median[last]; math.Abs(got-0.0015) > 1e-9 {
+		t.Errorf("Median = %v, want 0.0015", got)
+	}
+	if got := *c.P99[last]; got != 0.002 {
+		t.Errorf("P99 = %v, want 0.002", got)
 	}
 
 	// An old sample makes the charts zoom out to the full window.
 	add(200, 1)
 	if c := l.curves(now); int64(len(c.Writes))*c.StepSeconds != int64(window.Seconds()) {
-		t.Errorf("with old samples: %d values of %d s", len(c.Writes), c.StepSeconds)
+		t.Errorf("with an old sample: %d values of %d s each, want a total of %v", len(c.Writes), c.StepSeconds, window)
 	}
 }

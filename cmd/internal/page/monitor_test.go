@@ -61,7 +61,7 @@ func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
 		<-time.After(time.Minute)
 
 		if got := n.requests.Load(); got != 2*3 {
-			t.Errorf("%d requests for two views of three members", got)
+			t.Errorf("sent %d requests, want 6 (two views of three members)", got)
 		}
 	})
 }
@@ -83,10 +83,16 @@ func TestHangingMemberAndFailingSourceDoNotStopTheViews(t *testing.T) {
 			v := <-views
 
 			if waited := time.Since(before); waited > pollInterval+answerTimeout {
-				t.Fatalf("no view for %v", waited)
+				t.Fatalf("waited %v for a view, want at most %v", waited, pollInterval+answerTimeout)
 			}
-			if v.Problem == "" || v.Members[0].Stale || !v.Members[2].Stale {
-				t.Fatalf("problem %q, members %+v", v.Problem, v.Members)
+			if v.Problem == "" {
+				t.Fatal("Problem is empty, want the Source's error")
+			}
+			if v.Members[0].Stale {
+				t.Fatal("responding member a: Stale = true, want false")
+			}
+			if !v.Members[2].Stale {
+				t.Fatal("hanging member c: Stale = false, want true")
 			}
 		}
 	})

@@ -16,7 +16,7 @@ func TestProtection(t *testing.T) {
 	wantTopics := func(v *view, want ...string) {
 		t.Helper()
 		if got := fmt.Sprint(v.Protection); got != "["+strings.Join(want, " ")+"]" {
-			t.Errorf("the page shows %s, want %s", got, want)
+			t.Errorf("Protection = %s, want %s", got, want)
 		}
 	}
 	// A cluster without backups, archive or certificates has no topics.

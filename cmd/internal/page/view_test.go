@@ -255,8 +255,11 @@ func TestOldAnswersSayNothingAboutNow(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	v := newView(w.observe(), false, w.now.Add(answerLifetime))
 
-	if v.Summary.Level != levelUnknown || !v.Members[0].Stale {
-		t.Errorf("summary %+v, leader %+v", v.Summary, v.Members[0])
+	if got := v.Summary.Level; got != levelUnknown {
+		t.Errorf("Summary.Level = %q, want %q", got, levelUnknown)
+	}
+	if !v.Members[0].Stale {
+		t.Error("the leader's row: Stale = false, want true")
 	}
 }
 
@@ -268,8 +271,14 @@ func TestDeposedLeader(t *testing.T) {
 	w.status("b").Progress = []admin.Progress{{ID: "A"}, {ID: "C", Active: true}}
 
 	v := w.view()
-	if v.Summary.Leader != "b" || v.Summary.Up != 2 || v.Members[0].Level != levelWarning {
-		t.Errorf("summary %+v, old leader %+v", v.Summary, v.Members[0])
+	if got := v.Summary.Leader; got != "b" {
+		t.Errorf("Summary.Leader = %q, want b", got)
+	}
+	if got := v.Summary.Up; got != 2 {
+		t.Errorf("Summary.Up = %d, want 2", got)
+	}
+	if got := v.Members[0].Level; got != levelWarning {
+		t.Errorf("the old leader's row: Level = %q, want %q", got, levelWarning)
 	}
 }
 
@@ -290,11 +299,23 @@ func TestRows(t *testing.T) {
 	w.cluster.Members[2].Problem = "its node is not ready"
 
 	rows := w.view().Members
-	if b := rows[1]; !slices.Equal([]uint64{b.Applied, b.Committed, b.Held, *b.Lag}, []uint64{100, 100, 103, 0}) {
-		t.Errorf("the row of b is %+v, want 100 applied and committed, 103 held, and no lag", b)
+	b, c := rows[1], rows[2]
+	got := []uint64{b.Applied, b.Committed, b.Held, *b.Lag}
+	if want := []uint64{100, 100, 103, 0}; !slices.Equal(got, want) {
+		t.Errorf("b: [Applied Committed Held Lag] = %v, want %v", got, want)
 	}
-	if c := rows[2]; c.Held != 40 || *c.Lag != 60 || c.Note != "its node is not ready" || c.Level != levelCritical {
-		t.Errorf("the row of c is %+v, want 40 held, a lag of 60, and a critical note about its node", c)
+
+	if c.Held != 40 {
+		t.Errorf("c: Held = %d, want 40", c.Held)
+	}
+	if *c.Lag != 60 {
+		t.Errorf("c: Lag = %d, want 60", *c.Lag)
+	}
+	if want := "its node is not ready"; c.Note != want {
+		t.Errorf("c: Note = %q, want %q", c.Note, want)
+	}
+	if c.Level != levelCritical {
+		t.Errorf("c: Level = %q, want %q", c.Level, levelCritical)
 	}
 }
 
@@ -308,8 +329,11 @@ func TestLagUnderANewLeader(t *testing.T) {
 	w.hide("c")
 
 	rows := w.view().Members
-	if *rows[1].Lag != 10 || rows[2].Lag != nil {
-		t.Errorf("lag %d of b, want 10; lag %v of c, want none", *rows[1].Lag, rows[2].Lag)
+	if got := *rows[1].Lag; got != 10 {
+		t.Errorf("b: Lag = %d, want 10", got)
+	}
+	if got := rows[2].Lag; got != nil {
+		t.Errorf("c: Lag = %d, want nil", *got)
 	}
 }
 
@@ -328,7 +352,11 @@ func TestNewClusterUnderTheSameNames(t *testing.T) {
 	w.win(10, "")
 	o.add(answer{name: "a", activity: *w.answers["a"], received: w.now})
 
-	if v := newView(o, false, w.now); v.Election.Term != 5 || v.Trace.Term != 5 {
-		t.Errorf("election %+v, trace %+v", v.Election, v.Trace)
+	v := newView(o, false, w.now)
+	if got := v.Election.Term; got != 5 {
+		t.Errorf("Election.Term = %d, want 5", got)
+	}
+	if got := v.Trace.Term; got != 5 {
+		t.Errorf("Trace.Term = %d, want 5", got)
 	}
 }

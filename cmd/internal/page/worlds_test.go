@@ -61,7 +61,7 @@ func TestStatementsAreTrue(t *testing.T) {
 
 	t.Logf("seed=%d: %d worlds, %d moments", seed, *worldCount, moments)
 	if moments == 0 {
-		t.Error("the worlds had no moments")
+		t.Error("the simulations produced no moments, want at least one")
 	}
 	for _, statement := range slices.Sorted(maps.Keys(a.made)) {
 		t.Logf("%6d of %6d untrue: %s", a.untrue[statement], a.made[statement], statement)
@@ -94,7 +94,8 @@ func (a *audit) check(statement string, isMade, isTrue bool) {
 	a.untrue[statement]++
 	if a.untrue[statement] == 1 {
 		m := a.moment
-		a.t.Errorf("untrue: %s (again with -plan.seed %d -plan.worlds 1)\n%+v\nmissing: %+v\nleader %q, Pods %+v",
+		a.t.Errorf("the output makes the false statement %q (reproduce with -plan.seed %d -plan.worlds 1)\n"+
+			"output: %+v\nmissing sources: %+v\ntrue state: leader %q, Pods %+v",
 			statement, m.Seed, a.output, a.gaps, m.Leader, m.Pods)
 	}
 }
