@@ -1,4 +1,5 @@
-// The curves of writes and latency. The SVG is stretched to any width; its labels are HTML, so they keep their size.
+// Renders the write throughput and latency charts. The SVG stretches to any width, so the labels are HTML elements,
+// which keep their size.
 
 import { html, render, svg } from "./dom.js";
 import { clock, duration, none, percent, rate, roundUp, secondsBetween } from "./format.js";
@@ -32,14 +33,14 @@ export function renderCharts({ curves, timeline }) {
   render("charts", chart(writes, axis, elections), chart(latency, axis, elections), timeLabels(axis));
 }
 
-// A scale has the values of its grid lines from top to bottom, and gives each value a height between 0 and 1.
+// A scale lists the values of its grid lines from top to bottom, and maps each value to a height between 0 and 1.
 
 function linearScale(values) {
   const top = roundUp(Math.max(2, ...values));
   return { lines: [top, top / 2, 0], height: (value) => value / top };
 }
 
-/** One write that waits for an election takes a thousand times as long as the others. It must not flatten them. */
+/** Latency needs a logarithmic scale, because a write that waits for an election is 1,000 times slower than usual. */
 function logarithmicScale(values) {
   const powers = values.filter((value) => value > 0).map(Math.log10);
   const top = Math.ceil(Math.max(-2, ...powers));
@@ -103,7 +104,7 @@ function curve({ style, values, isFilled }, scale) {
   );
 }
 
-/** Returns the values as points [x, y], in one list for each run without an unknown value. */
+/** Converts the values to [x, y] points, with a separate list for each run of consecutive known values. */
 function knownRuns(values, scale) {
   const runs = [[]];
   for (const [i, value] of values.entries()) {

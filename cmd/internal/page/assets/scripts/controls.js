@@ -1,4 +1,5 @@
-// The buttons of `raftsman local`. Each has its command (source.go) in its attributes "data-action" and "data-member".
+// The buttons of `raftsman local`. The "data-action" and "data-member" attributes of a button define the command that
+// it sends (see Command in source.go).
 
 import { html, render } from "./dom.js";
 import { icon } from "./icons.js";
@@ -7,7 +8,7 @@ import { icon } from "./icons.js";
 const successMilliseconds = 3000;
 const failureMilliseconds = 15_000;
 
-/** What to say during and after the commands whose effect is slow, or easy to miss. */
+/** The messages shown during and after commands whose effect is slow or easy to miss. */
 const progressTexts = { add: "Adding a member…", remove: "Removing the member…", write: "Writing…" };
 const successTexts = {
   add: "The new member is a voter.",
@@ -31,7 +32,7 @@ export function renderToolbar(view) {
   ]);
 }
 
-/** Returns the buttons of a row. There are always three, so that the focus stays where it is when the state changes. */
+/** Returns the buttons for a member's row. There are always three, so that a state change does not move the focus. */
 export function memberButtons({ name, process }) {
   const command = (label, action, isDisabled = false) => button(label, {
     "aria-label": `${label} ${name}`,
@@ -53,7 +54,7 @@ function button(label, attributes) {
   return html("button", { type: "button", ...attributes }, label);
 }
 
-/** Sends the command of every button that is pressed, after a call of onCommand. */
+/** Handles button clicks by calling onCommand and then sending the button's command. */
 export function listenForCommands(onCommand) {
   document.addEventListener("click", async (event) => {
     const pressed = event.target.closest("button[data-action]:not([aria-disabled])");
@@ -102,7 +103,7 @@ async function send(command) {
   }
 }
 
-/** Replaces the message at the bottom of the window. Without a time it stays until the next one. */
+/** Replaces the message at the bottom of the window. If no duration is given, it stays until the next message. */
 function showMessage({ status, error }, milliseconds) {
   render("command-status", status && html("p", { class: "message" }, status));
   render("command-error", error && html("p", { class: "message", "data-level": "critical" }, icon("critical"), error));

@@ -1,8 +1,8 @@
-// Builds elements, and updates the page with them.
+// Helpers for building elements and updating the page with them.
 //
-// Every part of the page is a function from the view to new elements. render copies only the differences into the
-// page. So the focus and a text selection survive an update, CSS transitions run, and a screen reader announces only
-// what has changed. Text always enters as a text node, never as HTML.
+// Each part of the page is a function that builds new elements from the view, and render applies only the differences
+// to the DOM. This preserves the focus and text selections, lets CSS transitions run, and makes screen readers announce
+// only what has changed. Text is always inserted as a text node, never as HTML.
 
 const svgNamespace = "http://www.w3.org/2000/svg";
 
@@ -19,12 +19,12 @@ export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS(svgNamespace, tag), attributes, children);
 }
 
-/** Returns text that only screen readers present. */
+/** Returns text that is visible only to screen readers. */
 export function spoken(text) {
   return html("span", { class: "spoken" }, text);
 }
 
-/** Makes the children of the element with an ID equal to the given ones. */
+/** Updates the children of the element with the given ID to match the given children. */
 export function render(id, ...children) {
   updateChildren(document.getElementById(id), html("div", {}, children));
 }
@@ -40,7 +40,7 @@ function fill(element, { style = {}, ...attributes }, children) {
     }
   }
 
-  // The Content-Security-Policy forbids the attribute "style", but allows this.
+  // The Content-Security-Policy forbids the "style" attribute, but allows setting properties from a script.
   for (const [name, value] of Object.entries(style)) {
     element.style.setProperty(name, value);
   }
@@ -49,7 +49,7 @@ function fill(element, { style = {}, ...attributes }, children) {
   return element;
 }
 
-/** Nodes stand for the same thing if they are of one type and have the same attribute "data-key", or none. */
+/** Two nodes match if they have the same type and the same "data-key" attribute, which may be absent from both. */
 function isSame(a, b) {
   return a.nodeName === b.nodeName && a.dataset?.key === b.dataset?.key;
 }
@@ -57,7 +57,7 @@ function isSame(a, b) {
 function updateChildren(parent, model) {
   const wanted = [...model.childNodes];
 
-  // Moving an element would take the focus from it, so those that are gone are removed first.
+  // Remove obsolete children first, so that the others need not be moved. Moving an element makes it lose the focus.
   for (const child of [...parent.childNodes]) {
     if (!wanted.some((node) => isSame(node, child))) {
       child.remove();

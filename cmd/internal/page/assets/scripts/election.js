@@ -1,4 +1,4 @@
-// The last election, or the one that is undecided: its cause, its steps and the votes.
+// Renders the latest or the ongoing election: its cause, its steps and the votes.
 
 import { html, render, spoken } from "./dom.js";
 import { clock, integer } from "./format.js";
@@ -56,7 +56,7 @@ function ballot({ name, vote }) {
   return html("span", { class: `ballot ${vote}`, title: `${name} ${text}` }, icon(iconName), name, spoken(` ${text}`));
 }
 
-/** The steps of an election are milliseconds apart. */
+/** Formats a time with milliseconds, because the steps of an election are only milliseconds apart. */
 function preciseClock(time) {
   return `${clock(time)}.${String(new Date(time).getMilliseconds()).padStart(3, "0")}`;
 }

@@ -1,6 +1,6 @@
-// Formats numbers and times. The page is in English, so its numbers are, too.
+// Formats numbers and times. Numbers always use the English format, to match the page's text.
 
-/** Stands for a value that is unknown or does not apply. */
+/** The placeholder for a value that is unknown or does not apply. */
 export const none = "–";
 
 const wholeNumber = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
@@ -45,7 +45,7 @@ export function secondsBetween(from, to) {
   return (new Date(to) - new Date(from)) / 1000;
 }
 
-/** Says how long before now a time is, such as "3 min ago". */
+/** Formats the age of a timestamp, such as "3 min ago". */
 export function ago(time, now) {
   const seconds = Math.max(0, secondsBetween(time, now));
   const units = [["d", 86400], ["h", 3600], ["min", 60]];

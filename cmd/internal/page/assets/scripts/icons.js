@@ -1,4 +1,4 @@
-// Line icons on a grid of 24 by 24. They give each state a shape, so that colour is never the only difference.
+// Line icons on a 24 by 24 grid. Each state has its own shape, so that states never differ only by color.
 
 import { svg } from "./dom.js";
 
@@ -29,7 +29,7 @@ const paths = {
   operation: "M5 7l5 5-5 5 M13 18h6",
 };
 
-/** Returns an icon. Screen readers skip it, so a word must stand next to it. */
+/** Returns an icon. Screen readers skip icons, so always put a text label next to it. */
 export function icon(name) {
   return svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, svg("path", { d: paths[name] }));
 }

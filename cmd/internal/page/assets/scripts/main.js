@@ -1,4 +1,4 @@
-// Receives the views from the server (view.go), and has each part of the page draw them.
+// Receives views from the server (see view.go), and passes each view to the functions that render the page.
 
 import { renderCharts } from "./charts.js";
 import { listenForCommands, renderToolbar } from "./controls.js";
@@ -11,7 +11,7 @@ import { renderDisconnected, renderSummary } from "./summary.js";
 import { renderTimeline } from "./timeline.js";
 import { renderTrace } from "./trace.js";
 
-/** After this time without a view, the page no longer claims to show the present. */
+/** If no view arrives for this long, the page shows that it is disconnected. */
 const silenceMilliseconds = 10_000;
 
 const pauseSwitch = document.getElementById("pause");
@@ -52,7 +52,7 @@ function showDisconnected() {
   renderDisconnected(lastView);
 }
 
-/** Connects to the server, or disconnects: the server asks the members only while a page is connected. */
+/** Pauses by disconnecting from the server, which polls the members only while a page is connected. */
 function setPaused(paused) {
   pauseSwitch.setAttribute("aria-pressed", paused);
 

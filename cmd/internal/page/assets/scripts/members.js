@@ -1,4 +1,4 @@
-// The table of the members.
+// Renders the member table.
 
 import { memberButtons } from "./controls.js";
 import { html, render, spoken } from "./dom.js";
@@ -6,7 +6,7 @@ import { ago, bytes, integer, none, percent } from "./format.js";
 import { icon } from "./icons.js";
 import { commonScale, logStrip, scaleEnds } from "./strip.js";
 
-/** The icons of roles and states. Any other has the icon of its level. */
+/** The icons for roles and states. All other states use the icon for their level. */
 const roleIcons = {
   leader: "leader",
   follower: "follower",

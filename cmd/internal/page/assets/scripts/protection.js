@@ -1,4 +1,4 @@
-// The backups, the archive and the certificates, as far as the cluster has them.
+// Renders the state of the backups, the archive and the certificates, if the cluster uses them.
 
 import { html, render, spoken } from "./dom.js";
 import { icon } from "./icons.js";

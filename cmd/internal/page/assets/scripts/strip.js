@@ -1,19 +1,19 @@
-// A member's log as a strip. A log has millions of entries, and the members differ only in the last few. So all strips
-// show the same section, which reaches from before the slowest member to the end of the longest log.
+// Renders a member's Raft log as a horizontal strip. A log has millions of entries, but the members differ only in the
+// last few. All strips therefore show the same index range, from just before the slowest member to the longest log.
 
 import { html, spoken } from "./dom.js";
 import { integer, none, percent } from "./format.js";
 
-/** The strips show at least this many entries. Up to twice as many are drawn as single cells. */
+/** The minimum number of entries in a strip. Up to twice this number, entries are drawn as individual cells. */
 const minEntries = 32;
 
-/** Returns the section of the log that the strips show: the entries after the index "from", up to "to". */
+/** Returns the index range that the strips show, from "from" (exclusive) to "to" (inclusive). */
 export function commonScale(members) {
   const withLog = members.filter((member) => member.held > 0);
   const end = Math.max(minEntries, ...withLog.map((member) => member.held));
   const slowest = Math.min(end, ...withLog.map((member) => member.applied || member.held));
 
-  // The margin leaves the slowest member a visible strip.
+  // Add a margin, so that the slowest member's strip is still visible.
   const length = Math.max(minEntries, Math.ceil(1.25 * (end - slowest)));
   return { from: Math.max(0, end - length), to: end };
 }
@@ -23,7 +23,7 @@ export function scaleEnds({ from, to }) {
   return html("span", { class: "scale-ends" }, ` entries ${integer(from + 1)} to ${integer(to)}`);
 }
 
-/** Returns the strip of a member, and below it the same in numbers. */
+/** Returns a member's strip, followed by its indexes as numbers. */
 export function logStrip(member, { from, to }) {
   const length = to - from;
   const bar = (stage) => html("div", { class: stage, style: { width: percent((member[stage] - from) / length) } });

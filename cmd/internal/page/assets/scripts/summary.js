@@ -1,4 +1,4 @@
-// The top of the page: one sentence, and the four numbers behind it.
+// Renders the top of the page: the one-sentence verdict and four key figures.
 
 import { html, render } from "./dom.js";
 import { ago, clock, duration, integer, none } from "./format.js";
@@ -19,7 +19,7 @@ export function renderSummary(view) {
   );
 }
 
-/** Withdraws the verdict when no views arrive. lastView may be null. */
+/** Replaces the verdict with a notice that the connection is lost. lastView may be null. */
 export function renderDisconnected(lastView) {
   const age = lastView ? `Everything below is as of ${clock(lastView.time)}. ` : "";
   const advice = "If the command that serves this page has ended, run it again and open the address that it prints.";

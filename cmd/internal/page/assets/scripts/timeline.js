@@ -1,4 +1,4 @@
-// The events of the last 15 minutes.
+// Renders the timeline, which lists the events of the last 15 minutes.
 
 import { html, render, spoken } from "./dom.js";
 import { clock } from "./format.js";

@@ -1,4 +1,4 @@
-// The traced entry as a waterfall: a line for each step, on a common time axis that begins at the proposal.
+// Renders the trace of one log entry as a waterfall chart, with one row per step and time starting at the proposal.
 
 import { html, render } from "./dom.js";
 import { ago, duration, integer, percent, roundUp, secondsBetween } from "./format.js";
@@ -22,7 +22,7 @@ export function renderTrace({ trace, time, controls }) {
   render("trace", html("p", { class: "lead" }, outcome(trace)), waterfall(trace));
 }
 
-/** Says in one sentence which copies have committed the entry. */
+/** Returns a sentence that states how many voters had the entry on disk when it was committed. */
 function outcome({ copies, committed }) {
   const voters = copies.filter((copy) => copy.suffrage !== "learner");
   const inTime = voters.filter((copy) => copy.durable <= (committed ?? Infinity));
@@ -54,7 +54,7 @@ function waterfall(trace) {
     suffrage === "learner" && " (learner)",
   ];
 
-  // The leader comes first, and the others keep their places from one trace to the next.
+  // Put the leader first, and sort the others by name so that they keep their positions between traces.
   const order = (copy) => (copy.name === leader ? "" : copy.name);
   const copies = trace.copies.toSorted((a, b) => order(a).localeCompare(order(b)));
 
