@@ -12,7 +12,10 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// announce says what the operator will do, and how to follow it.
+// This file defines the commands that ask the operator to do something: restart, pause, resume, replace,
+// finalize-upgrade and backup.
+
+// announce prints what the operator will do and how to follow its progress. It warns if the cluster is paused.
 func announce(cmd *cobra.Command, c kube.Cluster, what string) {
 	fmt.Fprintf(cmd.OutOrStdout(), "The operator %s. Follow it with: kubectl raft status -n %s %s -w\n",
 		what, c.Namespace, c.Name)
@@ -159,7 +162,7 @@ without waiting.`,
 	})
 }
 
-// backupOptions are the flags of `kubectl raft backup`.
+// backupOptions holds the flags of `kubectl raft backup`.
 type backupOptions struct {
 	kube.BackupOptions
 	wait   bool

@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// completeCluster completes the first argument with the names of RaftClusters. An error completes nothing.
+// completeCluster provides shell completion of RaftCluster names for the first argument. It offers nothing on an error.
 func (p plugin) completeCluster(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	client, err := p.client()
 	if err != nil || len(args) > 0 {
@@ -26,7 +26,7 @@ func (p plugin) completeCluster(cmd *cobra.Command, args []string, _ string) ([]
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeMember completes with the members of the cluster that the first argument names.
+// completeMember provides shell completion of member names, for the cluster given as the first argument.
 func (p plugin) completeMember(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), status.Timeout)
 	defer cancel()

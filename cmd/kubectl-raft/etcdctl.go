@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// etcdctlOptions are the flags of `kubectl raft etcdctl`.
+// etcdctlOptions holds the flags of `kubectl raft etcdctl`.
 type etcdctlOptions struct {
 	members []string
 	all     bool
@@ -61,13 +61,13 @@ func (o *etcdctlOptions) run(cmd *cobra.Command, c kube.Cluster, args []string) 
 		return err
 	}
 
-	dir, err := os.MkdirTemp("", "kubectl-raft-") // only its owner can read it
+	dir, err := os.MkdirTemp("", "kubectl-raft-") // mode 0700, because it will hold a private key
 	if err != nil {
 		return fmt.Errorf("create a directory for the certificate: %w", err)
 	}
 	defer os.RemoveAll(dir)
 
-	// The ports stay open after a signal, because etcdctl then releases its locks.
+	// Keep forwarding after a signal, because etcdctl needs the connection to release its locks before it exits.
 	forwarding, stopForwarding := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopForwarding()
 	environment, err := c.ForwardClients(forwarding, members, dir, func(err error) { warn(cmd, err) })
@@ -96,7 +96,7 @@ func (o *etcdctlOptions) endpoints(ctx context.Context, c kube.Cluster) (members
 		for _, m := range c.Status.Members {
 			members = append(members, m.Name)
 		}
-		return slices.Compact(members), nil // a name has two members while it is being replaced
+		return slices.Compact(members), nil // a name is listed twice during a replacement
 	}
 	if len(o.members) > 0 {
 		return o.members, nil

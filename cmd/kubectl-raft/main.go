@@ -1,4 +1,4 @@
-// Command kubectl-raft is the kubectl plugin of Raftsman: `kubectl raft`.
+// Command kubectl-raft is Raftsman's kubectl plugin, which users run as `kubectl raft`.
 package main
 
 import (
@@ -26,20 +26,20 @@ import (
 )
 
 func main() {
-	// The libraries would log errors that the commands explain themselves.
+	// Silence the client libraries, which would log errors that the commands already report.
 	klog.SetLogger(logr.Discard())
 	log.SetLogger(logr.Discard())
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // let a second signal terminate the process immediately
 
 	root := newRootCommand(connect)
 	root.SetArgs(arguments(os.Args))
 	os.Exit(output.Finish(os.Stderr, "kubectl raft", root.ExecuteContext(ctx)))
 }
 
-// arguments returns the arguments for cobra. kubectl completes the arguments of a plugin by running
-// kubectl_complete-raft, so a link with that name to this program is all that completion needs.
+// arguments returns the arguments for cobra. For shell completion, kubectl runs a program named kubectl_complete-raft.
+// If this program is invoked under that name, through a symlink, the arguments become a cobra completion request.
 func arguments(command []string) []string {
 	if strings.HasPrefix(filepath.Base(command[0]), "kubectl_complete-") {
 		return append([]string{cobra.ShellCompRequestCmd}, command[1:]...)
@@ -47,7 +47,7 @@ func arguments(command []string) []string {
 	return command[1:]
 }
 
-// connect returns the client for kubectl's flags.
+// connect creates a client from the standard kubectl flags and the kubeconfig.
 func connect(flags *genericclioptions.ConfigFlags) (*kube.Client, error) {
 	config, err := flags.ToRESTConfig()
 	if err != nil {
@@ -62,9 +62,9 @@ func connect(flags *genericclioptions.ConfigFlags) (*kube.Client, error) {
 	return kube.New(config, namespace)
 }
 
-// plugin is what all commands share.
+// plugin holds the state that all commands share.
 type plugin struct {
-	// client returns the client, once the flags are parsed.
+	// client creates the Kubernetes client. Call it only after the flags have been parsed.
 	client func() (*kube.Client, error)
 }
 
@@ -72,7 +72,7 @@ func newRootCommand(connect func(*genericclioptions.ConfigFlags) (*kube.Client, 
 	flags := genericclioptions.NewConfigFlags(true)
 	p := plugin{client: func() (*kube.Client, error) { return connect(flags) }}
 
-	// Without a command, the plugin shows the status.
+	// Without a subcommand, the plugin shows the status.
 	root := p.newStatusCommand()
 	root.Use = "kubectl-raft [NAME]"
 	root.Short = "Inspect and operate RaftClusters"
@@ -84,7 +84,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 	root.Version = release.Version
 	root.SilenceUsage = true
 	root.SilenceErrors = true
-	root.CompletionOptions.DisableDefaultCmd = true // kubectl's own script calls the plugin
+	root.CompletionOptions.DisableDefaultCmd = true // kubectl's own completion script calls the plugin
 
 	flags.AddFlags(root.PersistentFlags())
 	hideRareFlags(root)
@@ -115,7 +115,8 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 	return root
 }
 
-// reportUnknownCommands explains a misspelled command, which the root command takes for the name of a cluster.
+// reportUnknownCommands adds a suggestion to the error for a misspelled subcommand, which the root command would
+// otherwise report only as an unknown cluster name.
 func reportUnknownCommands(root *cobra.Command) {
 	root.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 1 {
@@ -134,7 +135,7 @@ func reportUnknownCommands(root *cobra.Command) {
 	}
 }
 
-// hideRareFlags leaves most of kubectl's flags out of the help, where they would hide the command's own flags.
+// hideRareFlags omits most of the standard kubectl flags from the help, so that the command's own flags stand out.
 func hideRareFlags(root *cobra.Command) {
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		f.Hidden = f.Name != "namespace" && f.Name != "context" && f.Name != "kubeconfig"
@@ -143,10 +144,10 @@ func hideRareFlags(root *cobra.Command) {
 		"are also supported.\n")
 }
 
-// action is the work of a command on one cluster. args are those after the cluster's name.
+// action runs a command on one cluster. args are the arguments after the cluster name.
 type action func(cmd *cobra.Command, c kube.Cluster, args []string) error
 
-// onCluster sets the action of a command whose first argument, if any, is the name of a cluster.
+// onCluster makes cmd look up the cluster that its optional first argument specifies, and then call run.
 func (p plugin) onCluster(cmd *cobra.Command, run action) *cobra.Command {
 	cmd.ValidArgsFunction = p.completeCluster
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -172,7 +173,7 @@ func (p plugin) cluster(ctx context.Context, name string) (kube.Cluster, error) 
 	return client.Get(ctx, name)
 }
 
-// takes returns the check that a command has from least to most arguments.
+// argsBetween returns a validator that accepts between least and most arguments.
 func takes(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
@@ -182,5 +183,5 @@ func takes(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// warn writes a problem that does not end a command.
+// warn prints a non-fatal problem to stderr.
 func warn(cmd *cobra.Command, problem any) { fmt.Fprintln(cmd.ErrOrStderr(), "warning:", problem) }

@@ -25,7 +25,8 @@ func TestVersionIsThatOfTheServer(t *testing.T) {
 	}
 }
 
-// run runs a command line on a namespace with the RaftClusters demo and shop.
+// run runs a command line against a fake namespace, and returns its output and exit code. The namespace contains the
+// RaftClusters demo and shop. Both have lost their quorum, and shop has an unfinalized upgrade.
 func run(t *testing.T, line, input string) (text string, code int) {
 	t.Helper()
 	scheme := runtime.NewScheme()

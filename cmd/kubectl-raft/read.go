@@ -18,6 +18,8 @@ import (
 	"raftsman.dev/cmd/internal/usage"
 )
 
+// This file defines the read-only commands ui, logs, usage and report.
+
 func (p plugin) newUICommand() *cobra.Command {
 	var port int
 	var noBrowser bool
@@ -74,9 +76,9 @@ cluster. With --follow, the command streams new lines, even across Pod restarts.
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		width := max(len("operator"), len(c.Name+"-0"))
 		emit := func(line kube.LogLine) {
-			// Errors of writing mean that the reader has gone, which ends the process by a signal.
+			// Ignore write errors. If the reader has closed the pipe, SIGPIPE terminates the process.
 			if format == output.JSON {
-				_ = json.NewEncoder(cmd.OutOrStdout()).Encode(line) // on one line
+				_ = json.NewEncoder(cmd.OutOrStdout()).Encode(line) // one object per line
 				return
 			}
 			_ = format.Write(cmd.OutOrStdout(), line, func(w io.Writer) {

@@ -14,7 +14,11 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// recoverOptions are the flags of `kubectl raft recover`.
+// `kubectl raft recover` recovers from permanent quorum loss. The operator rebuilds the cluster from the data of one
+// remaining member, called the survivor. The command obtains a plan from the operator, asks the user to confirm it, and
+// then follows the progress.
+
+// recoverOptions holds the flags of `kubectl raft recover`.
 type recoverOptions struct {
 	confirmed      bool
 	acceptDataLoss bool
@@ -52,7 +56,7 @@ does not answer may have later writes than the survivor, unless you set --accept
 	})
 }
 
-// begin does everything before the operator takes over.
+// begin shows the members, obtains the plan and the user's confirmation, and starts the recovery.
 func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	progress := progressOf(cmd, c.Name)
@@ -63,7 +67,7 @@ func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 	fmt.Fprintf(out, "The operator cannot reach a quorum of %s.\n\n", c.Name)
 	describeMembers(out, c.Status.Members, time.Now())
 
-	// A cause such as a bad image can be fixed without a recovery.
+	// Show why members do not respond. Some causes, such as a bad image, can be fixed without a recovery.
 	for _, m := range c.Inspect(ctx, nil).Members {
 		if m.Silence != "" {
 			warn(cmd, m.Name+": "+m.Silence)
@@ -97,7 +101,7 @@ func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 	return nil
 }
 
-// followRecovery shows the progress until the cluster has all its members again.
+// followRecovery prints the progress until all members have rejoined the cluster.
 func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	progress := progressOf(cmd, c.Name)
@@ -123,12 +127,12 @@ func followRecovery(cmd *cobra.Command, c kube.Cluster) error {
 	return nil
 }
 
-// describeMembers lists what is known about the data of each member.
+// describeMembers prints a table of what is known about each member's data.
 func describeMembers(w io.Writer, members []api.MemberStatus, now time.Time) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "MEMBER\tLAST TERM\tLAST INDEX\tREVISION\tSTATE")
 
-	// A Pod with a new volume is listed twice. Its old member has the more useful figures.
+	// A Pod with a new, empty volume is listed twice. Show only its old member, whose last known state is more useful.
 	entries := map[string]int{}
 	isEmpty := map[string]bool{}
 	for _, m := range members {
@@ -164,5 +168,5 @@ func describeMembers(w io.Writer, members []api.MemberStatus, now time.Time) {
 	}
 
 	fmt.Fprintln(table)
-	_ = table.Flush() // like the other output, it has nowhere to report an error
+	_ = table.Flush() // there is nowhere to report an output error
 }

@@ -13,6 +13,8 @@ import (
 	"raftsman.dev/cmd/internal/kube"
 )
 
+// withoutQuorum returns a cluster after quorum loss. Only demo-0 and demo-2 still respond and have their data, which
+// makes them the survivors. demo-1 is listed twice, because its Pod has a new, empty volume.
 func withoutQuorum(now time.Time) kube.Cluster {
 	state := func(term, index int64) *api.LastKnownState {
 		return &api.LastKnownState{LastTerm: term, LastIndex: index, CommitIndex: index, Revision: index}
@@ -55,15 +57,15 @@ demo-4  -          -           -         does not answer
 	}
 }
 
-// TestRestoreProtectsSurvivors checks that a restore discards writes that may still exist only if the user has named an
-// earlier state or has accepted the loss. The newest survivor has revision 80.
+// A restore may discard writes that still exist on a survivor only if the user has specified an earlier state or has
+// accepted the loss. The highest revision on any survivor is 80.
 func TestRestoreProtectsSurvivors(t *testing.T) {
 	const newer = "has the newer revision"
 	for _, tc := range []struct {
 		name     string
 		options  restoreOptions
 		restored int64
-		// refusal is a part of the error; empty if the restore may go on.
+		// wantErr is a substring of the expected error, or empty if the restore may proceed.
 		refusal string
 	}{
 		{name: "nothing is newer", restored: 80},
@@ -87,7 +89,7 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 	}
 }
 
-// TestRestoreProtectsUncommittedEntries covers a survivor that has stored a write, and has not learned of its commit.
+// A survivor may have stored a write without having learned that it is committed. That write counts as newer too.
 func TestRestoreProtectsUncommittedEntries(t *testing.T) {
 	c := withoutQuorum(time.Now())
 	c.Status.Members[0].LastKnownState.LastIndex++

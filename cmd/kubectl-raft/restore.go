@@ -18,7 +18,17 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// stateFlags select a state in the backups of a cluster.
+// This file defines two commands that restore backups. `kubectl raft clone` restores into a new single-member cluster,
+// called a clone. `kubectl raft restore` replaces the data of an existing cluster, in these steps:
+//  1. Ask the operator whether it would accept the restore.
+//  2. Run a trial, which restores the same state into a temporary clone, and show the result.
+//  3. Ask the user for confirmation.
+//  4. Back up the current data, so that the restore can be undone.
+//  5. Request the restore from the operator, and follow its progress.
+//
+// A branch is one history of the cluster in the backup location. Each restore starts a new branch.
+
+// stateFlags holds the flags that select which state to restore from a cluster's backups.
 type stateFlags struct {
 	time, backup, branch string
 	revision             int64
@@ -36,7 +46,7 @@ func (o *stateFlags) register(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("to-time", "to-revision", "backup")
 }
 
-// String returns the flags that are set, each after a space.
+// String formats the flags that are set as command-line arguments, each preceded by a space.
 func (o *stateFlags) String() (flags string) {
 	switch {
 	case o.time != "":
@@ -53,9 +63,9 @@ func (o *stateFlags) String() (flags string) {
 	return flags
 }
 
-// source returns the restore that the flags select in the backups of a cluster.
+// source converts the flags to the options for restoring from c's backups.
 func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOptions, error) {
-	// An unset variable in a script must not select the newest state.
+	// Reject empty values, so that an unset variable in a script does not silently select the latest state.
 	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		f := cmd.Flags().Lookup(name)
 		if f.Changed && (f.Value.String() == f.DefValue || o.revision < 0) {
@@ -70,15 +80,15 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOpt
 			return nil, fmt.Errorf("--to-time is %q: include a time zone, as in 2026-12-24T14:05:00Z or "+
 				"2026-12-24T15:05:00+01:00", o.time)
 		}
-		r.Time = at.UTC().Format(time.RFC3339) // the second in which it lies
+		r.Time = at.UTC().Format(time.RFC3339) // truncated to the second
 	}
 	return c.Source(cmd.Context(), r)
 }
 
-// namesState reports whether the flags select a particular state, and not the newest one of a history.
+// specifiesState reports whether the flags select a specific state, rather than the latest state of a branch.
 func (o *stateFlags) namesState() bool { return o.time != "" || o.revision != 0 || o.backup != "" }
 
-// selectsNewest reports whether the flags select the newest state of the cluster's current history.
+// selectsNewest reports whether the flags select the latest state of the cluster's current branch.
 func (o *stateFlags) selectsNewest(c kube.Cluster) bool {
 	archive, _ := c.Archive()
 	return !o.namesState() && (o.branch == "" || o.branch == archive.Branch)
@@ -86,12 +96,12 @@ func (o *stateFlags) selectsNewest(c kube.Cluster) bool {
 
 const operatorContinues = "The operator continues even if you interrupt this command."
 
-// withStatusHint adds to an error how to follow the operator without the command.
+// withStatusHint appends to err the command with which the user can follow the operator's progress.
 func withStatusHint(err error, c kube.Cluster) error {
 	return fmt.Errorf("%w\nFollow the cluster with: kubectl raft status -n %s %s -w", err, c.Namespace, c.Name)
 }
 
-// awaitMembers shows the progress until a restored or recovered cluster serves with all its members.
+// awaitMembers prints the progress until a restored or recovered cluster is serving with all its members.
 func awaitMembers(cmd *cobra.Command, c kube.Cluster) error {
 	ready, err := c.AwaitMembers(cmd.Context(), progressOf(cmd, c.Name))
 	if err != nil {
@@ -103,7 +113,7 @@ func awaitMembers(cmd *cobra.Command, c kube.Cluster) error {
 	return nil
 }
 
-// progressOf returns a function that shows the progress of an object.
+// progressOf returns a function that prints progress messages, prefixed with name, to stderr.
 func progressOf(cmd *cobra.Command, name string) func(string) {
 	return func(state string) { fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", name, state) }
 }
@@ -164,7 +174,7 @@ To remove the clone and its volume, run: kubectl delete raftcluster CLONE`,
 	})
 }
 
-// describeClone says which state a clone has.
+// describeClone prints the revision, time, branch and key count of the state that the clone has restored.
 func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluster) {
 	r := clone.Status.Restore
 	fmt.Fprintf(w, "%s has the state of %s at revision %d", clone.Name, original.Name, r.Revision)
@@ -177,7 +187,7 @@ func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluste
 	describeCaveats(w, r)
 }
 
-// describeCaveats says what a person should know before relying on a restored state.
+// describeCaveats prints the warnings that the user should see before relying on a restored state.
 func describeCaveats(w io.Writer, r *api.RestoreStatus) {
 	if r.Salvage != "" {
 		fmt.Fprintln(w, "  warning:", r.Salvage)
@@ -190,7 +200,7 @@ func describeCaveats(w io.Writer, r *api.RestoreStatus) {
 	}
 }
 
-// countKeys returns the number of keys as text, which is "unknown" if the cluster does not tell it soon.
+// countKeys returns the cluster's number of keys as text, or "unknown" if it cannot be read within 10 seconds.
 func countKeys(ctx context.Context, c kube.Cluster) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -208,7 +218,7 @@ func countKeys(ctx context.Context, c kube.Cluster) string {
 	return fmt.Sprint(all.Count)
 }
 
-// restoreOptions are the flags of `kubectl raft restore`.
+// restoreOptions holds the flags and the intermediate results of `kubectl raft restore`.
 type restoreOptions struct {
 	plugin
 	state      stateFlags
@@ -216,11 +226,11 @@ type restoreOptions struct {
 	skipTrial  bool
 	skipBackup bool
 	cancel     bool
-	// acceptDataLoss permits a restore of the latest state although members may have later writes.
+	// acceptDataLoss allows restoring the latest backed-up state even if members may have later writes.
 	acceptDataLoss bool
-	// undo is the line that says how to undo the restore; empty if that is not possible.
+	// undo is the message that explains how to undo the restore, or empty if it cannot be undone.
 	undo string
-	// provenRevision is the revision that the trial has restored; 0 without a trial.
+	// provenRevision is the revision that the trial restored, or 0 if there was no trial.
 	provenRevision int64
 }
 
@@ -270,7 +280,8 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 		return err
 	}
 
-	// Another person may have canceled the restore, or the cancellation may have come too late.
+	// Check the outcome, because someone else may have canceled the restore, or our cancellation may have come too
+	// late.
 	result, want := c.Status.RestoreInPlace, api.PhaseComplete
 	if o.cancel {
 		want = api.PhaseCanceled
@@ -289,7 +300,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	return nil
 }
 
-// begin does everything before the operator takes over.
+// begin reviews the restore with the user, prepares the undo, and hands the restore over to the operator.
 func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	if err := c.Restorable(); err != nil {
 		return err
@@ -315,18 +326,19 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	return nil
 }
 
-// request returns the request for the operator.
+// request builds the value for spec.restoreInPlace.
 func (o *restoreOptions) request(to *api.RestoreOptions) api.RestoreInPlaceSpec {
 	return api.RestoreInPlaceSpec{RestoreOptions: *to, AcceptDataLoss: o.acceptDataLoss}
 }
 
-// review checks the restore, and asks for the confirmation. It completes to, so that it selects the confirmed state.
+// review checks the restore and asks for confirmation. It may set to.Branch, so that to selects the state that the user
+// has confirmed.
 func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
-	// The operator checks again when it begins. This check only saves the user a trial that would be in vain.
+	// The operator repeats this check when it starts the restore. Checking now only avoids a pointless trial.
 	request := o.request(to)
 	if o.state == (stateFlags{}) {
-		// A request must name a state, and only the trial finds the latest branch. The operator gives the same answer
-		// for every branch of the cluster.
+		// A request must specify a state, but only the trial can determine the latest branch. Use the cluster's first
+		// branch as a placeholder, because the operator's answer is the same for all of the cluster's branches.
 		request.Branch = c.Status.ClusterID + "-1"
 	}
 	if err := c.CheckRestore(cmd.Context(), request, progressOf(cmd, c.Name)); err != nil {
@@ -339,7 +351,8 @@ func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.Rest
 	return o.confirmAfterTrial(cmd, c, to)
 }
 
-// confirmAfterTrial restores the state into a temporary clone, which exists until the user has answered.
+// confirmAfterTrial restores the state into a temporary clone, and asks for confirmation. It deletes the clone once the
+// user has answered.
 func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	manifest := c.NewClone(fmt.Sprintf("%.39s-trial", c.Name), to.DeepCopy())
@@ -363,8 +376,8 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 		return err
 	}
 
-	// The latest state is not pinned to the trial's revision. That would drop later changes of users and roles, which
-	// have no revision, and the writes that the members archive when they stop.
+	// Pin the branch, but not the trial's revision. Pinning the revision would drop later changes to users and roles,
+	// which have no revision, and the writes that the members archive when they shut down.
 	proven := trial.Status.Restore
 	to.Branch = proven.Branch
 	o.provenRevision = proven.Revision
@@ -375,7 +388,7 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 	return o.confirm(cmd, c, proven.Revision)
 }
 
-// confirmWithoutTrial checks what the status can tell about the state.
+// confirmWithoutTrial validates the selected state as far as the cluster's status allows, and asks for confirmation.
 func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) error {
 	if at, err := time.Parse(time.RFC3339, to.Time); err == nil && at.After(time.Now()) {
 		return fmt.Errorf("--to-time is in the future (%s): check its time zone", to.Time)
@@ -398,7 +411,8 @@ func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster,
 	return o.confirm(cmd, c, revision)
 }
 
-// confirm says what the restore loses, and asks the user. restored is the revision of the state, or 0 if it is unknown.
+// confirm explains what the restore will lose, and asks for confirmation. restored is the revision to be restored, or 0
+// if it is unknown.
 func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored int64) error {
 	now, err := o.cluster(cmd.Context(), c.Name)
 	if err != nil {
@@ -421,8 +435,9 @@ func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored in
 	return nil
 }
 
-// checkSurvivors protects the writes that only the responding members of a cluster without a quorum have. No backup can
-// save them. The operator protects the members that do not respond, but it does not know the restored revision.
+// checkSurvivors guards against losing writes that exist only on the survivors, which are the members that still
+// respond after quorum loss. Without a quorum, those writes cannot be backed up. The operator guards the members that
+// do not respond, but it cannot check the survivors, because it does not know which revision will be restored.
 func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
 	newer := describeNewerSurvivor(c, restored)
 	switch {
@@ -436,10 +451,11 @@ func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, rest
 	return nil
 }
 
-// describeNewerSurvivor says which member is ahead of a revision, and how to keep its data; empty if none is.
+// describeNewerSurvivor returns a message about a survivor that has writes after revision, and about how to keep them.
+// It returns "" if there is no such survivor.
 func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 	for _, m := range c.Survivors() {
-		// A log entry may have been acknowledged although this member does not know that it is committed.
+		// An entry may have been acknowledged to a client even though this member has not learned that it is committed.
 		last := m.LastKnownState
 		uncommitted := last.LastIndex - last.CommitIndex
 		keep := fmt.Sprintf("which kubectl raft recover -n %s %s would keep", c.Namespace, c.Name)
@@ -455,7 +471,7 @@ func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 	return ""
 }
 
-// prepareUndo takes a backup if the cluster serves now, and prints the command that undoes the restore.
+// prepareUndo takes a backup if the cluster is serving, and prints the command that undoes the restore.
 func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 	var undo stateFlags
 	now, err := o.cluster(cmd.Context(), c.Name)
@@ -474,7 +490,8 @@ func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 		}
 	}
 
-	// Clients keep writing after the backup. The archive has these writes too, up to the moment the members stop.
+	// Prefer the archive for the undo. Clients keep writing after the backup, and the archive contains those writes
+	// too, up to the moment when the members stop.
 	if archive, _ := now.Archive(); archive.Branch != "" && !o.state.selectsNewest(c) {
 		undo = stateFlags{branch: archive.Branch}
 	}
@@ -485,7 +502,7 @@ func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 	return nil
 }
 
-// backUp takes a backup of the present state, and returns the name of its RaftBackup.
+// backUp backs up the current state, and returns the name of the RaftBackup.
 func backUp(cmd *cobra.Command, c kube.Cluster) (string, error) {
 	ctx := cmd.Context()
 	name := c.Name + "-before-restore-" + time.Now().UTC().Format("20060102150405")
@@ -504,7 +521,7 @@ func backUp(cmd *cobra.Command, c kube.Cluster) (string, error) {
 	return name, nil
 }
 
-// restoreCommand returns a command line for the user. Each of the flags must begin with a space.
+// restoreCommand returns a restore command line to suggest to the user. flags must start with a space.
 func restoreCommand(c kube.Cluster, flags string) string {
 	return fmt.Sprintf("kubectl raft restore -n %s %s%s", c.Namespace, c.Name, flags)
 }

@@ -59,7 +59,7 @@ func (p plugin) newRevertCommand() *cobra.Command {
 	})
 }
 
-// dialLeader connects as the user root to the leader, or else to another member that answers.
+// dialLeader connects as the etcd user root to the leader, or to another member if the leader does not respond.
 func dialLeader(ctx context.Context, c kube.Cluster) (*grpc.ClientConn, error) {
 	member, err := c.ChooseMember(ctx, status.RoleLeader)
 	if err != nil {

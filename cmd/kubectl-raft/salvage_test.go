@@ -7,7 +7,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestTrialShowsASalvage checks the text that precedes the confirmation of a restore.
+// Before the user confirms a restore, the output must warn if the backup was salvaged from a damaged member.
 func TestTrialShowsASalvage(t *testing.T) {
 	var out strings.Builder
 	describeCaveats(&out, &api.RestoreStatus{Salvage: "backup b was salvaged", Unused: []string{"branch x"}})

@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// watchInterval is the pause between two screens of --watch.
+	// watchInterval is the interval between refreshes with --watch.
 	watchInterval = 2 * time.Second
-	// listConcurrency is the number of clusters whose members are asked at the same time.
+	// listConcurrency is the number of clusters that are inspected concurrently.
 	listConcurrency = 16
 )
 
-// statusOptions are the flags of `kubectl raft status`.
+// statusOptions holds the flags of `kubectl raft status`.
 type statusOptions struct {
 	allNamespaces bool
 	watch         bool
@@ -82,13 +82,14 @@ func (o *statusOptions) run(cmd *cobra.Command, p plugin, args []string) error {
 		}
 
 		err := show(ctx)
-		if ctx.Err() == nil { // the error of one round does not end the watch
+		if ctx.Err() == nil { // print the error, but keep watching
 			output.Finish(cmd.ErrOrStderr(), "kubectl raft", err)
 		}
 	}, watchInterval)
 	return nil
 }
 
+// show prints the full status of one cluster.
 func (o *statusOptions) show(ctx context.Context, w io.Writer, client *kube.Client, name string) error {
 	c, err := client.Get(ctx, name)
 	if err != nil {
@@ -100,7 +101,7 @@ func (o *statusOptions) show(ctx context.Context, w io.Writer, client *kube.Clie
 			s.WriteHead(w)
 		}
 	})
-	if ctx.Err() != nil { // the members would seem silent
+	if ctx.Err() != nil { // after an interrupt, the members would wrongly appear unresponsive
 		return ctx.Err()
 	}
 
@@ -110,6 +111,7 @@ func (o *statusOptions) show(ctx context.Context, w io.Writer, client *kube.Clie
 	return status.Exit(s)
 }
 
+// list prints one line for each cluster.
 func (o *statusOptions) list(ctx context.Context, w io.Writer, client *kube.Client) error {
 	clusters, err := client.List(ctx, o.allNamespaces)
 	if err != nil {
