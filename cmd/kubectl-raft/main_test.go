@@ -20,8 +20,12 @@ import (
 )
 
 func TestVersionIsThatOfTheServer(t *testing.T) {
-	if text, code := run(t, "kubectl-raft --version", ""); code != 0 || !strings.Contains(text, release.Version) {
-		t.Errorf("--version prints %q and exits with %d, want %s", text, code, release.Version)
+	text, code := run(t, "kubectl-raft --version", "")
+	if code != 0 {
+		t.Errorf("--version: exit code = %d, want 0", code)
+	}
+	if !strings.Contains(text, release.Version) {
+		t.Errorf("--version: output = %q, want it to contain %s", text, release.Version)
 	}
 }
 
@@ -99,8 +103,12 @@ func TestCommandLines(t *testing.T) {
 	}
 
 	for _, test := range tests {
-		if text, code := run(t, test.line, test.input); code != test.code || !strings.Contains(text, test.want) {
-			t.Errorf("%s: exit code %d, want %d and %q:\n%s", test.line, code, test.code, test.want, text)
+		text, code := run(t, test.line, test.input)
+		if code != test.code {
+			t.Errorf("%s: exit code = %d, want %d; output:\n%s", test.line, code, test.code, text)
+		}
+		if !strings.Contains(text, test.want) {
+			t.Errorf("%s: output:\n%s\nwant it to contain %q", test.line, text, test.want)
 		}
 	}
 }
@@ -109,9 +117,12 @@ func TestHelpFits(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand(nil)) {
 		path := strings.Replace(cmd.CommandPath(), "kubectl raft", "kubectl-raft", 1)
 		text, code := run(t, path+" --help", "")
+		if code != 0 {
+			t.Errorf("%s --help: exit code = %d, want 0", path, code)
+		}
 		for line := range strings.SplitSeq(text, "\n") {
-			if code != 0 || len(line) > help.Width {
-				t.Errorf("%s: exit code %d, %d columns: %s", path, code, len(line), line)
+			if len(line) > help.Width {
+				t.Errorf("%s --help: line has %d columns, want at most %d: %s", path, len(line), help.Width, line)
 			}
 		}
 	}
@@ -126,7 +137,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	_, rights, _ := strings.Cut(string(page), "\n## RBAC permissions\n")
 	for _, cmd := range newRootCommand(nil).Commands() {
 		if cmd.Name() != "help" && !strings.Contains(rights, "`"+cmd.Name()+"`") {
-			t.Errorf("docs/reference/plugin.md does not say which rights %s needs", cmd.Name())
+			t.Errorf("docs/reference/plugin.md does not list the RBAC permissions of the %s command", cmd.Name())
 		}
 	}
 }

@@ -49,11 +49,15 @@ demo-4  -          -           -         does not answer
 	var out strings.Builder
 	describeMembers(&out, c.Status.Members, now)
 	if out.String() != want {
-		t.Errorf("got\n%s\nwant\n%s", &out, want)
+		t.Errorf("describeMembers printed:\n%s\nwant:\n%s", &out, want)
 	}
 
-	if survivors := c.Survivors(); len(survivors) != 2 || survivors[0].Name != "demo-2" {
-		t.Errorf("got the survivors %+v, want two, and first the one with the higher term", survivors)
+	survivors := c.Survivors()
+	if len(survivors) != 2 {
+		t.Fatalf("Survivors = %+v, want 2", survivors)
+	}
+	if got := survivors[0].Name; got != "demo-2" {
+		t.Errorf("first survivor = %s, want demo-2, which has the higher term", got)
 	}
 }
 

@@ -13,6 +13,6 @@ func TestTrialShowsASalvage(t *testing.T) {
 	describeCaveats(&out, &api.RestoreStatus{Salvage: "backup b was salvaged", Unused: []string{"branch x"}})
 
 	if want := "  warning: backup b was salvaged\n  not restored: branch x\n"; out.String() != want {
-		t.Errorf("got %q, want %q", &out, want)
+		t.Errorf("describeCaveats printed %q, want %q", &out, want)
 	}
 }
