@@ -1,5 +1,6 @@
-// Command raftsman-operator manages the RaftClusters of a Kubernetes cluster. It is in the same image as raftsman, but
-// is a program of its own, so that a member links no Kubernetes client and the operator no storage engine.
+// Command raftsman-operator manages the RaftClusters in a Kubernetes cluster. It ships in the same image as raftsman.
+// It is a separate binary so that members do not link a Kubernetes client, and the operator does not link the storage
+// engine.
 package main
 
 import (
@@ -25,7 +26,7 @@ func main() {
 	os.Exit(output.Finish(os.Stderr, "raftsman-operator", newRootCommand().Execute()))
 }
 
-// newRootCommand returns the command that manages RaftClusters until the process receives a signal to stop.
+// newRootCommand returns the command that runs the operator until the process receives a shutdown signal.
 func newRootCommand() *cobra.Command {
 	o := controllers.Options{Version: release.Version}
 	level := "info"
@@ -115,7 +116,7 @@ func runOperator(ctx context.Context, o controllers.Options) error {
 			"cannot find the API server: not running in a Pod and no kubeconfig found: set KUBECONFIG (%w)", err)
 	}
 
-	o.ReadNodes = len(o.WatchNamespaces) == 0 // otherwise the operator has no ClusterRole
+	o.ReadNodes = len(o.WatchNamespaces) == 0 // an operator restricted to some namespaces has no ClusterRole
 
 	logf.SetLogger(o.Log)
 	klog.SetLogger(o.Log)

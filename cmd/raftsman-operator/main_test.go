@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/cmd/internal/release"
 )
 
-// outputOf runs the program with arguments for which it must succeed, and returns what it prints.
+// outputOf runs the program with args, and returns its output. It fails the test if the program fails.
 func outputOf(t *testing.T, args ...string) string {
 	t.Helper()
 	var out strings.Builder
@@ -49,7 +49,7 @@ func TestHelpFits(t *testing.T) {
 	}
 }
 
-// TestOperatorRefusesWithTheRemedy checks that each error names the invalid setting and how to fix it.
+// Each error for an invalid setting must identify the setting and explain how to fix it.
 func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 	for _, name := range []string{"KUBECONFIG", "POD_NAMESPACE", "RAFTSMAN_MEMBER_IMAGE", "KUBERNETES_SERVICE_HOST"} {
 		t.Setenv(name, "")
@@ -75,7 +75,7 @@ func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 	}
 }
 
-// TestProbe checks that a probe retries until the server returns 200 or the timeout expires.
+// probe must retry until the server returns 200 or the timeout expires.
 func TestProbe(t *testing.T) {
 	var asked atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// newProbeCommand is `raftsman-operator probe URL`. The test of the chart uses it, because the image has no shell.
+// newProbeCommand returns `raftsman-operator probe URL`. The Helm chart's test uses it, because the image has no shell.
 func newProbeCommand() *cobra.Command {
 	timeout := 10 * time.Second
 	cmd := &cobra.Command{
@@ -27,7 +27,7 @@ func newProbeCommand() *cobra.Command {
 	return cmd
 }
 
-// probe requests a URL until it returns 200. When ctx ends, it returns the error of the last attempt.
+// probe requests url until it returns 200. If ctx is done first, it returns the error from the last attempt.
 func probe(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
