@@ -38,12 +38,12 @@ func TestHelpFits(t *testing.T) {
 		path := cmd.CommandPath()
 		text := outputOf(t, strings.Fields(path + " --help")[1:]...)
 		if !strings.Contains(text, "Usage:") {
-			t.Errorf("%s --help prints %q", path, text)
+			t.Errorf("%s --help prints %q, want a \"Usage:\" section", path, text)
 		}
 
 		for line := range strings.SplitSeq(text, "\n") {
 			if len(line) > help.Width {
-				t.Errorf("%s --help has %d columns: %s", path, len(line), line)
+				t.Errorf("%s --help: line has %d columns, want at most %d: %s", path, len(line), help.Width, line)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 		t.Setenv(name, "")
 	}
 	t.Setenv("HOME", t.TempDir())
-	for args, says := range map[string]string{
+	for args, want := range map[string]string{
 		"":                                        "set --member-image or RAFTSMAN_MEMBER_IMAGE",
 		"--log-level=loud":                        "it must be debug, info, warn",
 		"--member-image=i":                        "set --namespace or POD_NAMESPACE",
@@ -69,8 +69,8 @@ func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 		cmd.SetArgs(strings.Fields(args))
 		cmd.SetOut(&bytes.Buffer{})
 		cmd.SetErr(&bytes.Buffer{})
-		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("operator %s: %v, want %q", args, err, says)
+		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("arguments %q: error = %v, want one that contains %q", args, err, want)
 		}
 	}
 }
@@ -85,8 +85,11 @@ func TestProbe(t *testing.T) {
 	}))
 	defer server.Close()
 
-	if err := probe(t.Context(), server.URL); err != nil || asked.Load() < 2 {
-		t.Errorf("after %d requests: %v", asked.Load(), err)
+	if err := probe(t.Context(), server.URL); err != nil {
+		t.Errorf("probe: error = %v, want nil", err)
+	}
+	if got := asked.Load(); got < 2 {
+		t.Errorf("probe sent %d requests, want at least 2", got)
 	}
 
 	server.Close()
@@ -94,6 +97,6 @@ func TestProbe(t *testing.T) {
 	defer cancel()
 
 	if err := probe(ctx, server.URL); err == nil {
-		t.Error("the probe of a stopped server succeeds")
+		t.Error("probe of a stopped server succeeded, want an error")
 	}
 }
