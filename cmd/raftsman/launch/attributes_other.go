@@ -4,5 +4,5 @@ package launch
 
 import "syscall"
 
-// attributes returns nil: only Linux ends a child process with its parent.
+// attributes returns nil, because only Linux can terminate a child process when its parent exits.
 func attributes() *syscall.SysProcAttr { return nil }

@@ -1,5 +1,5 @@
-// Package launch starts and stops members as child processes, with their ports on loopback. `raftsman local` is built
-// on it, and so are the benchmarks and the tests that kill and restart single members.
+// Package launch starts and stops members as child processes that listen on the loopback interface. It is used by
+// `raftsman local`, by the benchmarks, and by the tests that kill and restart individual members.
 //
-// It is not in cmd/internal, because those tests are in a module of their own, which could not import it there.
+// It is not in cmd/internal because those tests are in a separate module, which could not import it from there.
 package launch

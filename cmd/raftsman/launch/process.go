@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// PortsPerMember is the distance between the ports of two members.
+// PortsPerMember is the offset between the ports of consecutive members.
 const PortsPerMember = 10
 
-// Member is the name, the files and the addresses (host:port) of one member.
+// Member holds one member's name, file paths and addresses (host:port).
 type Member struct {
 	Name string
 	Dir  string
@@ -26,12 +26,12 @@ type Member struct {
 	Metrics string
 	Admin   string
 
-	// ClientTLS and PeerTLS say that further flags give these ports a certificate. PeerTLS includes the admin port.
+	// ClientTLS and PeerTLS select https for the client URL, and for the peer and admin URLs. The caller must add the
+	// flags for the certificates.
 	ClientTLS bool
 	PeerTLS   bool
 }
 
-// url returns the URL of an address.
 func url(tls bool, address string) string {
 	if tls {
 		return "https://" + address
@@ -39,7 +39,7 @@ func url(tls bool, address string) string {
 	return "http://" + address
 }
 
-// Layout returns n members with their data below dir and their ports from base on.
+// Layout returns n members whose files are in dir and whose ports start at base.
 func Layout(dir string, base, n int) []Member {
 	all := make([]Member, n)
 	for i := range all {
@@ -58,7 +58,7 @@ func Layout(dir string, base, n int) []Member {
 	return all
 }
 
-// Args returns the arguments of the raftsman executable for this member of a group, or for one that joins it.
+// Args returns the raftsman arguments that run m as a member of group. m is added to group if it is not in it.
 func (m Member) Args(group []Member) []string {
 	if !slices.ContainsFunc(group, func(p Member) bool { return p.Name == m.Name }) {
 		group = append(slices.Clone(group), m)
@@ -89,19 +89,19 @@ func (m Member) Tail(bytes int) string {
 	return string(b[max(0, len(b)-bytes):])
 }
 
-// Process is a program that Start has started.
+// Process is a child process created by Start.
 type Process struct {
 	Pid   int
 	os    *os.Process
 	ended chan struct{}
-	state *os.ProcessState // how it ended; valid once ended is closed
+	state *os.ProcessState // the exit status; valid once ended is closed
 }
 
-// Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread
-// that started it, so that it does not remain if this process is killed. It fails if it cannot open the log or
-// execute the program.
+// Start starts a command, and appends its output to the file log. On Linux, the child is terminated when the calling
+// thread exits, so it does not outlive this process. Start fails if it cannot open the log or execute the program.
 //
-// The program inherits no ETCD_* variable: these describe another member on this machine.
+// The child does not inherit ETCD_* environment variables, because they would configure it as some other member on this
+// machine.
 func Start(log string, command ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -120,7 +120,7 @@ func Start(log string, command ...string) (*Process, error) {
 
 	p := &Process{Pid: cmd.Process.Pid, os: cmd.Process, ended: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // the state contains its result
+		_ = cmd.Wait() // ProcessState contains the result
 		p.state = cmd.ProcessState
 		close(p.ended)
 	}()
@@ -128,7 +128,7 @@ func Start(log string, command ...string) (*Process, error) {
 	return p, nil
 }
 
-// Signal sends a signal. It is no error if the process has already exited.
+// Signal sends a signal to the process. It is not an error if the process has already exited.
 func (p *Process) Signal(s os.Signal) error {
 	if err := p.os.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("signal %v to process %d: %w", s, p.Pid, err)
@@ -139,7 +139,7 @@ func (p *Process) Signal(s os.Signal) error {
 // Ended returns a channel that is closed when the process has exited.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// State returns how the process ended; done is false while it runs.
+// State describes how the process exited. done is false while the process is running.
 func (p *Process) State() (state string, done bool) {
 	select {
 	case <-p.ended:
@@ -149,21 +149,21 @@ func (p *Process) State() (state string, done bool) {
 	}
 }
 
-// Succeeded waits for the end of the process, and reports whether it has exited without an error.
+// Succeeded waits for the process to exit, and reports whether it exited successfully.
 func (p *Process) Succeeded() bool {
 	<-p.ended
 	return p.state.Success()
 }
 
-// Killed waits for the end of the process, and reports whether SIGKILL has ended it.
+// Killed waits for the process to exit, and reports whether it was terminated by SIGKILL.
 func (p *Process) Killed() bool {
 	<-p.ended
 	status, ok := p.state.Sys().(syscall.WaitStatus)
 	return ok && status.Signal() == syscall.SIGKILL
 }
 
-// Stop interrupts all processes, and kills those that have not exited within the timeout. The error names the
-// signals that could not be sent.
+// Stop interrupts all the processes, and kills those that have not exited within the timeout. It returns an error if a
+// signal could not be sent.
 func Stop(timeout time.Duration, all ...*Process) error {
 	var errs []error
 	for _, p := range all {

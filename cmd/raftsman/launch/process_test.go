@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestArgs: every member gets the peer addresses of all members, and all addresses are different.
+// Every member must get the peer addresses of all members, and no two listen addresses may be the same.
 func TestArgs(t *testing.T) {
 	group, taken := Layout("dir", 2379, 3), map[string]bool{}
 	for _, m := range group {
@@ -31,7 +31,7 @@ func TestArgs(t *testing.T) {
 	}
 }
 
-// run starts a shell command and waits until it has printed a line.
+// run starts a shell command, and waits until it has printed "begun".
 func run(t *testing.T, command string) (*Process, Member) {
 	t.Helper()
 	m := Member{Log: filepath.Join(t.TempDir(), "m0.log")}
@@ -54,13 +54,14 @@ func run(t *testing.T, command string) (*Process, Member) {
 	return p, m
 }
 
-// TestProcess: a process runs until it is killed, writes to its log, and reports how it ended.
+// A process runs until it is killed, writes to its log, and reports how it exited.
 func TestProcess(t *testing.T) {
 	p, m := run(t, "echo begun; exec sleep 1000")
 	if state, done := p.State(); done {
 		t.Errorf("it has ended: %s", state)
 	}
 
+	// The second signal goes to a process that has already exited, which is not an error.
 	for range 2 {
 		if err := p.Signal(syscall.SIGKILL); err != nil {
 			t.Error(err)
@@ -76,7 +77,7 @@ func TestProcess(t *testing.T) {
 	}
 }
 
-// TestStop: processes are interrupted first, and killed if they do not exit.
+// Stop interrupts the processes first, and kills those that do not exit.
 func TestStop(t *testing.T) {
 	polite, _ := run(t, "trap 'exit 7' INT; echo begun; while :; do sleep 0.01; done")
 	stubborn, _ := run(t, "trap '' INT; echo begun; while :; do sleep 0.01; done")
