@@ -23,7 +23,7 @@ func TestArgs(t *testing.T) {
 		}
 		want := "--initial-cluster=m0=http://127.0.0.1:2380,m1=http://127.0.0.1:2390,m2=http://127.0.0.1:2400"
 		if !slices.Contains(args, want) {
-			t.Errorf("member %s: %q", m.Name, args)
+			t.Errorf("member %s: Args = %q, want it to contain %q", m.Name, args, want)
 		}
 	}
 	if len(taken) != 4*len(group) {
@@ -47,7 +47,7 @@ func run(t *testing.T, command string) (*Process, Member) {
 		select {
 		case <-tick.C:
 		case <-p.Ended():
-			t.Fatalf("it ended and printed %q", m.Tail(100))
+			t.Fatalf("the process exited with the output %q, want it to print \"begun\" and keep running", m.Tail(100))
 		}
 	}
 
@@ -58,22 +58,22 @@ func run(t *testing.T, command string) (*Process, Member) {
 func TestProcess(t *testing.T) {
 	p, m := run(t, "echo begun; exec sleep 1000")
 	if state, done := p.State(); done {
-		t.Errorf("it has ended: %s", state)
+		t.Errorf("the process exited (%s), want it still running", state)
 	}
 
 	// The second signal goes to a process that has already exited, which is not an error.
 	for range 2 {
 		if err := p.Signal(syscall.SIGKILL); err != nil {
-			t.Error(err)
+			t.Errorf("Signal: error = %v, want nil", err)
 		}
 		<-p.Ended()
 	}
 
 	if state, done := p.State(); !done || !strings.Contains(state, "killed") {
-		t.Errorf("it ended with %q, done=%v", state, done)
+		t.Errorf("State = %q, %t, want a state that contains \"killed\", true", state, done)
 	}
-	if tail := m.Tail(3); tail != "un\n" {
-		t.Errorf("the end of its log is %q", tail)
+	if got, want := m.Tail(3), "un\n"; got != want {
+		t.Errorf("Tail(3) = %q, want %q", got, want)
 	}
 }
 
@@ -82,13 +82,13 @@ func TestStop(t *testing.T) {
 	polite, _ := run(t, "trap 'exit 7' INT; echo begun; while :; do sleep 0.01; done")
 	stubborn, _ := run(t, "trap '' INT; echo begun; while :; do sleep 0.01; done")
 	if err := Stop(time.Second, stubborn, polite); err != nil {
-		t.Error(err)
+		t.Errorf("Stop: error = %v, want nil", err)
 	}
 	if state, done := polite.State(); !done || state != "exit status 7" {
-		t.Errorf("an interrupted process ended with %q, done=%v", state, done)
+		t.Errorf("process that handles the interrupt: State = %q, %t, want \"exit status 7\", true", state, done)
 	}
 	if state, done := stubborn.State(); !done || state != "signal: "+os.Kill.String() {
-		t.Errorf("a process that ignores the interrupt ended with %q, done=%v", state, done)
+		t.Errorf("process that ignores the interrupt: State = %q, %t, want \"signal: killed\", true", state, done)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestSettingsOfEtcdAreNotInherited(t *testing.T) {
 	}
 
 	<-p.Ended()
-	if got := m.Tail(100); got != "name= api=3\n" {
-		t.Errorf("the program has printed %q", got)
+	if got, want := m.Tail(100), "name= api=3\n"; got != want {
+		t.Errorf("the child's output = %q, want %q", got, want)
 	}
 }
