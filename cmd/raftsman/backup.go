@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// newBackupCommand is `raftsman backup`.
+// newBackupCommand returns `raftsman backup`, the parent of the commands that manage backups.
 func newBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
@@ -113,7 +113,8 @@ When you restore with the public key, only data that this cluster has signed is 
 	return cmd
 }
 
-// writeKeyPair writes a new pair of keys to two new files, or neither.
+// writeKeyPair generates a signing key pair, and writes it to two new files. If the public key cannot be written, it
+// removes the private key file.
 func writeKeyPair(private, public string) error {
 	privatePEM, publicPEM, err := pki.NewSigningKey()
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// createOptions are the flags of `raftsman backup create`.
+// createOptions holds the flags of `raftsman backup create`.
 type createOptions struct {
 	client         clientFlags
 	dataDir        string
@@ -126,7 +126,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 	if err != nil {
 		return admin.JobResult{}, err
 	}
-	r.Verdicts = &catalog.Verdicts{} // pruning need not download the new backup again
+	r.Verdicts = &catalog.Verdicts{} // cache check results, so that pruning does not download the new backup
 
 	o.request.Program = release.Version
 	if o.request.Name == "" {
@@ -173,12 +173,13 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		const mostNames = 20
 		pruned, err := r.Prune(ctx, m, o.keep)
 		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
-		result.Pruning = pruned.Describe(r, err) // the backup is complete anyway
+		result.Pruning = pruned.Describe(r, err) // a pruning error does not fail the completed backup
 		fmt.Fprintln(cmd.OutOrStdout(), result.Pruning)
 	}
 	return result, nil
 }
 
+// createFromCluster backs up a running cluster through its client API.
 func (o *createOptions) createFromCluster(
 	ctx context.Context, r catalog.Repository,
 ) (_ backup.Created, warnings []string, _ error) {
@@ -192,10 +193,11 @@ func (o *createOptions) createFromCluster(
 	return created, nil, err
 }
 
-// stoppedSortBytes is the memory for sorting the keys of a stopped member.
+// stoppedSortBytes is the memory budget for sorting the keys of a stopped member.
 const stoppedSortBytes = 64 << 20
 
-// openDirectory reads the stopped member. With --salvage it writes a line to out for each loss.
+// openDirectory opens the stopped member's data directory. With --salvage, it prints a line to out for each piece of
+// data that is lost.
 func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error) {
 	if !o.salvage {
 		return newcluster.OpenStopped(o.dataDir, os.TempDir())
@@ -213,6 +215,7 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 	return member, err
 }
 
+// createFromDirectory backs up the data directory of a stopped member.
 func (o *createOptions) createFromDirectory(
 	ctx context.Context, r catalog.Repository, out io.Writer,
 ) (_ backup.Created, warnings []string, _ error) {

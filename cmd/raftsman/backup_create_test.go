@@ -14,8 +14,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestSalvage follows docs/guides/damaged-data.md: a backup of a store with one bad value fails and names --salvage.
-// That lists the key, and its backup restores all others. Every command that shows the backup mentions the loss.
+// TestSalvage follows docs/guides/damaged-data.md. Backing up a store with one corrupt value fails and suggests
+// --salvage. With that flag, the command lists the lost key, and the backup contains all other keys. Every command that
+// shows the backup must mention the loss.
 func TestSalvage(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "bad", "flipped"+string(nodetest.Incompressible(5000)))
@@ -23,7 +24,7 @@ func TestSalvage(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 
-	// A new cluster has a new log, which cannot rebuild the store.
+	// Discard the log by creating a new cluster, so that the store cannot be rebuilt from it. Then corrupt one value.
 	old, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
 	nodetest.NoError(t, err)
 	nodetest.FlipText(t, cfg.DataDir, nodetest.TableFiles, "flipped")
@@ -49,6 +50,7 @@ func TestSalvage(t *testing.T) {
 	wantOutput("backup list", loss, "  salvaged  ")
 	wantOutput("backup verify", loss)
 
+	// Restore the backup, and check that the undamaged key is there.
 	cfg.DataDir = t.TempDir()
 	resultFile := filepath.Join(t.TempDir(), "result")
 	wantOutput("restore --data-dir "+cfg.DataDir+" --result-file "+resultFile+
@@ -67,13 +69,15 @@ func TestExpiredBackupDoesNotStart(t *testing.T) {
 		" --endpoints " + cluster.Member("a").ClientAddress()
 
 	wantError(t, create+" --start-before 2001-01-01T00:00:00Z", "expired")
-	_, err := execute(t.Context(), create+" --start-before 2999-01-01T00:00:00Z") // fails if the name is in use
+	// This reuses the name, so it would fail if the expired request had stored a backup.
+	_, err := execute(t.Context(), create+" --start-before 2999-01-01T00:00:00Z")
 	nodetest.NoError(t, err)
 }
 
-// TestProxyIsOnlyForTheBucket runs with a proxy that refuses all requests.
+// HTTP_PROXY and HTTPS_PROXY must apply to the object store, but not to connections to members. The test's proxy
+// rejects all requests.
 func TestProxyIsOnlyForTheBucket(t *testing.T) {
-	// A process reads the variables of the proxy only once, so the test needs its own process.
+	// Go reads the proxy variables only once per process, so run the test in a child process.
 	const inChild = "TEST_WITH_PROXY"
 	if os.Getenv(inChild) == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -94,7 +98,7 @@ func TestProxyIsOnlyForTheBucket(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "key")
 
-	// Go never uses a proxy for 127.0.0.1. It does for 0.0.0.0, which also leads to this machine.
+	// Go never uses a proxy for 127.0.0.1, so connect to 0.0.0.0, which also reaches this machine.
 	cluster := nodetest.StartCluster(t, nil, "a")
 	_, port, _ := strings.Cut(cluster.Member("a").ClientAddress(), ":")
 	create := "raftsman backup create --endpoints http://0.0.0.0:" + port + " --to "

@@ -74,6 +74,8 @@ reads all of them.`,
 	return cmd
 }
 
+// printLineages prints the branches of each cluster, grouped by lineage. A lineage is a cluster together with the
+// clusters that were restored or recovered from it. A branch is one history of a cluster.
 func printLineages(to io.Writer, lineages []catalog.Lineage) error {
 	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
 	for _, lineage := range lineages {
@@ -93,6 +95,7 @@ func printLineages(to io.Writer, lineages []catalog.Lineage) error {
 	return out.Flush()
 }
 
+// printBranch prints the restorable revision ranges of a branch, and a table of its backups.
 func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, lineage.DescribeBranch(b))
 	if b.Number > 1 {
@@ -131,7 +134,7 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	}
 }
 
-// describeIntact returns the column INTACT. A salvaged backup must not look like a complete one.
+// describeIntact returns the value for the INTACT column. A salvaged backup must not look like a complete backup.
 func describeIntact(m format.Manifest) string {
 	if m.Intact() && m.Salvage != nil {
 		return "salvaged"

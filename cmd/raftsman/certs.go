@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// newCertsCommand is `raftsman certs`: it creates the certificates of a cluster outside Kubernetes.
+// newCertsCommand returns `raftsman certs`, which creates the certificates for a cluster outside Kubernetes.
 func newCertsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs --dir DIR --hosts HOST,... [--from DIR]",
@@ -51,7 +51,7 @@ keep an encrypted copy of the original directory.`,
 			err = errors.New("--from is empty: specify the directory in which `raftsman certs` has created the CAs")
 		case f.Changed("cluster"):
 			err = errors.New("--from keeps the name of the cluster: remove --cluster")
-		case !f.Changed("hosts"): // a renewal for localhost alone would lock the clients out
+		case !f.Changed("hosts"): // renewing only for the default, localhost, would lock clients out
 			err = errors.New("--from needs --hosts: list the hosts of all members that get the new certificates")
 		default:
 			err = certs.Issue(*dir, *from, *hosts, now, *lifetime)

@@ -21,7 +21,7 @@ func runCerts(t *testing.T, flags string) {
 	nodetest.NoError(t, err)
 }
 
-// rootTLS returns the settings of a client that has the files of a directory, and expects a host.
+// rootTLS returns a TLS configuration that uses the root user's certificate in dir, and expects the server name host.
 func rootTLS(t *testing.T, dir, host string) *tls.Config {
 	t.Helper()
 	files := certs.CredentialFiles(filepath.Join(dir, certs.DirClient))
@@ -36,7 +36,8 @@ func rootTLS(t *testing.T, dir, host string) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pki.NewPool(cas), ServerName: host}
 }
 
-// TestCertsForARunningCluster: a member on a new host joins, and a renewal needs no restart and no change of clients.
+// Certificates created with --from must work in a running cluster. A member on a new host can join, and a renewal
+// requires neither a restart nor any change to clients.
 func TestCertsForARunningCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
 	runCerts(t, "--dir first --hosts host-a --cluster shop")
@@ -47,6 +48,7 @@ func TestCertsForARunningCluster(t *testing.T) {
 	c.Bootstrap(func(cfg *node.Config) { cfg.TLSDir = "installed" }, "a")
 	nodetest.Put(t, c.KV("a"), "k", "v")
 
+	// Add a member on a new host. A client with the original certificates can read from it.
 	runCerts(t, "--from first --dir added --hosts host-d")
 	cfg := c.NewConfig("d")
 	cfg.TLSDir = "added/member"
@@ -59,17 +61,18 @@ func TestCertsForARunningCluster(t *testing.T) {
 		t.Errorf("the new member returns %q", got)
 	}
 
-	// Only the renewed certificate has the name alias.
+	// Renew a's certificate. Only the new certificate covers the name "alias", which shows when it has been reloaded.
 	runCerts(t, "--from first --dir renewed --hosts host-a,alias")
 	nodetest.NoError(t, os.RemoveAll("installed"))
 	nodetest.NoError(t, os.Rename("renewed/member", "installed"))
 	nodetest.Eventually(t, "the reload", func() error { return c.TryRead("a", rootTLS(t, "first", "alias")) })
 
+	// Both the renewed and the original client certificates work.
 	nodetest.NoError(t, c.TryRead("d", rootTLS(t, "renewed", "host-d")))
 	nodetest.Put(t, atNewHost, "k", "after the renewal")
 }
 
-// TestCertsProtectsTheCAs: their keys are neither overwritten nor copied.
+// The command must never overwrite or copy the CA keys.
 func TestCertsProtectsTheCAs(t *testing.T) {
 	t.Chdir(t.TempDir())
 	runCerts(t, "--dir first")

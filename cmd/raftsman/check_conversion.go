@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/backup/progress"
 )
 
-// newCheckConversionCommand is `raftsman check-conversion`: it reports what would keep Raftsman from replacing etcd.
+// newCheckConversionCommand returns `raftsman check-conversion`, which reports problems that would prevent Raftsman
+// from converting an etcd cluster's data in place.
 func newCheckConversionCommand() *cobra.Command {
 	var request convert.CheckRequest
 
@@ -36,7 +37,7 @@ v2 API.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			keepPrivate()
-			ctx, stop := untilInterrupted(cmd) // so that the trial is deleted
+			ctx, stop := untilInterrupted(cmd) // so that the trial import is deleted after a signal
 			defer stop()
 
 			request.Path = args[0]
@@ -55,7 +56,7 @@ v2 API.`,
 	return cmd
 }
 
-// printConversionCheck returns an error if there is a problem.
+// printConversionCheck prints the findings, and returns an error if they include a problem.
 func printConversionCheck(out io.Writer, f convert.Findings) error {
 	for _, x := range f.Members {
 		fmt.Fprintf(out, "member %s at %s must run Raftsman before the conversion begins\n", x.Name, x.Address)

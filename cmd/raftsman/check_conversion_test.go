@@ -15,7 +15,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// etcdToCheck is a real etcd with one member, which commits its database only for a snapshot.
+// etcdToCheck is a real single-member etcd. Its batch interval is so long that it commits its database only when a
+// snapshot is requested.
 type etcdToCheck struct {
 	*clientv3.Client
 	t       *testing.T
@@ -39,7 +40,7 @@ func startEtcdToCheck(t *testing.T) etcdToCheck {
 	e.Client, err = etcdclient.Config{}.Dial(url)
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { e.Close() })
-	e.put("k") // waits for etcd
+	e.put("k") // waits until etcd is serving
 	return e
 }
 
@@ -47,7 +48,7 @@ func (e etcdToCheck) put(key string) {
 	nodetest.Expect(e.t, nil)(e.Put(nodetest.Context(e.t), key, "v"))
 }
 
-// snapshot returns the path of a new snapshot.
+// snapshot saves a snapshot, and returns its path.
 func (e etcdToCheck) snapshot() string {
 	snapshot, err := e.SnapshotWithVersion(nodetest.Context(e.t))
 	nodetest.NoError(e.t, err)
@@ -60,7 +61,8 @@ func (e etcdToCheck) snapshot() string {
 	return path
 }
 
-// wantCheck runs the command, and checks whether it passes and what it says.
+// wantCheck runs `raftsman check-conversion` on path. It checks that the command succeeds if and only if passes is set,
+// and that its output or error contains want.
 func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
 	e.t.Helper()
 	out, err := execute(e.t.Context(), "raftsman check-conversion "+path)
@@ -80,6 +82,7 @@ func TestCheckConversionOfASnapshot(t *testing.T) {
 	e.put(longKey)
 	e.wantCheck(e.snapshot(), false, "exceeds fixed limits")
 
+	// After its deletion, the long key remains only in the history, which causes just a warning.
 	nodetest.Expect(t, nil)(e.Delete(nodetest.Context(t), longKey))
 	e.wantCheck(e.snapshot(), true, "cannot be imported with its history")
 
@@ -88,6 +91,7 @@ func TestCheckConversionOfASnapshot(t *testing.T) {
 }
 
 func TestCheckConversionOfADataDirectory(t *testing.T) {
+	// A directory whose database has all writes passes once etcd has stopped, and is not modified.
 	flushed := startEtcdToCheck(t)
 	flushed.snapshot()
 	flushed.wantCheck(flushed.dataDir, false, "a running etcd")
@@ -99,6 +103,7 @@ func TestCheckConversionOfADataDirectory(t *testing.T) {
 		t.Errorf("the directory has changed from\n%s\nto\n%s", before, after)
 	}
 
+	// A directory with a write that has not reached the database fails.
 	behind := startEtcdToCheck(t)
 	behind.snapshot()
 	behind.put("only in the log")

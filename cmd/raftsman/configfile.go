@@ -14,11 +14,14 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// overriddenByFile is the advice for etcd's flags and variables beside a configuration file.
+// This file adds support for etcd's YAML configuration file (--config-file) to `raftsman node`. Each key in the file is
+// translated to the flag that it corresponds to.
+
+// overriddenByFile is the advice for etcd flags and variables that are ignored because a configuration file is used.
 const overriddenByFile = "as in etcd, --config-file replaces etcd's flags and variables: move the setting to that file"
 
-// sectionFlags maps the keys in the sections of etcd's configuration file to flags. All other keys are at the top
-// level, and have the names of their flags.
+// sectionFlags maps the nested keys of etcd's configuration file to flag names. All other keys are at the top level,
+// and have the same names as their flags.
 var sectionFlags = map[string]string{
 	"client-transport-security.cert-file":        "cert-file",
 	"client-transport-security.key-file":         "key-file",
@@ -28,7 +31,8 @@ var sectionFlags = map[string]string{
 	"client-transport-security.trusted-ca-file":  "trusted-ca-file",
 	"client-transport-security.auto-tls":         "auto-tls",
 	"client-transport-security.allowed-hostname": "client-cert-allowed-hostname",
-	// etcd has no flag for this key. It restricts access, so it must be rejected like the key above.
+	// etcd has no flag for this key. Map it to the same flag as the key above, so that it is rejected too: silently
+	// ignoring it would drop an access restriction.
 	"client-transport-security.allowed-cn": "client-cert-allowed-hostname",
 
 	"peer-transport-security.cert-file":                    "peer-cert-file",
@@ -46,21 +50,21 @@ var sectionFlags = map[string]string{
 	"discovery-config.token":            "discovery-token",
 }
 
-// applySettings completes the command line with the variables and the configuration file. It returns the command whose
-// flags hold the result.
+// applySettings applies the environment variables and the configuration file on top of the command line. It returns the
+// command whose flags hold the result, which is a new command if there is a configuration file.
 //
-// As in etcd, a file replaces all of etcd's flags and variables, even those that it does not mention. Raftsman's own
-// flags still apply, and RAFTSMAN_* variables set what is left.
+// As in etcd, a configuration file replaces all etcd flags and variables, even those that it does not mention.
+// Raftsman-specific flags still apply, and RAFTSMAN_* variables set any flags that remain unset.
 func (o *nodeOptions) applySettings(cmd *cobra.Command) (*cobra.Command, error) {
 	given := givenFlags(cmd.Flags())
 
-	err := o.env.apply() // a variable may name the file
+	err := o.env.apply() // the path of the file may come from a variable
 	path := o.configFile
 	if path == "" {
 		return cmd, err
 	}
 
-	// A flag cannot be unset, so the options begin again from their defaults.
+	// A flag cannot be unset, so start over with fresh options and flags.
 	*o = *newNodeOptions(o.cfg.Program)
 	cmd = o.command()
 	o.env.file = path
@@ -84,7 +88,8 @@ func givenFlags(flags *pflag.FlagSet) map[*pflag.Flag][]string {
 	return given
 }
 
-// keepOwnFlag sets a flag of the original command line again, unless the configuration file replaces it.
+// keepOwnFlag reapplies a flag from the original command line, unless it is an etcd flag, which the configuration file
+// replaces.
 func (e environment) keepOwnFlag(f *pflag.Flag, values []string) error {
 	if isEtcdFlag(f) {
 		e.overrideByFile(f, "--"+f.Name)
@@ -106,7 +111,7 @@ func (e environment) overrideByFile(f *pflag.Flag, name string) {
 	}
 }
 
-// applyFile sets the flags from the configuration file. The error names every key that must be changed.
+// applyFile sets the flags from the configuration file. The error lists every key that must be changed.
 func (e environment) applyFile() error {
 	content, err := os.ReadFile(e.file)
 	if err != nil {
@@ -128,7 +133,8 @@ func (e environment) applyFile() error {
 func (e environment) applySection(prefix string, settings map[string]any) error {
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		errs = append(errs, e.applyKey(prefix+strings.ToLower(key), settings[key])) // etcd ignores the case too
+		// Keys are case-insensitive in etcd too.
+		errs = append(errs, e.applyKey(prefix+strings.ToLower(key), settings[key]))
 	}
 	return errors.Join(errs...)
 }
@@ -154,7 +160,8 @@ func (e environment) applyKey(key string, value any) error {
 		return nil
 	}
 
-	// Templates leave unused keys empty. Only an empty auth-token has a meaning in etcd.
+	// Skip empty values, which templates use for unset keys. auth-token is the only key for which an empty value has a
+	// meaning in etcd.
 	text := flagText(f, value)
 	if text == "" && f.Name != "auth-token" {
 		return nil
@@ -162,7 +169,7 @@ func (e environment) applyKey(key string, value any) error {
 	return e.setTo(f, source, text)
 }
 
-// flagOfKey returns the flag that a key sets, or nil. etcd ignores TLS settings outside their sections.
+// flagOfKey returns the flag that the key sets, or nil. Like etcd, it ignores TLS settings outside their sections.
 func (e environment) flagOfKey(key string) *pflag.Flag {
 	if name, ok := sectionFlags[key]; ok {
 		return e.flags.Lookup(name)
@@ -175,7 +182,7 @@ func (e environment) flagOfKey(key string) *pflag.Flag {
 	return f
 }
 
-// flagText converts a value from the file to the form that its flag has on the command line.
+// flagText converts a value from the file to the flag's command-line syntax.
 func flagText(f *pflag.Flag, value any) string {
 	if list, ok := value.([]any); ok {
 		var items []string

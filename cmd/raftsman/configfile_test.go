@@ -34,7 +34,8 @@ peer-transport-security:
   allowed-hostname: []
 `
 
-// TestConfigFile: a file and the settings beside it give the same member as the equivalent flags.
+// Each case writes a configuration file named f, and parses settings, which consist of flags and variables. The result
+// must be the same configuration as from the flags in equals, with the expected warning or none.
 func TestConfigFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const ownFlags = "--insecure --archive=x --archive-recipient=r --archive-recipient=s --archive-interval=2s"
@@ -99,7 +100,8 @@ func TestRejectedConfigFiles(t *testing.T) {
 	}
 }
 
-// TestSectionKeysHaveFlags: a key whose flag was renamed would only get a warning, although it protects a port.
+// Every entry in sectionFlags must refer to an existing flag. If a flag were renamed, its key would be ignored with
+// only a warning, even if it secures a port.
 func TestSectionKeysHaveFlags(t *testing.T) {
 	for key, name := range sectionFlags {
 		if newNodeCommand().Flags().Lookup(name) == nil {

@@ -12,13 +12,14 @@ const (
 	// endpointsVariable is the environment variable that client commands use if --endpoints is not set.
 	endpointsVariable = "RAFTSMAN_ENDPOINTS"
 
-	// etcdctlEndpointsVariable is never applied. If it is set, the user probably does not mean the default endpoint.
+	// etcdctlEndpointsVariable is never used as an endpoint. It is only checked because a user who has set it probably
+	// does not want the default endpoint.
 	etcdctlEndpointsVariable = "ETCDCTL_ENDPOINTS"
 )
 
-// resolveEndpoints applies endpointsVariable, and warns about endpoints that contradict the TLS flags. Afterwards a
-// value from the variable counts as if it were on the command line. It returns an error if only etcdctl's variable
-// specifies the endpoints.
+// resolveEndpoints sets --endpoints from endpointsVariable if the flag was not given, and warns about endpoints that
+// conflict with the TLS flags. A value from the variable then counts as if it were on the command line.
+// resolveEndpoints returns an error if the endpoints are specified only in etcdctl's variable.
 func (c *clientFlags) resolveEndpoints(cmd *cobra.Command) error {
 	if value := os.Getenv(endpointsVariable); value != "" && !cmd.Flags().Changed("endpoints") {
 		if err := cmd.Flags().Set("endpoints", value); err != nil {

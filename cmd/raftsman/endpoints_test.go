@@ -63,7 +63,7 @@ func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 		"status --cert missing":  true,
 		"usage --key missing":    true,
 		"migrate --cacert missing --endpoints http://127.0.0.1:1": true,
-		"migrate --cacert missing":                                false, // it does not read the variable
+		"migrate --cacert missing":                                false, // migrate does not read the variable
 		"get a --cacert missing --endpoints https://127.0.0.1:1":  false,
 		"get a --cacert missing --endpoints 127.0.0.1:1":          false,
 		"status": false,
@@ -72,7 +72,7 @@ func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 		root := newRootCommand()
 		root.SetErr(&stderr)
 		root.SetArgs(strings.Fields(line))
-		err := root.ExecuteContext(t.Context()) // fails at the missing file or the closed port
+		err := root.ExecuteContext(t.Context()) // expected: the file is missing or the port is closed
 
 		if got := strings.Contains(stderr.String(), "use https://127.0.0.1:1 for TLS"); got != want {
 			t.Errorf("%s prints %q with the error %v; want a warning: %v", line, &stderr, err, want)

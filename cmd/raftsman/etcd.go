@@ -14,10 +14,13 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 )
 
-// isEtcd reports whether the program was invoked under etcd's name, through a link or as a copy.
+// Raftsman can be installed under the name etcd, as a drop-in replacement for tools that start etcd. This file
+// implements the behavior under that name.
+
+// isEtcd reports whether the program was invoked under the name etcd, through a link or as a copy.
 func isEtcd(program string) bool { return filepath.Base(program) == "etcd" }
 
-// newEtcdCommand is the root command under etcd's name. Without a subcommand it runs a member.
+// newEtcdCommand returns the root command for the name etcd. Without a subcommand, it runs a member.
 func newEtcdCommand(program string) *cobra.Command {
 	root := newNodeOptions(program).command()
 	root.Use = "etcd"
@@ -32,11 +35,12 @@ func newEtcdCommand(program string) *cobra.Command {
 			"run the proxy with etcd's own binary, or give clients the URLs of all members")
 	}
 
-	// Messages recommend commands with the program's own path, because it may be installed under no other name.
+	// Include all of raftsman's subcommands. Error messages suggest them, and the program may not be installed under
+	// any other name.
 	return withSubcommands(root)
 }
 
-// renamedError puts the path of this program into the commands that an error recommends.
+// renamedError replaces "raftsman" with the program's actual path in the commands that an error message suggests.
 type renamedError struct {
 	error
 	program string
@@ -51,7 +55,8 @@ func (e renamedError) Error() string {
 
 func (e renamedError) Unwrap() error { return e.error }
 
-// etcdVersion returns the four lines of `etcd --version`, which deployment tools parse, and a fifth for Raftsman.
+// etcdVersion returns the four lines that `etcd --version` prints, which deployment tools parse, followed by a line
+// with the Raftsman version.
 func etcdVersion() string {
 	return fmt.Sprintf("etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nRaftsman Version: %s\n",
 		etcdapi.Version, gitRevision(), runtime.Version(), runtime.GOOS, runtime.GOARCH, release.Version)

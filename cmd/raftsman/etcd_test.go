@@ -21,7 +21,7 @@ import (
 
 const readyLine = "ready to serve client requests"
 
-// etcdProcess returns a command that runs this test binary under etcd's name, which makes TestMain call main.
+// etcdProcess returns a command that runs this test binary under the name etcd, which makes TestMain call main.
 func etcdProcess(t *testing.T, args string) *exec.Cmd {
 	self, err := os.Executable()
 	nodetest.NoError(t, err)
@@ -31,10 +31,10 @@ func etcdProcess(t *testing.T, args string) *exec.Cmd {
 	return cmd
 }
 
-// runningEtcd is a member in a process of its own.
+// runningEtcd is a Raftsman member that runs in a child process under the name etcd.
 type runningEtcd struct {
 	lines *bufio.Scanner
-	log   strings.Builder // the lines that were read
+	log   strings.Builder // the log lines read so far
 	kill  func()
 }
 
@@ -52,7 +52,7 @@ func startEtcd(t *testing.T, args string) *runningEtcd {
 	return &runningEtcd{lines: bufio.NewScanner(log), kill: kill}
 }
 
-// await reads the log up to a line that contains text.
+// await reads the member's log until a line contains text.
 func (e *runningEtcd) await(t *testing.T, text string) {
 	t.Helper()
 	for e.lines.Scan() {
@@ -90,7 +90,7 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 	}
 }
 
-// TestReadyLine: two members share a host. They log the line at every start, but only once they have a quorum.
+// Members must log readyLine at every start, but only once they have a quorum.
 func TestReadyLine(t *testing.T) {
 	t.Chdir(t.TempDir())
 	peers := map[string]string{"a": nodetest.FreePort(t), "b": nodetest.FreePort(t)}
@@ -100,6 +100,8 @@ func TestReadyLine(t *testing.T) {
 			-initial-cluster a=http://127.0.0.1:%s,b=http://127.0.0.1:%s`, name, peers[name], peers["a"], peers["b"]))
 	}
 
+	// The first round bootstraps the cluster, and the second restarts it. whileAlone is the log text that shows that a
+	// is waiting for b.
 	for _, whileAlone := range []string{"waiting for", `"pre-candidate"`} {
 		a := start("a")
 		a.await(t, whileAlone)
@@ -115,7 +117,7 @@ func TestReadyLine(t *testing.T) {
 	}
 }
 
-// TestReadyLineOfAddedMember: a learner logs the line too, and a voter only after its promotion.
+// An added learner logs readyLine as a learner. An added voter logs it only after it has been promoted.
 func TestReadyLineOfAddedMember(t *testing.T) {
 	for _, isLearner := range []bool{true, false} {
 		cluster := nodetest.StartCluster(t, nil, "a")
@@ -136,6 +138,8 @@ func TestReadyLineOfAddedMember(t *testing.T) {
 	}
 }
 
+// `raftsman node` rejects plain text on a non-loopback address unless --insecure is set. Under the name etcd, it is
+// accepted with a warning.
 func TestPlainTextUnderEtcdsName(t *testing.T) {
 	for _, settings := range []string{
 		"--listen-client-urls=http://192.0.2.1:2379",
@@ -151,7 +155,8 @@ func TestPlainTextUnderEtcdsName(t *testing.T) {
 	}
 }
 
-// TestSettingsThatEtcdAccepts: `raftsman node` asks for a correction, but a tool that starts etcd cannot make one.
+// `raftsman node` rejects these settings and asks for a correction. Under the name etcd they must be accepted, because
+// a tool that starts etcd cannot correct them.
 func TestSettingsThatEtcdAccepts(t *testing.T) {
 	for _, settings := range []string{
 		"ETCD_ENABLE_V2=true",
@@ -170,7 +175,8 @@ func TestSettingsThatEtcdAccepts(t *testing.T) {
 	}
 }
 
-// TestSeparateHTTPURLs: as in etcd, neither port serves the protocol of the other, because a firewall may rely on that.
+// With --listen-client-http-urls, the gRPC port must not serve HTTP, and the HTTP port must not serve gRPC. etcd
+// behaves the same way, and firewall rules may rely on it.
 func TestSeparateHTTPURLs(t *testing.T) {
 	t.Chdir(t.TempDir())
 	forGRPC := "127.0.0.1:" + nodetest.FreePort(t)
@@ -222,7 +228,7 @@ func checkHTTPStatus(t *testing.T, method, url string, want int) {
 	}
 }
 
-// TestPlainHTTPURLBesideClientCertificates checks that a plain URL for probes gives no access to the data.
+// If client certificates are required, a plain HTTP URL for probes must not give access to the data.
 func TestPlainHTTPURLBesideClientCertificates(t *testing.T) {
 	t.Chdir(t.TempDir())
 	ca := nodetest.NewAuthority(t, "clients")

@@ -9,8 +9,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// sharedFlags are the flags that both etcd and a member have. A member's other flags have no ETCD_* variable: for
-// example, ETCD_INSECURE can only be meant for another program, and must not open a port.
+// Users start Raftsman with command lines that were written for etcd. This file lists which etcd flags Raftsman
+// supports, and decides for each of the others whether to ignore it with a warning or to reject it.
+
+// sharedFlags lists the flags that both etcd and Raftsman support. Raftsman-specific flags cannot be set with ETCD_*
+// variables. For example, ETCD_INSECURE must be intended for another program, and must not open an unprotected port.
 const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway log-level
 	listen-client-urls listen-client-http-urls listen-peer-urls listen-metrics-urls
 	advertise-client-urls initial-advertise-peer-urls
@@ -21,14 +24,15 @@ const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway 
 	peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
 	peer-cert-allowed-cn peer-cert-allowed-hostname peer-skip-client-san-verification`
 
-// etcdFlags are the flags of etcd up to 3.7 that a member does not have, without the prefix "experimental-".
+// etcdFlags lists the flags of etcd, up to version 3.7, that Raftsman does not support. The names omit the prefix
+// "experimental-".
 //
-// A harmless value gets a warning, and any other value stops the start. A value is harmless only if the user loses no
-// protection, data or service when it is ignored:
+// A harmless value causes a warning, and any other value prevents the member from starting. A value is harmless only if
+// ignoring it costs the user no protection, data or service:
 //
-//	--snapshot-count=10000   harmless: it tunes a part that does not exist
-//	--auto-tls=false         harmless: it asks for nothing, and templates often contain it
-//	--auto-tls=true          refused: the user would take plain text for TLS
+//	--snapshot-count=10000   harmless: it tunes a component that Raftsman does not have
+//	--auto-tls=false         harmless: it enables nothing, and templates often contain it
+//	--auto-tls=true          rejected: the user would believe that plain-text connections use TLS
 var etcdFlags = []struct {
 	names    string
 	advice   string
@@ -170,7 +174,7 @@ var etcdFlags = []struct {
 	},
 }
 
-// etcdSwitches are the boolean flags among etcdFlags. The other flags take the next argument as their value.
+// etcdSwitches lists the boolean flags in etcdFlags. All other flags take the next argument as their value.
 const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-transport pre-vote
 	strict-reconfig-check initial-election-tick-advance memory-mlock stop-grpc-service-on-defrag unsafe-no-fsync
 	initial-corrupt-check compact-hash-check-enabled enable-lease-checkpoint enable-lease-checkpoint-persist
@@ -181,12 +185,13 @@ func always(string) bool { return true }
 
 func never(string) bool { return false }
 
-// ifOff also knows the "off" of --proxy, and the "no" of scripts.
+// isOff reports whether value disables a feature. It also accepts "off", which --proxy uses, and "no", which start
+// scripts use.
 func ifOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }
 
 func hasWord(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
 
-// etcdValue is the value of a flag that only etcd has. No message may quote it: it can be a password.
+// etcdValue is the value of an unsupported etcd flag. It may be a password, so it must never appear in a message.
 type etcdValue struct {
 	text     string
 	harmless func(value string) bool
@@ -201,8 +206,8 @@ func (v *etcdValue) String() string { return v.text }
 
 func (*etcdValue) Type() string { return "string" }
 
-// registerEtcdFlags adds etcd's other flags as hidden flags whose usage is the advice. The parser would stop at the
-// first unknown flag, and the user would have to correct a command line flag by flag.
+// registerEtcdFlags registers the unsupported etcd flags as hidden flags, with the advice as their usage text.
+// Otherwise the parser would stop at the first unknown flag, and the user would have to fix the flags one at a time.
 func registerEtcdFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 
@@ -218,8 +223,8 @@ func registerEtcdFlags(cmd *cobra.Command) {
 	}
 }
 
-// withTwoDashes rewrites the long flags of a command line that have one dash, as etcd accepts them: -name becomes
-// --name. The value of a flag stays as it is, even if it looks like a flag.
+// withTwoDashes rewrites single-dash long flags, which etcd accepts, to use two dashes: -name becomes --name. Flag
+// values are left unchanged, even if they look like flags.
 func withTwoDashes(flags *pflag.FlagSet, args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
@@ -238,7 +243,8 @@ func withTwoDashes(flags *pflag.FlagSet, args []string) []string {
 	return args
 }
 
-// addEtcdFlag adds a flag that rejectEtcdFlags answers with the advice, unless its value is harmless.
+// addEtcdFlag registers an unsupported etcd flag. If it is set to a value that is not harmless, rejectEtcdFlags reports
+// it with the given advice.
 func addEtcdFlag(flags *pflag.FlagSet, name, advice string, harmless func(string) bool) {
 	f := flags.VarPF(&etcdValue{harmless: harmless}, name, "", advice)
 	f.Hidden = true
@@ -247,7 +253,7 @@ func addEtcdFlag(flags *pflag.FlagSet, name, advice string, harmless func(string
 	}
 }
 
-// usedEtcdFlags returns the flags of addEtcdFlag that have a value.
+// usedEtcdFlags returns the unsupported etcd flags that are set to a non-empty value.
 func usedEtcdFlags(flags *pflag.FlagSet) (harmless, refused []*pflag.Flag) {
 	flags.Visit(func(f *pflag.Flag) {
 		value, ok := f.Value.(*etcdValue)
@@ -262,7 +268,7 @@ func usedEtcdFlags(flags *pflag.FlagSet) (harmless, refused []*pflag.Flag) {
 	return harmless, refused
 }
 
-// rejectEtcdFlags returns an error with one line of advice for each flag of addEtcdFlag that must not be ignored.
+// rejectEtcdFlags returns an error with one line of advice for each unsupported etcd flag that cannot be ignored.
 func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
 	_, refused := usedEtcdFlags(cmd.Flags())
 	if len(refused) == 0 {

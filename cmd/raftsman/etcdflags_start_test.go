@@ -16,16 +16,20 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// machines are the addresses of the hosts in usersOfEtcd. The settings there are for the host a.
+// This file has the helpers with which TestUsersOfEtcd starts a real cluster from an etcd configuration. The
+// configurations refer to three machines, which the helpers map to loopback addresses.
+
+// machines maps the host names in usersOfEtcd to their addresses. The settings in that table are for host a.
 var machines = map[string]string{"a": "192.0.2.1", "b": "192.0.2.2", "c": "192.0.2.3"}
 
-// loopbackOf returns the address at which the test runs one of the machines, given by name or address.
+// loopbackOf returns the loopback address that stands in for a machine, given its name or address. For example, both b
+// and 192.0.2.2 map to 127.0.0.12.
 func loopbackOf(host string) string {
 	address := cmp.Or(machines[host], host)
 	return "127.0.0.1" + address[len(address)-1:]
 }
 
-// startAndPut starts all members of the initial cluster in some settings, and writes a key through each.
+// startAndPut starts all members of the initial cluster that settings describes, and writes a key through each one.
 func startAndPut(t *testing.T, settings string) {
 	hosts := []string{"a", "b", "c"}[:len(configure(settings).cfg.InitialCluster)]
 	configs := map[string]node.Config{}
@@ -34,7 +38,7 @@ func startAndPut(t *testing.T, settings string) {
 		nodetest.NoError(t, got.err)
 		configs[host] = got.cfg
 	}
-	t.Parallel() // only now, because configure sets variables
+	t.Parallel() // not earlier, because configure sets environment variables
 
 	cluster := nodetest.NewCluster(t)
 	ca := nodetest.NewAuthority(t, "etcd-ca")
@@ -47,7 +51,7 @@ func startAndPut(t *testing.T, settings string) {
 		cfg.Log = cluster.NewConfig(host).Log
 		placeOnLoopback(&cfg, ip, peerPort)
 
-		if cfg.JoinOnly && host == "a" { // the others need a cluster to join
+		if cfg.JoinOnly && host == "a" { // bootstrap a, so that the others have a cluster to join
 			cfg.JoinOnly = false
 			cfg.InitialCluster = cfg.InitialCluster[:1]
 		}
@@ -71,7 +75,7 @@ func startAndPut(t *testing.T, settings string) {
 	}
 }
 
-// forHost replaces the host a by another host, except in the list of all members.
+// forHost adapts host a's settings to another host. It leaves the initial cluster list unchanged.
 func forHost(settings, host string) string {
 	words := strings.Fields(settings)
 	for i, word := range words {
@@ -83,7 +87,8 @@ func forHost(settings, host string) string {
 	return strings.Join(words, " ")
 }
 
-// placeOnLoopback gives a member one IP address for all its sockets, and free ports: a real member may have 2379.
+// placeOnLoopback makes the member use ip for all its sockets. It also replaces the ports with free ones, because a
+// real member on this machine may be using 2379.
 func placeOnLoopback(cfg *node.Config, ip, peerPort string) {
 	cfg.LookupHost = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
 

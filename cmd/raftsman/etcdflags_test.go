@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// correction is a refusal, and the change of the settings for which it asks.
+// correction is an expected startup error, together with the change to the settings that fixes it.
 type correction struct{ says, remove, add string }
 
 var allowPlainText = correction{says: "allow plain text with --insecure", add: "--insecure"}
@@ -21,7 +21,7 @@ const kubeadm = `--name=a --data-dir=d --snapshot-count=10000 --listen-metrics-u
 	--client-cert-auth=true --trusted-ca-file=ca --cert-file=c --key-file=k
 	--peer-client-cert-auth=true --peer-trusted-ca-file=ca --peer-cert-file=c --peer-key-file=k `
 
-// usersOfEtcd has the settings with which well-known projects start etcd, with other names, paths and addresses.
+// usersOfEtcd lists the settings with which well-known projects start etcd. Names, paths and addresses are changed.
 var usersOfEtcd = []struct {
 	name        string
 	settings    string
@@ -127,7 +127,8 @@ var usersOfEtcd = []struct {
 	},
 }
 
-// summarize describes a member: its name, its directory, the size of the cluster that it may found, and its clients.
+// summarize describes a configuration in one line: the member's name and data directory, the size of the cluster that
+// it would bootstrap, its client address, and the optional features that are enabled.
 func summarize(cfg node.Config) string {
 	progress := cfg.WatchProgressInterval
 	cfg.Default()
@@ -146,8 +147,8 @@ func summarize(cfg node.Config) string {
 	return text
 }
 
-// TestUsersOfEtcd: each configuration gives the member that was meant, or names what to change until it does. Its
-// cluster then serves a put.
+// Each project's etcd settings must either produce the intended member, or fail with errors that explain what to
+// change. After those corrections, the cluster must start and serve a put.
 func TestUsersOfEtcd(t *testing.T) {
 	for _, user := range usersOfEtcd {
 		t.Run(user.name, func(t *testing.T) {
@@ -169,7 +170,8 @@ func TestUsersOfEtcd(t *testing.T) {
 	}
 }
 
-// TestDataOfEtcdIsNotOverlooked: beside the default directory of etcd, a member starts only with data or on request.
+// If etcd's default data directory exists, a member must not start empty in Raftsman's default directory, unless the
+// user specifies that directory.
 func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
 	converted := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 	t.Chdir(t.TempDir())
@@ -188,7 +190,8 @@ func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
 	nodetest.NoError(t, configure("--name=a").err)
 }
 
-// TestOnlyPortsOfEtcdByDefault: any other port might be one that a second member on the machine needs.
+// By default, a member must open only the ports that etcd opens. Any other port might be needed by a second member on
+// the same machine.
 func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
 	for _, settings := range []string{"", "--listen-metrics-urls="} {
 		got := configure(settings)
@@ -199,7 +202,8 @@ func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
 	}
 }
 
-// TestListPrintedByMemberAdd: etcdctl prints another member that has not started without a name.
+// A joining member must accept the list that `etcdctl member add` prints, in which other members that have not started
+// yet have no name.
 func TestListPrintedByMemberAdd(t *testing.T) {
 	const list = "--name=c --initial-cluster=a=http://[::1]:1,=http://[::1]:2,c=http://[::1]:3"
 
@@ -212,7 +216,8 @@ func TestListPrintedByMemberAdd(t *testing.T) {
 	}
 }
 
-// TestExistingMemberKeepsItsList: a member with data needs the list to find its peers, and to detect a second cluster.
+// A member that has data must keep --initial-cluster even with --initial-cluster-state=existing. It needs the list to
+// find its peers and to detect a second cluster.
 func TestExistingMemberKeepsItsList(t *testing.T) {
 	dir := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 

@@ -16,15 +16,15 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// finalizeTimeout is longer than a member waits for the outcome of a command.
+// finalizeTimeout is longer than the time that a member waits for a proposal to be applied.
 const finalizeTimeout = 30 * time.Second
 
-// finalizeOptions are the flags of `raftsman finalize-upgrade`.
+// finalizeOptions holds the flags of `raftsman finalize-upgrade`.
 type finalizeOptions struct {
 	client clientFlags
 }
 
-// newFinalizeCommand is `raftsman finalize-upgrade`.
+// newFinalizeCommand returns `raftsman finalize-upgrade`.
 func newFinalizeCommand() *cobra.Command {
 	var o finalizeOptions
 	cmd := &cobra.Command{

@@ -15,6 +15,7 @@ func TestFinalizeUpgrade(t *testing.T) {
 
 	t.Setenv(passwordVariable, nodetest.Password)
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
+	// await runs finalize-upgrade as user against member, until its output or error contains want.
 	await := func(user, member, want string) {
 		t.Helper()
 		line := fmt.Sprintf("raftsman finalize-upgrade --endpoints %s --user %s",
@@ -29,10 +30,12 @@ func TestFinalizeUpgrade(t *testing.T) {
 
 	await("root", "a", "Nothing to finalize")
 
+	// The command must fail on every member while b still runs the old release.
 	cluster.RestartWith("a", upgrade)
 	await("root", "a", "upgrade it first")
 	await("root", "b", "upgrade it first")
 
+	// Once both are upgraded, only root may finalize, and a second attempt has nothing to do.
 	cluster.RestartWith("b", upgrade)
 	await("u", "b", "permission denied")
 	await("root", "b", fmt.Sprintf("Raised the cluster version from %v to %v.", clusterversion.Highest, next))

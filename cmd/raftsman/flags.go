@@ -23,7 +23,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// idFlag is a flag with the ID of a member or a cluster.
+// This file defines the flag types and the groups of flags that several commands share.
+
+// idFlag is a flag value that holds a member ID or a cluster ID.
 type idFlag[ID raft.MemberID | raft.ClusterID] struct{ id ID }
 
 func (f *idFlag[ID]) Set(text string) error {
@@ -44,7 +46,7 @@ func (f *idFlag[ID]) String() string {
 
 func (*idFlag[ID]) Type() string { return "ID" }
 
-// urlsFlag is a flag with comma-separated URLs. As in etcd, a later use of the flag replaces an earlier use.
+// urlsFlag is a flag value that holds comma-separated URLs. As in etcd, repeating the flag replaces the earlier value.
 type urlsFlag []config.URL
 
 func (f *urlsFlag) Set(text string) (err error) {
@@ -67,11 +69,11 @@ func (f *urlsFlag) String() string {
 
 func (*urlsFlag) Type() string { return "URLs" }
 
-// allowListFlag is a flag with comma-separated names that are allowed. As in etcd, a later use of the flag replaces an
-// earlier use.
+// allowListFlag is a flag value that holds a comma-separated allow list. As in etcd, repeating the flag replaces the
+// earlier value.
 type allowListFlag []string
 
-// Set rejects an empty list, as from an unset variable in a template. It would allow everything.
+// Set rejects an empty list, which would allow everything. An unset variable in a template could produce one.
 func (f *allowListFlag) Set(text string) error {
 	*f = config.SplitList(text)
 	if len(*f) == 0 {
@@ -84,14 +86,14 @@ func (f *allowListFlag) String() string { return strings.Join(*f, ",") }
 
 func (*allowListFlag) Type() string { return "names" }
 
-// peerURLFlag is the flag --initial-advertise-peer-urls.
+// peerURLFlag is the value of --initial-advertise-peer-urls.
 type peerURLFlag struct {
 	address *string // receives host:port
 	tls     bool
 }
 
-// registerPeerURL adds the flag to a command that writes a data directory. Only the address is stored there, so both
-// schemes have the same effect.
+// registerPeerURL adds --initial-advertise-peer-urls to a command that writes a data directory. The directory stores
+// only the address, so the URL's scheme has no effect.
 func registerPeerURL(cmd *cobra.Command, address *string) {
 	cmd.Flags().Var(&peerURLFlag{address: address}, "initial-advertise-peer-urls",
 		"peer URL that this member advertises to the other members")
@@ -122,7 +124,7 @@ func (f *peerURLFlag) String() string {
 
 func (*peerURLFlag) Type() string { return "URL" }
 
-// millisecondsFlag is a flag with a duration. A number without a unit means milliseconds, as in etcd.
+// millisecondsFlag is a flag value that holds a duration. As in etcd, a number without a unit is in milliseconds.
 type millisecondsFlag time.Duration
 
 func (f *millisecondsFlag) Set(text string) error {
@@ -142,7 +144,7 @@ func (f *millisecondsFlag) String() string { return fmt.Sprint(time.Duration(*f)
 
 func (*millisecondsFlag) Type() string { return "ms" }
 
-// targetFlags describe the first member of a new cluster.
+// targetFlags holds the flags that describe the first member of a new cluster.
 type targetFlags struct{ newcluster.Target }
 
 func (t *targetFlags) register(cmd *cobra.Command) {
@@ -165,11 +167,11 @@ func (t *targetFlags) check() error {
 	return nil
 }
 
-// passwordVariable is the environment variable with the password of --user. A flag would show it to other users of the
-// machine.
+// passwordVariable is the environment variable that holds the password for --user. A flag would expose the password to
+// other users of the machine.
 const passwordVariable = "RAFTSMAN_PASSWORD"
 
-// clientFlags describe the connection to a cluster, as the flags of etcdctl do.
+// clientFlags holds the flags for connecting to a cluster. They are modeled on etcdctl's.
 type clientFlags struct {
 	endpoints []string
 	ca        string
@@ -178,7 +180,7 @@ type clientFlags struct {
 	user      string
 }
 
-// defaultEndpoint is etcdctl's. It has no scheme, so that the flags for certificates select TLS.
+// defaultEndpoint is the same as etcdctl's. It has no scheme, so that setting the certificate flags enables TLS.
 const defaultEndpoint = "127.0.0.1:2379"
 
 func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
@@ -196,11 +198,11 @@ func (c *clientFlags) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
 }
 
-// config reads the password and the files that the flags name.
+// config reads the password and the certificate files, and returns the client configuration.
 func (c *clientFlags) config() (etcdclient.Config, error) {
 	cfg := etcdclient.Config{Endpoints: c.endpoints, User: c.user, Password: os.Getenv(passwordVariable)}
 
-	// etcdctl accepts --user NAME:PASSWORD, which would show the password.
+	// Reject etcdctl's form --user NAME:PASSWORD, which exposes the password.
 	passwordMisplaced := c.user != "" && (cfg.Password == "" || strings.Contains(c.user, ":"))
 	switch {
 	case len(c.endpoints) == 0:
@@ -225,11 +227,11 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 	return cfg, errors.Join(errs...)
 }
 
-// repositoryFlags describe a backup repository.
+// repositoryFlags holds the flags that specify a backup location and its encryption and signing keys.
 type repositoryFlags struct {
 	location string
 	keys     format.Keys
-	// signingKey and publicKeys are files.
+	// signingKey and publicKeys are file paths.
 	signingKey, publicKeys string
 }
 
@@ -275,10 +277,11 @@ func registerPoint(cmd *cobra.Command, p *catalog.Point) {
 		"name of a backup; if used alone, selects that backup without replaying the archive")
 }
 
-// bumpFlag is the flag --bump-revision.
+// bumpFlag is the value of --bump-revision, the amount by which a new cluster's revision is raised.
 type bumpFlag struct{ bump *newcluster.Bump }
 
-// registerBump adds the flag, and sets bump to its default.
+// registerBump adds --bump-revision, and sets bump to its default. whenZero completes the help text by stating when a
+// value of 0 is safe.
 func registerBump(cmd *cobra.Command, bump *newcluster.Bump, whenZero string) {
 	*bump = newcluster.BumpByClock
 	cmd.Flags().Var(bumpFlag{bump}, "bump-revision",
@@ -308,19 +311,20 @@ func (f bumpFlag) String() string {
 
 func (bumpFlag) Type() string { return "number" }
 
-// shorten returns the first of some sentences, for the result of a Job.
+// shorten returns at most the first count sentences, to limit the size of a Job's result.
 func shorten(sentences []string, count int) []string {
 	return sentences[:min(len(sentences), count)]
 }
 
-// printAll prints sentences, each on a line with a label.
+// printAll prints each sentence on its own line, prefixed with label.
 func printAll(cmd *cobra.Command, label string, sentences []string) {
 	for _, s := range sentences {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", label, s)
 	}
 }
 
-// asJob makes run the action of a command that the operator may run in a Job. run's context ends with a signal to stop.
+// asJob sets run as the action of a command that the operator may run in a Kubernetes Job. It adds the --result-file
+// flag, through which the operator receives the result or the error. A shutdown signal cancels run's context.
 func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
 	var file string
 	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")

@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// newInspectCommand is `raftsman inspect`: it reads the data directory of a stopped member and changes nothing.
+// newInspectCommand returns `raftsman inspect`, which reads the data directory of a stopped member without changing it.
 func newInspectCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect log|store DIR",
@@ -86,16 +86,16 @@ func inspectStore(out io.Writer, dir string) error {
 		return err
 	}
 
-	// The entries after the durable applied index are still needed from the log.
+	// "durable" is the applied index that the store has persisted. Later entries must be replayed from the log.
 	return json.NewEncoder(out).Encode(map[string]uint64{
 		"durable":  durable,
 		"revision": uint64(revision),
 	})
 }
 
-// partOf returns the directory of the log or the store, and the salt in the identity beside it, 0 if there is none. dir
-// is a data directory, or that part itself. The error matches datadir.ErrVersion: this program cannot read the data
-// directory.
+// locatePart returns the directory of the given part, "log" or "store". dir is either a data directory or the part's
+// directory itself. It also returns the log's checksum salt from the member's identity file, or 0 if there is none. The
+// error matches datadir.ErrVersion if this release cannot read the data directory.
 func partOf(dir, part string) (path string, salt uint64, err error) {
 	if _, err := os.Stat(datadir.MemberDir(dir)); err == nil {
 		dir = filepath.Join(datadir.MemberDir(dir), part)

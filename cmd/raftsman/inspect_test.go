@@ -15,9 +15,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestInspect checks the output for a data directory and for its log and store. Any other directory is an error and is
-// not changed.
+// inspect must accept a data directory as well as its log and store subdirectories. It must reject any other directory
+// without modifying it.
 func TestInspect(t *testing.T) {
+	// Create a log with one entry, and an empty store.
 	dir := t.TempDir()
 	options := wal.Options{Create: true, Salt: datadir.RandomID(), SegmentBytes: 1 << 20}
 	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "member", "log"), options)
@@ -70,7 +71,7 @@ func TestInspect(t *testing.T) {
 	}
 }
 
-// TestInspectOldDirectory: a data directory of version 1, and its parts, are refused with the way over.
+// inspect must reject a data directory in format version 1, and its subdirectories, with advice on how to migrate it.
 func TestInspectOldDirectory(t *testing.T) {
 	identity, err := hex.DecodeString(
 		"5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422")

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestClusterOverIPv6: three members that listen only on ::1 form a cluster, and each sees the writes of the others.
+// Three members that listen only on ::1 must form a cluster, in which each member sees the others' writes.
 func TestClusterOverIPv6(t *testing.T) {
 	probe, err := net.Listen("tcp", "[::1]:0")
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// The commands put, get, del and watch are for the first steps with the store. They print what etcdctl prints, and
-// leave everything else to it.
+// The commands put, get, del and watch let new users try the store without installing etcdctl. Their output matches
+// etcdctl's. For anything more advanced, users need etcdctl itself.
 
-// keyRequest is one run of such a command.
+// keyRequest holds the arguments and the client for one invocation of these commands.
 type keyRequest struct {
 	cmd     *cobra.Command
 	client  *clientv3.Client
@@ -31,7 +31,7 @@ type keyRequest struct {
 	options []clientv3.OpOption
 }
 
-// newPutCommand is `raftsman put`.
+// newPutCommand returns `raftsman put`.
 func newPutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put KEY [VALUE]",
@@ -41,14 +41,14 @@ func newPutCommand() *cobra.Command {
 	return asKeyCommand(cmd, keyRequest.put)
 }
 
-// newGetCommand is `raftsman get`.
+// newGetCommand returns `raftsman get`.
 func newGetCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "get KEY", Short: "Print a key and its value", Args: keyArguments(1)}
 	cmd.Flags().Bool("prefix", false, "print all keys that begin with KEY")
 	return asKeyCommand(cmd, keyRequest.get)
 }
 
-// newDelCommand is `raftsman del`.
+// newDelCommand returns `raftsman del`.
 func newDelCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "del KEY", Short: "Delete a key and print the number of deleted keys",
 		Args: keyArguments(1)}
@@ -56,7 +56,7 @@ func newDelCommand() *cobra.Command {
 	return asKeyCommand(cmd, keyRequest.del)
 }
 
-// newWatchCommand is `raftsman watch`.
+// newWatchCommand returns `raftsman watch`.
 func newWatchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch KEY",
@@ -67,7 +67,7 @@ func newWatchCommand() *cobra.Command {
 	return asKeyCommand(cmd, keyRequest.watch)
 }
 
-// keyArguments accepts a key, and at most this many arguments in all.
+// keyArguments returns a validator that requires a key, and accepts at most the given total number of arguments.
 func keyArguments(most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || len(args) > most {
@@ -77,8 +77,8 @@ func keyArguments(most int) cobra.PositionalArgs {
 	}
 }
 
-// asKeyCommand adds the flags of the connection to a command, and makes run its action. run's context ends after the
-// time limit of one request.
+// asKeyCommand adds the connection flags to cmd, and sets run as its action. run's context expires after
+// etcdclient.RequestTimeout.
 func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) error) *cobra.Command {
 	cmd.Long = cmd.Short + ".\n\nPut -- before an argument that begins with a dash. For more options, use etcdctl."
 
@@ -117,7 +117,7 @@ func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) erro
 	return cmd
 }
 
-// explainTimeout says why a request has had no answer.
+// explainTimeout adds the likely cause and advice to a timeout error.
 func (r keyRequest) explainTimeout(err error) error {
 	what := fmt.Sprintf("no answer from %s within %v",
 		strings.Join(r.client.Endpoints(), ","), etcdclient.RequestTimeout)
@@ -138,7 +138,7 @@ func (r keyRequest) explainTimeout(err error) error {
 		what, cmp.Or(cause, err))
 }
 
-// newKeyRequest reads the arguments of a command and, for a put without a value, standard input.
+// newKeyRequest parses the command's arguments. For a put without a value, it reads the value from standard input.
 func newKeyRequest(cmd *cobra.Command, args []string) (keyRequest, error) {
 	r := keyRequest{cmd: cmd, key: args[0]}
 	if prefix, _ := cmd.Flags().GetBool("prefix"); prefix { // put has no such flag
@@ -203,13 +203,13 @@ func (r keyRequest) del(ctx context.Context) error {
 }
 
 func (r keyRequest) watch(ctx context.Context) error {
-	// A watch waits for a connection without a word. So a read comes first, which fails within the time limit.
+	// Start with a read, which times out if no member is reachable. A watch would wait silently for a connection.
 	now, err := r.client.Get(ctx, r.key, append(r.options, clientv3.WithCountOnly())...)
 	if err != nil {
 		return err
 	}
 
-	// As in etcdctl, the watch ends if its member loses the leader. Otherwise it would look as if nothing changed.
+	// As in etcdctl, end the watch if the member loses its leader. Otherwise it would look as if nothing had changed.
 	untilSignal, stop := process.UntilSignal(clientv3.WithRequireLeader(r.cmd.Context()))
 	defer stop()
 	go r.reportOutages(untilSignal)
@@ -228,8 +228,8 @@ func (r keyRequest) watch(ctx context.Context) error {
 	return nil
 }
 
-// reportOutages prints a line whenever the client has lost all endpoints, until ctx ends. The client resumes a watch by
-// itself and reports no error, so an outage would look as if nothing changed.
+// reportOutages prints a message whenever the client loses its connections to all endpoints, until ctx is done. The
+// client resumes a watch automatically without reporting an error, so an outage would otherwise go unnoticed.
 func (r keyRequest) reportOutages(ctx context.Context) {
 	conn := r.client.ActiveConnection()
 	state := connectivity.Ready

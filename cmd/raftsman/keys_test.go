@@ -23,7 +23,7 @@ func runKeyCommand(ctx context.Context, endpoint, input string, out io.Writer, a
 
 func TestPutGetAndDel(t *testing.T) {
 	endpoint := nodetest.StartCluster(t, nil, "a").Member("a").ClientAddress()
-	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379") // no obstacle together with --endpoints
+	t.Setenv("ETCDCTL_ENDPOINTS", "other.example:2379") // ignored, because --endpoints is set
 
 	for _, step := range []struct{ command, input, want string }{
 		{"put a/1 one", "", "OK\n"},
@@ -90,7 +90,8 @@ func awaitWatcher(t *testing.T, cluster *nodetest.Cluster, member string) {
 	})
 }
 
-// startWatch watches the prefix a/ at a member until ctx ends. The output ends with the command's error.
+// startWatch runs `raftsman watch a/ --prefix` against the member until ctx is done, and returns a reader for its
+// output. When the command exits, the reader returns the command's error.
 func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, member string) *bufio.Reader {
 	t.Helper()
 	endpoint := cluster.Member(member).ClientAddress()
@@ -100,7 +101,7 @@ func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, me
 	root := newRootCommand()
 	root.SetArgs([]string{"watch", "a/", "--prefix", "--endpoints", endpoint})
 	root.SetOut(writer)
-	root.SetErr(writer) // so that events and outages appear in their order
+	root.SetErr(writer) // so that events and outage messages appear in order
 	go func() { writer.CloseWithError(root.ExecuteContext(ctx)) }()
 
 	awaitWatcher(t, cluster, member)

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/cmd/internal/process"
 )
 
-// newLocalCommand is `raftsman local`: it runs a whole cluster on loopback.
+// newLocalCommand returns `raftsman local`, which runs a whole cluster on the loopback interface.
 func newLocalCommand() *cobra.Command {
 	cfg := local.Config{}
 	cmd := &cobra.Command{
@@ -28,7 +28,7 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 plain text. Flags after -- are passed to every member.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() == 0 {
-				return nil // all of them are for the members
+				return nil // all arguments follow --, and are passed to the members
 			}
 			return noArguments(cmd, args)
 		},

@@ -1,5 +1,5 @@
-// Command raftsman is the store: a member and its tools. It links no Kubernetes client; the operator is the command
-// raftsman-operator.
+// Command raftsman runs a member of a Raftsman cluster, and provides the tools for managing clusters and backups. It
+// does not link a Kubernetes client. The operator is a separate command, raftsman-operator.
 package main
 
 import (
@@ -51,8 +51,8 @@ func commandFor(program string, args []string) (*cobra.Command, error) {
 	return root, rejectStartAsEtcd(root, args)
 }
 
-// rejectStartAsEtcd returns an error for the settings of a member without a command, as in a unit of systemd in which
-// only the program was replaced. Printing the help and exiting with 0 would look like a success there.
+// rejectStartAsEtcd returns an error if member settings are given without a subcommand. This happens if only the
+// program name is replaced in etcd's systemd unit. Printing the help and exiting with 0 would look like success there.
 func rejectStartAsEtcd(root *cobra.Command, args []string) error {
 	if cmd, _, err := root.Find(args); err != nil || cmd.HasParent() {
 		return nil
@@ -75,7 +75,7 @@ func newRootCommand() *cobra.Command {
 	})
 }
 
-// withSubcommands completes a root command.
+// withSubcommands adds all subcommands and the shared settings to root.
 func withSubcommands(root *cobra.Command) *cobra.Command {
 	root.SilenceUsage = true
 	root.SilenceErrors = true
@@ -110,10 +110,10 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 	return root
 }
 
-// limitGarbage makes the garbage collector of a command respect the memory limit of its container. A command also works
-// if the limit is unknown.
+// applyMemoryLimit makes the garbage collector respect the container's memory limit. If the limit cannot be read, the
+// command runs without one.
 func limitGarbage(cmd *cobra.Command, _ []string) {
-	// A member sets the limit itself, and would take an existing one for GOMEMLIMIT.
+	// A member sets the limit itself, and would mistake a limit set here for the user's GOMEMLIMIT.
 	if isMember := cmd.Name() == "node" || !cmd.HasParent(); isMember {
 		return
 	}
@@ -123,7 +123,7 @@ func limitGarbage(cmd *cobra.Command, _ []string) {
 	}
 }
 
-// noArguments rejects arguments of commands that accept only flags.
+// noArguments is the argument validator for commands that accept only flags.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 && cmd.HasSubCommands() {
 		return help.Unknown(cmd, args[0])
@@ -135,8 +135,8 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// untilInterrupted is process.UntilSignal for a command that must clean up, whatever ends it. If the reader of its
-// output goes away, the command goes on without output.
+// untilInterrupted is like process.UntilSignal, for commands that must clean up however they are stopped. It also
+// handles SIGQUIT and SIGABRT, and ignores SIGPIPE so that the command continues if its output pipe is closed.
 func untilInterrupted(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	signal.Ignore(syscall.SIGPIPE)
 	return process.UntilSignal(cmd.Context(), syscall.SIGQUIT, syscall.SIGABRT)

@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/cmd/internal/help"
 )
 
-// TestMain keeps the settings of an etcd on this machine from the members that the tests run.
+// TestMain clears the ETCD_* variables and RAFTSMAN_ENDPOINTS, so that this machine's settings do not affect the tests.
 func TestMain(m *testing.M) {
 	if isEtcd(os.Args[0]) { // see etcdProcess
 		main()
@@ -38,6 +38,7 @@ func execute(ctx context.Context, line string) (string, error) {
 	return out.String(), err
 }
 
+// wantError runs a command line, and checks that it fails with an error that contains all the given parts.
 func wantError(t *testing.T, line string, parts ...string) {
 	t.Helper()
 	_, err := execute(t.Context(), line)
@@ -48,7 +49,7 @@ func wantError(t *testing.T, line string, parts ...string) {
 	}
 }
 
-// TestEveryCommand: the help fits, and an unknown subcommand fails.
+// Every command's help must fit into help.Width, and every command with subcommands must reject an unknown one.
 func TestEveryCommand(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
 		path := cmd.CommandPath()
@@ -70,6 +71,7 @@ func TestEveryCommand(t *testing.T) {
 	}
 }
 
+// Errors for common mistakes must suggest the right command or flag.
 func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman snapshot save x", "`etcdctl snapshot save`")
 	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
@@ -86,7 +88,7 @@ func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman node --client-cert-auth --peer-client-cert-auth",
 		"needs --trusted-ca-file", "needs --peer-trusted-ca-file")
 
-	// These pass the checks of the flags, and fail only at the missing file.
+	// These flags pass validation, so the command fails only when it opens the missing file.
 	wantError(t, "raftsman node --name=a --data-dir="+t.TempDir()+" --log-level=warn --peer-client-cert-auth=false "+
 		"--client-cert-auth --cert-file=c --key-file=k --trusted-ca-file=a", "no such file")
 }
@@ -100,9 +102,10 @@ func TestInvalidVariablesAreNamed(t *testing.T) {
 	wantError(t, "raftsman node", "RAFTSMAN_ELECTION_TIMEOUT", "RAFTSMAN_INSECURE")
 }
 
-// TestStartAsUnit starts a member as systemd does: with variables, and with a socket for READY=1. It has no quorum.
+// TestStartAsUnit starts a member the way systemd does, with variables and a notification socket. The member must send
+// READY=1 even though it has no quorum.
 func TestStartAsUnit(t *testing.T) {
-	t.Chdir(t.TempDir()) // the path of a socket must be short
+	t.Chdir(t.TempDir()) // socket paths have a length limit
 	socket, err := net.ListenPacket("unixgram", "notify")
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +127,7 @@ func TestStartAsUnit(t *testing.T) {
 	go func() {
 		_, err := execute(ctx, "raftsman node --name=a --log-level=error")
 		done <- err
-		_ = socket.Close() // ends the wait for the message
+		_ = socket.Close() // unblocks ReadFrom if no message was sent
 	}()
 
 	message := make([]byte, 64)
@@ -138,7 +141,7 @@ func TestStartAsUnit(t *testing.T) {
 	}
 }
 
-// TestDefaultEndpointsHaveNoScheme: with http:// a command would ignore --cacert and --cert.
+// Default endpoints must have no scheme, because http:// would make the command ignore --cacert and --cert.
 func TestDefaultEndpointsHaveNoScheme(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
 		if f := cmd.Flags().Lookup("endpoints"); f != nil && strings.Contains(f.Value.String(), "://") {

@@ -20,10 +20,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// cutOverWord is the line of input that requests the cut-over.
+// `raftsman migrate` performs a live migration. It copies a running source cluster into the first member of a new
+// cluster, and keeps replicating changes until the cut-over. The cut-over freezes the source, so that the source
+// rejects all writes, and then copies the remaining changes.
+
+// cutOverWord is the input line with which the user requests the cut-over.
 const cutOverWord = "cut over"
 
-// migrateOptions are the flags of `raftsman migrate`.
+// migrateOptions holds the flags of `raftsman migrate`.
 type migrateOptions struct {
 	source clientFlags
 	target targetFlags
@@ -32,7 +36,7 @@ type migrateOptions struct {
 	acceptAuthBypass bool
 }
 
-// newMigrateCommand is `raftsman migrate`.
+// newMigrateCommand returns `raftsman migrate`.
 func newMigrateCommand() *cobra.Command {
 	var o migrateOptions
 	cmd := &cobra.Command{
@@ -66,8 +70,8 @@ stays frozen until you run the command again.`,
 }
 
 func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
-	// endpointsVariable is not applied: it may point to the new cluster, and the cut-over freezes the source. The
-	// default endpoint is not safe either, because the user may expect the variable to apply.
+	// Do not apply endpointsVariable, because it may point to the new cluster, which the cut-over would then freeze.
+	// Falling back to the default endpoint is not safe either, because the user may expect the variable to apply.
 	for _, variable := range []string{endpointsVariable, etcdctlEndpointsVariable} {
 		if os.Getenv(variable) != "" && !cmd.Flags().Changed("endpoints") {
 			return result, fmt.Errorf("%s is set, but this command does not read it: "+
@@ -97,7 +101,8 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		}()
 	}
 
-	o.target.Cluster = raft.ClusterID(datadir.RandomID()) // by it the guard recognizes a finished copy
+	// Choose the cluster ID in advance, so that the guard process can recognize a completed copy by it.
+	o.target.Cluster = raft.ClusterID(datadir.RandomID())
 	guard := guard{order: guardOrder{Source: source, Target: o.target.Target}, report: report}
 	printer := migrationPrinter{report: report, requested: requested.Load}
 	result.Revision, err = migrate.Run(ctx, migrate.Config{
@@ -113,7 +118,7 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		Progress:         report,
 		AcceptAuthBypass: o.acceptAuthBypass,
 	})
-	guard.dismiss() // not deferred, because it is needed after a panic
+	guard.dismiss() // not deferred, because the guard must stay alive if Run panics
 
 	if errors.Is(err, datadir.ErrForeign) {
 		return result, fmt.Errorf("%w; if an earlier migration has filled this directory and the source is still "+
@@ -129,7 +134,7 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	return result, nil
 }
 
-// awaitCutOver reports whether the user has requested the cut-over before the input has ended.
+// awaitCutOver reads lines from in until the user requests the cut-over. It returns false if the input ends first.
 func awaitCutOver(in io.Reader, report *progress.Reporter) bool {
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		if strings.TrimSpace(lines.Text()) == cutOverWord {
@@ -140,11 +145,11 @@ func awaitCutOver(in io.Reader, report *progress.Reporter) bool {
 	return false
 }
 
-// migrationPrinter prints the state of a migration when it changes, and every five seconds. While the migration copies
-// and compares without a problem, its meters show the state instead.
+// migrationPrinter prints the migration's state whenever the phase changes, and every five seconds. During the copy and
+// compare phases it prints only problems, because those phases have their own progress meters.
 type migrationPrinter struct {
 	report    *progress.Reporter
-	requested func() bool // the cut-over
+	requested func() bool // reports whether the cut-over has been requested
 	last      admin.Migration
 	printed   time.Time
 }

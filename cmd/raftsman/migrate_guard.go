@@ -22,36 +22,40 @@ import (
 )
 
 const (
-	// guardCommand is the hidden command that a guard runs.
+	// guardCommand is the hidden subcommand that the guard process runs.
 	guardCommand = "guard-migration"
-	// guardTimeout is how long a guard waits for the source. Meanwhile the migration cannot be run again.
+	// guardTimeout limits how long the guard tries to unfreeze the source. The migration cannot be rerun in the
+	// meantime.
 	guardTimeout = time.Minute
 )
 
-// guard is a second process that unfreezes the source if the migration cannot: after SIGKILL, a crash, or a lack of
-// memory. It waits for the end of a pipe, which the kernel closes however the migration's process ends.
+// guard manages a watchdog process for the cut-over of `raftsman migrate`. The cut-over freezes the source cluster with
+// an alarm. If the migration then dies from SIGKILL, a crash or a lack of memory, the source would reject writes
+// indefinitely, so the guard process unfreezes it. The guard detects the migration's death by reading from a pipe,
+// which the kernel closes however the migration exits.
 type guard struct {
 	order  guardOrder
 	report *progress.Reporter
 
 	started bool
-	process *exec.Cmd // nil unless it runs; it keeps the pipe open
+	process *exec.Cmd // nil unless the guard was started; holds the pipe open
 }
 
-// guardOrder is what a guard reads from its pipe. Arguments would show the credentials to other users.
+// guardConfig is sent to the guard over the pipe. Command-line arguments would expose the credentials to other users.
 type guardOrder struct {
 	Source etcdclient.Config
 	Target newcluster.Target
 }
 
-// start starts the guard, unless that was tried before, and says what to do if both processes die.
+// start starts the guard process, and tells the user what to do if both processes die. Only the first call has an
+// effect.
 func (g *guard) start() {
 	if g.started {
 		return
 	}
 	g.started = true
 
-	// Ctrl-Z, or output in the background, would suspend the process while the source is frozen.
+	// Ctrl-Z, or terminal output from a background job, would suspend this process while the source is frozen.
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTOU)
 
 	const remedy = "the source may stay frozen: in that case, run the command again with the same directory"
@@ -72,7 +76,7 @@ func (g *guard) startProcess() error {
 
 	process := exec.Command(program, guardCommand)
 	process.Stderr = os.Stderr
-	process.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no signal for the terminal or the group reaches it
+	process.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from terminal and process group signals
 	pipe, err := process.StdinPipe()
 	if err != nil {
 		return err
@@ -85,11 +89,11 @@ func (g *guard) startProcess() error {
 	return json.NewEncoder(pipe).Encode(g.order)
 }
 
-// dismiss ends the guard, which then does nothing.
+// dismiss kills the guard process, so that it does not unfreeze the source.
 func (g *guard) dismiss() {
 	if g.process != nil {
-		_ = g.process.Process.Kill() // it may have ended by itself
-		_ = g.process.Wait()         // reports the signal
+		_ = g.process.Process.Kill() // fails if the guard has already exited
+		_ = g.process.Wait()         // the error only reports the kill signal
 	}
 }
 
@@ -118,7 +122,7 @@ func newGuardCommand() *cobra.Command {
 	}
 }
 
-// release unfreezes the source, and returns what a person must do next.
+// release unfreezes the source unless the copy was completed, and returns instructions for the user.
 func (o guardOrder) release(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()

@@ -11,7 +11,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// newNewClusterCommand is `raftsman new-cluster`: it separates a copy of a member from the original cluster.
+// newNewClusterCommand returns `raftsman new-cluster`, which turns a stopped member's data directory into a new,
+// independent single-member cluster.
 func newNewClusterCommand() *cobra.Command {
 	var s newcluster.Survivor
 	var member idFlag[raft.MemberID]

@@ -29,12 +29,13 @@ import (
 	"raftsman.dev/node/store/compactor"
 )
 
-// managedRetention is the history that members under the operator keep if their RaftCluster does not set it. Without a
-// limit the history fills the volume, and writes are rejected. The members apply this default, not the operator: a
-// default in the Pod template would replace all Pods.
+// managedRetention is the default history retention for members that the operator manages. Without a limit, the history
+// would fill the volume until writes are rejected. The member applies this default rather than the operator, because
+// adding it to the Pod template would replace all Pods.
 const managedRetention = "1h"
 
-// nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
+// nodeOptions holds the flags of `raftsman node`. Most flags are bound directly to cfg. The other fields hold raw
+// values that parse converts.
 type nodeOptions struct {
 	cfg            node.Config
 	env            environment
@@ -43,7 +44,7 @@ type nodeOptions struct {
 	initialState   string
 	advertise      string
 	level          string
-	mode           string // of the automatic compaction
+	mode           string // --auto-compaction-mode
 	retention      string
 	abandoned      []string
 
@@ -55,7 +56,7 @@ type nodeOptions struct {
 	peerCertAuth bool
 }
 
-// newNodeCommand is `raftsman node`: it runs one member.
+// newNodeCommand returns `raftsman node`, which runs one member.
 func newNodeCommand() *cobra.Command {
 	cmd := newNodeOptions(os.Args[0]).command()
 	addEtcdFlag(cmd.Flags(), "version", "run `raftsman version`", never)
@@ -70,7 +71,7 @@ func newNodeOptions(program string) *nodeOptions {
 	}}
 }
 
-// command returns the command whose flags set o.
+// command returns a new command whose flags are bound to o.
 func (o *nodeOptions) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
@@ -83,7 +84,7 @@ command line for every restart. If a member has no data and the cluster already 
 waits and logs the command that adds it. With --managed, the operator handles these steps.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			err := o.run(cmd) // it may replace o.env
+			err := o.run(cmd) // run may replace o.env, so call it before reading o.env
 			return o.env.explain(err)
 		},
 	}
@@ -104,7 +105,7 @@ not need it. Otherwise, the member fails to start.`
 	help.AddFlags(cmd, "Backup and Recovery", o.registerDataSafety)
 	registerEtcdFlags(cmd)
 	if o.cfg.AsEtcd {
-		// Many Patroni playbooks still set this. Since 3.6, etcd ignores the variable and the key in a file.
+		// Many Patroni playbooks still set enable-v2. Since 3.6, etcd ignores it as a variable and as a file key.
 		cmd.Flags().Lookup("enable-v2").Value = &etcdValue{harmless: always}
 	}
 	return cmd
@@ -288,9 +289,9 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 			"and backups record these clusters as replaced")
 }
 
-// run parses the flags and runs the member until it fails or the process receives a signal to stop.
+// run parses the flags, and runs the member until it fails or the process receives a shutdown signal.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
-	socketMode := keepPrivate() // as in etcd, the inherited umask decides who may connect to a Unix socket
+	socketMode := keepPrivate() // as in etcd, the inherited umask controls access to Unix sockets
 	ignoreHangupWithoutTerminal()
 
 	cfg, err := o.parse(cmd)
@@ -319,7 +320,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	}
 	cfg.Sizes = config.SizesWithin(memory)
 
-	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
+	// gRPC and its JSON gateway log client errors as server errors, in their own format. Demote them to debug level.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
 
 	ctx, stop := process.UntilSignal(cmd.Context())
@@ -327,8 +328,9 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	return node.Run(ctx, cfg)
 }
 
-// ignoreHangupWithoutTerminal keeps a service running after SIGHUP. Hooks that renew certificates or rotate logs send
-// it to request a reload, which a member does by itself. With a terminal, SIGHUP means that the user has closed it.
+// ignoreHangupWithoutTerminal ignores SIGHUP if the member runs as a service. Certificate renewal and log rotation
+// hooks send SIGHUP to request a reload, which a member does automatically. If there is a terminal, SIGHUP means that
+// the user has closed it, and still stops the member.
 func ignoreHangupWithoutTerminal() {
 	terminal, err := os.Open("/dev/tty")
 	if err != nil {
@@ -338,21 +340,21 @@ func ignoreHangupWithoutTerminal() {
 	_ = terminal.Close() // nothing was written
 }
 
-// runsInContainer reports whether this process is the first of a container, or runs under Docker's --init.
+// runsInContainer reports whether this process is PID 1 of a container, or runs under Docker's --init.
 func runsInContainer() bool {
 	_, err := os.Stat("/sbin/docker-init")
 	return os.Getpid() == 1 || err == nil
 }
 
-// notifySystemd reports the start to systemd, if NOTIFY_SOCKET is set. Unlike etcd, a member does not wait for a quorum
-// first: `systemctl start` of the first member would hang until the others run.
+// notifySystemd sends READY=1 to systemd if NOTIFY_SOCKET is set. Unlike etcd, a member does not wait for a quorum
+// first, because `systemctl start` on the first member would then hang until the others are running.
 func notifySystemd(log logr.Logger) {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		log.Error(err, "cannot report the start to systemd: check NOTIFY_SOCKET")
 	}
 }
 
-// parse returns the member's configuration, completed by the variables and by the flags that need parsing.
+// parse builds the member's configuration from the flags, the environment variables and the configuration file.
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cmd, err := o.applySettings(cmd)
 	if err := errors.Join(err, rejectEtcdFlags(cmd, nil)); err != nil {
@@ -412,15 +414,17 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	return cfg, err
 }
 
-// defaultDataDir returns the default of --data-dir. It returns an error if the other program name would find data with
-// the same settings, and this one none. The member would serve an empty store without users to the same clients.
+// defaultDataDir returns the default for --data-dir, which is NAME.raftsman, or NAME.etcd if the program runs under the
+// name etcd. It returns an error if that directory has no data but the other one exists. Otherwise the member would
+// serve an empty store, without authentication, to the existing clients.
 func defaultDataDir(cfg node.Config) (string, error) {
 	own, other := cfg.Name+".raftsman", cfg.Name+".etcd"
 	if cfg.AsEtcd {
 		own, other = other, own
 	}
 
-	// Only the directories themselves are checked: they may belong to another user, or be links to volumes.
+	// Check only that the other directory exists, without reading it. It may belong to another user, or be a link to a
+	// volume.
 	exists := func(path string) bool {
 		_, err := os.Lstat(path)
 		return err == nil
@@ -432,8 +436,8 @@ func defaultDataDir(cfg node.Config) (string, error) {
 	return own, nil
 }
 
-// applyInitialState keeps an empty member with --initial-cluster-state=existing out of a bootstrap. Otherwise members
-// that all have the wrong --data-dir would serve an empty cluster in place of the existing cluster.
+// applyInitialState prevents an empty member with --initial-cluster-state=existing from bootstrapping a cluster.
+// Otherwise, if all members had the wrong --data-dir, they would form an empty cluster in place of the existing one.
 func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
 	if o.initialState != "new" && o.initialState != "existing" {
 		return fmt.Errorf("--initial-cluster-state is %q: it must be new or existing", o.initialState)
@@ -443,8 +447,8 @@ func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
 	return nil
 }
 
-// listedMembers returns --initial-cluster. `etcdctl member add` prints the other unstarted members without a name, and
-// such an entry is of no use to a member that joins.
+// listedMembers returns --initial-cluster. For a joining member, it drops entries without a name. `etcdctl member add`
+// prints such entries for other members that have not started yet, and the joining member does not need them.
 func (o *nodeOptions) listedMembers() string {
 	entries := config.SplitList(o.initialCluster)
 	if o.initialState == "existing" {
@@ -453,8 +457,8 @@ func (o *nodeOptions) listedMembers() string {
 	return strings.Join(entries, ",")
 }
 
-// checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. As
-// in etcd, the CA files alone decide whether a port requires certificates.
+// checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. As in
+// etcd, only the CA files determine whether a port requires client certificates.
 func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 	check := func(flag string, required bool, port certs.Port) error {
 		hasCA := o.cfg.TLS().Files(port).CA != ""
@@ -477,7 +481,7 @@ func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 	)
 }
 
-// applyURLs sets the addresses of all ports. It reports all URLs that contradict the certificates at once.
+// applyURLs sets the addresses of all ports. The error lists every URL whose scheme conflicts with the TLS settings.
 func (o *nodeOptions) applyURLs(cfg *node.Config) error {
 	if err := cfg.TLS().Validate(); err != nil {
 		return err
@@ -494,7 +498,7 @@ func (o *nodeOptions) applyURLs(cfg *node.Config) error {
 	return errors.Join(errs...)
 }
 
-// debugLines writes lines of text to the log at level debug.
+// debugLines is an io.Writer that logs each line at debug level.
 type debugLines struct{ log logr.Logger }
 
 // Write logs one line. It never fails.

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// TestDataIsPrivate checks that only the member's own user can read the files in a data directory that others can read.
+// Even in a world-readable data directory, the member's files must be accessible only to its own user.
 func TestDataIsPrivate(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	if err := errors.Join(os.Mkdir(data, 0o755), os.Chmod(data, 0o755)); err != nil {
@@ -38,8 +38,8 @@ func TestDataIsPrivate(t *testing.T) {
 	}
 }
 
-// counted reports whether a start has progressed until its incarnation counter is durable. The log and the store are open
-// then.
+// hasOpenedData reports whether a starting member has opened its log and store. The member then persists its new
+// incarnation number, so its identity file differs from before, the file's content before the start.
 func counted(dir string, before []byte) bool {
 	_, err := os.Stat(filepath.Join(dir, "member", "home"))
 	now, _ := os.ReadFile(filepath.Join(dir, "member", "identity"))
@@ -82,7 +82,7 @@ func runNode(t *testing.T, dir string) {
 	}
 }
 
-// TestRefusedFlags checks that errors name the invalid flag or argument.
+// The error must identify the invalid flag or argument.
 func TestRefusedFlags(t *testing.T) {
 	for args, says := range map[string]string{
 		"extra": `accepts only flags, but got the argument "extra"`,

@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// restoreOptions are the flags of `raftsman restore`.
+// restoreOptions holds the flags of `raftsman restore`.
 type restoreOptions struct {
 	repository repositoryFlags
 	target     targetFlags
@@ -24,7 +24,7 @@ type restoreOptions struct {
 	time       string
 }
 
-// newRestoreCommand is `raftsman restore`.
+// newRestoreCommand returns `raftsman restore`.
 func newRestoreCommand() *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
@@ -86,7 +86,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 	o.request.Target = o.target.Target
 	o.request.Target.Cluster = o.cluster.id
-	if o.target.Closed { // the operator runs the command again if the spec has changed
+	if o.target.Closed { // --managed: the operator reruns the restore if the spec has changed
 		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
 		}

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestRestoreOrEmpty: only a location that can be listed and that no cluster has written to gives an empty cluster.
+// --or-empty must create an empty cluster only if the location can be listed and no cluster has ever written to it.
 func TestRestoreOrEmpty(t *testing.T) {
 	unused, damaged := t.TempDir(), t.TempDir()
 	manifest := filepath.Join(damaged, "00000000000000ab", "backups", "first.json")

@@ -12,14 +12,14 @@ import (
 	"raftsman.dev/cmd/internal/revert"
 )
 
-// revertOptions are the flags of `raftsman revert`.
+// revertOptions holds the flags of `raftsman revert`.
 type revertOptions struct {
 	client clientFlags
 	from   clientFlags
 	revert revert.Options
 }
 
-// newRevertCommand is `raftsman revert`.
+// newRevertCommand returns `raftsman revert`.
 func newRevertCommand() *cobra.Command {
 	var o revertOptions
 	cmd := &cobra.Command{

@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// TestRevertOnEtcd runs the shared revert test cases against a real etcd.
 func TestRevertOnEtcd(t *testing.T) {
 	url := "http://" + nodetest.FreeAddress(t)
 	programs.Start(t, "etcd",
@@ -28,16 +29,17 @@ func TestRevertOnEtcd(t *testing.T) {
 	client, err := etcdclient.Config{}.Dial(url)
 	nodetest.NoError(t, err)
 	defer client.Close()
-	nodetest.Expect(t, nil)(client.Put(nodetest.Context(t), "k", "v")) // waits for etcd
+	nodetest.Expect(t, nil)(client.Put(nodetest.Context(t), "k", "v")) // waits until etcd is serving
 
 	runRevertCases(t, client.ActiveConnection())
 }
 
-// envMeasured has the command line that a child process of TestRevertOfManyKeys runs.
+// envMeasured is the environment variable that passes a command line to a child process of TestRevertOfManyKeys.
 const envMeasured = "RAFTSMAN_TEST_MEASURED"
 
-// TestRevertOfManyKeys: 100,000 keys take at most a minute and 100 MiB. The large values at their end alone exceed
-// that memory, and would fit into one page by their number.
+// Reverting 100,000 keys must take at most a minute and 100 MiB. The keys are followed by 120 values of 1 MiB each,
+// which would exceed the memory limit if pages were limited only by their number of keys. Each command runs in a child
+// process, so that its peak memory can be measured.
 func TestRevertOfManyKeys(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	if line := os.Getenv(envMeasured); line != "" {
@@ -66,7 +68,7 @@ func TestRevertOfManyKeys(t *testing.T) {
 	}
 }
 
-// runMeasured runs a command, which execute limits to a minute, and checks the peak memory of this process.
+// runMeasured runs a command line, and checks this process's peak memory. execute enforces the one-minute limit.
 func runMeasured(t *testing.T, line string) {
 	began := time.Now()
 	out, err := execute(t.Context(), line)

@@ -7,8 +7,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// deleteOneByOne deletes the keys that fill has written, and returns the first and the last revision of that. It calls
-// after, if not nil, after each deletion.
+// This file has the cases from revertCases (see revert_test.go) for how `raftsman revert` lists changes. A series of
+// single-key deletions, called a run, is listed as one line. requireRevert runs the command, and checks its exit code
+// and output. Values are "secret" because requireRevert also checks that no value is printed.
+
+// deleteOneByOne deletes n keys written by fill, one per revision, and returns the first and the last revision. If
+// after is not nil, it is called after each deletion.
 func (s revertStore) deleteOneByOne(prefix string, n int, after func(i int)) (first, last int64) {
 	for i := range n {
 		last = s.write(nodetest.OpDelete(fmt.Sprintf("%s%06d", prefix, i), ""))
@@ -28,8 +32,9 @@ func (s revertStore) putRepeatedly(key string, n int) {
 	}
 }
 
-// revertListOfRuns: a run of single deletions is one line, also with other writes in it.
+// revertListOfRuns checks that a run of deletions is listed as one line, even if other writes occur during the run.
 func revertListOfRuns(s revertStore) {
+	// An uninterrupted run is listed with the revision that undoes it.
 	s.fill("p/", 40, "secret")
 	want := s.contents()
 	first, last := s.deleteOneByOne("p/", 40, nil)
@@ -39,6 +44,7 @@ func revertListOfRuns(s revertStore) {
 	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", first-1), 0)
 	s.requireContents(want)
 
+	// A run with other writes in between is still one line, and stays listed after it drops out of the latest changes.
 	first, last = s.deleteOneByOne("p/", 40, func(i int) {
 		s.putRepeatedly("outside", 15)
 		if i%10 == 0 {
@@ -50,13 +56,15 @@ func revertListOfRuns(s revertStore) {
 	s.putRepeatedly("p/busy", 12)
 	s.requireRevert("--prefix p/", 0, "before them:\n"+line)
 
+	// A run may be arbitrarily long.
 	s.fill("long/", 2000, "secret")
 	first, last = s.deleteOneByOne("long/", 2000, nil)
 	s.requireRevert("--prefix long/", 0, fmt.Sprintf("revisions %d to %d deleted 2000 keys", first, last))
 }
 
-// revertListWithoutRuns: deletions that have nothing to do with each other keep their own lines.
+// revertListWithoutRuns checks that unrelated deletions are listed separately.
 func revertListWithoutRuns(s revertStore) {
+	// An earlier deletion is not part of a run if too many revisions or other changes lie in between.
 	for prefix, separate := range map[string]func(){
 		"far/":  func() { s.putRepeatedly("outside", 1000) },
 		"busy/": func() { s.putRepeatedly("busy/counter", 11) },
@@ -71,10 +79,12 @@ func revertListWithoutRuns(s revertStore) {
 			fmt.Sprintf("revisions %d to %d deleted 10 keys", first, last))
 	}
 
+	// Nine deletions are too few for a run.
 	s.fill("few/", 9, "secret")
 	first, _ := s.deleteOneByOne("few/", 9, nil)
 	s.requireRevert("--prefix few/", 0, fmt.Sprintf("revision %d deleted 1 key", first))
 
+	// A lock that is repeatedly acquired and released is not a run.
 	for range 50 {
 		s.write(nodetest.OpPut("lock/a", ""))
 		s.write(nodetest.OpDelete("lock/a", ""))

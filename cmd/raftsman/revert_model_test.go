@@ -18,27 +18,32 @@ import (
 
 var errKilled = errors.New("killed")
 
-// revertModel predicts the result of a revert from maps. A request is atomic, so writes between the requests of the
-// command cover all that concurrent writers can do, and a seed repeats them.
+// revertModel is a randomized test of `raftsman revert` that predicts the result with in-memory maps. It creates a
+// random history, and runs the command while injecting concurrent writes, timeouts and kills. Each request is atomic,
+// so writing between the command's requests covers everything that concurrent clients can do, and is reproducible from
+// the seed.
 type revertModel struct {
 	revertStore
 	random      *rand.Rand
 	lease       int64
 	prefix      string
-	keys        []string // also the neighbours of the prefix
+	keys        []string // includes keys just outside the prefix
 	deletedOnly bool
 
-	// written is the state after the test's own writes, as if there were no revert. old and base are copies of it.
+	// written is the state that results from the test's own writes, as if there were no revert. old is a copy of it at
+	// the revision to revert to, and base is a copy from when the command made its plan.
 	written, old, base map[string]keyContent
-	// touched has the keys that the test has written since base. reached has the keys that got their old content.
+	// touched is the set of keys that the test has written since base. reached is the set of keys that have had their
+	// old content at some point since base.
 	touched, reached map[string]bool
 
 	out       strings.Builder
-	steps     int          // requests of this run
-	killAfter int          // steps
-	delayed   func() error // a transaction that has timed out, and may still be executed
+	steps     int          // the number of requests in the current run
+	killAfter int          // the request at which the current run is killed
+	delayed   func() error // executes a transaction that timed out but may still be applied
 }
 
+// revertRandomHistories runs the model once for each seed.
 func revertRandomHistories(s revertStore) {
 	lease, err := pb.NewLeaseClient(s.conn).LeaseGrant(s.Context(), &pb.LeaseGrantRequest{TTL: 3600})
 	nodetest.NoError(s, err)
@@ -61,7 +66,7 @@ func revertRandomHistories(s revertStore) {
 
 func (m *revertModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
 
-// makeHistory returns the flags that return to the middle of a random history.
+// makeHistory writes a random history, and returns the flags that revert to a revision in the middle of it.
 func (m *revertModel) makeHistory() (flags string) {
 	m.deleteAll()
 	m.deletedOnly = m.oneIn(4)
@@ -82,6 +87,7 @@ func (m *revertModel) makeHistory() (flags string) {
 	return fmt.Sprintf("-y --prefix %s --to-revision %d --deleted-only=%v", m.prefix, revision, m.deletedOnly)
 }
 
+// writeRandomKeys puts or deletes up to most random keys in one transaction, and records the writes in the model.
 func (m *revertModel) writeRandomKeys(most int) (revision int64) {
 	var ops []*pb.RequestOp
 	count := 1 + m.random.IntN(min(most, len(m.keys)))
@@ -91,7 +97,8 @@ func (m *revertModel) writeRandomKeys(most int) (revision int64) {
 		content := keyContent{exists: true, value: strings.Repeat("v", m.random.IntN(4))}
 		op := nodetest.OpPut(key, content.value)
 
-		// A key that was missing in the plan and is missing again counts as unchanged, as the guide says.
+		// Do not delete a key that was missing in base. As documented, revert cannot detect that such a key was created
+		// and deleted again.
 		mayDelete := m.base == nil || m.base[key].exists
 		switch {
 		case mayDelete && m.oneIn(3):
@@ -109,7 +116,8 @@ func (m *revertModel) writeRandomKeys(most int) (revision int64) {
 	return m.write(ops...)
 }
 
-// revertUntilDone runs the command again as its output says, until it is not killed. It returns the last exit code.
+// revertUntilDone runs the command until a run finishes without being killed, and returns that run's exit code. After a
+// kill, it resumes with the --keep-after flag that the command printed, if any.
 func (m *revertModel) revertUntilDone(flags string) int {
 	resume := ""
 	for run := 1; ; run++ {
@@ -133,7 +141,7 @@ func (m *revertModel) revertUntilDone(flags string) int {
 	}
 }
 
-// step surrounds a request of the command with other writes and with faults.
+// step intercepts one request from the command. It may write other keys first, and may inject a fault.
 func (m *revertModel) step(request any, send func() error) error {
 	m.steps++
 	txn, writes := request.(*pb.TxnRequest)
@@ -144,7 +152,7 @@ func (m *revertModel) step(request any, send func() error) error {
 		send = m.recordingWrites(txn, send)
 	}
 
-	isPlanned := m.steps > 1 // the first request chooses the base
+	isPlanned := m.steps > 1 // the first request determines the base revision
 	if isPlanned && (m.oneIn(12) || (writes && m.oneIn(3))) {
 		m.writeRandomKeys(2)
 	}
@@ -163,6 +171,7 @@ func (m *revertModel) step(request any, send func() error) error {
 		return send()
 	}
 
+	// The failed request is either executed anyway, or, if it is a write, may be executed later.
 	if m.oneIn(2) {
 		nodetest.NoError(m, send())
 	} else if writes {
@@ -174,7 +183,8 @@ func (m *revertModel) step(request any, send func() error) error {
 	return fault
 }
 
-// recordingWrites checks that a transaction has only planned keys. The result also records whether send writes them.
+// recordingWrites checks that txn writes only planned keys. It returns a wrapper around send that marks those keys as
+// reached if the transaction takes effect.
 func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) func() error {
 	var keys []string
 	for _, op := range txn.Success {
@@ -186,6 +196,7 @@ func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) fun
 	}
 
 	return func() error {
+		// An empty write returns the current revision.
 		before := m.write()
 		err := send()
 		if m.write() > before {
@@ -197,17 +208,19 @@ func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) fun
 	}
 }
 
-// differs reports whether the command must either revert a key or name it.
+// differs reports whether the command must either revert the key or report it as skipped.
 func (m *revertModel) differs(key string) bool {
 	excluded := m.deletedOnly && m.base[key].exists
 	return strings.HasPrefix(key, m.prefix) && m.old[key] != m.base[key] && !excluded
 }
 
+// planned reports whether the command's plan must include a write to the key.
 func (m *revertModel) planned(key string) bool {
 	return m.differs(key) && m.old[key].lease == 0 && m.base[key].lease == 0
 }
 
-// check requires that each write after the plan has survived, and that each differing key was reverted or named.
+// check verifies that every write made after the plan has survived, and that every key that differs was either reverted
+// or reported as skipped.
 func (m *revertModel) check(code int) {
 	want := maps.Clone(m.written)
 	wantCode := 0

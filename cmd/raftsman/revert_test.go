@@ -27,7 +27,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// revertCases run on Raftsman and on etcd. They share a store, which is emptied before each case.
+// revertCases are run against both Raftsman and etcd. They share one cluster, which is emptied before each case.
 var revertCases = []struct {
 	name string
 	run  func(revertStore)
@@ -62,11 +62,12 @@ func runRevertCases(t *testing.T, conn *grpc.ClientConn) {
 	}
 }
 
-// revertStore is a cluster in a test of revert.
+// revertStore is the test fixture for the revert command. It provides helpers that read and write a cluster, and also
+// acts as the command's gRPC connection and standard input, so that tests can intercept both.
 type revertStore struct {
 	*testing.T
 	conn *grpc.ClientConn
-	// intercept, if not nil, gets the unary requests of the command. send executes the request.
+	// intercept, if not nil, is called for each of the command's unary requests. Calling send executes the request.
 	intercept func(request any, send func() error) error
 	// input is the standard input of the command.
 	input string
@@ -91,7 +92,7 @@ func (s revertStore) NewStream(
 	return s.conn.NewStream(ctx, desc, method, options...)
 }
 
-// Read is the standard input of the command.
+// Read implements the command's standard input.
 func (s revertStore) Read(p []byte) (int, error) {
 	if s.beforeAnswer != nil {
 		s.beforeAnswer()
@@ -113,7 +114,8 @@ func (s revertStore) revert(out *strings.Builder, flags string) int {
 	return output.Finish(out, "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
 }
 
-// requireRevert runs the command, and checks its exit code and parts of its output.
+// requireRevert runs the command, and checks its exit code and that its output contains all the parts. It also checks
+// that the output contains no terminal escape sequence and no value. Tests use "secret" as the value for that purpose.
 func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 	s.Helper()
 	var out strings.Builder
@@ -131,7 +133,8 @@ func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 	}
 }
 
-// write executes a transaction, and returns the revision after it.
+// write executes the operations in one transaction, and returns the resulting revision. Without operations, it returns
+// the current revision.
 func (s revertStore) write(ops ...*pb.RequestOp) int64 {
 	s.Helper()
 	r, err := pb.NewKVClient(s.conn).Txn(s.Context(), &pb.TxnRequest{Success: ops})
@@ -139,7 +142,7 @@ func (s revertStore) write(ops ...*pb.RequestOp) int64 {
 	return r.Header.Revision
 }
 
-// fill writes n keys below a prefix, and returns the revision after them.
+// fill writes n numbered keys under the prefix, and returns the resulting revision.
 func (s revertStore) fill(prefix string, n int, value string) (revision int64) {
 	s.Helper()
 	step := min(128, max(1, (1<<20)/(len(prefix)+len(value))))
@@ -158,7 +161,7 @@ func (s revertStore) compact(revision int64) {
 	nodetest.Expect(s, nil)(pb.NewKVClient(s.conn).Compact(s.Context(), &pb.CompactionRequest{Revision: revision}))
 }
 
-// keyContent is what a revert restores of a key. Its zero value stands for a missing key.
+// keyContent is the part of a key's state that a revert restores. The zero value represents a missing key.
 type keyContent struct {
 	exists bool
 	value  string
@@ -191,6 +194,7 @@ func (s revertStore) requireContents(want map[string]keyContent) {
 	}
 }
 
+// revertPlanAndUndo checks the printed plan, the confirmation prompt, the revert itself, and the printed undo command.
 func revertPlanAndUndo(s revertStore) {
 	good := s.write(nodetest.OpPut("p/\x1b[2J\xff", "secret"), nodetest.OpPut("p/b", "secret"))
 	before := s.contents()
@@ -198,6 +202,7 @@ func revertPlanAndUndo(s revertStore) {
 	after := s.contents()
 	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
 
+	// Listing, a dry run, a declined prompt and invalid or pointless revisions change nothing.
 	s.requireRevert("--prefix p/", 0, fmt.Sprint("revision ", bad, " created 1 key, changed 1 key, deleted 1 key"))
 	s.requireRevert(flags+" --dry-run --yes", 0, `
   create 1 key
@@ -214,22 +219,25 @@ A revert is not atomic`)
 	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad), 0, "nothing to revert")
 	s.requireContents(after)
 
+	// A confirmed revert restores the old state, and is idempotent.
 	s.input = "y\n"
 	undo := fmt.Sprint("--to-revision ", bad, " --keep-after ", bad+1)
 	s.requireRevert(flags, 0, undo+"\n", "Reverted 3 keys, skipped 0.")
 	s.requireContents(before)
 	s.requireRevert(flags, 0, "nothing to revert")
 
+	// The printed undo command reverses the revert, but keeps a later write.
 	s.write(nodetest.OpPut("p/later", ""))
 	after["p/later"] = keyContent{exists: true}
 	s.requireRevert("--prefix p/ "+undo, 0)
 	s.requireContents(after)
 }
 
+// revertList checks the list of changes that the command prints without --to-revision.
 func revertList(s revertStore) {
 	s.requireRevert("--prefix p/ --limit 3", 0, "are compacted", "--prefix p/ --from COPY_URL\n", "No changes")
 
-	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion needs several fragments
+	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion spans several watch fragments
 	mistake := s.deleteAll()
 	for range 12 {
 		s.write(nodetest.OpPut("p/busy", "secret"))
@@ -253,7 +261,8 @@ func revertAllKeys(s revertStore) {
 	s.requireContents(want)
 }
 
-// revertKubernetesObjects: each object is created and deleted in its own revision, and the other keys share one.
+// revertKubernetesObjects checks that each Kubernetes object is created or deleted in its own revision, whereas all
+// other keys share one revision.
 func revertKubernetesObjects(s revertStore) {
 	s.fill("p/pods/", 10, "k8s\x00pod")
 	s.fill("p/tokens/", 10, "k8s:enc:aescbc:v1:")
@@ -270,7 +279,8 @@ func revertKubernetesObjects(s revertStore) {
 	}
 }
 
-// revertLargeValues: small values let the pages grow before large values follow. One value fits only into a put.
+// revertLargeValues reverts many small values, which make the read pages grow, followed by values near the request size
+// limit. One value fits into a put but not into a transaction with a compare, and must be skipped.
 func revertLargeValues(s revertStore) {
 	const limit = 3 << 19
 	longKey := "p/c" + strings.Repeat("k", 500)
@@ -287,15 +297,15 @@ func revertLargeValues(s revertStore) {
 	s.requireContents(want)
 }
 
-// revertDuringCompaction: a compaction after the plan changes nothing, also for a key whose compare fails. Before the
-// plan, an old state that can no longer be read must not count as empty.
+// revertDuringCompaction checks that a compaction after planning does not affect the result, even for a key whose
+// compare fails. If the old state is compacted before planning, the command must fail instead of treating it as empty.
 func revertDuringCompaction(s revertStore) {
 	good := s.fill("p/", 300, "good")
 	want := s.contents()
 	s.fill("p/", 310, "bad")
 	s.write(nodetest.OpDelete("p/000100", "p/000200"))
 	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
-	s.compact(good) // harmless
+	s.compact(good) // the old state is still readable
 
 	s.input = "y\n"
 	s.beforeAnswer = func() { s.compact(s.write(nodetest.OpPut("p/000250", "later"))) }
@@ -307,7 +317,8 @@ func revertDuringCompaction(s revertStore) {
 	s.requireContents(want)
 }
 
-// revertLeasedKeys: each key that differs because of a lease is named, with every flag, and no other key is named.
+// revertLeasedKeys checks that, in every mode, the command reports exactly those keys as skipped that differ and have
+// or had a lease.
 func revertLeasedKeys(s revertStore) {
 	putLeased := func(key, value string, lease int64) *pb.RequestOp {
 		op := nodetest.OpPut(key, value)
@@ -363,7 +374,7 @@ func revertLeasedKeys(s revertStore) {
 	s.requireContents(want)
 }
 
-// revertWithoutTemporaryDirectory: only a run that has something to write needs the directory.
+// revertWithoutTemporaryDirectory checks that only a run that has keys to write needs a temporary directory.
 func revertWithoutTemporaryDirectory(s revertStore) {
 	s.Setenv("TMPDIR", filepath.Join(s.TempDir(), "missing"))
 	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
@@ -375,7 +386,8 @@ func revertWithoutTemporaryDirectory(s revertStore) {
 	s.requireContents(nil)
 }
 
-// revertWithFullTemporaryFile: the file is unlinked and private, and no key is written unless all values fit into it.
+// revertWithFullTemporaryFile checks that the temporary file is unlinked and private, and that no key is written unless
+// all values fit into the file.
 func revertWithFullTemporaryFile(s revertStore) {
 	if runtime.GOOS != "linux" {
 		s.Skip("needs /proc and /dev/full")
@@ -386,6 +398,7 @@ func revertWithFullTemporaryFile(s revertStore) {
 
 	dir := s.TempDir()
 	s.Setenv("TMPDIR", dir)
+	// Find the temporary file's descriptor, and redirect it to /dev/full to simulate a full disk.
 	s.intercept = func(_ any, send func() error) error {
 		descriptors, _ := filepath.Glob("/proc/self/fd/*")
 		for _, path := range descriptors {
@@ -406,7 +419,7 @@ func revertWithFullTemporaryFile(s revertStore) {
 		return send()
 	}
 
-	// Three keys fit into the write buffer, so only its last flush fails.
+	// With three keys, everything fits into the write buffer, so only the final flush fails.
 	for _, keys := range []int{3, 1000} {
 		flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", keys, "secret"))
 		s.deleteAll()
@@ -415,6 +428,7 @@ func revertWithFullTemporaryFile(s revertStore) {
 	}
 }
 
+// revertWithoutSpace checks that a NOSPACE alarm stops the revert with advice, and that a later run succeeds.
 func revertWithoutSpace(s revertStore) {
 	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
 	s.deleteAll()
@@ -429,7 +443,7 @@ func revertWithoutSpace(s revertStore) {
 	s.requireRevert(flags, 0, "Reverted 3 keys")
 }
 
-// revertWithRejectedWrites: an error that concerns all keys ends the run, and skips no key.
+// revertWithRejectedWrites checks that an error that affects all keys aborts the run, instead of skipping keys.
 func revertWithRejectedWrites(s revertStore) {
 	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
 	s.deleteAll()
@@ -467,7 +481,7 @@ func TestRevertFlags(t *testing.T) {
 	}
 }
 
-// TestRevertAsTenant: the user has permissions only for its prefix, and the cluster has low limits.
+// Revert must work for a user who has permissions only for one prefix, on a cluster with low request limits.
 func TestRevertAsTenant(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
 		cfg.Limits.TxnOps = 5
@@ -485,6 +499,7 @@ func TestRevertAsTenant(t *testing.T) {
 	wantOutput(t, line+" --prefix b", "revision 22 deleted 20 keys")
 	wantOutput(t, line+" --prefix b --to-revision 21 -y", "Reverted 20 keys, skipped 0")
 
+	// With read-only permission, a dry run works but a revert does not.
 	role, err := cluster.Auth.RoleGet(cluster.Root, &pb.AuthRoleGetRequest{Role: "r"})
 	nodetest.NoError(t, err)
 	role.Perm[0].PermType = authpb.Permission_READ
@@ -501,7 +516,8 @@ func wantOutput(t *testing.T, line, part string) {
 	}
 }
 
-// TestRevertFromACopy restores a backup as a second cluster, which has its own certificates.
+// TestRevertFromACopy reverts with --from, using a second cluster that was restored from a backup and has its own
+// certificates.
 func TestRevertFromACopy(t *testing.T) {
 	original := nodetest.StartCluster(t, nil, "a")
 	address := original.Member("a").ClientAddress()
@@ -510,11 +526,13 @@ func TestRevertFromACopy(t *testing.T) {
 	s.fill("p/", 5, "good")
 	want := s.contents()
 
+	// Take a backup, damage the keys, and compact the history, so that only the backup has the old state.
 	backups := t.TempDir()
 	wantOutput(t, "raftsman backup create --to "+backups+" --endpoints "+address, "")
 	s.fill("p/", 7, "bad")
 	s.compact(s.write(nodetest.OpDelete("p/000001", "")))
 
+	// Restore the backup as a second cluster, and end the lease there.
 	restored := nodetest.NewCluster(t)
 	ca := nodetest.NewAuthority(t, "copy")
 	cert, key := ca.SignLoopback("root")
@@ -531,6 +549,7 @@ func TestRevertFromACopy(t *testing.T) {
 		return err
 	})
 
+	// Revert from the copy. Only the key with a lease is skipped.
 	line := "raftsman revert -y --prefix p/ --endpoints " + address + " --from "
 	fromCopy := line + fmt.Sprintf("%s --from-cacert %s --from-cert %s --from-key %s",
 		cfg.ListenClient, cfg.ClientTLS.CA, cfg.ClientTLS.Cert, cfg.ClientTLS.Key)
@@ -543,6 +562,7 @@ func TestRevertFromACopy(t *testing.T) {
 	s.requireContents(want)
 	wantOutput(t, fromCopy+" --deleted-only", "nothing to revert")
 
+	// An unrelated cluster is rejected as the source, unless --deleted-only is set.
 	unrelated := nodetest.StartCluster(t, nil, "c")
 	fromUnrelated := line + unrelated.Member("c").ClientAddress()
 	wantError(t, fromUnrelated, "has no key below")

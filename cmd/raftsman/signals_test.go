@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// runSignaledJob runs a command that receives some signals, and returns the reason why its context has ended.
+// runSignaledJob runs a command that sends the signals to its own process, and returns the cause of the cancellation of
+// the command's context.
 func runSignaledJob(t *testing.T, signals ...syscall.Signal) (cause error) {
 	cmd := asJob(&cobra.Command{}, func(ctx context.Context) (admin.JobResult, error) {
 		for _, s := range signals {
@@ -29,8 +30,10 @@ func runSignaledJob(t *testing.T, signals ...syscall.Signal) (cause error) {
 	return cause
 }
 
-// TestJobsEndInOrder: a signal ends the context instead of the process. SIGPIPE, and SIGHUP under nohup, end neither.
+// A shutdown signal must cancel the command's context instead of killing the process. SIGPIPE, and SIGHUP under nohup,
+// must do neither.
 func TestJobsEndInOrder(t *testing.T) {
+	// wantEndedBy checks that only the last of the signals cancels the context.
 	wantEndedBy := func(signals ...syscall.Signal) {
 		want := signals[len(signals)-1].String() + " signal received"
 		if cause := runSignaledJob(t, signals...); cause.Error() != want {
@@ -38,7 +41,7 @@ func TestJobsEndInOrder(t *testing.T) {
 		}
 	}
 
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // the test itself may run under nohup
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // stop ignoring SIGHUP if the test runs under nohup
 	defer signal.Reset(syscall.SIGHUP)
 	for _, s := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGABRT} {
 		wantEndedBy(s)

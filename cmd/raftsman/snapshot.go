@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/backup/restore"
 )
 
-// newSnapshotCommand is `raftsman snapshot`: it works with files that `etcdctl snapshot save` has written.
+// newSnapshotCommand returns `raftsman snapshot`, which imports files written by `etcdctl snapshot save`.
 func newSnapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot import FILE",
@@ -65,7 +65,7 @@ Start the member with ` + "`raftsman node`" + `, and add more members with empty
 			}
 
 			keepPrivate()
-			ctx, stop := untilInterrupted(cmd) // so that an unpacked file is deleted
+			ctx, stop := untilInterrupted(cmd) // so that an unpacked temporary file is deleted after a signal
 			defer stop()
 
 			request.Path = args[0]

@@ -32,7 +32,7 @@ func savedSnapshot(t *testing.T) []byte {
 	return file
 }
 
-// importCommands returns the arguments of the two commands that take a file.
+// importCommands writes content to a file, and returns the arguments for the two commands that can import that file.
 func importCommands(t *testing.T, content []byte) [][]string {
 	dir := t.TempDir()
 	nodetest.WriteFile(t, filepath.Join(dir, "file"), content)
@@ -54,8 +54,8 @@ func runImport(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestImportsShareNoRevision: each import of one file begins above what the cluster of the previous one can have
-// written.
+// Each import of the same file must start at a higher revision than any that the previously imported cluster could have
+// reached.
 func TestImportsShareNoRevision(t *testing.T) {
 	commands := importCommands(t, savedSnapshot(t))
 
@@ -73,7 +73,8 @@ func TestImportsShareNoRevision(t *testing.T) {
 	}
 }
 
-// TestImportOfAPackedDatabase: a file without a checksum needs a flag, and gets a warning.
+// Importing a compressed file without a checksum requires --skip-hash-check, prints a warning, and leaves no temporary
+// files.
 func TestImportOfAPackedDatabase(t *testing.T) {
 	snapshot := savedSnapshot(t)
 	var packed bytes.Buffer

@@ -14,14 +14,14 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// statusOptions are the flags of `raftsman status`.
+// statusOptions holds the flags of `raftsman status`.
 type statusOptions struct {
 	client  clientFlags
 	format  output.Format
 	timeout time.Duration
 }
 
-// newStatusCommand is `raftsman status`.
+// newStatusCommand returns `raftsman status`.
 func newStatusCommand() *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
@@ -42,7 +42,7 @@ the Compose sample.
 
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "endpoints", []string{defaultEndpoint},
 		"comma-separated URLs of the members' client ports or metrics ports; overrides "+endpointsVariable)
-	cmd.Flags().Lookup("endpoints").DefValue = "[]" // the command tries more, as its help describes
+	cmd.Flags().Lookup("endpoints").DefValue = "[]" // hide the default, because run also tries other ports
 	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "time to wait for the members to respond")
 	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
@@ -86,8 +86,9 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	return status.Exit(cluster)
 }
 
-// findCluster looks for a cluster at URLs that the user has not named. It tries the metrics ports first, because they
-// need no certificate. A member with default settings has none, so the client ports count if more members answer there.
+// findCluster looks for a cluster at the default URLs. It tries the metrics ports first, because they need no client
+// certificate. A member with default settings has no metrics port, so findCluster uses the client ports instead if more
+// members respond there.
 func findCluster(ctx context.Context, client admin.Client, metricsURLs, clientURLs []string) (*status.Cluster, error) {
 	first, firstErr := status.Discover(ctx, client, status.Endpoints{URLs: metricsURLs, Default: true})
 	if firstErr == nil && len(first.Silent()) == 0 {
@@ -104,7 +105,7 @@ func findCluster(ctx context.Context, client admin.Client, metricsURLs, clientUR
 	return first, nil
 }
 
-// withScheme returns the URLs of endpoints that may lack their scheme.
+// withScheme adds a scheme to the endpoints that have none: https if tlsConfig is set, and http otherwise.
 func withScheme(tlsConfig *tls.Config, endpoints ...string) (urls []string) {
 	scheme := "http://"
 	if tlsConfig != nil {

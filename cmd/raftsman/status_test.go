@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// statusScreen returns the screen of a cluster for some endpoints, and its exit code.
+// statusScreen returns the status output for the cluster at the endpoints, and its exit code as an error.
 func statusScreen(t *testing.T, endpoints ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), status.Timeout)
 	defer cancel()
@@ -37,6 +37,7 @@ func TestStatusWhileMembersFail(t *testing.T) {
 		endpoints = append(endpoints, "http://"+m.MetricsAddress())
 	}
 
+	// await waits until the status has the given exit code, and its output matches all the patterns.
 	await := func(exit error, patterns ...string) {
 		t.Helper()
 		nodetest.Eventually(t, strings.Join(patterns, " and "), func() error {
@@ -62,7 +63,8 @@ func TestStatusWhileMembersFail(t *testing.T) {
 	await(status.ExitFailed, `^status +Unavailable`, `runbook: QuorumLost`)
 }
 
-// The member looks healthy by itself, and the endpoint of the other cluster is not given.
+// The status must warn if a member's --initial-cluster lists a member of another cluster, even though the member is
+// healthy and the other cluster's endpoint was not specified.
 func TestStatusReportsAnotherCluster(t *testing.T) {
 	other := nodetest.StartCluster(t, nil, "b").Member("b")
 	cluster := nodetest.StartCluster(t, nil, "a")

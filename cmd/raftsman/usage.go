@@ -11,13 +11,13 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// usageOptions are the flags of `raftsman usage`.
+// usageOptions holds the flags of `raftsman usage`.
 type usageOptions struct {
 	client clientFlags
 	usage  usage.Options
 }
 
-// newUsageCommand is `raftsman usage`.
+// newUsageCommand returns `raftsman usage`.
 func newUsageCommand() *cobra.Command {
 	var o usageOptions
 	cmd := &cobra.Command{
@@ -28,7 +28,7 @@ func newUsageCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399") // raftsman local
+	o.client.register(cmd, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399") // the ports of raftsman local
 	o.usage.Register(cmd)
 	return cmd
 }
@@ -50,6 +50,7 @@ func (o *usageOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
+	// Choose a member that responds, preferably a follower, to keep the scan off the leader.
 	members = slices.DeleteFunc(members, func(m etcdclient.Member) bool { return m.Err != nil })
 	follower := slices.IndexFunc(members, func(m etcdclient.Member) bool { return !m.Leads() })
 	member := members[max(follower, 0)]

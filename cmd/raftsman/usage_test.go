@@ -22,8 +22,9 @@ func TestUsageOfKeysAndHistory(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx, kv := nodetest.Context(t), cluster.KV("a")
 	ok := nodetest.Expect(t, nil)
-	large := strings.Repeat("v", 4092) // stored in a row of its own
+	large := strings.Repeat("v", 4092) // large enough to be stored separately from its key
 
+	// Write five keys, and compact their history.
 	nodetest.Put(t, kv, "a/1", "compacted")
 	nodetest.Put(t, kv, "a/1", "1")
 	nodetest.Put(t, kv, "a/2", "2")
@@ -32,6 +33,7 @@ func TestUsageOfKeysAndHistory(t *testing.T) {
 	nodetest.Put(t, kv, "b/22", "12")
 	ok(kv.Compact(ctx, &pb.CompactionRequest{Revision: 7, Physical: true}))
 
+	// Create new history: overwritten and deleted versions.
 	nodetest.Put(t, kv, "a/1", "11")
 	nodetest.Put(t, kv, "a/1", "111")
 	ok(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("b/11")}))
@@ -44,6 +46,7 @@ func TestUsageOfKeysAndHistory(t *testing.T) {
 		t.Errorf("the store takes %d bytes", result.DiskBytes)
 	}
 
+	// Use a fixed disk size, so that the output is deterministic.
 	result.DiskBytes = 3 << 19
 	var got strings.Builder
 	usage.Write(&got, "a", result)

@@ -16,21 +16,24 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// variablePrefix begins the environment variables that set the flags of `raftsman node`. Other commands do not read
-// them: RAFTSMAN_DATA_DIR names the directory of a member, and must not become the target of a restore by accident.
+// This file applies environment variables to the flags of `raftsman node`. RAFTSMAN_DATA_DIR and ETCD_DATA_DIR, for
+// example, both set --data-dir. A variable that has no effect causes a warning, or an error if ignoring it is unsafe.
+
+// variablePrefix is the prefix of the variables that set the flags of `raftsman node`. Other commands do not read them.
+// For example, RAFTSMAN_DATA_DIR is a member's directory, and must not accidentally become a restore target.
 const variablePrefix = "RAFTSMAN_"
 
-// etcdPrefix begins the variables of etcd's flags. `raftsman node` treats such a variable as its flag.
+// etcdPrefix is the prefix of etcd's variables. `raftsman node` treats each one like the corresponding flag.
 const etcdPrefix = "ETCD_"
 
-// noAuthVariable is a variable of Bitnami's image. With the value no, it demands authentication.
+// noAuthVariable is used by Bitnami's etcd image, where the value "no" requires authentication to be enabled.
 const noAuthVariable = "ALLOW_NONE_AUTHENTICATION"
 
-// serviceVariable matches the variables that Kubernetes sets for a Service with a name such as raftsman or etcd-peers:
-// RAFTSMAN_PORT, ETCD_PEERS_SERVICE_HOST or RAFTSMAN_PORT_2379_TCP_ADDR. No flag of a member may have such a variable.
+// serviceVariable matches the variables that Kubernetes sets for a Service named, for example, raftsman or etcd-peers:
+// RAFTSMAN_PORT, ETCD_PEERS_SERVICE_HOST or RAFTSMAN_PORT_2379_TCP_ADDR. No flag's variable may match this pattern.
 var serviceVariable = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_\w+)?)?)$`)
 
-// flagOf returns the flag that a variable with either prefix sets, or nil.
+// flagOf returns the flag that a RAFTSMAN_* or ETCD_* variable sets, or nil.
 func flagOf(flags *pflag.FlagSet, variable string) *pflag.Flag {
 	_, rest, _ := strings.Cut(variable, "_")
 	f := flags.Lookup(strings.ToLower(strings.ReplaceAll(rest, "_", "-")))
@@ -38,7 +41,7 @@ func flagOf(flags *pflag.FlagSet, variable string) *pflag.Flag {
 	switch {
 	case f == nil || variable != strings.ToUpper(variable):
 		return nil
-	case f.Name == "help" || f.Name == "version": // no settings; images record their version in ETCD_VERSION
+	case f.Name == "help" || f.Name == "version": // not settings; images store their version in ETCD_VERSION
 		return nil
 	case strings.HasPrefix(variable, etcdPrefix) && !isEtcdFlag(f):
 		return nil
@@ -46,10 +49,11 @@ func flagOf(flags *pflag.FlagSet, variable string) *pflag.Flag {
 	return f
 }
 
-// isEtcdFlag reports whether etcd has a flag too.
+// isEtcdFlag reports whether f is also an etcd flag. The hidden flags are the etcd flags that Raftsman does not
+// support.
 func isEtcdFlag(f *pflag.Flag) bool { return f.Hidden || hasWord(sharedFlags, f.Name) }
 
-// variablesWith returns the sorted names of the variables that have a prefix. An empty variable counts as unset.
+// variablesWith returns the sorted names of the variables with the given prefix. An empty variable counts as unset.
 func variablesWith(prefix string) (names []string) {
 	for _, entry := range os.Environ() {
 		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, prefix) && value != "" {
@@ -61,11 +65,12 @@ func variablesWith(prefix string) (names []string) {
 	return names
 }
 
-// environment sets flags from variables and from the keys of a configuration file, and remembers what became of each.
+// environment sets flags from environment variables and from configuration file keys. It records which of them were
+// applied or ignored, for use in errors and warnings.
 type environment struct {
 	flags   *pflag.FlagSet
 	file    string            // the path of the configuration file, if there is one
-	setBy   map[string]string // the variable or key of each flag that the command line lacks
+	setBy   map[string]string // for each flag that was not on the command line, the variable or key that set it
 	ignored map[string]string // the advice for each setting that has no effect
 }
 
@@ -73,14 +78,14 @@ func newEnvironment(flags *pflag.FlagSet) environment {
 	return environment{flags: flags, setBy: map[string]string{}, ignored: map[string]string{}}
 }
 
-// apply sets the flags from their variables. The error names every variable that must be changed.
+// apply sets the flags from their variables. The error lists every variable that must be changed.
 func (e environment) apply() error {
 	var errs []error
 	for _, name := range variablesWith(variablePrefix) {
 		errs = append(errs, e.applyOwn(name))
 	}
 
-	// These come second, because they depend on RAFTSMAN_MANAGED, and are compared with all other settings.
+	// Apply etcd's variables last, because they depend on RAFTSMAN_MANAGED and are checked against all other settings.
 	for _, name := range variablesWith(etcdPrefix) {
 		errs = append(errs, e.applyEtcd(name))
 	}
@@ -90,7 +95,7 @@ func (e environment) apply() error {
 	return errors.Join(errs...)
 }
 
-// applyOwn applies a RAFTSMAN_* variable. The command line overrides it.
+// applyOwn applies a RAFTSMAN_* variable, unless its flag is already set.
 func (e environment) applyOwn(name string) error {
 	f := flagOf(e.flags, name)
 	switch {
@@ -104,7 +109,8 @@ func (e environment) applyOwn(name string) error {
 
 // applyEtcd applies an ETCD_* variable.
 func (e environment) applyEtcd(name string) error {
-	// A webhook may add the variables of etcd's clients, such as ETCD_CERT_FILE, to all Pods of a namespace.
+	// Ignore it under the operator, because a webhook may inject variables for etcd clients, such as ETCD_CERT_FILE,
+	// into all Pods of a namespace.
 	if managed, _ := e.flags.GetBool("managed"); managed {
 		e.ignore(name, "under the operator, the settings are in the RaftCluster")
 		return nil
@@ -135,17 +141,18 @@ func (e environment) setTo(f *pflag.Flag, name, value string) error {
 	return nil
 }
 
-// ignore records a variable for a warning, unless it is known not to be meant for a member.
+// ignore records a warning about an ignored setting, unless the setting is known to be intended for something else.
 func (e environment) ignore(name, advice string) {
 	if name != passwordVariable && name != endpointsVariable && !serviceVariable.MatchString(name) {
 		e.ignored[name] = advice
 	}
 }
 
-// rejectConflict returns an error if a variable of etcd differs from the value that its flag already has. Neither value
-// may win. For example, the image sets RAFTSMAN_DATA_DIR, while the user's volume is at ETCD_DATA_DIR.
+// rejectConflict returns an error if an ETCD_* variable differs from the value that its flag already has. Neither value
+// can safely take precedence. For example, the image sets RAFTSMAN_DATA_DIR, but the user's volume may be mounted at
+// ETCD_DATA_DIR.
 func (e environment) rejectConflict(f *pflag.Flag, name string) error {
-	parsed := newNodeCommand().Flags().Lookup(f.Name).Value // so that 1s equals 1000
+	parsed := newNodeCommand().Flags().Lookup(f.Name).Value // parse the value, so that 1s equals 1000
 	if parsed.Set(os.Getenv(name)) == nil && parsed.String() == f.Value.String() {
 		return nil
 	}
@@ -154,8 +161,8 @@ func (e environment) rejectConflict(f *pflag.Flag, name string) error {
 		name, cmp.Or(e.setBy[f.Name], "--"+f.Name))
 }
 
-// rejectScriptVariable returns an error for a variable that Bitnami's start script would have acted on before it runs
-// etcd. Without the script, the cluster would be open to everyone, or empty.
+// rejectScriptVariable returns an error for a variable that Bitnami's start script would handle before it runs etcd.
+// Raftsman has no such script, so ignoring the variable could leave the cluster without authentication or without data.
 func (e environment) rejectScriptVariable(name string) error {
 	// The script reads the value of ETCD_X from the file ETCD_X_FILE, and writes ETCD_CFG_X to a configuration file.
 	plain := strings.TrimSuffix(name, "_FILE")
@@ -177,8 +184,8 @@ func (e environment) rejectScriptVariable(name string) error {
 	return fmt.Errorf("remove %s: %s", name, advice)
 }
 
-// explain adds the variable to an error that names a flag which the variable has set, because the user will not find
-// that flag on the command line. It returns nil for nil.
+// explain appends the source of a flag's value to err if err mentions a flag that was set by a variable or a file key.
+// The user would not find that flag on the command line. It returns nil if err is nil.
 func (e environment) explain(err error) error {
 	if err == nil {
 		return nil
@@ -193,7 +200,7 @@ func (e environment) explain(err error) error {
 	return err
 }
 
-// warn logs the flags and variables that have no effect. It logs no values: they may be secrets.
+// warn logs the flags and variables that have no effect. It omits their values, which may be secrets.
 func (e environment) warn(log logr.Logger) {
 	advice := maps.Clone(e.ignored)
 	harmless, _ := usedEtcdFlags(e.flags)
@@ -206,8 +213,8 @@ func (e environment) warn(log logr.Logger) {
 	}
 }
 
-// unsetVariables keeps the settings of a single member, such as a container's settings, from child processes.
-// launch.Start withholds the variables of etcd.
+// unsetVariables removes the RAFTSMAN_* variables, so that child processes do not inherit settings that are meant for a
+// single member, such as those of the container image. launch.Start removes the ETCD_* variables.
 func unsetVariables() {
 	for _, name := range variablesWith(variablePrefix) {
 		_ = os.Unsetenv(name) // never fails on Unix

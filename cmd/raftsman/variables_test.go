@@ -15,14 +15,15 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// startup is what `raftsman node` makes of its settings before it opens a file or a port.
+// startup is the result of parsing the settings of `raftsman node`, without starting a member.
 type startup struct {
 	cfg      node.Config
 	warnings string
 	err      error
 }
 
-// configure parses and validates settings. Words such as NAME=value are variables, and the others are arguments.
+// configure parses and validates settings, a space-separated list. Words of the form NAME=value are set as environment
+// variables, and all other words are command-line arguments.
 func configure(settings string) startup { return configureAs("raftsman", settings) }
 
 // configureAs is configure for a program with the given name.
@@ -63,8 +64,8 @@ func etcdVariableOf(flag string) string {
 	return etcdPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// TestVariableEqualsFlag: for every flag of etcd, and valid and invalid values, the variable gives the same
-// configuration, warning or refusal. A flag that a member lacks never passes in silence.
+// For every etcd flag, with both valid and invalid values, the ETCD_* variable must produce the same configuration,
+// warning or error as the flag. An unsupported flag must never be ignored silently.
 func TestVariableEqualsFlag(t *testing.T) {
 	names := strings.Fields(sharedFlags)
 	for _, row := range etcdFlags {
@@ -95,7 +96,8 @@ func TestVariableEqualsFlag(t *testing.T) {
 	}
 }
 
-// TestRefusedSettings: a setting that protects something is never ignored. The error names it, but not its value.
+// A setting that provides security or protects data must never be ignored. The error must mention the setting, but not
+// its value.
 func TestRefusedSettings(t *testing.T) {
 	for _, settings := range []string{
 		"ETCD_AUTO_TLS=true",
@@ -160,7 +162,7 @@ func TestForceNewClusterSetting(t *testing.T) {
 	}
 }
 
-// TestIgnoredSettings: harmless settings change nothing. The warning names them, but not their values.
+// Harmless settings must not change the configuration. The warning must mention them, but not their values.
 func TestIgnoredSettings(t *testing.T) {
 	for _, test := range []struct{ base, added, warning string }{
 		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
@@ -193,6 +195,7 @@ func TestIgnoredSettings(t *testing.T) {
 	}
 }
 
+// No supported flag may correspond to a variable that Kubernetes sets for a Service.
 func TestServicesSetNoFlag(t *testing.T) {
 	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && serviceVariable.MatchString(etcdVariableOf(f.Name)) {

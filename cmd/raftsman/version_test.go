@@ -9,7 +9,7 @@ import (
 	clusterversion "raftsman.dev/node/version"
 )
 
-// TestVersionWithoutLinkerFlags: a plain build, as this test is, prints the version that the chart installs.
+// A build without linker flags, such as this test binary, must print the version that the Helm chart installs.
 // TestOneVersion in package charts compares the chart with the other manifests.
 func TestVersionWithoutLinkerFlags(t *testing.T) {
 	var out strings.Builder
