@@ -33,17 +33,26 @@ func TestSalvage(t *testing.T) {
 	create := "raftsman backup create --to " + location + " --data-dir " + cfg.DataDir
 	wantError(t, create, "--salvage")
 	out, err := execute(t.Context(), create+" --salvage --verify")
-	if err != nil || !strings.Contains(out, `lost: key "bad"`) || strings.Contains(out, old.Cluster.String()+"/") {
-		t.Fatalf("salvage: error %v, want the lost key, and a path without the old cluster's ID in:\n%s", err, out)
+	if err != nil {
+		t.Fatalf("backup with --salvage: error = %v, want nil; output:\n%s", err, out)
+	}
+	if want := `lost: key "bad"`; !strings.Contains(out, want) {
+		t.Fatalf("backup with --salvage: output:\n%s\nwant it to contain %q", out, want)
+	}
+	if strings.Contains(out, old.Cluster.String()+"/") {
+		t.Fatalf("backup with --salvage: output:\n%s\nwant a path without the old cluster ID %v", out, old.Cluster)
 	}
 
 	loss := "of cluster " + old.Cluster.String() +
 		", and has a state that may never have existed; it lacks the keys whose values are lost (1)"
 	wantOutput := func(command string, texts ...string) {
 		out, err := execute(t.Context(), "raftsman "+command+" --from "+location)
+		if err != nil {
+			t.Errorf("%s: error = %v, want nil", command, err)
+		}
 		for _, text := range texts {
-			if err != nil || !strings.Contains(out, text) {
-				t.Errorf("%s: error %v, want %q in:\n%s", command, err, text, out)
+			if !strings.Contains(out, text) {
+				t.Errorf("%s: output:\n%s\nwant it to contain %q", command, out, text)
 			}
 		}
 	}
@@ -56,7 +65,7 @@ func TestSalvage(t *testing.T) {
 	wantOutput("restore --data-dir "+cfg.DataDir+" --result-file "+resultFile+
 		" --name a --initial-advertise-peer-urls http://"+cfg.ListenPeer, loss)
 	if result, err := os.ReadFile(resultFile); !strings.Contains(string(result), loss) {
-		t.Errorf("the result for the operator is %s (error %v), want %q", result, err, loss)
+		t.Errorf("result file = %s (read error: %v), want it to contain %q", result, err, loss)
 	}
 
 	cluster.Start(cfg)

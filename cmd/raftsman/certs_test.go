@@ -58,7 +58,7 @@ func TestCertsForARunningCluster(t *testing.T) {
 
 	atNewHost := pb.NewKVClient(c.DialTLS("d", rootTLS(t, "first", "host-d")))
 	if got := nodetest.Get(t, atNewHost, "k"); got != "v" {
-		t.Errorf("the new member returns %q", got)
+		t.Errorf("value read from the new member = %q, want %q", got, "v")
 	}
 
 	// Renew a's certificate. Only the new certificate covers the name "alias", which shows when it has been reloaded.
@@ -85,10 +85,10 @@ func TestCertsProtectsTheCAs(t *testing.T) {
 	wantError(t, "raftsman certs --from= --dir next --hosts d", "--from is empty")
 	runCerts(t, "--from first --dir next --hosts d")
 
-	if nodetest.DescribeDir(t, "first") != before {
-		t.Error("the first directory has changed")
+	if after := nodetest.DescribeDir(t, "first"); after != before {
+		t.Errorf("the original directory is now:\n%s\nwant it unchanged:\n%s", after, before)
 	}
 	if _, err := os.Stat("next/ca"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the CAs were copied: %v", err)
+		t.Errorf("Stat(next/ca): error = %v, want ErrNotExist, because the CAs must not be copied", err)
 	}
 }

@@ -69,8 +69,11 @@ func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
 	if err != nil {
 		out += err.Error()
 	}
-	if (err == nil) != passes || !strings.Contains(out, want) {
-		e.t.Errorf("got:\n%s\nwant %q, and success: %v", out, want, passes)
+	if (err == nil) != passes {
+		e.t.Errorf("check-conversion: error = %v, want success = %t; output:\n%s", err, passes, out)
+	}
+	if !strings.Contains(out, want) {
+		e.t.Errorf("check-conversion: output:\n%s\nwant it to contain %q", out, want)
 	}
 }
 
@@ -100,7 +103,7 @@ func TestCheckConversionOfADataDirectory(t *testing.T) {
 	before := nodetest.DescribeDir(t, flushed.dataDir)
 	flushed.wantCheck(flushed.dataDir, true, "no problem found")
 	if after := nodetest.DescribeDir(t, flushed.dataDir); after != before {
-		t.Errorf("the directory has changed from\n%s\nto\n%s", before, after)
+		t.Errorf("the directory is now:\n%s\nwant it unchanged:\n%s", after, before)
 	}
 
 	// A directory with a write that has not reached the database fails.

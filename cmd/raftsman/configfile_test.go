@@ -68,11 +68,14 @@ func TestConfigFile(t *testing.T) {
 	} {
 		nodetest.WriteFile(t, "f", []byte(test.file))
 		got := configure(test.settings)
-		if want := configure(test.equals); got.err != nil || !reflect.DeepEqual(got.cfg, want.cfg) {
-			t.Errorf("%s with %s: %v\ngot  %+v\nwant %+v", test.file, test.settings, got.err, got.cfg, want.cfg)
+		if got.err != nil {
+			t.Errorf("file %q with %s: error = %v, want nil", test.file, test.settings, got.err)
 		}
-		if !strings.Contains(got.warnings, test.warning) || (got.warnings == "") != (test.warning == "") {
-			t.Errorf("%s with %s: the warnings are %q, want %q", test.file, test.settings, got.warnings, test.warning)
+		if want := configure(test.equals); !reflect.DeepEqual(got.cfg, want.cfg) {
+			t.Errorf("file %q with %s: configuration\ngot  %+v\nwant %+v", test.file, test.settings, got.cfg, want.cfg)
+		}
+		if !got.warnsAbout(test.warning) {
+			t.Errorf("file %q with %s: warnings = %q, want %q", test.file, test.settings, got.warnings, test.warning)
 		}
 	}
 }
@@ -95,7 +98,7 @@ func TestRejectedConfigFiles(t *testing.T) {
 	} {
 		nodetest.WriteFile(t, "f", []byte(file))
 		if err := configure("--config-file=f").err; !strings.Contains(fmt.Sprint(err), says) {
-			t.Errorf("%s: %v; want %s", file, err, says)
+			t.Errorf("file %q: error = %v, want one that contains %q", file, err, says)
 		}
 	}
 }
@@ -105,7 +108,7 @@ func TestRejectedConfigFiles(t *testing.T) {
 func TestSectionKeysHaveFlags(t *testing.T) {
 	for key, name := range sectionFlags {
 		if newNodeCommand().Flags().Lookup(name) == nil {
-			t.Errorf("%s sets the unknown flag --%s", key, name)
+			t.Errorf("key %s maps to --%s, want an existing flag", key, name)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func (e *runningEtcd) await(t *testing.T, text string) {
 			return
 		}
 	}
-	t.Fatalf("the log ends without %q:\n%s", text, &e.log)
+	t.Fatalf("the member's log ended, want a line that contains %q:\n%s", text, &e.log)
 }
 
 func TestCommandLinesUnderEtcdsName(t *testing.T) {
@@ -84,8 +84,11 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 		{"-listen-admin-urls http://192.0.2.1:1", "--insecure", true},
 	} {
 		out, err := etcdProcess(t, test.args).CombinedOutput()
-		if (err != nil) != test.fails || !strings.Contains(string(out), test.says) {
-			t.Errorf("etcd %s: %v; want %q in:\n%s", test.args, err, test.says, out)
+		if (err != nil) != test.fails {
+			t.Errorf("etcd %s: error = %v, want failure = %t", test.args, err, test.fails)
+		}
+		if !strings.Contains(string(out), test.says) {
+			t.Errorf("etcd %s: output:\n%s\nwant it to contain %q", test.args, out, test.says)
 		}
 	}
 }
@@ -106,7 +109,7 @@ func TestReadyLine(t *testing.T) {
 		a := start("a")
 		a.await(t, whileAlone)
 		if strings.Contains(a.log.String(), readyLine) {
-			t.Fatalf("the member is ready without a quorum:\n%s", &a.log)
+			t.Fatalf("the member logged %q without a quorum, want it to wait:\n%s", readyLine, &a.log)
 		}
 
 		b := start("b")
@@ -133,7 +136,8 @@ func TestReadyLineOfAddedMember(t *testing.T) {
 
 		voters, _ := cluster.Member("a").Runner.Status().Membership.Voters()
 		if isPromoted := len(voters) == 2; isPromoted == isLearner {
-			t.Errorf("added as a learner: %v, but the voters are %v when it is ready", isLearner, voters)
+			t.Errorf("IsLearner %t: promoted when ready = %t, want %t; voters: %v",
+				isLearner, isPromoted, !isLearner, voters)
 		}
 	}
 }
@@ -149,8 +153,13 @@ func TestPlainTextUnderEtcdsName(t *testing.T) {
 		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "--insecure") {
 			t.Errorf("raftsman node %s: %v; want the advice to add --insecure", settings, err)
 		}
-		if got := configureAs("etcd", settings); got.err != nil || len(got.cfg.ExposedPorts()) != 1 {
-			t.Errorf("etcd %s warns about %v: %v", settings, got.cfg.ExposedPorts(), got.err)
+
+		got := configureAs("etcd", settings)
+		if got.err != nil {
+			t.Errorf("etcd %s: error = %v, want nil", settings, got.err)
+		}
+		if ports := got.cfg.ExposedPorts(); len(ports) != 1 {
+			t.Errorf("etcd %s: ExposedPorts = %v, want one port", settings, ports)
 		}
 	}
 }
@@ -167,10 +176,15 @@ func TestSettingsThatEtcdAccepts(t *testing.T) {
 		"--initial-cluster=default=http://a:2380 --advertise-client-urls=http://localhost:2379",
 	} {
 		if configure(settings+" --insecure").err == nil {
-			t.Errorf("raftsman node accepts %s", settings)
+			t.Errorf("raftsman node %s succeeded, want an error", settings)
 		}
-		if got := configureAs("etcd", settings); got.err != nil || len(got.cfg.InitialCluster) != 1 {
-			t.Errorf("etcd %s founds %v: %v", settings, got.cfg.InitialCluster, got.err)
+
+		got := configureAs("etcd", settings)
+		if got.err != nil {
+			t.Errorf("etcd %s: error = %v, want nil", settings, got.err)
+		}
+		if len(got.cfg.InitialCluster) != 1 {
+			t.Errorf("etcd %s: InitialCluster = %v, want one member", settings, got.cfg.InitialCluster)
 		}
 	}
 }

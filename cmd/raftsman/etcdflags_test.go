@@ -32,14 +32,14 @@ var usersOfEtcd = []struct {
 		name: "kubeadm",
 		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380
 			--feature-gates=InitialCorruptCheck=true --watch-progress-notify-interval=5s`,
-		want: "a in d founds 1, serves 192.0.2.1:2379, mTLS, progress 5s",
+		want: "a in d bootstraps 1, serves 192.0.2.1:2379, mTLS, progress 5s",
 	},
 	{
 		name: "kubeadm join, with etcd 3.5",
 		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380,b=https://192.0.2.2:2380
 			--initial-cluster-state=existing
 			--experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s`,
-		want: "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
+		want: "a in d bootstraps 0, serves 192.0.2.1:2379, mTLS, progress 5s",
 	},
 	{
 		name: "Kubespray",
@@ -52,12 +52,12 @@ var usersOfEtcd = []struct {
 			ETCD_INITIAL_CLUSTER_STATE=new ETCD_INITIAL_CLUSTER_TOKEN=t
 			ETCD_CLIENT_CERT_AUTH=true ETCD_TRUSTED_CA_FILE=ca ETCD_CERT_FILE=c ETCD_KEY_FILE=k
 			ETCD_PEER_CLIENT_CERT_AUTH=True ETCD_PEER_TRUSTED_CA_FILE=ca ETCD_PEER_CERT_FILE=c ETCD_PEER_KEY_FILE=k`,
-		want: "a in d founds 3, serves 192.0.2.1:2379, mTLS, compacts",
+		want: "a in d bootstraps 3, serves 192.0.2.1:2379, mTLS, compacts",
 	},
 	{
 		name:     "Debian",
 		settings: "ETCD_NAME=a ETCD_DATA_DIR=d",
-		want:     "a in d founds 1, serves 127.0.0.1:2379",
+		want:     "a in d bootstraps 1, serves 127.0.0.1:2379",
 	},
 	{
 		name: "Kubernetes the Hard Way",
@@ -65,12 +65,12 @@ var usersOfEtcd = []struct {
 			--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
 			--listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380
 			--initial-cluster a=http://127.0.0.1:2380 --initial-cluster-state new --initial-cluster-token t`,
-		want: "a in d founds 1, serves 127.0.0.1:2379",
+		want: "a in d bootstraps 1, serves 127.0.0.1:2379",
 	},
 	{
 		name:     "Vitess",
 		settings: "--data-dir d --listen-client-urls http://localhost:79 --advertise-client-urls http://localhost:79",
-		want:     "default in d founds 1, serves localhost:79",
+		want:     "default in d bootstraps 1, serves localhost:79",
 	},
 	{
 		name: "Bitnami",
@@ -83,14 +83,14 @@ var usersOfEtcd = []struct {
 			{says: "remove ALLOW_NONE_AUTHENTICATION", remove: "ALLOW_NONE_AUTHENTICATION=no"},
 			allowPlainText,
 		},
-		want: "default in d founds 1, serves 0.0.0.0:2379",
+		want: "default in d bootstraps 1, serves 0.0.0.0:2379",
 	},
 	{
 		name: "APISIX",
 		settings: `ETCD_ENABLE_V2=true ALLOW_NONE_AUTHENTICATION=yes
 			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://a:2379`,
 		corrections: []correction{{says: "ETCD_ENABLE_V2", remove: "ETCD_ENABLE_V2=true"}, allowPlainText},
-		want:        "default in default.raftsman founds 1, serves 0.0.0.0:2379",
+		want:        "default in default.raftsman bootstraps 1, serves 0.0.0.0:2379",
 	},
 	{
 		name: "Patroni",
@@ -102,7 +102,7 @@ var usersOfEtcd = []struct {
 			{says: "add --advertise-client-urls", add: "--advertise-client-urls=http://a:2379"},
 			allowPlainText,
 		},
-		want: "a in a.raftsman founds 3, serves 0.0.0.0:2379",
+		want: "a in a.raftsman bootstraps 3, serves 0.0.0.0:2379",
 	},
 	{
 		name: "Milvus",
@@ -110,20 +110,20 @@ var usersOfEtcd = []struct {
 			ETCD_AUTO_COMPACTION_MODE=revision ETCD_AUTO_COMPACTION_RETENTION=1000
 			ETCD_QUOTA_BACKEND_BYTES=4294967296 ETCD_SNAPSHOT_COUNT=50000`,
 		corrections: []correction{allowPlainText},
-		want:        "default in d founds 1, serves 0.0.0.0:2379, compacts",
+		want:        "default in d bootstraps 1, serves 0.0.0.0:2379, compacts",
 	},
 	{
 		name: "envtest",
 		settings: `--data-dir=d --listen-peer-urls=http://localhost:0 --unsafe-no-fsync=true
 			--listen-client-urls=http://127.0.0.1:79 --advertise-client-urls=http://127.0.0.1:79`,
-		want: "default in d founds 1, serves 127.0.0.1:79",
+		want: "default in d bootstraps 1, serves 127.0.0.1:79",
 	},
 	{
 		name: "kubeadm, hardened and tuned",
 		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380 --client-cert-auth=false
 			--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
 			--warning-apply-duration=200ms --grpc-keepalive-min-time=1s`,
-		want: "a in d founds 1, serves 192.0.2.1:2379, mTLS",
+		want: "a in d bootstraps 1, serves 192.0.2.1:2379, mTLS",
 	},
 }
 
@@ -133,7 +133,7 @@ func summarize(cfg node.Config) string {
 	progress := cfg.WatchProgressInterval
 	cfg.Default()
 
-	text := fmt.Sprintf("%s in %s founds %d, serves %s",
+	text := fmt.Sprintf("%s in %s bootstraps %d, serves %s",
 		cfg.Name, cfg.DataDir, len(cfg.BootstrapMembers()), cfg.ListenClient)
 	if cfg.ClientTLS.CA != "" && cfg.PeerTLS.CA != "" {
 		text += ", mTLS"
@@ -155,14 +155,17 @@ func TestUsersOfEtcd(t *testing.T) {
 			settings := user.settings
 			for _, c := range user.corrections {
 				if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.says) {
-					t.Errorf("the start fails with %v, want %s", err, c.says)
+					t.Errorf("error = %v, want one that contains %q", err, c.says)
 				}
 				settings = strings.Replace(" "+settings, c.remove, c.add, 1)
 			}
 
 			got := configure(settings)
-			if got.err != nil || summarize(got.cfg) != user.want {
-				t.Fatalf("the member is %q, %v; want %q", summarize(got.cfg), got.err, user.want)
+			if got.err != nil {
+				t.Fatalf("error after all corrections = %v, want nil", got.err)
+			}
+			if summary := summarize(got.cfg); summary != user.want {
+				t.Fatalf("configuration = %q, want %q", summary, user.want)
 			}
 
 			startAndPut(t, settings)
@@ -196,8 +199,11 @@ func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
 	for _, settings := range []string{"", "--listen-metrics-urls="} {
 		got := configure(settings)
 		got.cfg.Default()
-		if extra := got.cfg.ListenMetrics + got.cfg.ListenAdmin; got.err != nil || extra != "" {
-			t.Errorf("with %q, the member also listens at %q: %v", settings, extra, got.err)
+		if got.err != nil {
+			t.Errorf("settings %q: error = %v, want nil", settings, got.err)
+		}
+		if extra := got.cfg.ListenMetrics + got.cfg.ListenAdmin; extra != "" {
+			t.Errorf("settings %q: metrics and admin addresses = %q, want none", settings, extra)
 		}
 	}
 }
@@ -208,11 +214,18 @@ func TestListPrintedByMemberAdd(t *testing.T) {
 	const list = "--name=c --initial-cluster=a=http://[::1]:1,=http://[::1]:2,c=http://[::1]:3"
 
 	got := configure(list + " --initial-cluster-state=existing")
-	if got.err != nil || len(got.cfg.InitialCluster) != 2 || !got.cfg.JoinOnly {
-		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
+	if got.err != nil {
+		t.Errorf("joining member: error = %v, want nil", got.err)
 	}
+	if len(got.cfg.InitialCluster) != 2 {
+		t.Errorf("InitialCluster = %v, want the 2 named members", got.cfg.InitialCluster)
+	}
+	if !got.cfg.JoinOnly {
+		t.Error("JoinOnly = false, want true")
+	}
+
 	if configure(list).err == nil {
-		t.Error("a new cluster accepts a member without a name")
+		t.Error("a new cluster accepted a member without a name, want an error")
 	}
 }
 
@@ -222,8 +235,11 @@ func TestExistingMemberKeepsItsList(t *testing.T) {
 	dir := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 
 	got := configure("--name=a --initial-cluster=a=http://[::1]:1 --initial-cluster-state=existing --data-dir=" + dir)
-	if got.err != nil || len(got.cfg.BootstrapMembers()) != 1 {
-		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
+	if got.err != nil {
+		t.Errorf("error = %v, want nil", got.err)
+	}
+	if members := got.cfg.BootstrapMembers(); len(members) != 1 {
+		t.Errorf("BootstrapMembers = %v, want 1 member", members)
 	}
 }
 
@@ -237,7 +253,7 @@ func TestSettingsWithoutCommand(t *testing.T) {
 		"--data-dir=d inspect":        false,
 	} {
 		if err := rejectStartAsEtcd(newRootCommand(), strings.Fields(args)); (err != nil) != rejected {
-			t.Errorf("raftsman %s: %v", args, err)
+			t.Errorf("raftsman %s: error = %v, want rejected = %t", args, err, rejected)
 		}
 	}
 }

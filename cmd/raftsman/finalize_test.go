@@ -22,7 +22,7 @@ func TestFinalizeUpgrade(t *testing.T) {
 			cluster.Member(member).ClientAddress(), user)
 		nodetest.Eventually(t, want, func() error {
 			if got := fmt.Sprint(execute(t.Context(), line)); !strings.Contains(got, want) {
-				return fmt.Errorf("%s answers: %s", member, got)
+				return fmt.Errorf("member %s: output = %q, want it to contain %q", member, got, want)
 			}
 			return nil
 		})

@@ -49,8 +49,12 @@ func TestInspect(t *testing.T) {
 		"log " + dir:   `"kind":"entries","write":2,"first":1,"last":1}`,
 		"store " + dir: `{"durable":0,"revision":1}`,
 	} {
-		if out, err := inspect(t, args); err != nil || !strings.Contains(out, says) {
-			t.Errorf("inspect %s: %v: %s, want %s", args, err, out, says)
+		out, err := inspect(t, args)
+		if err != nil {
+			t.Errorf("inspect %s: error = %v, want nil", args, err)
+		}
+		if !strings.Contains(out, says) {
+			t.Errorf("inspect %s: output = %s, want it to contain %s", args, out, says)
 		}
 	}
 
@@ -58,16 +62,16 @@ func TestInspect(t *testing.T) {
 	for _, part := range []string{"log", "store"} {
 		for _, bad := range []string{filepath.Join(empty, "none"), empty} {
 			if out, err := inspect(t, part+" "+bad); err == nil || !strings.Contains(err.Error(), bad) {
-				t.Errorf("inspect %s %s: %s, %v", part, bad, out, err)
+				t.Errorf("inspect %s %s: error = %v, want one that mentions the path; output: %s", part, bad, err, out)
 			}
 		}
 		if _, err := inspect(t, part); err == nil || !strings.Contains(err.Error(), "needs one directory") {
-			t.Errorf("inspect %s without a directory: %v", part, err)
+			t.Errorf("inspect %s without a directory: error = %v, want \"needs one directory\"", part, err)
 		}
 	}
 
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
-		t.Errorf("inspect has written %v: %v", left, err)
+		t.Errorf("the empty directory now contains %v (error: %v), want nothing", left, err)
 	}
 }
 
@@ -94,7 +98,7 @@ func TestInspectOldDirectory(t *testing.T) {
 		for _, arg := range []string{dir, inside} {
 			_, err := inspect(t, part+" "+arg)
 			if err == nil || !strings.Contains(err.Error(), "raftsman snapshot import") {
-				t.Errorf("inspect %s %s: %v", part, arg, err)
+				t.Errorf("inspect %s %s: error = %v, want one that suggests raftsman snapshot import", part, arg, err)
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func TestCommandsReportFailedOutput(t *testing.T) {
 	run := func(command string) {
 		err := runKeyCommand(ctx, endpoint, "", closed, strings.Fields(command)...)
 		if !errors.Is(err, io.ErrClosedPipe) {
-			t.Errorf("%s: got %v, want the error of its output", command, err)
+			t.Errorf("%s with a closed output: error = %v, want %v", command, err, io.ErrClosedPipe)
 		}
 	}
 
@@ -84,7 +84,7 @@ func awaitWatcher(t *testing.T, cluster *nodetest.Cluster, member string) {
 	t.Helper()
 	nodetest.Eventually(t, "a watcher on "+member, func() error {
 		if cluster.Metric(member, "raftsman_watchers") == 0 {
-			return errors.New("it has none")
+			return errors.New("raftsman_watchers = 0, want at least 1")
 		}
 		return nil
 	})
@@ -144,7 +144,7 @@ func TestWatchAcrossRestart(t *testing.T) {
 
 	interrupt()
 	if rest, err := io.ReadAll(output); len(rest) > 0 || err != nil {
-		t.Errorf("an interrupted watch prints %q, and ends with the error %v", rest, err)
+		t.Errorf("after the interrupt: output = %q, error = %v, want neither", rest, err)
 	}
 }
 

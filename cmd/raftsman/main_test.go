@@ -44,7 +44,7 @@ func wantError(t *testing.T, line string, parts ...string) {
 	_, err := execute(t.Context(), line)
 	for _, part := range parts {
 		if err == nil || !strings.Contains(err.Error(), part) {
-			t.Errorf("%s: %v; want %s", line, err, part)
+			t.Errorf("%s: error = %v, want one that contains %q", line, err, part)
 		}
 	}
 }
@@ -54,12 +54,15 @@ func TestEveryCommand(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
 		path := cmd.CommandPath()
 		text, err := execute(t.Context(), path+" --help")
-		if err != nil || !strings.Contains(text, "Usage:") {
-			t.Errorf("%s --help: %v", path, err)
+		if err != nil {
+			t.Errorf("%s --help: error = %v, want nil", path, err)
+		}
+		if !strings.Contains(text, "Usage:") {
+			t.Errorf("%s --help prints %q, want a \"Usage:\" section", path, text)
 		}
 		for line := range strings.SplitSeq(text, "\n") {
 			if len(line) > help.Width {
-				t.Errorf("%s --help has %d columns: %s", path, len(line), line)
+				t.Errorf("%s --help: line has %d columns, want at most %d: %s", path, len(line), help.Width, line)
 			}
 		}
 
@@ -133,11 +136,14 @@ func TestStartAsUnit(t *testing.T) {
 	message := make([]byte, 64)
 	n, _, readErr := socket.ReadFrom(message)
 	stop()
-	if err := <-done; err != nil || string(message[:n]) != "READY=1" {
-		t.Fatalf("received %q (%v); the member ended with %v", message[:n], readErr, err)
+	if err := <-done; err != nil {
+		t.Fatalf("raftsman node: error = %v, want nil", err)
+	}
+	if got := string(message[:n]); got != "READY=1" {
+		t.Fatalf("notification = %q (read error: %v), want READY=1", got, readErr)
 	}
 	if _, err := os.Stat(filepath.Join("from-variable", "member", "identity")); err != nil {
-		t.Error(err)
+		t.Errorf("the member did not use the data directory from RAFTSMAN_DATA_DIR: %v", err)
 	}
 }
 
@@ -145,7 +151,7 @@ func TestStartAsUnit(t *testing.T) {
 func TestDefaultEndpointsHaveNoScheme(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
 		if f := cmd.Flags().Lookup("endpoints"); f != nil && strings.Contains(f.Value.String(), "://") {
-			t.Errorf("%s --endpoints has the default %s", cmd.CommandPath(), f.Value)
+			t.Errorf("%s: default of --endpoints = %s, want no scheme", cmd.CommandPath(), f.Value)
 		}
 	}
 }

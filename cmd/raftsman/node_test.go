@@ -28,13 +28,16 @@ func TestDataIsPrivate(t *testing.T) {
 		}
 		info, err := d.Info()
 		if err == nil && info.Mode().Perm()&0o077 != 0 {
-			t.Errorf("%s has mode %v", path, info.Mode())
+			t.Errorf("mode of %s = %v, want no access for group and others", path, info.Mode())
 		}
 		files++
 		return err
 	})
-	if err != nil || files < 8 {
-		t.Errorf("%d files: %v", files, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if files < 8 {
+		t.Errorf("found %d files and directories, want at least 8", files)
 	}
 }
 
@@ -71,7 +74,7 @@ func runNode(t *testing.T, dir string) {
 	for !counted(dir, before) {
 		select {
 		case err := <-done:
-			t.Fatalf("the member stopped: %v", err)
+			t.Fatalf("the member exited before it opened its data: %v", err)
 		case <-tick.C:
 		}
 	}
@@ -93,7 +96,7 @@ func TestRefusedFlags(t *testing.T) {
 		cmd.SetArgs(strings.Fields(args))
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: %v; want %s", args, err, says)
+			t.Errorf("%s: error = %v, want one that contains %q", args, err, says)
 		}
 		cancel()
 	}

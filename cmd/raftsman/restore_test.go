@@ -34,8 +34,14 @@ func TestRestoreOrEmpty(t *testing.T) {
 		var result admin.JobResult
 		nodetest.NoError(t, json.Unmarshal(text, &result))
 
-		if (restoreErr == nil) != test.empty || result.Empty != test.empty || result.Unreachable != test.unreachable {
-			t.Errorf("%s: the error is %v, and the result %s", test.name, restoreErr, text)
+		if succeeded := restoreErr == nil; succeeded != test.empty {
+			t.Errorf("%s: error = %v, want success = %t", test.name, restoreErr, test.empty)
+		}
+		if result.Empty != test.empty {
+			t.Errorf("%s: Empty = %t, want %t", test.name, result.Empty, test.empty)
+		}
+		if result.Unreachable != test.unreachable {
+			t.Errorf("%s: Unreachable = %t, want %t", test.name, result.Unreachable, test.unreachable)
 		}
 	}
 }

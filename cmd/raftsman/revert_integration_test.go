@@ -62,8 +62,11 @@ func TestRevertOfManyKeys(t *testing.T) {
 		child.Env = append(os.Environ(), envMeasured+"="+line+run.flags)
 		out, err := child.CombinedOutput()
 		t.Logf("%s", out)
-		if err != nil || !strings.Contains(string(out), run.want) {
-			t.Errorf("%v, want %q", err, run.want)
+		if err != nil {
+			t.Errorf("revert%s: child process error = %v, want nil", run.flags, err)
+		}
+		if !strings.Contains(string(out), run.want) {
+			t.Errorf("revert%s: the output logged above does not contain %q", run.flags, run.want)
 		}
 	}
 }
@@ -82,6 +85,6 @@ func runMeasured(t *testing.T, line string) {
 
 	t.Logf("%stook %v and %d MiB", out, time.Since(began), kib>>10)
 	if kib > 100<<10 {
-		t.Error("the command needs more than 100 MiB")
+		t.Errorf("peak memory = %d MiB, want at most 100 MiB", kib>>10)
 	}
 }

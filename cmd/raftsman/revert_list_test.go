@@ -90,7 +90,10 @@ func revertListWithoutRuns(s revertStore) {
 		s.write(nodetest.OpDelete("lock/a", ""))
 	}
 	var out strings.Builder
-	if s.revert(&out, "--prefix lock/ --limit 100") != 0 || strings.Count(out.String(), "deleted 1 key") != 50 {
-		s.Errorf("the releases of a lock are not listed one by one:\n%s", &out)
+	if code := s.revert(&out, "--prefix lock/ --limit 100"); code != 0 {
+		s.Errorf("exit code = %d, want 0:\n%s", code, &out)
+	}
+	if got := strings.Count(out.String(), "deleted 1 key"); got != 50 {
+		s.Errorf("listed %d separate lock releases, want 50:\n%s", got, &out)
 	}
 }

@@ -147,7 +147,7 @@ func (m *revertModel) step(request any, send func() error) error {
 	txn, writes := request.(*pb.TxnRequest)
 	if writes {
 		if !strings.Contains(m.out.String(), "the state before this revert") {
-			m.Fatal("a write precedes the revision that undoes it")
+			m.Fatal("the command wrote before it printed the revision that undoes the revert")
 		}
 		send = m.recordingWrites(txn, send)
 	}
@@ -190,7 +190,7 @@ func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) fun
 	for _, op := range txn.Success {
 		key := string(op.GetRequestPut().GetKey()) + string(op.GetRequestDeleteRange().GetKey())
 		if !m.planned(key) {
-			m.Fatalf("the command writes %q", key)
+			m.Fatalf("the command writes %q, want only keys in the plan", key)
 		}
 		keys = append(keys, key)
 	}
@@ -236,9 +236,9 @@ func (m *revertModel) check(code int) {
 		case named && m.differs(key) && maySkip:
 			wantCode = 2
 		case named:
-			m.Errorf("%q was skipped without a reason", key)
+			m.Errorf("%q was skipped, want a skip only for a differing key with a lease or a later write", key)
 		case m.differs(key) && !m.reached[key]:
-			m.Errorf("%q was neither reverted nor named", key)
+			m.Errorf("%q differs, but was neither reverted nor reported as skipped", key)
 		}
 	}
 

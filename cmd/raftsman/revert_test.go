@@ -125,11 +125,11 @@ func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 
 	for _, part := range parts {
 		if !strings.Contains(out.String(), part) {
-			s.Fatalf("%s: the output lacks %q:\n%s", flags, part, &out)
+			s.Fatalf("%s: output:\n%s\nwant it to contain %q", flags, &out, part)
 		}
 	}
 	if strings.Contains(out.String(), "secret") || strings.Contains(out.String(), "\x1b") {
-		s.Fatalf("%s: the output has a value or an escape sequence: %q", flags, &out)
+		s.Fatalf("%s: output = %q, want no values and no escape sequences", flags, &out)
 	}
 }
 
@@ -512,7 +512,7 @@ func TestRevertAsTenant(t *testing.T) {
 func wantOutput(t *testing.T, line, part string) {
 	t.Helper()
 	if out, err := execute(t.Context(), line); err != nil || !strings.Contains(out, part) {
-		t.Fatalf("%s: %v; want %q in:\n%s", line, err, part, out)
+		t.Fatalf("%s: error = %v, output:\n%s\nwant success, and output that contains %q", line, err, out, part)
 	}
 }
 
@@ -556,8 +556,11 @@ func TestRevertFromACopy(t *testing.T) {
 	wantError(t, line+address, "the same cluster ID")
 	wantError(t, line+cfg.ListenClient, "--from", "the certificates")
 	out, err := execute(t.Context(), fromCopy)
-	if !errors.Is(err, output.ExitCode(2)) || !strings.Contains(out, `skipped "p/lock"`) {
-		t.Fatalf("%v; want exit code 2 for the lock in:\n%s", err, out)
+	if !errors.Is(err, output.ExitCode(2)) {
+		t.Fatalf("revert from the copy: error = %v, want exit code 2; output:\n%s", err, out)
+	}
+	if want := `skipped "p/lock"`; !strings.Contains(out, want) {
+		t.Fatalf("revert from the copy: output:\n%s\nwant it to contain %q", out, want)
 	}
 	s.requireContents(want)
 	wantOutput(t, fromCopy+" --deleted-only", "nothing to revert")

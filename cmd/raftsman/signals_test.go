@@ -37,7 +37,7 @@ func TestJobsEndInOrder(t *testing.T) {
 	wantEndedBy := func(signals ...syscall.Signal) {
 		want := signals[len(signals)-1].String() + " signal received"
 		if cause := runSignaledJob(t, signals...); cause.Error() != want {
-			t.Errorf("after %v: %v", signals, cause)
+			t.Errorf("signals %v: cancellation cause = %q, want %q", signals, cause, want)
 		}
 	}
 

@@ -67,7 +67,7 @@ func TestImportsShareNoRevision(t *testing.T) {
 		printed := regexp.MustCompile(`new cluster \w+, at revision (\d+)`).FindStringSubmatch(out)
 		revision, _ := strconv.ParseInt(printed[1], 10, 64)
 		if revision < previous+100 {
-			t.Errorf("%v begins at revision %d, and the previous one at %d", args, revision, previous)
+			t.Errorf("%v: initial revision = %d, want at least 100 above the previous %d", args, revision, previous)
 		}
 		previous = revision
 	}
@@ -92,12 +92,17 @@ func TestImportOfAPackedDatabase(t *testing.T) {
 		}
 
 		out, err := runImport(t, append(args, "--skip-hash-check")...)
-		if err != nil || !strings.Contains(out, "1 keys") || !strings.Contains(out, "may lack the last writes") {
-			t.Errorf("%v with the flag: %v\n%s", args, err, out)
+		if err != nil {
+			t.Errorf("%v --skip-hash-check: error = %v, want nil", args, err)
+		}
+		for _, want := range []string{"1 keys", "may lack the last writes"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%v --skip-hash-check: output:\n%s\nwant it to contain %q", args, out, want)
+			}
 		}
 	}
 
 	if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
-		t.Errorf("temporary files: %v, %v", left, err)
+		t.Errorf("TMPDIR contains %v (error: %v), want nothing", left, err)
 	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -44,7 +45,7 @@ func TestStatusWhileMembersFail(t *testing.T) {
 			text, err := statusScreen(t, endpoints...)
 			for _, pattern := range patterns {
 				if !errors.Is(err, exit) || !regexp.MustCompile("(?m)"+pattern).MatchString(text) {
-					return errors.Join(err, errors.New(text))
+					return fmt.Errorf("exit = %v, want %v and a match for %q in:\n%s", err, exit, pattern, text)
 				}
 			}
 			return nil
@@ -79,7 +80,7 @@ func TestStatusReportsAnotherCluster(t *testing.T) {
 	nodetest.Eventually(t, want, func() error {
 		text, err := statusScreen(t, "http://"+cluster.Member("a").ClientAddress())
 		if !errors.Is(err, status.ExitWarning) || !strings.Contains(text, want) {
-			return errors.Join(err, errors.New(text))
+			return fmt.Errorf("exit = %v, want %v and %q in:\n%s", err, status.ExitWarning, want, text)
 		}
 		return nil
 	})
@@ -87,8 +88,9 @@ func TestStatusReportsAnotherCluster(t *testing.T) {
 
 func TestStatusWithoutAnswer(t *testing.T) {
 	_, err := statusScreen(t, "http://"+nodetest.FreeAddress(t))
-	if err == nil || !strings.Contains(err.Error(), "connection refused: the member is not running") {
-		t.Errorf("the error is %v", err)
+	const want = "connection refused: the member is not running"
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("error = %v, want one that contains %q", err, want)
 	}
 }
 
@@ -125,9 +127,11 @@ func TestStatusFallsBackToClientPorts(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: no cluster was found: %v", test.name, err)
 		}
-		if len(found.Members) != 3 || len(found.Silent()) != test.silent {
-			t.Errorf("%s: %d of %d members are silent, want %d of 3",
-				test.name, len(found.Silent()), len(found.Members), test.silent)
+		if got := len(found.Members); got != 3 {
+			t.Errorf("%s: found %d members, want 3", test.name, got)
+		}
+		if got := len(found.Silent()); got != test.silent {
+			t.Errorf("%s: %d members did not respond, want %d", test.name, got, test.silent)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func TestUsageOfKeysAndHistory(t *testing.T) {
 	result, err := usage.Ask(ctx, cluster.Dial("a"), usageRequest(""), func(int64) {})
 	nodetest.NoError(t, err)
 	if result.DiskBytes <= 0 {
-		t.Errorf("the store takes %d bytes", result.DiskBytes)
+		t.Errorf("DiskBytes = %d, want a positive size", result.DiskBytes)
 	}
 
 	// Use a fixed disk size, so that the output is deterministic.
@@ -62,7 +62,7 @@ PREFIX            KEYS        SIZE   VERSIONS     HISTORY  SHARE
 └─ (others)          3        14 B          2         9 B    0 %
 `
 	if got.String() != want {
-		t.Errorf("got\n%s\nwant\n%s", &got, want)
+		t.Errorf("usage output:\n%s\nwant:\n%s", &got, want)
 	}
 
 	result, err = usage.Ask(ctx, cluster.Dial("a"), usageRequest("a/"), func(int64) {})
@@ -92,7 +92,7 @@ func TestOnlyRootSeesNames(t *testing.T) {
 	for _, test := range tests {
 		_, err := usage.Ask(test.ctx, cluster.Dial("a"), test.request, func(int64) {})
 		if status.Code(err) != test.want {
-			t.Errorf("%s: %v, want %v", test.name, err, test.want)
+			t.Errorf("%s: error = %v, want code %v", test.name, err, test.want)
 		}
 	}
 }

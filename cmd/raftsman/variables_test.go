@@ -22,6 +22,14 @@ type startup struct {
 	err      error
 }
 
+// warnsAbout reports whether the warnings contain text. If text is empty, it reports whether there are no warnings.
+func (s startup) warnsAbout(text string) bool {
+	if text == "" {
+		return s.warnings == ""
+	}
+	return strings.Contains(s.warnings, text)
+}
+
 // configure parses and validates settings, a space-separated list. Words of the form NAME=value are set as environment
 // variables, and all other words are command-line arguments.
 func configure(settings string) startup { return configureAs("raftsman", settings) }
@@ -83,14 +91,18 @@ func TestVariableEqualsFlag(t *testing.T) {
 			byFlag := configure("--" + name + "=" + value)
 			byVariable := configure(variable + "=" + value)
 
-			sameError := strings.Contains(fmt.Sprint(byVariable.err),
-				strings.TrimSuffix(fmt.Sprint(byFlag.err), ": see node --help"))
-			sameWarnings := strings.Replace(byVariable.warnings, variable, "--"+f.Name, 1) == byFlag.warnings
-			if !sameError || !sameWarnings || !reflect.DeepEqual(byFlag.cfg, byVariable.cfg) {
-				t.Errorf("%s=%s:\nflag     %+v\nvariable %+v", name, value, byFlag, byVariable)
+			flagError := strings.TrimSuffix(fmt.Sprint(byFlag.err), ": see node --help")
+			if !strings.Contains(fmt.Sprint(byVariable.err), flagError) {
+				t.Errorf("%s=%s: error = %v, want the flag's error %q", variable, value, byVariable.err, flagError)
+			}
+			if got := strings.Replace(byVariable.warnings, variable, "--"+f.Name, 1); got != byFlag.warnings {
+				t.Errorf("%s=%s: warnings = %q, want the flag's warnings %q", variable, value, got, byFlag.warnings)
+			}
+			if !reflect.DeepEqual(byFlag.cfg, byVariable.cfg) {
+				t.Errorf("%s=%s: configuration\ngot  %+v\nwant %+v", variable, value, byVariable.cfg, byFlag.cfg)
 			}
 			if f.Hidden && byFlag.err == nil && byFlag.warnings == "" {
-				t.Errorf("--%s=%s is dropped", name, value)
+				t.Errorf("--%s=%s was ignored silently, want a warning or an error", name, value)
 			}
 		}
 	}
@@ -184,13 +196,18 @@ func TestIgnoredSettings(t *testing.T) {
 		{"--election-timeout=2s RAFTSMAN_NAME=a", "ETCD_ELECTION_TIMEOUT=2000 ETCD_NAME=a", ""},
 	} {
 		got := configure(test.base + " " + test.added)
-		if got.err != nil || !reflect.DeepEqual(got.cfg, configure(test.base).cfg) {
-			t.Errorf("%s has an effect: %v, %+v", test.added, got.err, got.cfg)
+		if got.err != nil {
+			t.Errorf("%s: error = %v, want nil", test.added, got.err)
+		}
+		if want := configure(test.base).cfg; !reflect.DeepEqual(got.cfg, want) {
+			t.Errorf("%s changed the configuration:\ngot  %+v\nwant %+v", test.added, got.cfg, want)
 		}
 
-		isRight := strings.Contains(got.warnings, test.warning) && (got.warnings == "") == (test.warning == "")
-		if !isRight || strings.Contains(got.warnings, "secret") {
-			t.Errorf("%s: the warnings are %q, want %q", test.added, got.warnings, test.warning)
+		if !got.warnsAbout(test.warning) {
+			t.Errorf("%s: warnings = %q, want %q", test.added, got.warnings, test.warning)
+		}
+		if strings.Contains(got.warnings, "secret") {
+			t.Errorf("%s: warnings = %q, want them to omit the value", test.added, got.warnings)
 		}
 	}
 }
@@ -199,7 +216,7 @@ func TestIgnoredSettings(t *testing.T) {
 func TestServicesSetNoFlag(t *testing.T) {
 	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && serviceVariable.MatchString(etcdVariableOf(f.Name)) {
-			t.Errorf("a Service in Kubernetes could set --%s", f.Name)
+			t.Errorf("the variable for --%s matches serviceVariable, so a Kubernetes Service could set it", f.Name)
 		}
 	})
 }

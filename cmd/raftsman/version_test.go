@@ -32,7 +32,7 @@ func TestVersionWithoutLinkerFlags(t *testing.T) {
 
 func TestReleaseHasItsClusterVersion(t *testing.T) {
 	if !strings.HasPrefix(release.Version, clusterversion.Highest.String()+".") {
-		t.Errorf("release %s has the cluster version %v: change Highest in node/version",
+		t.Errorf("release %s has the cluster version %v, want its own minor version: change Highest in node/version",
 			release.Version, clusterversion.Highest)
 	}
 }
