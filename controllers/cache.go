@@ -24,12 +24,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// checkTimeout bounds one request of checkAccess.
+// checkTimeout limits each list request that checkAccess makes.
 const checkTimeout = 30 * time.Second
 
-// clusterObjects returns the kinds of a RaftCluster's objects, each with what the cache holds of it.
+// clusterObjects returns the cache settings for each kind of object that belongs to a RaftCluster.
 func clusterObjects() map[client.Object]cache.ByObject {
-	// Package ownership needs the managedFields of the objects that the operator applies, to find edits by others.
+	// Keep managedFields for the objects that the operator applies. Package ownership uses them to detect edits by
+	// other clients.
 	applied := cache.ByObject{Label: hasClusterLabel()}
 	stripped := cache.ByObject{Label: hasClusterLabel(), Transform: cache.TransformStripManagedFields()}
 
@@ -45,7 +46,8 @@ func clusterObjects() map[client.Object]cache.ByObject {
 	}
 }
 
-// stripOtherPolicy keeps of a NetworkPolicy that is not the operator's only which Pods it isolates.
+// stripOtherPolicy is a cache transform that saves memory. For a NetworkPolicy that the operator did not create, it
+// drops the rules, because only the set of Pods that the policy isolates matters.
 func stripOtherPolicy(object any) (any, error) {
 	if p, ok := object.(*networkingv1.NetworkPolicy); ok && p.Labels[api.LabelCluster] == "" {
 		p.Annotations, p.ManagedFields = nil, nil
@@ -55,12 +57,13 @@ func stripOtherPolicy(object any) (any, error) {
 }
 
 func hasClusterLabel() labels.Selector {
-	selector, _ := labels.Parse(api.LabelCluster) // the name of a label is a valid selector
+	selector, _ := labels.Parse(api.LabelCluster) // a label name is always a valid selector
 	return selector
 }
 
-// cacheOptions limits the manager's cache to the watched namespaces, and there to the custom resources, their objects
-// and the NetworkPolicies. So the operator's memory does not grow with the Pods and Secrets of other applications.
+// cacheOptions limits the manager's cache to the watched namespaces. Within them, it caches only Raftsman's custom
+// resources, the objects that belong to them, and NetworkPolicies. This keeps the operator's memory use independent of
+// other applications' Pods and Secrets.
 func cacheOptions(o Options) cache.Options {
 	options := cache.Options{ByObject: clusterObjects(), DefaultNamespaces: map[string]cache.Config{}}
 	for _, namespace := range o.WatchNamespaces {
@@ -70,22 +73,23 @@ func cacheOptions(o Options) cache.Options {
 	if o.noSigner == "" {
 		options.ByObject[&certificatesv1.ClusterTrustBundle{}] = cache.ByObject{Label: hasClusterLabel()}
 		options.ByObject[&certificatesv1.PodCertificateRequest{}] = cache.ByObject{
-			Namespaces: map[string]cache.Config{}, // all: clients may run outside the watched namespaces
+			Namespaces: map[string]cache.Config{}, // all namespaces, because clients may run anywhere
 			Field:      fields.OneTermEqualSelector("spec.signerName", api.SignerName),
 		}
 	}
 	return options
 }
 
-// checkAccess returns an error if a cached kind cannot be listed in a watched namespace. The manager would wait for
-// its cache for two minutes, and then report only a timeout.
+// checkAccess returns an error if a cached kind cannot be listed in a watched namespace. Without this check, the
+// manager would wait two minutes for its cache to sync, and then report only a timeout.
 func checkAccess(m manager.Manager, o Options) error {
 	kinds := []client.Object{&api.RaftCluster{}, &api.RaftBackup{}, &api.RaftBackupSchedule{}}
 	for kind := range clusterObjects() {
 		kinds = append(kinds, kind)
 	}
 	if o.noSigner == "" {
-		kinds = append(kinds, &certificatesv1.ClusterTrustBundle{}) // signer.Unavailable has listed the requests
+		// Signer.Unavailable has already checked the requests.
+		kinds = append(kinds, &certificatesv1.ClusterTrustBundle{})
 	}
 
 	for _, namespace := range o.namespaces() {
@@ -109,7 +113,8 @@ func checkList(m manager.Manager, namespace string, kind client.Object) error {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(gvk)
 
-	// The API server serves a new CRD only after a moment, and an installation starts the operator at the same time.
+	// Retry, because an installation creates the CRDs and starts the operator at the same time, and the API server
+	// takes a moment to serve a new CRD.
 	isMissing := func(err error) bool { return meta.IsNoMatchError(err) || apierrors.IsNotFound(err) }
 	err = retry.OnError(wait.Backoff{Steps: 10, Duration: 500 * time.Millisecond}, isMissing, func() error {
 		return m.GetAPIReader().List(ctx, list, client.InNamespace(namespace), client.Limit(1))

@@ -1,20 +1,20 @@
-// Package controllers is the operator. This package creates the manager with its cache and controllers, and exports the
-// operator's metrics. It talks to members only through api/admin, and imports nothing of node.
+// Package controllers is Raftsman's Kubernetes operator. It creates the manager with its cache and controllers, and
+// exports the operator's metrics. The operator talks to members only through api/admin, and imports nothing from node.
 //
-//   - cluster reconciles RaftClusters: observe, plan, act, report.
+//   - cluster reconciles RaftClusters in four steps: observe, plan, act and report.
 //   - backup reconciles RaftBackups and RaftBackupSchedules.
-//   - monitor keeps a PodMonitor for each RaftCluster.
-//   - signer issues the client certificates of Pods.
-//   - resource builds the Kubernetes objects, as pure functions.
+//   - monitor maintains a PodMonitor for each RaftCluster.
+//   - signer issues client certificates for Pods.
+//   - resource builds the Kubernetes objects, using pure functions.
 //   - ports serves the operator's own probes and metrics.
-//   - integration tests all of them on a real API server.
+//   - integration tests all of these against a real API server.
 //
-// The markers here and in packages backup and signer list the operator's permissions; config/ and the chart are
-// generated from them. The operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the
-// permission: where Kubernetes checks it, as on OpenShift, only a client that may delete an object may become its
-// owner. It creates Pods only in dry runs.
+// The kubebuilder markers here and in the packages backup and signer list the operator's permissions. The RBAC rules in
+// config/ and in the Helm chart are generated from them. The operator never deletes Services, ServiceAccounts or
+// disruption budgets, but it still needs permission to: some platforms, such as OpenShift, let a client set an object's
+// owner only if the client may delete that object. The operator creates Pods only in dry runs.
 //
-// The permissions to check the tokens of requests for metrics are optional, and are in config/rbac/metrics_roles.yaml.
+// The optional permissions for authenticating metrics requests are in config/rbac/metrics_roles.yaml.
 //
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters,verbs=get;list;watch
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters/status,verbs=update

@@ -47,47 +47,50 @@ import (
 )
 
 const (
-	// releaseInterval is the interval between two searches for the CAs of deleted RaftClusters.
+	// releaseInterval is how often the operator looks for leftover CAs of deleted RaftClusters.
 	releaseInterval = 10 * time.Minute
-	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be
-	// renewed within 20 s.
+	// maxErrorDelay is the maximum backoff after a failed reconcile. It is short because certificates with the minimum
+	// lifetime must be renewed within 20 s.
 	maxErrorDelay = 10 * time.Second
-	// pollsPerMonitorCheck is how many polls pass between two checks of a PodMonitor: a minute by default.
+	// pollsPerMonitorCheck is the interval between PodMonitor checks, as a multiple of Options.Poll. That is one minute
+	// by default.
 	pollsPerMonitorCheck = 6
 )
 
 // Options are the operator's settings.
 type Options struct {
-	// Version is the release of the operator, such as 0.2.0. It finalizes no upgrade to a later minor version.
+	// Version is the operator's release, such as 0.2.0. The operator never finalizes an upgrade to a later minor
+	// version.
 	Version string
-	// MemberImage is the image of the members if their RaftCluster sets none.
+	// MemberImage is the default member image, for RaftClusters that do not specify one.
 	MemberImage string
-	// PullSecrets are the names of the Secrets for pulling the members' image if their RaftCluster sets none.
+	// PullSecrets are the names of the default image pull Secrets, for RaftClusters that do not specify any.
 	PullSecrets []string
-	// LeaderElect elects a leader, so that only one of several operators is active. The Lease has the name LeaseName in
-	// Namespace.
+	// LeaderElect enables leader election, so that only one operator replica is active. It uses the Lease named
+	// LeaseName in Namespace.
 	LeaderElect bool
 	LeaseName   string
-	// Namespace is the operator's own. It holds the CAs of all RaftClusters.
+	// Namespace is the operator's namespace. It holds the CAs of all RaftClusters.
 	Namespace string
-	// CommonMetadata is added to the objects that the operator creates outside the namespaces of the RaftClusters: the
-	// CAs and ClusterTrustBundles. The Lease gets its labels.
+	// CommonMetadata is added to the objects that the operator creates outside the RaftClusters' namespaces, which are
+	// the CA Secrets and the ClusterTrustBundles. The Lease gets only the labels.
 	CommonMetadata api.Metadata
-	// HealthAddress serves /healthz and /readyz, MetricsAddress serves /metrics; "0" disables them.
+	// HealthAddress is the listen address for /healthz and /readyz, and MetricsAddress for /metrics. "0" disables a
+	// port.
 	HealthAddress, MetricsAddress string
 	MetricsSecurity               ports.MetricsSecurity
 	// WatchNamespaces are the namespaces to watch; empty means all.
 	WatchNamespaces []string
 	// ReadNodes makes the operator read nodes, PersistentVolumes and StorageClasses, which needs a ClusterRole.
 	ReadNodes bool
-	// Signer makes the operator the signer of Pod certificates, if Kubernetes and its permissions allow it.
+	// Signer makes the operator sign Pod certificates, if Kubernetes supports them and the operator has permission.
 	Signer bool
-	// noSigner says why it is not; empty if it is. NewManager sets it.
+	// noSigner is the reason why the operator does not sign Pod certificates, or empty if it does. NewManager sets it.
 	noSigner string
-	// Concurrency is how many objects of one kind are reconciled at the same time; at least 1.
+	// Concurrency is the number of objects of each kind that are reconciled concurrently. It must be at least 1.
 	Concurrency int
-	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by
-	// the labels that the chart and config/ give its Pods.
+	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies identify the operator by Namespace and
+	// by the Pod labels that the Helm chart and config/ set.
 	NetworkPolicies bool
 	// PodMonitors enables a PodMonitor for each RaftCluster, with the settings in Scraping.
 	PodMonitors bool
@@ -97,7 +100,7 @@ type Options struct {
 	Log  logr.Logger
 }
 
-// Validate returns an error for invalid settings. It names the flag to change.
+// Validate checks the settings. The error identifies the flag to change.
 func (o Options) Validate() error {
 	switch {
 	case o.MemberImage == "":
@@ -117,7 +120,7 @@ func (o Options) Validate() error {
 	return nil
 }
 
-// namespaces returns the namespaces to name in list requests.
+// namespaces returns the namespaces to use in list requests.
 func (o Options) namespaces() []string {
 	if len(o.WatchNamespaces) == 0 {
 		return []string{corev1.NamespaceAll}
@@ -125,8 +128,9 @@ func (o Options) namespaces() []string {
 	return o.WatchNamespaces
 }
 
-// NewManager creates the operator with valid options. The caller starts it. It returns an error if the API server
-// cannot be queried, a CRD is missing, a watched namespace may not be read, or a port cannot be opened.
+// NewManager creates the operator's manager, which the caller then starts. o must be valid. NewManager returns an error
+// if the API server cannot be queried, a CRD is missing, a watched namespace is not readable, or a port cannot be
+// opened.
 func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
@@ -148,15 +152,16 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		LeaderElectionID:        o.LeaseName,
 		LeaderElectionNamespace: o.Namespace,
 		LeaderElectionLabels:    o.CommonMetadata.Labels,
-		// The process exits right after the manager, so it does nothing more once another operator takes over.
+		// Releasing the Lease early is safe, because the process exits as soon as the manager stops.
 		LeaderElectionReleaseOnCancel: true,
 		Metrics:                       metricsserver.Options{BindAddress: "0"}, // see addMetrics
 		Cache:                         cacheOptions(o),
 		Controller: ctrlconfig.Controller{
 			MaxConcurrentReconciles: o.Concurrency,
 			SkipNameValidation:      new(true), // a process may have several managers
-			// The priority queue gives the objects of the first list a low priority, and RequeueAfter keeps it. Busy
-			// clusters could then keep a quiet cluster from being polled, and its certificates from being renewed.
+			// The priority queue gives objects from the initial list a low priority, and RequeueAfter preserves it.
+			// Busy clusters could then starve an idle cluster, which would not be polled or get its certificates
+			// renewed.
 			UsePriorityQueue: new(false),
 		},
 	})
@@ -182,7 +187,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	return m, nil
 }
 
-// addSigner adds the signer of Pod certificates to the manager, if the operator is a signer.
+// addSigner adds the Pod certificate signer to the manager, unless signing is unavailable or disabled.
 func addSigner(m manager.Manager, o Options) error {
 	if o.noSigner != "" {
 		return nil
@@ -199,7 +204,7 @@ func addSigner(m manager.Manager, o Options) error {
 	return s.AddTo(m)
 }
 
-// setUp adds the controllers of clusters, PodMonitors and backups to the manager.
+// setUp adds the controllers for RaftClusters, PodMonitors and backups to the manager.
 func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
@@ -292,10 +297,11 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 }
 
 // watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes. Secrets are
-// only polled: their writes have no backoff, so a controller that reverts them would cause a busy loop.
+// polled instead of watched. Writes to them have no backoff, so another controller that reverts them would cause a busy
+// loop.
 func watchClusters(m manager.Manager, r *cluster.Reconciler) error {
-	// A write of the status changes neither, so the operator does not trigger itself. Annotations carry requests, such
-	// as the replacement of a member, and do not raise the generation.
+	// Ignore status updates, so that the operator does not trigger itself. Watch the annotations as well as the
+	// generation, because annotations carry requests, such as a member replacement, without changing the generation.
 	edited := predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{})
 	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
 
@@ -312,7 +318,7 @@ func watchClusters(m manager.Manager, r *cluster.Reconciler) error {
 		Complete(r)
 }
 
-// clusterOf maps an object to the RaftCluster that its label names.
+// clusterOf maps an object to the RaftCluster in its cluster label.
 func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[api.LabelCluster]
 	if name == "" {
@@ -321,8 +327,8 @@ func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: client.ObjectKey{Namespace: o.GetNamespace(), Name: name}}}
 }
 
-// visitClusters reads the RaftClusters of some namespaces. It skips a namespace that it may no longer read: the
-// deletion of a namespace also deletes the operator's role there, and must not stop the rollouts elsewhere.
+// visitClusters calls visit for each RaftCluster in the namespaces. It skips namespaces that it is not allowed to read.
+// Deleting a namespace also deletes the operator's role there, and that must not stop rollouts in other namespaces.
 func visitClusters(ctx context.Context, from client.Reader, namespaces []string, visit func(*api.RaftCluster)) error {
 	for _, namespace := range namespaces {
 		list := &api.RaftClusterList{}
@@ -336,7 +342,7 @@ func visitClusters(ctx context.Context, from client.Reader, namespaces []string,
 	return nil
 }
 
-// releaseCAs returns a task that deletes the CAs of a namespace's deleted RaftClusters.
+// releaseCAs returns a task that periodically deletes the CAs of the namespace's deleted RaftClusters.
 func releaseCAs(store *secrets.Store, cached client.Reader, namespace string, log logr.Logger) manager.RunnableFunc {
 	return func(ctx context.Context) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
@@ -351,8 +357,8 @@ func releaseCAs(store *secrets.Store, cached client.Reader, namespace string, lo
 	}
 }
 
-// assignsIDs reports whether this Kubernetes assigns user IDs to Pods by namespace and rejects others, as OpenShift
-// does. OpenShift is recognized by its kind SecurityContextConstraints.
+// assignsIDs reports whether the platform assigns user IDs to Pods per namespace and rejects other IDs, as OpenShift
+// does. It detects OpenShift by the kind SecurityContextConstraints.
 func assignsIDs(kinds meta.RESTMapper) (bool, error) {
 	_, err := kinds.RESTMapping(schema.GroupKind{Group: "security.openshift.io", Kind: "SecurityContextConstraints"})
 	if meta.IsNoMatchError(err) {

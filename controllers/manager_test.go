@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// TestOptionsAreRefusedWithTheRemedy checks that the error for each invalid setting names its flag.
+// The error for each invalid setting must mention the setting's flag.
 func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
 	good := Options{MemberImage: "i", Namespace: "n", Concurrency: 1, Poll: time.Second}
 	if err := good.Validate(); err != nil {
@@ -41,7 +41,7 @@ func TestClusterIDs(t *testing.T) {
 	}
 }
 
-// TestOpenShiftIsRecognised checks the detection of OpenShift by a kind that only OpenShift has.
+// OpenShift is detected by a kind that only OpenShift has.
 func TestOpenShiftIsRecognised(t *testing.T) {
 	scc := schema.GroupVersionKind{Group: "security.openshift.io", Version: "v1", Kind: "SecurityContextConstraints"}
 	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{scc.GroupVersion()})

@@ -18,12 +18,12 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// listTimeout is how long a scrape waits for the cache of one kind to be filled.
+// listTimeout is how long a scrape waits for the cache to sync for one kind.
 const listTimeout = 2 * time.Second
 
-// RegisterMetrics adds the operator's own metrics to a registry, and returns the function that counts steps. Every
-// scrape calls list. Managers of the same process share the counter. It returns an error if a name is taken.
-// namespace is the operator's own.
+// RegisterMetrics registers the operator's metrics, and returns a function that counts a planned step. namespace is the
+// operator's namespace, and list is called on every scrape. Managers in the same process share the step counter. It
+// returns an error if a metric name is already in use.
 func RegisterMetrics(
 	registry prometheus.Registerer, namespace string, list func(client.ObjectList) error,
 ) (func(plan.Step), error) {
@@ -48,8 +48,9 @@ func RegisterMetrics(
 	return func(s plan.Step) { steps.WithLabelValues(s.Kind(), s.Reason).Inc() }, nil
 }
 
-// listIfElected returns the function with which collectors read the cache. They must not change the objects. It fails
-// unless this operator is elected, so that several replicas do not export the same series.
+// listIfElected returns the function that collectors use to read the cache. It does not copy the objects, so callers
+// must not modify them. The function fails unless this replica is the leader, so that replicas do not export duplicate
+// series.
 func listIfElected(m manager.Manager) func(client.ObjectList) error {
 	return func(into client.ObjectList) error {
 		select {
@@ -67,7 +68,7 @@ func listIfElected(m manager.Manager) func(client.ObjectList) error {
 // clusterCollector is a Prometheus collector for the state of all RaftClusters. It reads the state at every scrape,
 // so that deleted RaftClusters leave no metrics behind. Only the elected operator exports it.
 type clusterCollector struct {
-	// namespace is the operator's own. Other operators export the state of their clusters themselves.
+	// namespace is the operator's namespace. Clusters that another operator manages are exported by that operator.
 	namespace string
 	list      func(client.ObjectList) error
 
@@ -111,7 +112,7 @@ func (c *clusterCollector) Describe(descriptions chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It reads from the cache and omits what the cache cannot provide.
+// Collect implements prometheus.Collector. It exports nothing if the cache cannot be read.
 func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	clusters := &api.RaftClusterList{}
 	if c.list(clusters) != nil {
@@ -133,8 +134,8 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	}
 }
 
-// archiveRPO returns the age of the newest archived state in seconds. Without one it is infinite, so that an alert on
-// the age fires.
+// archiveRPO returns the age of the newest archived state in seconds. If there is no such state, it returns +Inf, so
+// that alerts on the age fire.
 func archiveRPO(a *api.ArchiveStatus) float64 {
 	lag, known := a.Lag(time.Now())
 	if !known {

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// found is a cache with the given RaftClusters.
+// fakeCache is a cache that contains the given RaftClusters.
 type found struct {
 	cache.Cache
 	items []api.RaftCluster
@@ -29,7 +29,7 @@ func (f *found) List(_ context.Context, into client.ObjectList, _ ...client.List
 	return nil
 }
 
-// candidate is a manager that is elected once its channel is closed.
+// fakeManager is a manager that becomes the leader when elected is closed.
 type candidate struct {
 	manager.Manager
 	objects *found
@@ -61,8 +61,9 @@ func TestClusterMetrics(t *testing.T) {
 		CAExpirationTime:          new(metav1.Unix(900, 0)),
 	}
 
-	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored
+	r.Spec.Backup = &api.BackupSpec{} // archiving is enabled, but nothing is restorable yet
 
+	// A cluster that another operator manages must not be exported.
 	r.Status.OperatorNamespace = "own"
 	other := r
 	other.Name = "not-exported"

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/controllers/ports"
 )
 
-// addProbes adds the port of the probes to a manager, unless it is disabled.
+// addProbes adds the health probe server to the manager, unless it is disabled.
 func addProbes(m manager.Manager, o Options) error {
 	if o.HealthAddress == "0" || o.HealthAddress == "" {
 		return nil
@@ -22,7 +22,7 @@ func addProbes(m manager.Manager, o Options) error {
 	return m.Add(server)
 }
 
-// addMetrics adds the metrics port to a manager, unless it is disabled.
+// addMetrics adds the metrics server to the manager, unless it is disabled.
 func addMetrics(m manager.Manager, o Options) error {
 	if o.MetricsAddress == "0" || o.MetricsAddress == "" {
 		return nil

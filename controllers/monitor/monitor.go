@@ -1,7 +1,7 @@
-// Package monitor keeps a PodMonitor for each RaftCluster, so that the Prometheus operator scrapes its members.
+// Package monitor maintains a PodMonitor for each RaftCluster, so that the Prometheus Operator scrapes its members.
 //
-// It is a controller of its own, without an informer for PodMonitors: a missing CRD or permission must not keep the
-// operator from managing the clusters. It reverts edits at its next periodic check.
+// It is a separate controller that has no informer for PodMonitors, so that a missing CRD or permission does not stop
+// the operator from managing clusters. Edits to a PodMonitor are reverted at the next periodic check.
 package monitor
 
 import (
@@ -28,32 +28,32 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// EventFailed is the reason of the warning that a RaftCluster gets if its PodMonitor cannot be written.
+// EventFailed is the reason of the warning event that is recorded on a RaftCluster if its PodMonitor cannot be written.
 const EventFailed = "PodMonitorFailed"
 
 // maxError is the maximum length of an error in an event, in bytes.
 const maxError = 800
 
-// Controller creates the PodMonitors, or deletes them.
+// Controller creates, updates and deletes the PodMonitors.
 type Controller struct {
-	// Objects reads from the cache, and writes. Live reads from the API server.
+	// Objects is the cached client. Live reads directly from the API server.
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
-	// Enabled is false if the clusters must not have PodMonitors. The PodMonitors of an earlier operator are then
+	// Enabled selects whether clusters have PodMonitors. If it is false, PodMonitors that were created earlier are
 	// deleted.
 	Enabled  bool
 	Scraping resource.Scraping
-	// Interval is the time between two checks of a PodMonitor.
+	// Interval is the interval between checks of each PodMonitor.
 	Interval time.Duration
-	// Namespace is the operator's own.
+	// Namespace is the operator's namespace.
 	Namespace string
 
-	// applied maps the key of a RaftCluster to its last apply.
+	// applied maps each RaftCluster's key to its lastApply.
 	applied sync.Map
 }
 
-// application is the generation of a RaftCluster, and the resource version of the PodMonitor that was applied for it.
+// lastApply records the RaftCluster's generation and the PodMonitor's resource version after the most recent apply.
 type application struct {
 	generation int64
 	version    string
@@ -78,7 +78,8 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{}, nil
 	}
 
-	// A change of the status triggers no reconcile, so both cases check again.
+	// Wait until the status shows that this operator manages the cluster. Status changes do not trigger a reconcile, so
+	// requeue in both cases.
 	if c.Status.OperatorNamespace == "" {
 		return ctrl.Result{RequeueAfter: time.Second}, nil
 	}
@@ -99,13 +100,14 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	return ctrl.Result{RequeueAfter: m.Interval}, nil
 }
 
-// isUnchanged reports whether the PodMonitor is still the one that this process has applied for the cluster.
+// isUnchanged reports whether neither the RaftCluster nor its PodMonitor has changed since this process last applied
+// it.
 func (m *Controller) isUnchanged(c *api.RaftCluster, found *unstructured.Unstructured) bool {
 	last, _ := m.applied.Load(client.ObjectKeyFromObject(c))
 	return last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
 }
 
-// apply creates or updates the PodMonitor, unless its name is taken.
+// apply creates or updates the PodMonitor. It fails if an unrelated PodMonitor has the same name.
 func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) error {
 	found, err := read(ctx, m.Live, want)
 	switch {
@@ -136,7 +138,7 @@ func (m *Controller) remove(ctx context.Context, c *api.RaftCluster, want *unstr
 	found, err := read(ctx, m.Live, want)
 	switch {
 	case meta.IsNoMatchError(err), apierrors.IsNotFound(err), apierrors.IsForbidden(err):
-		return nil // an operator that does not use PodMonitors needs neither their CRD nor a permission
+		return nil // the CRD and the permission are optional if PodMonitors are disabled
 	case err != nil:
 		return fmt.Errorf("read PodMonitor %s: %w", want.GetName(), err)
 	case !resource.BelongsTo(c, found):
@@ -149,6 +151,7 @@ func (m *Controller) remove(ctx context.Context, c *api.RaftCluster, want *unstr
 	return nil
 }
 
+// read fetches the existing object that has want's kind and name.
 func read(
 	ctx context.Context, from client.Reader, want *unstructured.Unstructured,
 ) (*unstructured.Unstructured, error) {

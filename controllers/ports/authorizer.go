@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The limits on reviews, so that clients cannot load the API server in the operator's name.
+// Limits on token reviews, so that clients cannot use the operator to overload the API server.
 const (
 	reviewsPerSecond = 5
 	reviewBurst      = 20
@@ -23,14 +23,15 @@ const (
 	maxKnownTokens   = 64
 )
 
-// authorizer passes a request on if the API server confirms its bearer token and the user's permission. It caches no
-// verdict. Tokens that passed their last review have a rate limit of their own, so that invalid tokens cannot lock
-// Prometheus out.
+// authorizer is an HTTP middleware that passes a request on only if the API server authenticates its bearer token
+// (TokenReview) and authorizes the user (SubjectAccessReview). It does not cache the results. Tokens that passed their
+// last review are "known", and have a separate rate limit, so that a flood of invalid tokens cannot lock out
+// Prometheus.
 type authorizer struct {
 	next                   http.Handler
 	apiServer              client.Writer
 	log                    logr.Logger
-	known                  *lru.Cache // by the SHA-256 of the token
+	known                  *lru.Cache // the SHA-256 hashes of the known tokens
 	knownRate, unknownRate flowcontrol.RateLimiter
 }
 
@@ -90,7 +91,7 @@ func (a *authorizer) authorize(r *http.Request) int {
 	return code
 }
 
-// review returns the API server's verdict on a token as an HTTP status.
+// review asks the API server to authenticate and authorize the token, and returns the result as an HTTP status.
 func (a *authorizer) review(ctx context.Context, token string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()

@@ -17,17 +17,17 @@ import (
 
 const metricsPath = "/metrics"
 
-// MetricsSecurity configures the protection of the metrics. The zero value means TLS 1.3 with a self-signed
-// certificate, and a bearer token whose user may get the non-resource URL /metrics.
+// MetricsSecurity configures how the metrics endpoint is secured. The zero value uses TLS 1.3 with a self-signed
+// certificate, and requires a bearer token whose user may get the non-resource URL /metrics.
 type MetricsSecurity struct {
 	// Insecure serves the metrics in plain text to every client.
 	Insecure bool
-	// CertDir holds the server's tls.crt and tls.key. They are read at every handshake.
+	// CertDir is the directory with the server's tls.crt and tls.key. The files are reread for every handshake.
 	CertDir string
 }
 
-// Metrics opens the port that serves page at /metrics. It sends the reviews of tokens to apiServer. It returns an error
-// if the certificate cannot be loaded or the address cannot be bound.
+// Metrics opens the port that serves page at /metrics, and uses apiServer to review tokens. It returns an error if the
+// certificate cannot be loaded or the address cannot be bound.
 func Metrics(
 	address string,
 	security MetricsSecurity,
@@ -54,7 +54,7 @@ func Metrics(
 func serverTLS(dir string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13}
 	if dir == "" {
-		const lifetime = 10 * 365 * 24 * time.Hour // the key exists only as long as the process
+		const lifetime = 10 * 365 * 24 * time.Hour // the key is lost when the process exits anyway
 		self, err := pki.NewCA("raftsman-operator", time.Now(), lifetime)
 		if err != nil {
 			return nil, err

@@ -23,7 +23,8 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// reviewer is an API server with the users reader and other. A user's token is its name.
+// reviewer is a fake API server that knows two users: "reader", who may get the metrics, and "other", who may not. Each
+// user's token is the user name.
 type reviewer struct {
 	client.Writer
 	tokens  int
@@ -44,7 +45,7 @@ func (r *reviewer) Create(_ context.Context, o client.Object, _ ...client.Create
 }
 
 func TestAuthorizer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // no time passes, so the rate limits allow only their bursts
+	synctest.Test(t, func(t *testing.T) { // time is frozen, so the rate limiters allow only their bursts
 		apiServer, served := &reviewer{}, false
 		a := newAuthorizer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served = true }), apiServer,
 			logr.Discard())
@@ -64,6 +65,7 @@ func TestAuthorizer(t *testing.T) {
 		check("Basic reader", http.StatusUnauthorized)
 		check("Bearer other", http.StatusForbidden)
 		check("Bearer reader", http.StatusOK)
+		// Use up the rest of the burst for unknown tokens. The next unknown token is rejected without a review.
 		for i := range reviewBurst - 2 {
 			check(fmt.Sprint("Bearer ", i), http.StatusUnauthorized)
 		}
@@ -73,6 +75,7 @@ func TestAuthorizer(t *testing.T) {
 			t.Errorf("%d tokens were reviewed, want %d", apiServer.tokens, reviewBurst)
 		}
 
+		// The known token still works, and is reviewed every time, so a revocation takes effect immediately.
 		check("Bearer reader", http.StatusOK)
 		apiServer.err = errors.New("forbidden")
 		check("Bearer reader", http.StatusServiceUnavailable)
@@ -81,7 +84,7 @@ func TestAuthorizer(t *testing.T) {
 	})
 }
 
-// start serves a port until the test ends, and returns its address.
+// start runs the server until the test ends, and returns its address.
 func start(t *testing.T, s *manager.Server, err error) string {
 	t.Helper()
 	if err != nil {
@@ -100,7 +103,7 @@ func start(t *testing.T, s *manager.Server, err error) string {
 	return s.Listener.Addr().String()
 }
 
-// TestProbesOnFullPort checks that idle connections neither accumulate nor block probes.
+// If idle connections fill the port, probes must still succeed, and the oldest connection must be closed.
 func TestProbesOnFullPort(t *testing.T) {
 	s, err := Probes("127.0.0.1:0")
 	address := start(t, s, err)
@@ -129,7 +132,7 @@ func TestProbesOnFullPort(t *testing.T) {
 	}
 }
 
-// TestCertificateDirectory checks that the port serves the current files, with TLS 1.3 only.
+// The metrics port must serve the certificate that is currently in CertDir, and accept only TLS 1.3.
 func TestCertificateDirectory(t *testing.T) {
 	dir := t.TempDir()
 	open := func() (*manager.Server, error) {

@@ -1,9 +1,9 @@
-// Package ports serves the operator's own ports: probes and metrics.
+// Package ports serves the operator's health probes and metrics.
 //
-// Each port is a manager.Server of controller-runtime, with limits. The servers that a manager opens by itself have
-// none: they accept any number of connections with 1 MiB of headers each, so that some 250 anonymous connections
-// exhaust the operator's memory. Their filter for metrics has no limit on reviews of tokens, and serves a user for up
-// to five minutes after the permission is revoked.
+// It replaces controller-runtime's built-in servers, which have no resource limits. They accept any number of
+// connections with 1 MiB of headers each, so about 250 anonymous connections exhaust the operator's memory. The
+// built-in metrics filter also does not rate-limit token reviews, and keeps serving a user for up to five minutes after
+// the permission is revoked.
 package ports
 
 import (
@@ -24,7 +24,7 @@ import (
 const (
 	maxConnections = 128
 	maxHeaderBytes = 16 << 10
-	// readTimeout bounds the TLS handshake, and the request after it.
+	// readTimeout limits the TLS handshake, and separately the request that follows it.
 	readTimeout  = 10 * time.Second
 	writeTimeout = 20 * time.Second
 	// shutdownTimeout keeps a slow client from delaying the handover to the next operator.
@@ -41,7 +41,7 @@ func Probes(address string) (*manager.Server, error) {
 	return listen(address, nil, mux)
 }
 
-// listen opens a port; in plain text if secure is nil. Each connection carries one request over HTTP/1.1.
+// listen opens a port that serves h, with TLS unless secure is nil. Each connection carries one HTTP/1.1 request.
 func listen(address string, secure *tls.Config, h http.Handler) (*manager.Server, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -57,22 +57,23 @@ func listen(address string, secure *tls.Config, h http.Handler) (*manager.Server
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   writeTimeout,
 		MaxHeaderBytes: maxHeaderBytes,
-		ErrorLog:       log.New(io.Discard, "", 0), // it would log only errors that clients cause
+		ErrorLog:       log.New(io.Discard, "", 0), // would only log errors caused by clients
 	}
 	server.SetKeepAlivesEnabled(false)
 
 	return &manager.Server{Server: server, Listener: l, ShutdownTimeout: new(shutdownTimeout)}, nil
 }
 
-// connections are the open connections of one port.
+// connections tracks the open connections of one port.
 type connections struct {
 	mu struct {
 		sync.Mutex
-		open []net.Conn // the oldest first
+		open []net.Conn // oldest first
 	}
 }
 
-// track closes the oldest connection of a full port. If the new one had to wait, idle clients could make a probe fail.
+// track is the server's ConnState hook. If the port is at maxConnections, it closes the oldest connection to make room.
+// Making the new connection wait instead would let idle clients cause probe failures.
 func (s *connections) track(c net.Conn, state http.ConnState) {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn() // closing a TLS connection may block
@@ -84,7 +85,7 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		if len(s.mu.open) == maxConnections {
-			_ = s.mu.open[0].Close() // its goroutine receives the error
+			_ = s.mu.open[0].Close() // the connection's handler sees the error
 			s.mu.open = slices.Delete(s.mu.open, 0, 1)
 		}
 		s.mu.open = append(s.mu.open, c)

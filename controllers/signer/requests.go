@@ -26,37 +26,38 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
-// eventPending is the reason of the event that says why a Pod has no certificate yet.
+// eventPending is the reason of the event that explains why a Pod has no certificate yet.
 const eventPending = "CertificatePending"
 
 // maxNote is the maximum length of an event's note, in bytes.
 const maxNote = 1000
 
-// errNotWatched means that a request is left to other operators.
+// errNotWatched means that the request is outside this operator's namespaces, and is left to other operators.
 var errNotWatched = errors.New("the request is not for a RaftCluster in a watched namespace")
 
-// errOtherOperator means that another operator manages the RaftCluster, and answers the request.
+// errOtherOperator means that another operator manages the RaftCluster, and will answer the request.
 var errOtherOperator = errors.New("another operator manages the RaftCluster")
 
-// errNoEntry means that the RaftCluster grants the ServiceAccount no access.
+// errNoEntry means that the RaftCluster's spec.access has no entry for the ServiceAccount.
 var errNoEntry = errors.New("add it to spec.access")
 
-// denial is an error that only a new Pod can resolve.
+// denial is an error in the Pod's own spec, which only a new Pod can fix. It causes the request to be denied.
 type denial struct{ error }
 
-// Reconcile answers a request, or reports why it must wait. It returns an error only if the request cannot be read.
+// Reconcile issues or denies a PodCertificateRequest, or records why the request must wait. It returns an error only if
+// the request cannot be read.
 func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result, error) {
 	r := &certificatesv1.PodCertificateRequest{}
 	if err := s.Objects.Get(ctx, item.NamespacedName, r); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	if len(r.Status.Conditions) > 0 { // it has its answer
+	if len(r.Status.Conditions) > 0 { // already issued or denied
 		return ctrl.Result{}, nil
 	}
 
 	log := logr.FromContextOrDiscard(ctx).WithValues("pod", r.Spec.PodName, "serviceAccount", r.Spec.ServiceAccountName)
 	err := s.answer(ctx, r)
-	// After a conflict the request has changed, which triggers another attempt.
+	// A conflict means that the request has changed, which triggers another reconcile.
 	if errors.Is(err, errNotWatched) || apierrors.IsConflict(err) {
 		return ctrl.Result{}, nil
 	}
@@ -74,7 +75,8 @@ func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result,
 	return ctrl.Result{}, nil
 }
 
-// recordPending records on the Pod why its request waits. The operator may write events only in watched namespaces.
+// recordPending records an event on the Pod that explains why its request is waiting. The operator can write events
+// only in watched namespaces.
 func (s *Signer) recordPending(r *certificatesv1.PodCertificateRequest, cause error) {
 	if !s.watches(r.Namespace) {
 		return
@@ -90,8 +92,8 @@ func (s *Signer) recordPending(r *certificatesv1.PodCertificateRequest, cause er
 		admin.Shorten(cause.Error(), maxNote))
 }
 
-// actionOf returns the action of the event about an error. The recorder only counts further events with the same
-// action, so the Pod would otherwise show nothing but the first cause.
+// actionOf returns the event action for err. Each cause needs its own action, because the recorder merges events with
+// the same action, so that the Pod would show only the first cause.
 func actionOf(err error) string {
 	switch {
 	case apierrors.IsNotFound(err):
@@ -104,7 +106,7 @@ func actionOf(err error) string {
 	return "Sign"
 }
 
-// answer writes a certificate or a denial to the status of a request.
+// answer writes a certificate or a denial to the request's status.
 func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateRequest) error {
 	key, err := s.clusterOf(ctx, r)
 	if err == nil {
@@ -129,8 +131,8 @@ func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateReq
 	return s.Objects.Status().Update(ctx, r)
 }
 
-// clusterOf returns the RaftCluster that a request is for. It depends only on the Pod's volumes, which are immutable,
-// so every renewal and every operator finds the same one.
+// clusterOf returns the RaftCluster that the request is for. The result depends only on the Pod's volumes, which are
+// immutable, so it is the same for every renewal and for every operator.
 func (s *Signer) clusterOf(
 	ctx context.Context,
 	r *certificatesv1.PodCertificateRequest,
@@ -161,7 +163,7 @@ func (s *Signer) clusterOf(
 	return key, nil
 }
 
-// issue sets the certificate of a request if the RaftCluster grants access to its ServiceAccount.
+// issue stores a certificate in the request's status if the RaftCluster grants access to the Pod's ServiceAccount.
 func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequest, key types.NamespacedName) error {
 	for name := range r.Spec.UnverifiedUserAnnotations {
 		if name != api.AnnotationCluster {
@@ -193,8 +195,8 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 	return sign(r, ca, leaf, authority.PodCertificateLifetime(c), time.Now())
 }
 
-// sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server
-// has checked the type of this key, and that the kubelet holds it.
+// sign creates the certificate and stores it in the request's status. It uses only the public key from the PKCS #10
+// request. The API server has already checked the key type, and that the kubelet holds the private key.
 func sign(
 	r *certificatesv1.PodCertificateRequest, ca *pki.CA, leaf pki.Leaf, lifetime time.Duration, now time.Time,
 ) error {
@@ -208,7 +210,7 @@ func sign(
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
-	// Kubernetes counts from NotBefore
+	// Subtract the backdating, because Kubernetes measures the lifetime from NotBefore.
 	cert, err := ca.Sign(leaf, stub.PublicKey, now, lifetime-pki.Backdate)
 	if err != nil {
 		return err

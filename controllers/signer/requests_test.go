@@ -13,7 +13,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestOnlyOwnClustersAreSignedFor: after a move the previous operator still has CAs, and must not use them.
+// After a cluster has moved to another operator, the previous operator still has its CAs, but must not sign with them.
+// The new operator gets as far as checking spec.access.
 func TestOnlyOwnClustersAreSignedFor(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {

@@ -1,12 +1,12 @@
-// Package signer is the signer raftsman.dev/client. It answers the PodCertificateRequests of kubelets with client
-// certificates for the ServiceAccounts in spec.access of a RaftCluster. Package secrets holds the CAs and publishes
-// the trust bundles.
+// Package signer issues client certificates to Pods, under the signer name raftsman.dev/client. It answers the
+// kubelets' PodCertificateRequests for the ServiceAccounts that are listed in a RaftCluster's spec.access. Package
+// secrets stores the CAs and publishes the trust bundles.
 //
-// A denial is final for a Pod, even at a renewal. The signer therefore denies only what is wrong in the Pod itself. Any
-// other request waits, and an event on the Pod says why. Requests for RaftClusters outside the watched namespaces are
-// left to other operators.
+// A denial is final for a Pod, even during a renewal. The signer therefore denies a request only if the Pod's own spec
+// is wrong. Any other request that cannot be issued stays pending, and an event on the Pod explains why. Requests for
+// RaftClusters outside the watched namespaces are left to other operators.
 //
-// The markers below are the permissions that a signer needs beyond the operator's permissions. They are cluster-wide.
+// The kubebuilder markers below list the additional, cluster-wide permissions that the signer needs.
 //
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests,verbs=list;watch
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests/status,verbs=update
@@ -33,28 +33,29 @@ import (
 )
 
 const (
-	// timeout bounds the work on one request, and Unavailable.
+	// timeout limits the processing of one request, and the check in Unavailable.
 	timeout = 30 * time.Second
-	// workers is the number of requests that are answered at the same time.
+	// workers is the number of requests that are processed concurrently.
 	workers = 4
 )
 
 // Signer answers PodCertificateRequests.
 type Signer struct {
-	// Objects reads requests from the cache, and writes them. Live reads everything on which an answer depends from the
-	// API server.
+	// Objects is the cached client, which reads and updates the requests. Everything that an answer depends on is read
+	// through Live, directly from the API server.
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
-	// Namespace is the operator's own, which holds the CAs. WatchNamespaces are the namespaces of its RaftClusters;
-	// empty means all.
+	// Namespace is the operator's namespace, which holds the CAs. WatchNamespaces are the namespaces of the
+	// RaftClusters that the operator manages, or empty for all namespaces.
 	Namespace       string
 	WatchNamespaces []string
-	// Poll is the interval between two attempts at a request that must wait.
+	// Poll is the retry interval for a pending request.
 	Poll time.Duration
 }
 
-// Unavailable returns why the operator cannot be a signer; empty if it can. An error means that this is unknown.
+// Unavailable returns the reason why the operator cannot sign Pod certificates, or "" if it can. It returns an error if
+// that cannot be determined.
 func Unavailable(config *rest.Config) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -76,8 +77,8 @@ func Unavailable(config *rest.Config) (string, error) {
 	return "", nil
 }
 
-// AddTo adds the signer to a manager, whose cache must hold only the requests to this signer. It returns an error if
-// the manager rejects the controller.
+// AddTo adds the signer to the manager, whose cache must contain only the requests for this signer. It returns an error
+// if the manager rejects the controller.
 func (s *Signer) AddTo(m manager.Manager) error {
 	return ctrl.NewControllerManagedBy(m).
 		Named("signer").

@@ -9,7 +9,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// TestUnavailable checks that only a definite answer of the API server makes the operator write Secrets instead.
+// Unavailable must return a reason, which makes the operator fall back to Secrets, only for a definite answer from the
+// API server. Any other failure must be an error.
 func TestUnavailable(t *testing.T) {
 	for code, want := range map[int]string{
 		http.StatusNotFound:            "1.37",

@@ -12,7 +12,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// annotatedCluster returns the RaftCluster that a value of api.AnnotationCluster names for a Pod in a namespace.
+// This file determines which RaftCluster a Pod wants a certificate for. The Pod specifies the cluster either in a user
+// annotation on its podCertificate volume source, or by projecting the cluster's trust bundle into the same volume.
+
+// annotatedCluster parses a value of api.AnnotationCluster, which is NAME or NAMESPACE/NAME. namespace is the Pod's
+// namespace, and the default.
 func annotatedCluster(value, namespace string) (types.NamespacedName, error) {
 	full := value
 	if !strings.Contains(value, "/") {
@@ -26,9 +30,8 @@ func annotatedCluster(value, namespace string) (types.NamespacedName, error) {
 	return key, nil
 }
 
-// projectedCluster returns the RaftCluster whose trust bundle a Pod projects together with its certificate. A request
-// does not say which volume it is for, so all certificates without api.AnnotationCluster must lead to the same
-// RaftCluster.
+// projectedCluster returns the RaftCluster whose trust bundle the Pod projects together with its certificate. A request
+// does not identify its volume, so all certificates without api.AnnotationCluster must refer to the same RaftCluster.
 func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 	var found []types.NamespacedName
 	for _, v := range volumes {
@@ -54,7 +57,7 @@ func projectedCluster(volumes []corev1.Volume) (types.NamespacedName, error) {
 	return found[0], nil
 }
 
-// lacksAnnotation reports whether a source is a certificate of this signer without api.AnnotationCluster.
+// lacksAnnotation reports whether source requests a certificate from this signer without api.AnnotationCluster.
 func lacksAnnotation(source corev1.VolumeProjection) bool {
 	c := source.PodCertificate
 	return c != nil && c.SignerName == api.SignerName && c.UserAnnotations[api.AnnotationCluster] == ""
@@ -72,7 +75,7 @@ func bundleClusters(sources []corev1.VolumeProjection) (all []types.NamespacedNa
 	return all
 }
 
-// bundleCluster returns the RaftCluster in the name of a trust bundle.
+// bundleCluster extracts the RaftCluster's namespace and name from the name of its trust bundle.
 func bundleCluster(name string) (types.NamespacedName, bool) {
 	rest, prefixed := strings.CutPrefix(name, api.TrustBundlePrefix)
 	key, ok := parseKey(rest, ".")

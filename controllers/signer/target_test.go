@@ -45,7 +45,7 @@ func TestProjectedCluster(t *testing.T) {
 		"other-bundle": {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: new("ns.c")}},
 		"selector":     {ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{SignerName: new(api.SignerName)}},
 	}
-	// Commas separate the volumes of a Pod.
+	// Each key describes a Pod: commas separate its volumes, and each volume lists its sources from the map above.
 	for pod, want := range map[string]string{
 		"cert a":                 "ns/a",
 		"cert a, a cert":         "ns/a",
