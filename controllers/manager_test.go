@@ -25,19 +25,25 @@ func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
 		o := good
 		spoil(&o)
 		if err := o.Validate(); err == nil || !strings.Contains(err.Error(), flag) {
-			t.Errorf("%v does not name %s", err, flag)
+			t.Errorf("Validate: error = %v, want one that mentions %s", err, flag)
 		}
 	}
 }
 
 func TestClusterIDs(t *testing.T) {
-	drawn := map[string]bool{}
+	seen := map[string]bool{}
 	for range 100 {
 		id := newClusterID()
-		if len(id) != 16 || drawn[id] || strings.Trim(id, "0") == "" {
-			t.Fatalf("drew %q after %d others", id, len(drawn))
+		if len(id) != 16 {
+			t.Fatalf("newClusterID = %q, want 16 digits", id)
 		}
-		drawn[id] = true
+		if strings.Trim(id, "0") == "" {
+			t.Fatalf("newClusterID = %q, want a nonzero ID", id)
+		}
+		if seen[id] {
+			t.Fatalf("newClusterID returned %q twice in %d calls, want unique IDs", id, len(seen)+1)
+		}
+		seen[id] = true
 	}
 }
 
@@ -45,11 +51,12 @@ func TestClusterIDs(t *testing.T) {
 func TestOpenShiftIsRecognised(t *testing.T) {
 	scc := schema.GroupVersionKind{Group: "security.openshift.io", Version: "v1", Kind: "SecurityContextConstraints"}
 	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{scc.GroupVersion()})
-	if is, err := assignsIDs(kinds); is || err != nil {
-		t.Errorf("without %s: %v, %v", scc.Kind, is, err)
+	if got, err := assignsIDs(kinds); got || err != nil {
+		t.Errorf("without %s: assignsIDs = %t, %v, want false, nil", scc.Kind, got, err)
 	}
+
 	kinds.Add(scc, meta.RESTScopeRoot)
-	if is, err := assignsIDs(kinds); !is || err != nil {
-		t.Errorf("with %s: %v, %v", scc.Kind, is, err)
+	if got, err := assignsIDs(kinds); !got || err != nil {
+		t.Errorf("with %s: assignsIDs = %t, %v, want true, nil", scc.Kind, got, err)
 	}
 }

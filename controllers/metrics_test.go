@@ -72,7 +72,7 @@ func TestClusterMetrics(t *testing.T) {
 	objects, elected := &found{items: []api.RaftCluster{r, other}}, make(chan struct{})
 	c := newClusterCollector("own", listIfElected(candidate{objects: objects, elected: elected}))
 	if n := testutil.CollectAndCount(c); n != 0 {
-		t.Errorf("an operator that is not elected exports %d metrics", n)
+		t.Errorf("before the election: exported %d metrics, want 0", n)
 	}
 
 	close(elected)
@@ -81,12 +81,12 @@ func TestClusterMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := testutil.CollectAndCompare(c, bytes.NewReader(want)); err != nil {
-		t.Error(err)
+		t.Errorf("the metrics differ from testdata/metrics.txt: %v", err)
 	}
 
 	objects.items = nil
 	if n := testutil.CollectAndCount(c); n != 1 {
-		t.Errorf("%d metrics are exported after the RaftCluster was deleted", n)
+		t.Errorf("after deleting the RaftClusters: exported %d metrics, want only raftsman_operator_active", n)
 	}
 }
 

@@ -56,8 +56,11 @@ func TestAuthorizer(t *testing.T) {
 			r.Header.Set("Authorization", header)
 			served = false
 			a.ServeHTTP(w, r)
-			if w.Code != want || served != (want == http.StatusOK) {
-				t.Fatalf("%q: status %d, want %d; metrics served: %v", header, w.Code, want, served)
+			if w.Code != want {
+				t.Fatalf("Authorization %q: status = %d, want %d", header, w.Code, want)
+			}
+			if wantServed := want == http.StatusOK; served != wantServed {
+				t.Fatalf("Authorization %q: metrics served = %t, want %t", header, served, wantServed)
 			}
 		}
 
@@ -120,15 +123,18 @@ func TestProbesOnFullPort(t *testing.T) {
 
 	for _, path := range []string{"/healthz", "/readyz"} {
 		response, err := http.Get("http://" + address + path)
-		if err != nil || response.StatusCode != http.StatusOK {
-			t.Fatalf("%s: got %v, %v", path, response, err)
+		if err != nil {
+			t.Fatalf("GET %s: error = %v, want nil", path, err)
+		}
+		if response.StatusCode != http.StatusOK {
+			t.Fatalf("GET %s: status = %d, want %d", path, response.StatusCode, http.StatusOK)
 		}
 		response.Body.Close()
 	}
 
 	fmt.Fprint(idle[0], "GET /healthz HTTP/1.0\r\n\r\n")
 	if _, err := idle[0].Read(make([]byte, 1)); err == nil {
-		t.Error("the oldest connection is still served")
+		t.Error("the oldest connection is still served, want it closed")
 	}
 }
 
@@ -151,7 +157,7 @@ func TestCertificateDirectory(t *testing.T) {
 	}
 
 	if _, err := open(); err == nil {
-		t.Error("an empty directory is accepted")
+		t.Error("Metrics with an empty CertDir succeeded, want an error")
 	}
 
 	write("first")
@@ -165,11 +171,11 @@ func TestCertificateDirectory(t *testing.T) {
 	defer c.Close()
 
 	if name := c.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "renewed" {
-		t.Errorf("the port serves the certificate %q", name)
+		t.Errorf("Common Name of the served certificate = %q, want \"renewed\"", name)
 	}
 
 	_, err = tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12})
 	if err == nil {
-		t.Error("TLS 1.2 is accepted")
+		t.Error("a TLS 1.2 handshake succeeded, want an error")
 	}
 }

@@ -28,7 +28,7 @@ func TestOnlyOwnClustersAreSignedFor(t *testing.T) {
 		s := &Signer{Live: live, Namespace: namespace}
 		err := s.issue(t.Context(), &certificatesv1.PodCertificateRequest{}, client.ObjectKeyFromObject(c))
 		if !errors.Is(err, want) {
-			t.Errorf("the operator in %s: got %v, want %v", namespace, err, want)
+			t.Errorf("operator in namespace %s: issue error = %v, want %v", namespace, err, want)
 		}
 	}
 }

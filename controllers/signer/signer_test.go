@@ -21,8 +21,11 @@ func TestUnavailable(t *testing.T) {
 			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }))
 		why, err := Unavailable(&rest.Config{Host: server.URL})
 		server.Close()
-		if !strings.Contains(why, want) || (err != nil) != (want == "") {
-			t.Errorf("status %d: got %q, %v, want %q", code, why, err, want)
+		if !strings.Contains(why, want) {
+			t.Errorf("status %d: reason = %q, want it to contain %q", code, why, want)
+		}
+		if wantErr := want == ""; (err != nil) != wantErr {
+			t.Errorf("status %d: error = %v, want an error: %t", code, err, wantErr)
 		}
 	}
 }

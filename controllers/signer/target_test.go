@@ -20,9 +20,22 @@ func TestAnnotatedCluster(t *testing.T) {
 		"../db":    "",
 	} {
 		got, err := annotatedCluster(value, "own")
-		if (err != nil) != (want == "") || (err == nil && got.String() != want) {
-			t.Errorf("%q: got %v, %v, want %q", value, got, err, want)
+		checkCluster(t, value, got.String(), err, want)
+	}
+}
+
+// checkCluster checks the RaftCluster that was determined for input. An empty want means that an error is expected.
+func checkCluster(t *testing.T, input, got string, err error, want string) {
+	t.Helper()
+	switch {
+	case want == "":
+		if err == nil {
+			t.Errorf("%q: cluster = %s, want an error", input, got)
 		}
+	case err != nil:
+		t.Errorf("%q: error = %v, want cluster %s", input, err, want)
+	case got != want:
+		t.Errorf("%q: cluster = %s, want %s", input, got, want)
 	}
 }
 
@@ -69,8 +82,6 @@ func TestProjectedCluster(t *testing.T) {
 		}
 
 		got, err := projectedCluster(volumes)
-		if (err != nil) != (want == "") || (err == nil && got.String() != want) {
-			t.Errorf("%s: got %v, %v, want %q", pod, got, err, want)
-		}
+		checkCluster(t, pod, got.String(), err, want)
 	}
 }
