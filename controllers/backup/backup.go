@@ -22,7 +22,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// jobInterval is the time between two observations of an unfinished backup.
+// jobInterval is the polling interval for an unfinished backup.
 const jobInterval = 2 * time.Second
 
 // maxMessage is the maximum length of an error in a condition or an event, in bytes.
@@ -38,13 +38,13 @@ func isFailed(b *api.RaftBackup) bool {
 
 func isUnfinished(b api.RaftBackup) bool { return !isComplete(&b) && !isFailed(&b) }
 
-// isPending reports whether something keeps a backup from running.
+// isPending reports whether the backup is blocked from running.
 func isPending(b *api.RaftBackup) bool {
 	c := meta.FindStatusCondition(b.Status.Conditions, api.BackupComplete)
 	return c != nil && c.Reason == api.BackupReasonPending
 }
 
-// message returns what a backup does, or how it has ended.
+// message returns the backup's progress or outcome, from its Complete condition.
 func message(b *api.RaftBackup) string {
 	if c := meta.FindStatusCondition(b.Status.Conditions, api.BackupComplete); c != nil {
 		return c.Message
@@ -52,17 +52,18 @@ func message(b *api.RaftBackup) string {
 	return "the backup has not started"
 }
 
-// reconcileBackup creates the Job of a backup and copies its outcome to the status.
+// reconcileBackup creates the backup's Job, and copies the Job's outcome to the status. It returns the delay until the
+// next reconcile, or 0 for none.
 func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	b := &api.RaftBackup{}
-	if err := c.Live.Get(ctx, key, b); err != nil { // with a status from the cache the Job could run again
+	if err := c.Live.Get(ctx, key, b); err != nil { // bypass the cache: a stale status could rerun the Job
 		return 0, err
 	}
 	if b.DeletionTimestamp != nil {
 		return 0, nil
 	}
 	if c.hasOtherOperator(ctx, b.Namespace, b.Spec) {
-		if isUnfinished(*b) { // the cluster may move to this operator before the backup ends
+		if isUnfinished(*b) { // the cluster may move to this operator before the backup finishes
 			return jobInterval, nil
 		}
 		return 0, nil
@@ -90,8 +91,8 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 	return jobInterval, nil
 }
 
-// retireJob deletes the Job of a backup that has ended. A failed Job stays for its log, and is suspended: only its
-// status says that it has ended, so a copy of it would run and prune again.
+// retireJob deletes the Job of a finished backup. A failed Job is kept for its log, but is suspended. Otherwise only
+// its status would show that it has finished, and a restored copy of the Job would run and prune again.
 func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan.Job) error {
 	switch {
 	case job == nil || job.Foreign || job.Terminating:
@@ -102,7 +103,7 @@ func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan
 	return act.SuspendJob(ctx, c.Objects, b.Namespace, *job)
 }
 
-// recordEnd records an event if a backup has ended.
+// recordEnd records an event if the backup has finished.
 func (c *Controller) recordEnd(b *api.RaftBackup) {
 	switch {
 	case isComplete(b):
@@ -114,7 +115,7 @@ func (c *Controller) recordEnd(b *api.RaftBackup) {
 	}
 }
 
-// advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of
+// advance updates the status of an unfinished backup, and creates its Job if there is none. readErr is the error from
 // reading the Job.
 func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.Job, readErr error) {
 	deadline := b.Spec.Timeout.Or(0)
@@ -148,7 +149,7 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 	}
 }
 
-// createJob creates the Job of a backup once its cluster is available. Its error is the message for the status.
+// createJob creates the backup's Job once the cluster is available. The error is used as the status message.
 func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	cluster, err := c.usableCluster(ctx, b.Namespace, b.Spec)
 	if err != nil {
@@ -158,7 +159,8 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	completed := b.DeepCopy()
 	completed.Spec = withDefaultsOf(cluster, b.Spec)
 	if !equality.Semantic.DeepEqual(b.Status.Target, completed.Spec.Target) {
-		// A restore finds the backup by this field, so it must be stored before the next reconcile creates the Job.
+		// A restore locates the backup through status.target. Store that field first, and create the Job in the next
+		// reconcile.
 		b.Status.Target = completed.Spec.Target
 		return nil
 	}
@@ -172,7 +174,8 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	}
 	unscheduled := !metav1.IsControlledBy(b, schedule) || !hasNameOf(schedule, b) || hasPassed(schedule, b)
 	if unscheduled {
-		// Anyone can copy the label. Such a backup neither prunes, nor takes the place of a scheduled one.
+		// Anyone can copy the schedule label. A backup that the schedule did not request must neither prune, nor count
+		// towards the schedule's retention.
 		delete(completed.Labels, api.LabelSchedule)
 	}
 
@@ -187,7 +190,7 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	return nil
 }
 
-// setState sets the conditions of a backup.
+// setState sets all of the backup's conditions according to reason.
 func setState(b *api.RaftBackup, reason, message string) {
 	c := metav1.Condition{
 		Type:               api.BackupComplete,
@@ -208,7 +211,7 @@ func setState(b *api.RaftBackup, reason, message string) {
 	setOrRemove(&b.Status.Conditions, api.ConditionStalled, reason == api.BackupReasonFailed, c)
 }
 
-// setOrRemove maintains a condition that is present only while it is True. It gets the reason and message of another.
+// setOrRemove maintains a condition that is present only while it is True. The reason and message are copied from from.
 func setOrRemove(conditions *[]metav1.Condition, kind string, is bool, from metav1.Condition) {
 	if !is {
 		meta.RemoveStatusCondition(conditions, kind)
@@ -218,7 +221,7 @@ func setOrRemove(conditions *[]metav1.Condition, kind string, is bool, from meta
 	meta.SetStatusCondition(conditions, from)
 }
 
-// setResult completes a backup. The result is empty if the Job's Pod was deleted before it was read.
+// setResult marks the backup as complete. r is empty if the Job's Pod was deleted before its result could be read.
 func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s := &b.Status
 	s.ClusterID = r.ClusterID

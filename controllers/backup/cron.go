@@ -11,17 +11,20 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// runs returns the latest run after last that is due, or the zero time, and the first run after now.
+// runs evaluates the schedule. due is the latest scheduled time after last that is not after now, or the zero time if
+// there is none. Earlier missed runs are skipped. next is the first scheduled time after now.
 func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.Time, err error) {
 	schedule, err := parseSchedule(spec)
 	if err != nil {
 		return time.Time{}, time.Time{}, err
 	}
 
-	if last.Sub(now) > time.Minute { // the clock was wrong, so the age of the last backup is unknown
+	// If last is in the future, the clock was wrong and the age of the last backup is unknown. Run a backup now.
+	if last.Sub(now) > time.Minute {
 		due, last = now.Truncate(time.Second), now
 	}
-	// Skip most of a long pause, but not its latest run.
+	// After a long pause, move last forward so that the loop below need not visit every missed run. Move it only to a
+	// point that still has a run between it and now.
 	for window := 24 * time.Hour; window < now.Sub(last)/2; window *= 2 {
 		if from := now.Add(-window); !schedule.Next(from).After(now) {
 			last = from
@@ -38,7 +41,7 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 	return due, next, nil
 }
 
-// parseSchedule returns the schedule of a spec in its time zone. Its error is the message for the status.
+// parseSchedule parses the spec's schedule in its time zone. The error is used as the status message.
 func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 	zone, err := time.LoadLocation(spec.TimeZone)
 	if err != nil || spec.TimeZone == "Local" {
@@ -59,7 +62,9 @@ func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 	return schedule, nil
 }
 
-// oncePerClockTime is a schedule that does not repeat a run when the clocks go back, unless it runs every hour then.
+// oncePerClockTime is a cron schedule that does not run twice when daylight saving time ends and an hour is repeated.
+// For example, "30 2 * * *" runs only at the first 02:30. A schedule that runs hourly around that time keeps its pace,
+// and runs in both hours.
 type oncePerClockTime struct{ schedule *cron.SpecSchedule }
 
 // Next implements cron.Schedule.
@@ -71,8 +76,8 @@ func (s oncePerClockTime) Next(after time.Time) time.Time {
 	return next
 }
 
-// isRepetition reports whether the clocks show the time of a run for the second time, and the schedule names neither
-// the hour before nor the hour after it.
+// isRepetition reports whether run should be skipped: its wall-clock time occurs for the second time, and the schedule
+// includes neither the preceding nor the following hour.
 func (s oncePerClockTime) isRepetition(run time.Time) bool {
 	changed, _ := run.ZoneBounds()
 	if changed.IsZero() {

@@ -20,6 +20,7 @@ func utc(t *testing.T, text string) time.Time {
 	return at
 }
 
+// All times are in UTC. An empty due means that no run is due.
 func TestRuns(t *testing.T) {
 	for _, c := range []struct{ name, schedule, zone, last, now, due, next string }{
 		{"not due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 02:59", "", "2026-06-02 03:00"},
@@ -85,7 +86,7 @@ func TestRuns(t *testing.T) {
 	}
 }
 
-// follow returns the runs of a schedule between two times, as an operator that reconciles every ten minutes finds them.
+// simulateRuns returns the runs that an operator would start between from and to if it reconciled every ten minutes.
 func follow(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (all []time.Time) {
 	t.Helper()
 	last := from
@@ -102,7 +103,8 @@ func follow(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (
 	return all
 }
 
-// clockChanges are days on which the clocks go forward or back: at night, at midnight, and by half an hour.
+// clockChanges returns daylight saving transitions by time zone. They include changes at night, at midnight, and by
+// half an hour.
 func clockChanges() map[string][]string {
 	return map[string][]string{
 		"Europe/Berlin":       {"2026-03-29", "2026-10-25"},
@@ -150,7 +152,7 @@ func TestFrequentRunsKeepTheirPace(t *testing.T) {
 	}
 }
 
-// TestRepeatedHour checks that the first of the two times 02:30 counts, also for an operator that starts after both.
+// When 02:30 occurs twice, only the first occurrence is a run, even if the operator starts after both.
 func TestRepeatedHour(t *testing.T) {
 	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
 	due, next, err := runs(spec, utc(t, "2026-10-24 00:30"), utc(t, "2026-10-25 02:00"))

@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestHistory checks which RaftBackups of a schedule are deleted: the oldest finished ones, and never the backups of
-// another owner.
+// history must delete the oldest finished RaftBackups beyond the limits, and never a backup that the schedule does not
+// own.
 func TestHistory(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
@@ -24,6 +24,8 @@ func TestHistory(t *testing.T) {
 
 	objects := fake.NewClientBuilder().WithScheme(scheme).Build()
 	owner := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "daily", UID: "1"}}
+	// From oldest to newest: a backup without an owner, a running backup, and then one failed and one complete backup
+	// more than the limits allow.
 	reasons := slices.Concat([]string{api.BackupReasonSucceeded, api.BackupReasonRunning},
 		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1), slices.Repeat([]string{api.BackupReasonSucceeded},
 			maxComplete+1))
@@ -70,7 +72,7 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-// TestIdleSchedule checks that a schedule uses the API server only if it has something to write.
+// A schedule must not read from the API server unless it has something to write.
 func TestIdleSchedule(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
@@ -85,7 +87,8 @@ func TestIdleSchedule(t *testing.T) {
 	key := client.ObjectKeyFromObject(s)
 
 	c := &Controller{Objects: objects}
-	for _, live := range []client.Reader{objects, nil} { // only the first reconcile changes the status
+	// Only the first reconcile changes the status. The second one would panic if it used the nil reader.
+	for _, live := range []client.Reader{objects, nil} {
 		c.Live = live
 		if after, err := c.reconcileSchedule(t.Context(), key); err != nil || after != scheduleInterval {
 			t.Fatalf("the next reconcile is after %s: %v", after, err)

@@ -19,8 +19,8 @@ type Collector struct {
 	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
 }
 
-// NewCollector returns a collector that calls list at every scrape, and exports nothing if that fails. namespace is the
-// operator's own: the backups and schedules of other operators' clusters are left out.
+// NewCollector returns a collector that calls list on every scrape, and exports nothing if list fails. namespace is the
+// operator's namespace. Backups and schedules of clusters that another operator manages are omitted.
 func NewCollector(namespace string, list func(client.ObjectList) error) *Collector {
 	describe := func(name, help string, more ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace", "name", "schedule"}, more...), nil)
@@ -87,7 +87,7 @@ func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
 	}
 }
 
-// summary describes the backups of a series.
+// summary aggregates the backups in one series.
 type summary struct {
 	counts map[string]float64 // by state
 	newest api.RaftBackupStatus
@@ -102,8 +102,7 @@ func (s *summary) add(b *api.RaftBackup) {
 	}
 }
 
-// series identifies the backups of one cluster and schedule. The schedule is empty for backups that were created by
-// hand.
+// series holds the metric labels for the backups of one cluster and schedule. schedule is empty for manual backups.
 type series struct{ namespace, cluster, schedule string }
 
 func (s series) metric(d *prometheus.Desc, kind prometheus.ValueType, value float64, more ...string) prometheus.Metric {
@@ -130,7 +129,8 @@ func (c *Collector) collectBackups(of series, s *summary, metrics chan<- prometh
 	if newest.StartTime != nil {
 		metrics <- of.metric(c.lastSuccess, prometheus.GaugeValue, float64(newest.StartTime.Unix()))
 	}
-	if took, err := time.ParseDuration(newest.Duration); err == nil { // both are unknown if the Job's Pod was gone
+	if took, err := time.ParseDuration(newest.Duration); err == nil {
+		// Duration and size are unknown if the Pod was gone.
 		metrics <- of.metric(c.lastDuration, prometheus.GaugeValue, took.Seconds())
 		metrics <- of.metric(c.lastSize, prometheus.GaugeValue, float64(newest.SizeBytes))
 	}

@@ -13,26 +13,28 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// record is what a RaftBackup remembers outside its status, in the annotation api.AnnotationRecord.
+// record is a copy of a RaftBackup's identity and final status, stored in the annotation api.AnnotationRecord so that
+// it survives the loss of the status.
 //
-// Velero and kubectl replace --force create an object again with its annotations, but with a new UID and without its
-// status. Such a RaftBackup would look like a new request. Fourteen of them would take fourteen backups of the present
-// state, and push the backups of the last fourteen days out of their schedule.
+// Velero and kubectl replace --force recreate an object with its annotations, but with a new UID and without its
+// status. Without the record, such a RaftBackup would look like a new request. Restoring fourteen daily RaftBackups
+// would then take fourteen backups of the current state, and the retention policy would prune the real backups of the
+// last fourteen days.
 //
-// Invariant: a RaftBackup has its record before its Job exists.
+// Invariant: the record is written before the RaftBackup's Job is created.
 type record struct {
 	Namespace string      `json:"namespace"`
 	Name      string      `json:"name"`
 	UID       types.UID   `json:"uid"`
 	CreatedAt metav1.Time `json:"createdAt"`
-	// Unscheduled reports that no schedule has requested this run, whatever its name, label and owner say.
+	// Unscheduled is set if no schedule requested this backup, regardless of its name, label and owner.
 	Unscheduled bool `json:"unscheduled,omitempty"`
-	// Status is set once the backup has ended.
+	// Status is set once the backup has finished.
 	Status *api.RaftBackupStatus `json:"status,omitempty"`
 }
 
-// recordOf returns the record of a RaftBackup, or false if it has none. A copy under another name has none: that is a
-// request for another backup.
+// recordOf returns the RaftBackup's record, or false if it has none. The record of a copy with a different name is
+// ignored, because such a copy is a request for a new backup.
 func recordOf(b *api.RaftBackup) (record, bool) {
 	var r record
 	if err := json.Unmarshal([]byte(b.Annotations[api.AnnotationRecord]), &r); err != nil || r.Name != b.Name {
@@ -41,8 +43,8 @@ func recordOf(b *api.RaftBackup) (record, bool) {
 	return r, true
 }
 
-// saveRecord writes the record of a RaftBackup unless it is up to date. b gets the new annotation and resource version.
-// unscheduled is used only for a new record.
+// saveRecord writes the RaftBackup's record unless it is up to date, and updates b's annotations and resource version.
+// unscheduled is used only when the record is created.
 func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unscheduled bool) error {
 	r, exists := recordOf(b)
 	if exists && (r.Status != nil || isUnfinished(*b)) {
@@ -68,7 +70,8 @@ func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unschedu
 	return nil
 }
 
-// endAsRecorded ends an unfinished RaftBackup whose record shows that it has run before, and reports whether it did.
+// endAsRecorded checks whether an unfinished RaftBackup has run before, according to its record. If so, it restores the
+// recorded status or marks the backup as failed, and returns true.
 func endAsRecorded(b *api.RaftBackup) bool {
 	const advice = "it will not run again; to see the stored backups, run raftsman backup list --from LOCATION"
 

@@ -22,7 +22,11 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// fixture is a controller with an available RaftCluster in each of the namespaces n and copy, and a schedule in n.
+// These tests cover RaftBackups that are recreated without their status, as Velero does when it restores a namespace.
+// The record, an annotation with the backup's identity and final status, must keep them from running again.
+
+// fixture is a Controller with a fake API server. The namespaces "n" and "copy" each have an available RaftCluster, and
+// "n" also has a daily schedule.
 type fixture struct {
 	*Controller
 	t        *testing.T
@@ -66,7 +70,7 @@ func (f *fixture) must(err error) {
 	}
 }
 
-// scheduled returns the RaftBackup that the schedule creates on a day.
+// scheduled returns the RaftBackup that the schedule would create on the given day of January 2026.
 func (f *fixture) scheduled(day int) *api.RaftBackup {
 	b := &api.RaftBackup{Spec: f.schedule.Spec.Backup}
 	b.Namespace = "n"
@@ -89,7 +93,7 @@ func (f *fixture) create(b *api.RaftBackup) {
 	f.reconcile(b)
 }
 
-// reconcile reconciles a RaftBackup until it waits for its Job, and reads it again.
+// reconcile reconciles b often enough to reach a stable state, and then rereads b.
 func (f *fixture) reconcile(b *api.RaftBackup) {
 	f.t.Helper()
 	for range 3 {
@@ -99,7 +103,7 @@ func (f *fixture) reconcile(b *api.RaftBackup) {
 	f.must(f.Objects.Get(f.t.Context(), client.ObjectKeyFromObject(b), b))
 }
 
-// job returns the Job of a RaftBackup; nil if it has none.
+// job returns b's Job, or nil if it has none.
 func (f *fixture) job(b *api.RaftBackup) *batchv1.Job {
 	job := &batchv1.Job{}
 	key := client.ObjectKey{Namespace: b.Namespace, Name: resource.BackupJobName(b)}
@@ -110,7 +114,7 @@ func (f *fixture) job(b *api.RaftBackup) *batchv1.Job {
 	return job
 }
 
-// end ends the Job of a RaftBackup with a condition.
+// end finishes b's Job with the given condition, and reconciles b.
 func (f *fixture) end(b *api.RaftBackup, outcome batchv1.JobConditionType) {
 	f.t.Helper()
 	job := f.job(b)
@@ -119,7 +123,7 @@ func (f *fixture) end(b *api.RaftBackup, outcome batchv1.JobConditionType) {
 	f.reconcile(b)
 }
 
-// delete deletes a RaftBackup with its Job.
+// delete deletes b and its Job.
 func (f *fixture) delete(b *api.RaftBackup) {
 	f.t.Helper()
 	if job := f.job(b); job != nil {
@@ -145,7 +149,7 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 			f.create(b)
 			f.end(b, c.outcome)
 
-			for range 2 { // a copy is copied again after the next disaster
+			for range 2 { // the restored copy may itself be restored later
 				f.delete(b)
 				b.Namespace = c.namespace
 				f.create(b)
@@ -158,7 +162,8 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 	}
 }
 
-// TestRecordAndStatusRestoreEachOther loses the annotations, as kubectl replace does, and then the status.
+// The record must be rewritten from the status if the annotations are lost, as with kubectl replace. The status must
+// then be restored from the record if it is lost too.
 func TestRecordAndStatusRestoreEachOther(t *testing.T) {
 	f := newFixture(t)
 	b := f.scheduled(1)
@@ -210,7 +215,8 @@ func TestOnlyScheduledBackupsPrune(t *testing.T) {
 	}
 }
 
-// TestRestoredHistory restores the RaftBackups of a schedule without their owner, the newest first.
+// A schedule's RaftBackups are restored without owner references and in reverse order. They must still be part of its
+// history, in their original order.
 func TestRestoredHistory(t *testing.T) {
 	f := newFixture(t)
 	older, newer := f.scheduled(1), f.scheduled(2)
@@ -230,8 +236,9 @@ func TestRestoredHistory(t *testing.T) {
 	}
 }
 
-// TestBackupWithoutRecord applies RaftBackups after the schedule has completed the backup of day 2. Their Jobs fail, as
-// they do if the name is in use. Only the failure of the schedule's next backup is a failure of the schedule.
+// RaftBackups without a record are applied after the schedule has completed the backup of day 2. Their Jobs fail, as
+// they do if the backup name is already in use. Only the schedule's own next backup, on day 3, may prune and count as a
+// failure of the schedule.
 func TestBackupWithoutRecord(t *testing.T) {
 	for day := 1; day <= 3; day++ {
 		for _, hasOwner := range []bool{true, false} {

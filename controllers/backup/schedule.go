@@ -18,21 +18,25 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// How many finished RaftBackups of one schedule stay. The stored backups do not depend on them.
+// This file reconciles RaftBackupSchedules. A schedule creates a RaftBackup whenever one is due, and deletes old
+// RaftBackup objects. It has two conditions: Ready reports whether the schedule is valid, and BackingUp reports whether
+// its backups succeed.
+
+// The number of finished RaftBackup objects that are kept per schedule. Deleting one does not delete the stored backup.
 const (
 	maxComplete = 30
 	maxFailed   = 3
 )
 
-// scheduleInterval is the longest time between two reconciles of a schedule, for retries and in case the clock is
-// corrected.
+// scheduleInterval is the maximum interval between reconciles of a schedule. It provides retries, and limits the effect
+// of clock corrections.
 const scheduleInterval = time.Minute
 
-// nameTime is the format of the time in the name of a RaftBackup.
+// nameTime is the format of the timestamp in a scheduled RaftBackup's name.
 const nameTime = "20060102150405"
 
-// reconcileSchedule creates the RaftBackup that is due, unless another one runs, and reports whether the schedule
-// protects its cluster.
+// reconcileSchedule creates a RaftBackup if one is due and no other is running, and updates the schedule's status. It
+// returns the delay until the next reconcile.
 func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	s := &api.RaftBackupSchedule{}
 	if err := c.Objects.Get(ctx, key, s); err != nil {
@@ -75,8 +79,8 @@ func nextReconcile(s *api.RaftBackupSchedule, now time.Time) time.Duration {
 	return scheduleInterval
 }
 
-// isIdle reports whether a reconcile would write nothing, according to the cache. If the cache is outdated, its update
-// triggers another reconcile.
+// isIdle reports whether a reconcile would write nothing, judging from the cache alone, which avoids API requests. If
+// the cache is stale, its next update triggers another reconcile.
 func (c *Controller) isIdle(ctx context.Context, s *api.RaftBackupSchedule, now time.Time) bool {
 	if due, _, _ := runs(s.Spec, lastRun(s), now); !due.IsZero() && !s.Spec.Suspend {
 		return false
@@ -107,7 +111,7 @@ func (c *Controller) advanceSchedule(
 	setOrRemove(&s.Status.Conditions, api.ConditionStalled, ready.Status == metav1.ConditionFalse, ready)
 }
 
-// readiness returns the condition Ready for a condition BackingUp. Only an invalid schedule is not in effect.
+// readiness derives the Ready condition from the BackingUp condition. Ready is False only for an invalid schedule.
 func readiness(backingUp metav1.Condition) metav1.Condition {
 	ready := backingUp
 	switch backingUp.Reason {
@@ -122,12 +126,12 @@ func readiness(backingUp metav1.Condition) metav1.Condition {
 	return ready
 }
 
-// lastRun returns the time after which the next backup is scheduled.
+// lastRun returns the time of the last scheduled run, or the schedule's creation time if it has never run.
 func lastRun(s *api.RaftBackupSchedule) time.Time {
 	return cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 }
 
-// run creates a RaftBackup if one is due, sets the times in the status, and returns the condition BackingUp.
+// run creates a RaftBackup if one is due, sets the times in the status, and returns the BackingUp condition.
 func (c *Controller) run(
 	ctx context.Context,
 	s *api.RaftBackupSchedule,
@@ -176,12 +180,13 @@ func (c *Controller) run(
 	return is
 }
 
-// repeatedByHand returns the name of a complete RaftBackup that has the spec of a schedule's backups, and is newer than
-// the last failed backup; empty if there is none. It proves that the cause of the failure is gone.
+// repeatedByHand looks for a complete RaftBackup that has the same spec as the schedule's backups and is newer than the
+// last failure. Such a backup proves that the cause of the failure is fixed. It returns the name, or "" if there is
+// none.
 func (c *Controller) repeatedByHand(ctx context.Context, s *api.RaftBackupSchedule) string {
 	list := &api.RaftBackupList{}
 	if err := c.Objects.List(ctx, list, client.InNamespace(s.Namespace)); err != nil {
-		return "" // the alarm stays until the next reconcile
+		return "" // keep reporting the failure until the next reconcile
 	}
 
 	var names []string
@@ -194,37 +199,39 @@ func (c *Controller) repeatedByHand(ctx context.Context, s *api.RaftBackupSchedu
 	if len(names) == 0 {
 		return ""
 	}
-	return slices.Min(names) // the order of the list varies
+	return slices.Min(names) // deterministic, unlike the order of the list
 }
 
-// needsNewSpec reports whether a backup is pending with an earlier spec of its schedule, which may be what blocks it.
+// needsNewSpec reports whether b is pending and was created from an older spec of the schedule. The old spec may be
+// what blocks it, so it should be replaced.
 func needsNewSpec(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
-	created, _ := strconv.ParseInt(b.Annotations[api.AnnotationScheduleGeneration], 10, 64) // without it, 0 is earlier
+	created, _ := strconv.ParseInt(b.Annotations[api.AnnotationScheduleGeneration], 10, 64) // 0 if missing, so older
 	return isPending(b) && created < s.Generation
 }
 
-// backupName returns the name of the RaftBackup for a time. It is the same for a repeated attempt.
+// backupName returns the name of the RaftBackup for the run at the given time. It is deterministic, so that retries do
+// not create duplicates.
 func backupName(s *api.RaftBackupSchedule, at time.Time) string {
 	return s.Name + "-" + at.UTC().Format(nameTime)
 }
 
-// hasNameOf reports whether a RaftBackup has a name that backupName returns for a schedule.
+// hasNameOf reports whether b's name has the form that backupName produces for the schedule.
 func hasNameOf(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	at, hasPrefix := strings.CutPrefix(b.Name, s.Name+"-")
 	_, err := time.Parse(nameTime, at)
 	return hasPrefix && err == nil
 }
 
-// hasPassed reports whether a schedule has completed the backup with the name of b, or a later backup. b was then
-// applied again without its record. Names sort by time, but after an edit of the schedule the newest run may be due
-// earlier than the last success.
+// hasPassed reports whether the schedule has already completed a backup with b's name, or a later backup. In that case
+// b is an old RaftBackup that was reapplied without its record. Names sort by time. The name of the last run is an
+// additional bound, because after the schedule is edited, the newest run may be due before the last success.
 func hasPassed(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))
 }
 
-// belongsTo reports whether a RaftBackup with the label of a schedule is part of its history. Those that were restored
-// with the schedule have lost their owner.
+// belongsTo reports whether b, which has the schedule's label, is part of the schedule's history. RaftBackups that were
+// restored together with the schedule have no owner reference, and are recognized by their name and record.
 func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	r, _ := recordOf(b)
 	if r.Unscheduled {
@@ -236,9 +243,9 @@ func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasNameOf(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
 }
 
-// createBackup creates the RaftBackup for a time, unless it exists.
+// createBackup creates the RaftBackup for the run at the given time, unless it already exists.
 func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule, at time.Time) error {
-	cluster, _ := c.usableCluster(ctx, s.Namespace, s.Spec.Backup) // the RaftBackup reports the error
+	cluster, _ := c.usableCluster(ctx, s.Namespace, s.Spec.Backup) // the RaftBackup will report the error
 	if cluster == nil {
 		cluster = &api.RaftCluster{}
 		cluster.Namespace, cluster.Name = s.Namespace, s.Spec.Backup.ClusterName
@@ -254,7 +261,7 @@ func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule
 	return nil
 }
 
-// failReplaced ends the pending backups that have a successor. Their own reconciler then deletes their Jobs.
+// failReplaced marks pending backups as failed if a newer backup exists. The backup reconciler then deletes their Jobs.
 func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBackup) error {
 	for i := 1; i < len(newestFirst); i++ {
 		b := &newestFirst[i]
@@ -272,10 +279,10 @@ func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBac
 	return nil
 }
 
-// recordHistory records the newest complete backup, and counts the failed ones that are not counted yet.
+// recordHistory records the newest complete backup in the status, and counts the failures that are not counted yet.
 func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) {
 	for _, b := range slices.Backward(newestFirst) {
-		// Times have only seconds, so names decide as they do in history.
+		// Timestamps have a resolution of one second, so break ties by name, as listBackups does.
 		counted := s.LastFailedTime != nil &&
 			cmp.Or(b.CreationTimestamp.Compare(s.LastFailedTime.Time), strings.Compare(b.Name, s.LastFailedBackup)) <= 0
 		switch {
@@ -291,7 +298,7 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 	}
 }
 
-// outcome returns the condition BackingUp as the backups determine it.
+// outcome derives the BackingUp condition from the schedule's backups. The newest finished or pending backup decides.
 func outcome(newestFirst []api.RaftBackup) metav1.Condition {
 	is := scheduled("no backup has finished yet")
 	for _, b := range slices.Backward(newestFirst) {
@@ -310,7 +317,7 @@ func outcome(newestFirst []api.RaftBackup) metav1.Condition {
 	return is
 }
 
-// scheduled returns the condition BackingUp of a schedule that takes its backups.
+// scheduled returns a BackingUp condition that is True.
 func scheduled(message string) metav1.Condition {
 	return metav1.Condition{
 		Type:    api.ScheduleBackingUp,
@@ -329,8 +336,9 @@ func notBackingUp(reason, message string) metav1.Condition {
 	}
 }
 
-// history returns the RaftBackups of a schedule, the newest first. It deletes those that were pruned, and those beyond
-// the limits. It reads from the API server, because the cache may lack a backup that was just created.
+// history returns the schedule's RaftBackups, newest first. It deletes the RaftBackups whose stored backups were
+// pruned, and those beyond maxComplete and maxFailed. It bypasses the cache, which may lack a backup that was just
+// created.
 func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule) ([]api.RaftBackup, error) {
 	kept, expired, err := listBackups(ctx, c.Live, owner)
 	if err != nil {
@@ -345,7 +353,7 @@ func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule)
 	return kept, nil
 }
 
-// listBackups returns the RaftBackups of a schedule that stay and those to delete, the newest first.
+// listBackups splits the schedule's RaftBackups into those to keep and those to delete, both sorted newest first.
 func listBackups(
 	ctx context.Context, from client.Reader, owner *api.RaftBackupSchedule,
 ) (kept, expired []api.RaftBackup, err error) {
@@ -355,7 +363,8 @@ func listBackups(
 		return nil, nil, err
 	}
 
-	for i := range list.Items { // restored RaftBackups are created in any order
+	// Use the original creation times, because restored RaftBackups are recreated in arbitrary order.
+	for i := range list.Items {
 		if r, exists := recordOf(&list.Items[i]); exists {
 			list.Items[i].CreationTimestamp = r.CreatedAt
 		}

@@ -25,9 +25,9 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// Controller has the two reconcilers of this package.
+// Controller reconciles RaftBackups and RaftBackupSchedules.
 type Controller struct {
-	// Objects reads from the cache, and writes. Live reads from the API server.
+	// Objects is the cached client. Live reads directly from the API server.
 	Objects  client.Client
 	Live     client.Reader
 	Events   events.EventRecorder
@@ -67,7 +67,7 @@ func scheduleOf(_ context.Context, b client.Object) []reconcile.Request {
 func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (requests []reconcile.Request) {
 	list := &api.RaftBackupScheduleList{}
 	if err := c.Objects.List(ctx, list, client.InNamespace(cluster.GetNamespace())); err != nil {
-		return nil // the next regular reconcile of a schedule notices the change
+		return nil // the schedule's next periodic reconcile picks up the change
 	}
 
 	for _, s := range list.Items {
@@ -78,16 +78,16 @@ func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (re
 	return requests
 }
 
-// concernsSchedules reports whether a change of a RaftCluster concerns its schedules. Most do not: with an archive, the
-// status changes at every observation.
+// concernsSchedules reports whether a RaftCluster update affects its schedules. Most updates do not, because the status
+// of a cluster with an archive changes on every poll.
 func concernsSchedules(e event.UpdateEvent) bool {
 	before, after := e.ObjectOld.(*api.RaftCluster), e.ObjectNew.(*api.RaftCluster)
 	problemChanged := fmt.Sprint(checkCluster(before)) != fmt.Sprint(checkCluster(after))
 	return before.Generation != after.Generation || problemChanged
 }
 
-// asReconciler turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report
-// the errors that an outdated cache causes.
+// asReconciler adapts f to a reconciler. f returns the delay until its next call, or 0 for none. Conflict and NotFound
+// errors, which a stale cache causes, are not reported.
 func asReconciler(f func(context.Context, client.ObjectKey) (time.Duration, error)) reconcile.Func {
 	return func(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 		after, err := f(ctx, request.NamespacedName)
@@ -101,8 +101,8 @@ func asReconciler(f func(context.Context, client.ObjectKey) (time.Duration, erro
 	}
 }
 
-// usableCluster reads the RaftCluster of a backup from the cache. It returns an error for the status if that backup
-// cannot be taken now.
+// usableCluster reads the backup's RaftCluster from the cache. If the backup cannot be taken now, it returns an error
+// for the status, together with the cluster if that exists.
 func (c *Controller) usableCluster(
 	ctx context.Context, namespace string, b api.RaftBackupSpec,
 ) (*api.RaftCluster, error) {
@@ -117,8 +117,9 @@ func (c *Controller) usableCluster(
 	return cluster, cmp.Or(checkSettings(withDefaultsOf(cluster, b)), checkCluster(cluster))
 }
 
-// hasOtherOperator reports whether another operator manages the cluster of a backup. While the cluster is missing or
-// has no operator, no Job can be created, and all operators report the same reason for that.
+// hasOtherOperator reports whether another operator manages the backup's cluster. It returns false if the cluster is
+// missing or has no operator yet. That is safe, because no Job can be created then, and all operators write the same
+// status.
 func (c *Controller) hasOtherOperator(ctx context.Context, namespace string, b api.RaftBackupSpec) bool {
 	cluster := &api.RaftCluster{}
 	err := c.Objects.Get(ctx, clusterKey(namespace, b), cluster)
@@ -129,7 +130,7 @@ func clusterKey(namespace string, b api.RaftBackupSpec) client.ObjectKey {
 	return client.ObjectKey{Namespace: namespace, Name: b.ClusterName}
 }
 
-// withDefaultsOf returns the spec of a backup with the target and the encryption of its cluster, where it has none.
+// withDefaultsOf returns b with its unset target and encryption taken from the cluster's spec.backup.
 func withDefaultsOf(c *api.RaftCluster, b api.RaftBackupSpec) api.RaftBackupSpec {
 	if own := c.Spec.Backup; own != nil {
 		b.Target = cmp.Or(b.Target, &own.Target)
@@ -138,7 +139,7 @@ func withDefaultsOf(c *api.RaftCluster, b api.RaftBackupSpec) api.RaftBackupSpec
 	return b
 }
 
-// checkSettings returns what a backup lacks although it has the defaults of its cluster.
+// checkSettings returns an error if a required setting is still missing after the cluster's defaults were applied.
 func checkSettings(b api.RaftBackupSpec) error {
 	switch {
 	case b.Target == nil:
@@ -150,7 +151,7 @@ func checkSettings(b api.RaftBackupSpec) error {
 	return nil
 }
 
-// checkCluster returns why a cluster cannot be backed up now.
+// checkCluster returns an error if the cluster cannot be backed up now.
 func checkCluster(c *api.RaftCluster) error {
 	initialized := meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized)
 	available := meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable)
