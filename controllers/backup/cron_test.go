@@ -30,11 +30,11 @@ func TestRuns(t *testing.T) {
 			"2026-06-03 01:00",
 		},
 		{
-			"the hour that spring skips", "30 2 * * *", "Europe/Berlin", "2026-03-28 01:30", "2026-03-29 12:00",
+			"an hour skipped by daylight saving", "30 2 * * *", "Europe/Berlin", "2026-03-28 01:30", "2026-03-29 12:00",
 			"2026-03-29 01:30", "2026-03-30 00:30",
 		},
 		{
-			"the day that autumn lengthens", "0 12 * * *", "Europe/Berlin", "2026-10-24 10:00", "2026-10-25 10:30",
+			"a day with 25 hours", "0 12 * * *", "Europe/Berlin", "2026-10-24 10:00", "2026-10-25 10:30",
 			"", "2026-10-25 11:00",
 		},
 		{
@@ -73,14 +73,20 @@ func TestRuns(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			spec, now := api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone}, utc(t, c.now)
 			due, next, err := runs(spec, utc(t, c.last), now)
-			if err != nil || !due.Equal(utc(t, c.due)) || !next.Equal(utc(t, c.next)) {
-				t.Errorf("due at %v and next at %v, want %q and %q: %v", due.UTC(), next.UTC(), c.due, c.next, err)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !due.Equal(utc(t, c.due)) {
+				t.Errorf("due = %v, want %q", due.UTC(), c.due)
+			}
+			if !next.Equal(utc(t, c.next)) {
+				t.Errorf("next = %v, want %q", next.UTC(), c.next)
 			}
 			if due.IsZero() {
 				return
 			}
 			if again, _, _ := runs(spec, due, now); !again.IsZero() {
-				t.Errorf("after the run for %v another one is due, for %v", due.UTC(), again.UTC())
+				t.Errorf("after the run for %v: due = %v, want none", due.UTC(), again.UTC())
 			}
 		})
 	}
@@ -92,8 +98,11 @@ func follow(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (
 	last := from
 	for now := from; !now.After(to); now = now.Add(10 * time.Minute) {
 		due, next, err := runs(spec, last, now)
-		if err != nil || !next.After(now) {
-			t.Fatalf("at %v the next run is at %v: %v", now, next, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !next.After(now) {
+			t.Fatalf("at %v: next = %v, want a later time", now, next)
 		}
 		if !due.IsZero() {
 			last = due
@@ -127,7 +136,7 @@ func TestDailyRunsOnceWhenClocksChange(t *testing.T) {
 			for _, schedule := range []string{"0 0", "30 0", "30 1", "0 2", "10 2", "30 2", "0 3", "30 23"} {
 				spec := api.RaftBackupScheduleSpec{Schedule: schedule + " * * *", TimeZone: zone}
 				if got := follow(t, spec, noon.AddDate(0, 0, -2), noon.AddDate(0, 0, 1)); len(got) != 3 {
-					t.Errorf("%q in %s runs at %v in the three days around %s", spec.Schedule, zone, got, day)
+					t.Errorf("%q in %s, three days around %s: runs = %v, want 3", spec.Schedule, zone, day, got)
 				}
 			}
 		}
@@ -145,8 +154,9 @@ func TestFrequentRunsKeepTheirPace(t *testing.T) {
 		from := utc(t, day+" 00:00")
 		for schedule, pace := range paces {
 			spec := api.RaftBackupScheduleSpec{Schedule: schedule, TimeZone: "Europe/Berlin"}
-			if got := follow(t, spec, from, from.Add(3*time.Hour)); len(got) != int(3*time.Hour/pace) {
-				t.Errorf("%q runs at %v in three hours of %s", schedule, got, day)
+			got := follow(t, spec, from, from.Add(3*time.Hour))
+			if want := int(3 * time.Hour / pace); len(got) != want {
+				t.Errorf("%q, first three hours of %s: runs = %v, want %d", schedule, day, got, want)
 			}
 		}
 	}
@@ -156,24 +166,36 @@ func TestFrequentRunsKeepTheirPace(t *testing.T) {
 func TestRepeatedHour(t *testing.T) {
 	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
 	due, next, err := runs(spec, utc(t, "2026-10-24 00:30"), utc(t, "2026-10-25 02:00"))
-	if err != nil || !due.Equal(utc(t, "2026-10-25 00:30")) || !next.Equal(utc(t, "2026-10-26 01:30")) {
-		t.Errorf("due at %v and next at %v: %v", due.UTC(), next.UTC(), err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := utc(t, "2026-10-25 00:30"); !due.Equal(want) {
+		t.Errorf("due = %v, want %v", due.UTC(), want)
+	}
+	if want := utc(t, "2026-10-26 01:30"); !next.Equal(want) {
+		t.Errorf("next = %v, want %v", next.UTC(), want)
 	}
 }
 
 func TestInvalidSchedules(t *testing.T) {
 	now := utc(t, "2026-06-15 12:00")
 	for _, c := range []struct{ schedule, zone, message string }{
-		{"@daily", "Mars/Olympus", "is unknown"}, {"@daily", "Local", "is unknown"},
+		{"@daily", "Mars/Olympus", "is unknown"},
+		{"@daily", "Local", "is unknown"},
 		{"CRON_TZ=UTC @daily", "", "set timeZone instead"},
-		{"0 0 3 * * *", "", "is invalid"}, {" ", "", "is invalid"}, {"@every 0s", "", "is invalid"},
+		{"0 0 3 * * *", "", "is invalid"},
+		{" ", "", "is invalid"},
+		{"@every 0s", "", "is invalid"},
 		{"@every -1h", "", "is invalid"},
 		{"0 0 30 2 *", "", "never occurs"},
 	} {
 		due, _, err := runs(api.RaftBackupScheduleSpec{Schedule: c.schedule, TimeZone: c.zone},
 			now.AddDate(0, 0, -14), now)
-		if err == nil || !strings.Contains(err.Error(), c.message) || !due.IsZero() {
-			t.Errorf("%q in %q: due at %v with the error %v, want %q", c.schedule, c.zone, due, err, c.message)
+		if err == nil || !strings.Contains(err.Error(), c.message) {
+			t.Errorf("%q in %q: error = %v, want one that contains %q", c.schedule, c.zone, err, c.message)
+		}
+		if !due.IsZero() {
+			t.Errorf("%q in %q: due = %v, want none", c.schedule, c.zone, due)
 		}
 	}
 }

@@ -26,9 +26,11 @@ func TestHistory(t *testing.T) {
 	owner := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "daily", UID: "1"}}
 	// From oldest to newest: a backup without an owner, a running backup, and then one failed and one complete backup
 	// more than the limits allow.
-	reasons := slices.Concat([]string{api.BackupReasonSucceeded, api.BackupReasonRunning},
-		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1), slices.Repeat([]string{api.BackupReasonSucceeded},
-			maxComplete+1))
+	reasons := slices.Concat(
+		[]string{api.BackupReasonSucceeded, api.BackupReasonRunning},
+		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1),
+		slices.Repeat([]string{api.BackupReasonSucceeded}, maxComplete+1),
+	)
 	var want []string
 
 	for i, reason := range reasons {
@@ -53,8 +55,14 @@ func TestHistory(t *testing.T) {
 	}
 
 	kept, err := (&Controller{Objects: objects, Live: objects}).history(t.Context(), owner)
-	if err != nil || len(kept) != len(want)-1 || kept[0].Name != want[len(want)-1] {
-		t.Errorf("the history has %d backups, want %d with the newest first: %v", len(kept), len(want)-1, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := len(kept), len(want)-1; got != want { // without the backup that has no owner
+		t.Fatalf("history returned %d backups, want %d", got, want)
+	}
+	if got, newest := kept[0].Name, want[len(want)-1]; got != newest {
+		t.Errorf("first backup in the history = %s, want the newest, %s", got, newest)
 	}
 
 	list := &api.RaftBackupList{}
@@ -68,7 +76,7 @@ func TestHistory(t *testing.T) {
 	}
 
 	if !slices.Equal(got, want) {
-		t.Errorf("%v are left, want %v", got, want)
+		t.Errorf("remaining RaftBackups = %v, want %v", got, want)
 	}
 }
 
@@ -91,7 +99,7 @@ func TestIdleSchedule(t *testing.T) {
 	for _, live := range []client.Reader{objects, nil} {
 		c.Live = live
 		if after, err := c.reconcileSchedule(t.Context(), key); err != nil || after != scheduleInterval {
-			t.Fatalf("the next reconcile is after %s: %v", after, err)
+			t.Fatalf("reconcileSchedule = %v, %v, want %v, nil", after, err, scheduleInterval)
 		}
 	}
 
@@ -99,6 +107,6 @@ func TestIdleSchedule(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.isIdle(t.Context(), s, s.Status.NextScheduleTime.Time) {
-		t.Error("the schedule is idle although a backup is due")
+		t.Error("isIdle = true when a backup is due, want false")
 	}
 }

@@ -63,11 +63,11 @@ func TestMetrics(t *testing.T) {
 		return nil
 	})
 	if err := testutil.CollectAndCompare(collector, want); err != nil {
-		t.Error(err)
+		t.Errorf("the metrics differ from testdata/metrics.txt: %v", err)
 	}
 
 	cluster.Status.OperatorNamespace = "other"
 	if n := testutil.CollectAndCount(collector); n != 0 {
-		t.Errorf("%d metrics are exported for the cluster of another operator", n)
+		t.Errorf("exported %d metrics for another operator's cluster, want 0", n)
 	}
 }

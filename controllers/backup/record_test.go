@@ -154,8 +154,14 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 				b.Namespace = c.namespace
 				f.create(b)
 
-				if f.job(b) != nil || state(b) != c.state || !strings.Contains(message(b), c.message) {
-					t.Errorf("it is %s (%s), and has a Job: %v", state(b), message(b), f.job(b) != nil)
+				if f.job(b) != nil {
+					t.Error("the recreated backup has a Job, want none")
+				}
+				if got := state(b); got != c.state {
+					t.Errorf("state = %s, want %s", got, c.state)
+				}
+				if got := message(b); !strings.Contains(got, c.message) {
+					t.Errorf("message = %q, want it to contain %q", got, c.message)
 				}
 			}
 		})
@@ -178,8 +184,14 @@ func TestRecordAndStatusRestoreEachOther(t *testing.T) {
 	f.must(f.Objects.Status().Update(t.Context(), b))
 	f.reconcile(b)
 
-	if f.job(b) != nil || !isComplete(b) || b.Status.Target == nil {
-		t.Errorf("the status is %+v", b.Status)
+	if f.job(b) != nil {
+		t.Error("the backup has a Job again, want none")
+	}
+	if !isComplete(b) {
+		t.Errorf("state = %s, want complete", state(b))
+	}
+	if b.Status.Target == nil {
+		t.Error("status.target = nil, want it restored from the record")
 	}
 }
 
@@ -205,11 +217,13 @@ func TestOnlyScheduledBackupsPrune(t *testing.T) {
 
 			job := f.job(b)
 			if job == nil {
-				t.Fatalf("it does not run: %s", message(b))
+				t.Fatalf("the backup has no Job, want one: %s", message(b))
 			}
 			args := job.Spec.Template.Spec.Containers[0].Args
-			if slices.Contains(args, "--schedule=daily") != c.prunes || slices.Contains(args, "--keep=2") != c.prunes {
-				t.Errorf("its Job has the arguments %q", args)
+			for _, flag := range []string{"--schedule=daily", "--keep=2"} {
+				if got := slices.Contains(args, flag); got != c.prunes {
+					t.Errorf("the Job has %s = %t, want %t; arguments: %q", flag, got, c.prunes, args)
+				}
 			}
 		})
 	}
@@ -231,8 +245,12 @@ func TestRestoredHistory(t *testing.T) {
 	}
 
 	kept, err := f.history(t.Context(), f.schedule)
-	if err != nil || len(kept) != 2 || kept[0].Name != newer.Name {
-		t.Errorf("the history has %d backups, want 2 with %s first: %v", len(kept), newer.Name, err)
+	f.must(err)
+	if len(kept) != 2 {
+		t.Fatalf("history returned %d backups, want 2", len(kept))
+	}
+	if got := kept[0].Name; got != newer.Name {
+		t.Errorf("first backup in the history = %s, want %s", got, newer.Name)
 	}
 }
 
@@ -258,8 +276,12 @@ func TestBackupWithoutRecord(t *testing.T) {
 			kept, err := f.history(t.Context(), f.schedule)
 			f.must(err)
 			fails := outcome(kept).Reason == api.BackupReasonFailed
-			if want := hasOwner && day == 3; fails != want || prunes != want {
-				t.Errorf("day %d, owner %v: the schedule fails: %v; the Job prunes: %v", day, hasOwner, fails, prunes)
+			want := hasOwner && day == 3
+			if fails != want {
+				t.Errorf("day %d, owner %t: the schedule reports a failure = %t, want %t", day, hasOwner, fails, want)
+			}
+			if prunes != want {
+				t.Errorf("day %d, owner %t: the Job prunes = %t, want %t", day, hasOwner, prunes, want)
 			}
 		}
 	}
