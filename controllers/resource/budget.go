@@ -8,11 +8,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// DisruptionBudget keeps minAvailable voters, a quorum, available during voluntary disruptions. A percentage or
-// maxUnavailable would refer to all Pods, and not all Pods have a vote. If the spec disables the budget, or
-// minAvailable is 0, the budget has no selector and selects no Pod: Kubernetes refuses to evict a running Pod that is
-// not ready even if minAvailable is 0. A disabled budget stores the number in maxUnavailable: with minAvailable,
-// Kubernetes would report too few healthy Pods, and alerts would fire.
+// DisruptionBudget returns a PodDisruptionBudget that keeps minAvailable voters, a quorum, available during voluntary
+// disruptions. It uses an absolute minAvailable, because a percentage or maxUnavailable would be relative to all Pods,
+// and not every Pod is a voter.
+//
+// If the spec disables the budget, or minAvailable is 0, the budget has no selector and matches no Pod. Otherwise
+// Kubernetes would refuse to evict a running Pod that is not ready, even with minAvailable 0. A disabled budget stores
+// the number in maxUnavailable instead. With minAvailable, Kubernetes would report too few healthy Pods, and alerts
+// would fire.
 func DisruptionBudget(c *api.RaftCluster, minAvailable int32) *policyv1.PodDisruptionBudget {
 	number := intstr.FromInt32(minAvailable)
 	selector := &metav1.LabelSelector{MatchLabels: ClusterLabel(c)}
@@ -31,7 +34,7 @@ func DisruptionBudget(c *api.RaftCluster, minAvailable int32) *policyv1.PodDisru
 	}
 }
 
-// MinAvailable returns the number with which DisruptionBudget was called; nil if another client removed it.
+// MinAvailable returns the number that was passed to DisruptionBudget to build b, or nil if another client removed it.
 func MinAvailable(b *policyv1.PodDisruptionBudget) *int32 {
 	number := b.Spec.MinAvailable
 	if number == nil && b.Spec.Selector == nil {

@@ -13,8 +13,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Claim returns the volume claim of a member, as the StatefulSet would create it. A size of zero means the size in the
-// spec.
+// Claim returns the member's PersistentVolumeClaim, as the StatefulSet would create it. If size is zero, the size in
+// the spec is used.
 func Claim(c *api.RaftCluster, member string, size quantity.Quantity) *corev1.PersistentVolumeClaim {
 	template := claim(c, size)
 	template.Namespace = c.Namespace
@@ -22,8 +22,9 @@ func Claim(c *api.RaftCluster, member string, size quantity.Quantity) *corev1.Pe
 	return WithRetention(c, &template)
 }
 
-// HasClass reports whether a claim or a claim template has the StorageClass of the spec, or was created with it and
-// changed by admission. If the spec names no class, it reports whether the claim was created without one.
+// HasClass reports whether a claim or claim template matches the StorageClass in the spec. A claim also matches if it
+// was created with that class and an admission webhook changed it. If the spec has no class, HasClass reports whether
+// the claim was created without one.
 func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 	want := c.Spec.Storage.StorageClassName
 	requested, hasRequested := claim.Annotations[api.AnnotationRequestedClass]
@@ -33,22 +34,22 @@ func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 	return (hasRequested && requested == *want) || ptr.Deref(claim.Spec.StorageClassName, "") == *want
 }
 
-// WithRetention returns a copy of a volume claim with the metadata that determines what may delete it. Only these may
-// delete a claim: a person, the operator after the member was removed from the cluster, and the deletion of the
-// RaftCluster if storage.retention.whenDeleted is Delete.
+// WithRetention returns a copy of the claim with the labels and owner references that control what can delete it. A
+// claim may be deleted only by a user, by the operator after its member was removed from the cluster, or together with
+// the RaftCluster if storage.retention.whenDeleted is Delete.
 //
-// In the last case the claim has an owner reference to the RaftCluster, and Kubernetes' garbage collector deletes it.
-// This needs no running operator and no finalizer that could block, and --cascade=orphan keeps the volumes. A claim
-// that must be kept has no owner reference. No claim belongs to the StatefulSet, because people and the operator delete
-// and recreate it.
+// In the last case, the claim has an owner reference to the RaftCluster, and the Kubernetes garbage collector deletes
+// it. This requires neither a running operator nor a finalizer that could block, and --cascade=orphan keeps the
+// volumes. A claim that must be retained has no owner reference. The StatefulSet never owns a claim, because both users
+// and the operator delete and recreate the StatefulSet.
 //
-// No claim has the label app.kubernetes.io/instance. Argo CD treats an object with its application's name in this
-// label and without an owner as one of its own that was removed from Git, and prunes it. Flux and Helm delete only
-// what they have applied. The operator never sets the label, but an admission policy may. The operator removes it
-// once. If the policy adds it again, it stays and the status reports it, see InstanceLabelRestored.
+// Claims do not have the label app.kubernetes.io/instance. If an object without an owner has an Argo CD application's
+// name in that label, Argo CD assumes that the object was removed from Git, and prunes it. Flux and Helm delete only
+// objects that they applied. The operator never sets the label, but an admission policy may. The operator removes it
+// once. If the policy adds it again, the label stays and the status reports it (see InstanceLabelRestored).
 //
-// A claim that was created in advance, for example from a snapshot, gets the label by which the operator finds it.
-// Every claim gets the metadata of the spec here, because the StatefulSet's own template is immutable.
+// A claim that was created in advance, for example from a snapshot, gets the cluster label by which the operator finds
+// it. WithRetention also applies the metadata from the spec, because the StatefulSet's claim template is immutable.
 func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
 	want := claim.DeepCopy()
 	SetMetadata(&want.ObjectMeta, ClaimMetadata(c))
@@ -68,15 +69,15 @@ func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *cor
 	return want
 }
 
-// InstanceLabelRestored reports whether a claim has the instance label again after the operator removed it.
+// InstanceLabelRestored reports whether the instance label was added to the claim again after the operator removed it.
 func InstanceLabelRestored(claim *corev1.PersistentVolumeClaim) bool {
 	now, is := claim.Labels[api.LabelInstance]
 	removed, was := claim.Annotations[api.AnnotationRemovedInstanceLabel]
 	return is && was && now == removed
 }
 
-// Owner returns an owner reference, so that an object is deleted with the RaftCluster. It is not a controller
-// reference: the object can still have a controller.
+// Owner returns an owner reference that makes Kubernetes delete an object together with the RaftCluster. It is not a
+// controller reference, so the object can still have another controller.
 func Owner(c *api.RaftCluster) metav1.OwnerReference {
 	return metav1.OwnerReference{APIVersion: api.GroupVersion().String(), Kind: api.Kind, Name: c.Name, UID: c.UID}
 }

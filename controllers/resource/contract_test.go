@@ -13,8 +13,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestMemberContract fails when the operator can pass a flag or send a field that testdata/member-contract.txt lacks.
-// That file is written by hand, and says why.
+// The operator also manages members of the previous release, which reject flags and request fields that they do not
+// know. TestMemberContract therefore fails if the operator can use a flag or field that is not listed in the
+// hand-written file testdata/member-contract.txt. That file explains the rules.
 func TestMemberContract(t *testing.T) {
 	const file, firstRelease = "testdata/member-contract.txt", "0.2"
 	used := append(flagsInSource(t), adminRequests()...)
@@ -54,7 +55,8 @@ func readText(t *testing.T, file string) string {
 	return string(text)
 }
 
-// flagsInSource returns the flags of members and Jobs, as FILE:FLAG. No sample has all optional flags.
+// flagsInSource returns all flags that this package passes to members and Jobs, as FILE:FLAG. It scans the source code,
+// because no sample RaftCluster enables every optional flag.
 func flagsInSource(t *testing.T) (flags []string) {
 	t.Helper()
 	literal := regexp.MustCompile(`"(--[a-z0-9-]+)`)
@@ -82,6 +84,7 @@ func adminRequests() (fields []string) {
 	return fields
 }
 
+// jsonFields returns the dotted JSON paths of all leaf fields in the type, prefixed with path.
 func jsonFields(path string, of reflect.Type) (fields []string) {
 	switch of.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:

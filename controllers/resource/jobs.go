@@ -21,17 +21,20 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// jobRetries is how often Kubernetes repeats a failed command, after 10, 20 and 40 s. All commands can be repeated.
+// This file builds the Jobs for backups, restores and quorum-loss recovery. Each Job runs a raftsman command in the
+// member image. Its Pod inherits most settings from spec.podTemplate, and spec.jobPodTemplate overrides them.
+
+// jobRetries is how often Kubernetes retries a failed Job, after 10, 20 and 40 s. All the commands are safe to retry.
 const jobRetries = 3
 
-// RestoreJobName returns the name of the Job of a restore.
+// RestoreJobName returns the name of the cluster's restore Job.
 func RestoreJobName(c *api.RaftCluster) string { return c.Name + "-restore" }
 
-// RecoveryJobName returns the name of the Job of a recovery.
+// RecoveryJobName returns the name of the cluster's recovery Job.
 func RecoveryJobName(c *api.RaftCluster) string { return c.Name + "-recovery" }
 
-// BackupJobName returns the name of the Job of a backup. Kubernetes makes it a label value, so the end of a long name
-// is replaced by a hash of the whole.
+// BackupJobName returns the name of the backup's Job. Kubernetes uses that name as a label value, so a name that is too
+// long is truncated and ends in a hash of the full name.
 func BackupJobName(b *api.RaftBackup) string {
 	const suffix = "-backup"
 	if len(b.Name)+len(suffix) <= validation.LabelValueMaxLength {
@@ -42,13 +45,13 @@ func BackupJobName(b *api.RaftBackup) string {
 	return strings.TrimRight(b.Name[:validation.LabelValueMaxLength-len(end)], ".-") + end
 }
 
-// jobLabels select the Pods of a cluster's Jobs.
+// jobLabels returns the labels that select the Pods of the cluster's Jobs.
 func jobLabels(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelJobOf: c.Name}
 }
 
-// inheritedByJobs returns the parts of the members' Pod template that Jobs share: identity, restrictions, nodes, and
-// the environment and mounts of the member's container. Its only container is the Job's container.
+// inheritedByJobs returns the parts of the member Pod template that Jobs inherit: the identity, the security settings,
+// the node selection, and the member container's environment and mounts. The result has one container, for the Job.
 func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
 	spec := c.Spec.PodTemplate.Spec.DeepCopy()
 	spec.InitContainers = nil
@@ -73,8 +76,9 @@ func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
 	return spec
 }
 
-// withJobTemplate returns a result of inheritedByJobs with the fields that spec.jobPodTemplate sets. Variables, volumes
-// and mounts are merged: an inherited mount needs its volume.
+// withJobTemplate applies spec.jobPodTemplate to inherited, which comes from inheritedByJobs. Fields that the template
+// sets replace the inherited ones. Variables, volumes and mounts are merged instead, because an inherited mount needs
+// its volume.
 func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodSpec {
 	own := c.Spec.JobPodTemplate.Spec
 	container, _ := splitContainers(own.Containers, api.JobContainer)
@@ -89,7 +93,7 @@ func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodS
 	return new(override(*inherited, own))
 }
 
-// mergeBy returns the elements of base whose key no change has, followed by the changes.
+// mergeBy returns the elements of base whose key does not occur in changes, followed by changes.
 func mergeBy[T any](base, changes []T, key func(T) string) []T {
 	kept := slices.DeleteFunc(slices.Clone(base), func(old T) bool {
 		return slices.ContainsFunc(changes, func(change T) bool { return key(change) == key(old) })
@@ -97,7 +101,7 @@ func mergeBy[T any](base, changes []T, key func(T) string) []T {
 	return append(kept, changes...)
 }
 
-// override returns a struct with the fields that are set in changes, and otherwise the fields of base.
+// override returns a copy of the struct base in which every nonzero field of changes replaces the corresponding field.
 func override[T any](base, changes T) T {
 	to, from := reflect.ValueOf(&base).Elem(), reflect.ValueOf(changes)
 	for i := range from.NumField() {
@@ -108,13 +112,13 @@ func override[T any](base, changes T) T {
 	return base
 }
 
-// job returns a Job that runs a command of the members' image. inherited is a result of inheritedByJobs. The
-// termination message of its container is an admin.JobResult.
+// job returns a Job that runs the member image with args. inherited comes from inheritedByJobs. The command writes an
+// admin.JobResult as its container's termination message.
 func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string, args ...string) *batchv1.Job {
 	spec := pod(c, d, withJobTemplate(c, inherited), api.JobContainer)
 	spec.RestartPolicy = corev1.RestartPolicyNever
-	// The Pod has the labels of the members' template, by which a Service or a disruption budget of the user may select
-	// the members. Both ignore a Pod that is not ready.
+	// Keep the Pod from ever becoming ready. It has the labels of the member template, so a user's Service or
+	// disruption budget may select it, but both ignore a Pod that is not ready.
 	spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: api.Group + "/never-ready"}}
 
 	scratch := mount(&spec, "scratch", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}, false)
@@ -129,11 +133,11 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 	all := labels(c, merged(members.Labels, own.Labels))
 	maps.Copy(all, jobLabels(c))
 
-	// No usual selector of the members may match: a disruption budget with maxUnavailable allows no eviction at all
-	// while it selects the Pod of a Job.
+	// Change the standard labels so that typical member selectors do not match. A disruption budget with maxUnavailable
+	// allows no evictions at all while it selects a Job's Pod.
 	delete(all, api.LabelCluster)
 	all[api.LabelName] = "raftsman-job"
-	all[api.LabelInstance] = c.Name + ".job" // the name of a cluster has no dot
+	all[api.LabelInstance] = c.Name + ".job" // cannot collide, because cluster names have no dots
 	all[api.LabelComponent] = "job"
 	all[api.LabelAuxiliary] = "job"
 
@@ -155,8 +159,8 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 	return j
 }
 
-// memberJob returns a Job on the volume of a stopped member, which creates the cluster with an ID. It writes to a
-// subdirectory, unless that is empty.
+// memberJob returns a Job that runs command on a stopped member's volume, to create a cluster with the given ID. If
+// subdirectory is not empty, the command uses it as the data directory instead of the volume's root.
 func memberJob(
 	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID, subdirectory string,
 ) *batchv1.Job {
@@ -165,7 +169,7 @@ func memberJob(
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
 
-	// The volume may be bound to a node or a zone, so spec.jobPodTemplate cannot move this Pod.
+	// The volume may be bound to a node or zone, so ignore the scheduling settings in spec.jobPodTemplate.
 	pod.NodeName = inherited.NodeName
 	pod.NodeSelector = inherited.NodeSelector
 	pod.Affinity = inherited.Affinity
@@ -176,12 +180,12 @@ func memberJob(
 	return j
 }
 
-// RestoreJob performs a restore, whose field From must be set, onto the volume of a member. During a restore in place
-// it writes a standby beside the member's data.
+// RestoreJob returns the Job that restores r onto the member's volume. r.From must be set. During an in-place restore,
+// the Job leaves the member's current data alone and writes to a standby directory next to it.
 func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpec) *batchv1.Job {
 	inherited := inheritedByJobs(c)
 	if a := c.Spec.PodTemplate.Spec.Affinity; a != nil {
-		// A new volume is bound where this Pod runs, and the member must run there too.
+		// A new volume is bound where this Pod runs, so the Pod must run where the member is allowed to run.
 		inherited.Affinity.PodAntiAffinity = a.PodAntiAffinity
 	}
 
@@ -215,7 +219,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 	if standby == "" && c.RestoresByDefault() {
 		addArgs(pod, "--or-empty")
 	}
-	if standby != "" && c.Status.ClusterVersion != "" { // an upgrade can still be taken back afterwards
+	if standby != "" && c.Status.ClusterVersion != "" { // keep an unfinalized upgrade reversible
 		addArgs(pod, "--cluster-version="+c.Status.ClusterVersion)
 	}
 
@@ -224,7 +228,8 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 	return j
 }
 
-// RecoveryJob makes the survivor of status.recovery the only member of the new cluster.
+// RecoveryJob returns the Job that recovers from quorum loss. It makes the surviving member in status.recovery the only
+// member of a new cluster.
 func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	r := c.Status.Recovery
 	j := memberJob(c, d, inheritedByJobs(c), RecoveryJobName(c), "new-cluster", r.Survivor, r.NewClusterID, "")
@@ -232,7 +237,8 @@ func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	return j
 }
 
-// BackupJob takes a backup, whose field Target must be set, and then prunes the backups of its schedule.
+// BackupJob returns the Job that takes backup b and, for a scheduled backup, prunes old backups according to keep.
+// b.Spec.Target must be set.
 func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
 	inherited := inheritedByJobs(c)
 	inherited.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
@@ -243,7 +249,8 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	j.Annotations[api.AnnotationPublicKey] = string(c.Status.Signing.PublicKey)
 	pod := &j.Spec.Template.Spec
 
-	// The image of the spec may be refused, queued or broken. This one is known to support the cluster version.
+	// Prefer the image in the status, which is known to support the cluster version. The image in the spec may be
+	// rejected, broken, or still waiting for its rollout.
 	pod.Containers[0].Image = cmp.Or(c.Status.Image, Image(c, d))
 	if own := b.Spec.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
 		pod.Containers[0].Resources = own
@@ -267,16 +274,17 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count))
 		addArgs(pod, fmt.Sprint("--keep-for=", keep.MaxAge.Or(0)))
 
-		// A tool such as Velero may create this Job again days later, and Kubernetes runs it without the operator. Its
-		// backup would push another one out of the schedule. Until the timeout a copy is like a retry.
+		// A tool such as Velero may recreate this Job days later, and Kubernetes would run it without the operator.
+		// That backup would cause a real scheduled backup to be pruned, so give the Job a deadline. Before the
+		// deadline, a copy is no different from a retry.
 		deadline := b.CreationTimestamp.Add(b.Spec.Timeout.Or(0))
 		addArgs(pod, "--start-before="+deadline.UTC().Format(time.RFC3339))
 	}
 	return j
 }
 
-// addVerifyStorage requests the space for the restore that verifies a backup. Without a request the Pod may get a node
-// that has no room, and fill its disk until the kubelet evicts Pods.
+// addVerifyStorage requests disk space for the test restore that verifies a backup. Without a request, the Pod could
+// land on a node with too little space, and fill its disk until the kubelet evicts Pods.
 func addVerifyStorage(pod *corev1.PodSpec, c *api.RaftCluster, storage api.VerifyStorageSpec) {
 	size := *cmp.Or(storage.Size, defaultVerifySize(c))
 	if storage.StorageClassName != "" {
@@ -294,8 +302,8 @@ func addVerifyStorage(pod *corev1.PodSpec, c *api.RaftCluster, storage api.Verif
 	own.Requests = requests
 }
 
-// defaultVerifySize returns the space for a restore. While the store compacts its files, it has the old and the new
-// files, so the data counts twice. The rest is for logs, and for the space that a store keeps free.
+// defaultVerifySize returns the disk space for a test restore. It counts the data twice, because the store keeps both
+// the old and the new files while it compacts them. The remainder is for logs and for the store's free-space reserve.
 func defaultVerifySize(c *api.RaftCluster) *quantity.Quantity {
 	bytes := int64(256 << 20)
 	if data := c.Status.DataSize; data != nil {
@@ -304,8 +312,8 @@ func defaultVerifySize(c *api.RaftCluster) *quantity.Quantity {
 	return quantity.NewQuantity(bytes, quantity.BinarySI)
 }
 
-// temporaryClaim returns a volume whose claim Kubernetes creates and deletes with the Pod of a Job. The claim lacks
-// api.LabelCluster, which selects the claims of the members.
+// temporaryClaim returns an ephemeral volume, whose claim Kubernetes creates and deletes together with the Job's Pod.
+// The claim does not have api.LabelCluster, because that label selects the members' claims.
 func temporaryClaim(c *api.RaftCluster, class string, size quantity.Quantity) corev1.VolumeSource {
 	claim := &corev1.PersistentVolumeClaimTemplate{
 		ObjectMeta: metav1.ObjectMeta{
@@ -323,9 +331,10 @@ func temporaryClaim(c *api.RaftCluster, class string, size quantity.Quantity) co
 	return corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{VolumeClaimTemplate: claim}}
 }
 
-// backupResources returns the default resources of a backup's container. A ResourceQuota rejects a Pod that lacks a
-// request or a limit which the quota counts. The container therefore has requests, and a limit wherever the members
-// have one. They are small, so that they fit into what the members leave of the quota.
+// backupResources returns the default resources for a backup container. A ResourceQuota rejects a Pod that lacks a
+// request or limit that the quota tracks. The container therefore always has requests, and has a limit for each
+// resource for which the members have one. The values are small, so that they fit into the quota that the members leave
+// unused.
 func backupResources(b api.RaftBackupSpec, members corev1.ResourceRequirements) corev1.ResourceRequirements {
 	requests := corev1.ResourceList{
 		corev1.ResourceCPU:    quantity.MustParse("100m"),
@@ -356,7 +365,8 @@ func smaller(a, b quantity.Quantity) quantity.Quantity {
 	return b
 }
 
-// addClient gives a command the URLs of all members, and the certificate of root or, without TLS, its password.
+// addClient adds the flags for connecting to all members as the root user. It uses root's client certificate, or root's
+// password if TLS is disabled.
 func addClient(pod *corev1.PodSpec, c *api.RaftCluster) {
 	var urls []string
 	for _, m := range c.Status.Members {
@@ -384,8 +394,8 @@ func addRootPassword(pod *corev1.PodSpec, from api.PasswordSource) {
 	addArgs(pod, "--user="+api.RootUser)
 }
 
-// Controller returns the reference to the controlling owner of an object. It does not block the owner's deletion, for
-// which the operator would need a further permission.
+// Controller returns a controller reference to owner. It does not set blockOwnerDeletion, which would require an
+// additional permission.
 func Controller(owner metav1.Object, kind string) metav1.OwnerReference {
 	return metav1.OwnerReference{
 		APIVersion: api.GroupVersion().String(),

@@ -38,7 +38,7 @@ func TestBackupResources(t *testing.T) {
 	}
 }
 
-// TestResourcesOfBackupWin checks that the resources of a RaftBackup replace the resources of the template for Jobs.
+// The resources in a RaftBackup take precedence over those in spec.jobPodTemplate.
 func TestResourcesOfBackupWin(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.JobPodTemplate = decode[api.PodTemplate](t,
@@ -55,7 +55,7 @@ func TestResourcesOfBackupWin(t *testing.T) {
 	}
 }
 
-// TestAzureTarget: members and Jobs get the same location, and the label for which Azure's webhook injects a token.
+// Members and Jobs must get the same Azure location, and the label that makes Azure's webhook inject a token.
 func TestAzureTarget(t *testing.T) {
 	const (
 		label    = "azure.workload.identity/use"
@@ -81,8 +81,8 @@ func TestAzureTarget(t *testing.T) {
 	}
 }
 
-// TestVerifyStorage: only a verification requests space, either on the node or as a claim. It follows the size of the
-// data, not of the members' volumes.
+// A backup requests disk space only if it is verified, either on the node or as a claim. The default size depends on
+// the size of the data, not on the size of the members' volumes.
 func TestVerifyStorage(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Status = decode[api.RaftClusterStatus](t, "{dataSize: 128Mi, volumeSize: 100Gi}")
@@ -116,6 +116,7 @@ func TestVerifyStorage(t *testing.T) {
 	}
 }
 
+// If the operator rejected the image in the spec, a backup must use the image that the members run.
 func TestBackupIgnoresRefusedImage(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.Image, c.Status.Image = "raftsman:0.2.0", "raftsman:0.3.0"
@@ -127,7 +128,8 @@ func TestBackupIgnoresRefusedImage(t *testing.T) {
 	}
 }
 
-// TestRestoreAvoidsWhatMembersAvoid checks that a restore does not bind a new volume where its member cannot run.
+// A restore Job must have the members' anti-affinity, so that it does not bind a new volume where the member cannot
+// run.
 func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.PodTemplate.Spec.Affinity = new(decode[corev1.Affinity](t,
@@ -139,7 +141,8 @@ func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	}
 }
 
-// TestRestoreInPlace: the Job neither touches the member's data, nor begins empty, nor finalizes an upgrade.
+// The Job for an in-place restore must write to a standby directory, must not fall back to an empty cluster, and must
+// keep the cluster version, so that it does not finalize an upgrade.
 func TestRestoreInPlace(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	source := c.InitialRestore()
@@ -161,7 +164,7 @@ func TestRestoreInPlace(t *testing.T) {
 	}
 }
 
-// TestClone: the claims of a clone are marked from their creation, and its signing key is deleted with it.
+// A clone's claims must have the clone label from the start, and its signing key must be deleted with it.
 func TestClone(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Labels = map[string]string{api.LabelCloneOf: "demo"}
@@ -174,7 +177,8 @@ func TestClone(t *testing.T) {
 	}
 }
 
-// TestJobTemplate: jobPodTemplate adds to the inherited volumes, and moves only Jobs without a member's volume.
+// spec.jobPodTemplate adds to the inherited volumes. Its node selector applies only to Jobs that do not mount a
+// member's volume.
 func TestJobTemplate(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.PodTemplate.Spec = decode[corev1.PodSpec](t, `{nodeSelector: {pool: storage}, volumes: [{name: ca}], `+
@@ -208,7 +212,7 @@ func decode[T any](t *testing.T, text string) (value T) {
 	return value
 }
 
-// TestBackupUsesPasswordWithoutTLS checks that a backup logs in as root if, and only if, it has no certificate.
+// A backup must log in with root's password if, and only if, TLS is disabled.
 func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.Access = decode[[]api.AccessEntry](t, "[{user: root, password: {secretName: admin, key: p}}]")
@@ -226,7 +230,7 @@ func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
 	}
 }
 
-// TestMembersIgnoreJobs selects the members by each of their labels. The scheduler still finds members, and no Job.
+// Whichever member label a user's scheduling constraints select by, they must match the members but not Job Pods.
 func TestMembersIgnoreJobs(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.PodTemplate.Metadata.Labels = map[string]string{"app": "etcd"}
@@ -257,7 +261,7 @@ func TestMembersIgnoreJobs(t *testing.T) {
 		}
 	}
 
-	// The operator cannot narrow the selectors of the user's budgets and Services.
+	// The operator cannot narrow the selectors of users' budgets and Services, so the standard labels must differ.
 	for _, key := range []string{api.LabelCluster, api.LabelName, api.LabelInstance, api.LabelComponent} {
 		if job[key] == member[key] {
 			t.Errorf("a Job has the members' label %s=%s", key, job[key])
@@ -265,7 +269,7 @@ func TestMembersIgnoreJobs(t *testing.T) {
 	}
 }
 
-// TestBackupJobNames: names of all lengths that differ only at their end give valid and different names of Jobs.
+// Backup names of any length must produce valid and distinct Job names, even if they differ only in the last character.
 func TestBackupJobNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, part := range []string{"aa", "a.", ".a", "a-"} {

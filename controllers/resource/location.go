@@ -13,8 +13,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// mount adds a volume to a Pod and its first container, and returns the mount path. Templates may use neither
-// such names nor such paths.
+// This file adds the volumes and flags with which members and Jobs access a backup location and its keys.
+
+// mount adds a volume to the Pod, mounts it in the first container, and returns the mount path. The volume names and
+// paths that it uses are reserved, and not allowed in users' templates.
 func mount(pod *corev1.PodSpec, purpose string, source corev1.VolumeSource, readOnly bool) string {
 	name, dir := "raftsman-"+purpose, "/run/raftsman/"+purpose
 	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: name, VolumeSource: source})
@@ -26,13 +28,15 @@ func mount(pod *corev1.PodSpec, purpose string, source corev1.VolumeSource, read
 	return dir
 }
 
-// mountSecret mounts a Secret. The Pod waits for it, and Kubernetes reports its name while it is missing.
+// mountSecret mounts a Secret, and returns the mount path. If the Secret is missing, the Pod waits for it, and
+// Kubernetes reports the Secret's name.
 func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) string {
 	source := &corev1.SecretVolumeSource{SecretName: string(secret), DefaultMode: new(int32(0o444))}
 	return mount(pod, purpose, corev1.VolumeSource{Secret: source}, true)
 }
 
-// mountLocation mounts what a location needs, and returns it in the form of package objectstore.
+// mountLocation mounts the volume or Secrets that the backup location needs, and returns the location as a path or URL
+// in the syntax of package objectstore.
 func mountLocation(pod *corev1.PodSpec, l *api.Location, readOnly bool) string {
 	if v := l.Volume; v != nil {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: string(v.ClaimName)}
@@ -46,7 +50,7 @@ func mountLocation(pod *corev1.PodSpec, l *api.Location, readOnly bool) string {
 	return mountS3(pod, l.S3)
 }
 
-// mountConnection mounts the Secrets for an object store, and returns the parameters that S3 and Azure share.
+// mountConnection mounts the Secrets for an object store, and returns the URL parameters that S3 and Azure share.
 func mountConnection(pod *corev1.PodSpec, endpoint string, credentials, ca api.ObjectName) url.Values {
 	query := url.Values{}
 	if endpoint != "" {
@@ -97,7 +101,7 @@ func addArgs(pod *corev1.PodSpec, args ...string) {
 	pod.Containers[0].Args = append(pod.Containers[0].Args, args...)
 }
 
-// addIdentity gives a command the private keys of a Secret, if there is one.
+// addIdentity passes the command the age private keys for decrypting backups. It does nothing if secret is empty.
 func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
 	if secret != "" {
 		addArgs(pod, "--identity="+mountSecret(pod, "identity-secret", secret)+"/identity")
@@ -109,8 +113,8 @@ func mountSigningKey(pod *corev1.PodSpec, c *api.RaftCluster) string {
 	return path.Join(mountSecret(pod, "signing-secret", api.ObjectName(SigningSecretName(c))), SigningKeyFile)
 }
 
-// addPublicKeys gives a command a file with public keys, if there are any. The file is an annotation of the Pod, so
-// that it needs no further object.
+// addPublicKeys passes the command a file with the public keys for verifying signatures, if there are any. The file is
+// projected from a Pod annotation, so that no additional object is needed.
 func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
 	if len(keys) == 0 {
 		return
@@ -131,7 +135,7 @@ func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
 	addArgs(&template.Spec, "--public-key="+path.Join(dir, file.Path))
 }
 
-// addArchive makes the members archive their changes.
+// addArchive configures the members to continuously archive their changes to the backup target.
 func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
 	b, first := c.Spec.Backup, len(pod.Volumes)
 	addArgs(pod, "--archive="+mountLocation(pod, b.Target.DirectoryOf(c.Namespace, c.Name), false))
@@ -139,7 +143,7 @@ func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
 	addArgs(pod, "--archive-signing-key="+mountSigningKey(pod, c))
 	addRecipients(pod, "--archive-recipient=", b.Encryption)
 
-	// A member must start although a Secret of the archive is missing.
+	// Make the archive's Secrets optional, so that a member can start even if one of them is missing.
 	for _, added := range pod.Volumes[first:] {
 		if added.Secret != nil {
 			added.Secret.Optional = new(true)
@@ -147,7 +151,7 @@ func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
 	}
 }
 
-// addRecipients adds a flag for each public key to which a command encrypts.
+// addRecipients adds the flag once for each public key to which backups are encrypted.
 func addRecipients(pod *corev1.PodSpec, flag string, e *api.EncryptionSpec) {
 	if e == nil {
 		return
@@ -157,10 +161,12 @@ func addRecipients(pod *corev1.PodSpec, flag string, e *api.EncryptionSpec) {
 	}
 }
 
-// abandonedFlag lists the clusters whose members move their data aside when they start.
+// abandonedFlag lists the IDs of clusters that a restore or recovery has replaced. If a member's data belongs to one of
+// them, the member moves the data aside at startup.
 const abandonedFlag = "--abandoned-clusters="
 
-// AbandonedClusters returns the clusters whose members cannot start with their data in this Pod.
+// AbandonedClusters returns the cluster IDs in the Pod's --abandoned-clusters flag. A member of one of these clusters
+// cannot start with its data in this Pod.
 func AbandonedClusters(pod *corev1.PodSpec) []string {
 	for _, c := range pod.Containers {
 		for _, arg := range c.Args {

@@ -10,24 +10,25 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// addedKeys is the value of api.AnnotationAddedMetadata.
+// addedKeys is the JSON value of api.AnnotationAddedMetadata. It lists the keys that SetMetadata has added.
 type addedKeys struct {
 	Labels      []string `json:"labels,omitempty"`
 	Annotations []string `json:"annotations,omitempty"`
 }
 
-// SetMetadata gives an object the labels and annotations of the spec, and removes the ones from an earlier call. What
-// others have added stays. It is for the objects that are not written by server-side apply, which does the same.
+// SetMetadata adds the labels and annotations in added to m, and removes those that an earlier call added. Keys that
+// other clients have added are preserved. Use it for objects that are not written with server-side apply, which
+// provides the same behavior.
 func SetMetadata(m *metav1.ObjectMeta, added api.Metadata) {
 	var earlier addedKeys
-	_ = json.Unmarshal([]byte(m.Annotations[api.AnnotationAddedMetadata]), &earlier) // without a record, all keys stay
+	_ = json.Unmarshal([]byte(m.Annotations[api.AnnotationAddedMetadata]), &earlier) // if missing, nothing is removed
 
 	m.Labels = merged(without(m.Labels, earlier.Labels), added.Labels)
 	m.Annotations = merged(without(m.Annotations, earlier.Annotations), added.Annotations)
 
 	delete(m.Annotations, api.AnnotationAddedMetadata)
 	if len(added.Labels)+len(added.Annotations) > 0 {
-		record, _ := json.Marshal(addedKeys{ // strings are always encoded
+		record, _ := json.Marshal(addedKeys{ // encoding strings cannot fail
 			Labels:      slices.Sorted(maps.Keys(added.Labels)),
 			Annotations: slices.Sorted(maps.Keys(added.Annotations)),
 		})
@@ -42,7 +43,7 @@ func HasMetadata(m metav1.ObjectMeta, added api.Metadata) bool {
 	return maps.Equal(want.Labels, m.Labels) && maps.Equal(want.Annotations, m.Annotations)
 }
 
-// without returns a copy of a map without some keys.
+// without returns a copy of all without the given keys.
 func without(all map[string]string, keys []string) map[string]string {
 	kept := maps.Clone(all)
 	for _, key := range keys {
@@ -51,21 +52,23 @@ func without(all map[string]string, keys []string) map[string]string {
 	return kept
 }
 
-// ClaimMetadata returns what the spec adds to the volume claims.
+// ClaimMetadata returns the labels and annotations that the spec adds to the volume claims.
 func ClaimMetadata(c *api.RaftCluster) api.Metadata {
 	common, own := c.Spec.CommonMetadata, c.Spec.Storage.ClaimTemplate.Metadata
 	m := api.Metadata{
 		Labels:      merged(common.Labels, own.Labels),
 		Annotations: merged(common.Annotations, own.Annotations),
 	}
-	if isClone(c) { // a claim gets its owner only a moment after its creation, and the clone may be deleted before
+	// Label a clone's claims from the start. A claim gets its owner reference only after it has been created, and the
+	// clone may be deleted before that.
+	if isClone(c) {
 		m.Labels = merged(m.Labels, map[string]string{api.LabelCloneOf: c.Labels[api.LabelCloneOf]})
 	}
 	return m
 }
 
-// BackupMeta returns the metadata of a RaftBackup of the cluster. It has no owner. Like a volume claim that is kept, it
-// therefore has no instance label, see WithRetention.
+// BackupMeta returns the metadata for a RaftBackup of the cluster. It has no owner reference, and so, like a retained
+// claim, it must not have the instance label (see WithRetention).
 func BackupMeta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	m := meta(c, name)
 	m.OwnerReferences = nil

@@ -42,7 +42,7 @@ func TestCommonMetadataIsOnAllObjects(t *testing.T) {
 	}
 }
 
-// TestSetMetadata: a key that leaves the spec leaves the object, and the keys of others stay.
+// A key that is removed from the spec must be removed from the object, whereas keys that other clients added must stay.
 func TestSetMetadata(t *testing.T) {
 	others := map[string]string{"theirs": "1"}
 	m := metav1.ObjectMeta{Labels: others, Annotations: others}

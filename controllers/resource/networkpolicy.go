@@ -12,15 +12,17 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// NetworkPolicyKey names the NetworkPolicy of a cluster. It leaves the cluster's own name to policies that users write.
+// NetworkPolicyKey returns the key of the cluster's NetworkPolicy. The name has a suffix, so that users can give their
+// own policy the cluster's name.
 func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 	return client.ObjectKey{Namespace: c.Namespace, Name: c.Name + "-member"}
 }
 
-// NetworkPolicy limits the connections to the members; nil if the cluster must not have one.
+// NetworkPolicy returns the policy that restricts connections to the members, or nil if the cluster should have none.
 //
-// Policies are additive, and a Pod that one of them selects rejects what none admits. If the spec names no clients, the
-// policy must therefore either admit all, which overrides the user's own policies, or cut all off:
+// NetworkPolicies are additive: once any policy selects a Pod, the Pod accepts only the traffic that some policy
+// allows. If the spec lists no clients, this policy must therefore either allow all clients, which overrides the user's
+// own policies, or block all of them. It chooses as follows:
 //
 //	clients need a certificate   another policy selects the members   the client port admits
 //	yes                          either                               all
@@ -72,14 +74,15 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	}
 }
 
-// PolicyNeedsIsolation reports whether a cluster has a NetworkPolicy only while Defaults.Isolated is true.
+// PolicyNeedsIsolation reports whether the cluster gets a NetworkPolicy only if another policy already isolates its
+// members (Defaults.Isolated).
 func PolicyNeedsIsolation(c *api.RaftCluster) bool {
 	return len(c.Spec.NetworkPolicy.Clients) == 0 && !clientsAuthenticated(c)
 }
 
-// clientsAuthenticated reports whether all members require client certificates, and the spec does not ask them to stop.
-// New members begin with the mode of the spec. Their policy must not wait for their report, because a default-deny
-// policy keeps the operator from asking them.
+// clientsAuthenticated reports whether all members require client certificates, and the spec keeps that requirement. If
+// the status has no mode yet, it uses the mode in the spec, which new members start with. The policy cannot wait for
+// the members to report their mode, because a default-deny policy would keep the operator from querying them.
 func clientsAuthenticated(c *api.RaftCluster) bool {
 	wanted := cmp.Or(c.Spec.TLS.Clients, api.TLSRequire)
 	return wanted == api.TLSRequire && cmp.Or(c.Status.TLS.Clients, wanted) == api.TLSRequire

@@ -9,7 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestNetworkPolicyOpensOnlyAuthenticatedPorts checks when a policy exists, and which ports it opens to all sources.
+// Each case checks whether the cluster gets a NetworkPolicy, and which ports that policy opens to all sources.
 func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
 	for name, x := range map[string]struct {
@@ -75,7 +75,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	}
 }
 
-// TestNetworkPolicyAdmitsJobs: whichever list restricts the sources, backups and helm test reach their ports.
+// Backups and helm test must be able to reach the client and metrics ports, whichever of the two the spec restricts.
 func TestNetworkPolicyAdmitsJobs(t *testing.T) {
 	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
 	for _, spec := range []api.NetworkPolicySpec{{Clients: some}, {Metrics: some}} {

@@ -10,11 +10,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// userID is the ID of the user and the group of the members, the same as in the image.
+// userID is the members' user and group ID. It matches the ID in the image.
 const userID = 65532
 
-// pod completes a template with what the Pods of members and Jobs have in common. The named container becomes the
-// first one. The result shares no memory with the template.
+// pod returns a deep copy of template with the settings that member Pods and Job Pods share. The named container is
+// moved to the first position.
 func pod(c *api.RaftCluster, d Defaults, template *corev1.PodSpec, container string) corev1.PodSpec {
 	spec := *template.DeepCopy()
 	spec.ServiceAccountName = ServiceAccountName(c)
@@ -32,7 +32,8 @@ func pod(c *api.RaftCluster, d Defaults, template *corev1.PodSpec, container str
 	return spec
 }
 
-// splitContainers returns the container with a name, which is otherwise empty if there is none, and the others.
+// splitContainers returns the named container and all other containers. If there is no such container, it returns a new
+// one with only the name set.
 func splitContainers(all []corev1.Container, name string) (named corev1.Container, others []corev1.Container) {
 	i := slices.IndexFunc(all, func(c corev1.Container) bool { return c.Name == name })
 	if i < 0 {
@@ -41,11 +42,11 @@ func splitContainers(all []corev1.Container, name string) (named corev1.Containe
 	return all[i], slices.Concat(all[:i], all[i+1:])
 }
 
-// podSecurity returns the default security context of a Pod. It meets the restricted Pod Security Standard, with fixed
+// podSecurity returns the default Pod security context. It meets the restricted Pod Security Standard, and uses fixed
 // IDs unless the platform assigns them.
 //
-// It leaves fsGroupChangePolicy at Always. A member's files are private to its user, so after a change of the user the
-// kubelet must open them to the group. With OnRootMismatch it would do that only if fsGroup has changed too.
+// It leaves fsGroupChangePolicy at Always. A member's files are private to its user, so if the user ID changes, the
+// kubelet must make them accessible to the group. With OnRootMismatch, it would do that only if fsGroup changed too.
 func podSecurity(d Defaults) *corev1.PodSecurityContext {
 	s := &corev1.PodSecurityContext{
 		RunAsNonRoot:   new(true),
@@ -70,8 +71,8 @@ func containerSecurity() *corev1.SecurityContext {
 	}
 }
 
-// resources returns the resources of a member. They always have requests, because the kubelet evicts Pods without any
-// first. Where the spec has only a limit, Kubernetes makes that the request.
+// resources returns a member's resource requirements. It adds default requests, because the kubelet evicts Pods without
+// requests first. If the spec has only a limit, no default is needed, because Kubernetes uses the limit as the request.
 func resources(c *api.RaftCluster) corev1.ResourceRequirements {
 	all := *c.Spec.Resources.DeepCopy()
 	if all.Requests == nil {

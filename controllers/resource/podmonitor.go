@@ -13,11 +13,11 @@ import (
 
 // Scraping holds the settings that the PodMonitors of all clusters share.
 type Scraping struct {
-	// Labels are further labels of each PodMonitor, by which a Prometheus selects it.
+	// Labels are additional labels for each PodMonitor, by which a Prometheus can select it.
 	Labels map[string]string
-	// Interval is the scrape interval, in whole seconds; 0 is the default of the Prometheus.
+	// Interval is the scrape interval, in whole seconds. Zero means the Prometheus default.
 	Interval time.Duration
-	// Relabelings follow the operator's own. They have the format of the Prometheus operator.
+	// Relabelings are appended to the operator's own rules. They use the Prometheus Operator's format.
 	Relabelings Relabelings
 }
 
@@ -37,22 +37,23 @@ func (r *Relabelings) String() string {
 	if len(*r) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(r) // it was decoded from JSON
+	text, _ := json.Marshal(r) // cannot fail, because r was decoded from JSON
 	return string(text)
 }
 
 // Type implements pflag.Value.
 func (*Relabelings) Type() string { return "json" }
 
-// PodMonitor makes the Prometheus operator scrape the members. Each cluster needs its own, because it has its own
-// CAs. The object is unstructured, so that Raftsman does not depend on the Prometheus operator's module.
+// PodMonitor returns the object that makes the Prometheus Operator scrape the members. Each cluster needs its own
+// PodMonitor, because it has its own CAs. The object is unstructured, so that Raftsman does not depend on the
+// Prometheus Operator's Go module.
 func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
 	secret := func(key string) map[string]any { return map[string]any{"name": c.Name + "-metrics", "key": key} }
 	endpoint := map[string]any{
 		"port":   "metrics",
 		"scheme": "https", // the port accepts TLS in every client mode
 		"tlsConfig": map[string]any{
-			"serverName": c.Name + "." + c.Namespace + ".svc", // the certificate does not name the Pods' addresses
+			"serverName": c.Name + "." + c.Namespace + ".svc", // the certificate does not cover Pod IPs
 			"ca":         map[string]any{"secret": secret("ca.crt")},
 			"cert":       map[string]any{"secret": secret(corev1.TLSCertKey)},
 			"keySecret":  secret(corev1.TLSPrivateKeyKey),
@@ -72,7 +73,7 @@ func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
 		},
 	}}
 
-	// The cluster's own name is left to monitors that users write.
+	// Add a suffix, so that users can give their own monitor the cluster's name.
 	m := meta(c, c.Name+"-member")
 	monitor.SetName(m.Name)
 	monitor.SetNamespace(m.Namespace)
@@ -84,9 +85,10 @@ func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
 	return monitor
 }
 
-// relabelings returns the rules for the labels of the members' series. Alerts for etcd select jobs by the word etcd,
-// and take each job for one cluster. The label name matches the operator's metrics. The instance is the Pod's name,
-// which unlike its address survives a restart.
+// relabelings returns the relabeling rules for the members' metrics:
+//   - job contains "etcd" and is unique per cluster, as the standard etcd alerts expect.
+//   - name is the cluster name, as in the operator's metrics.
+//   - instance is the Pod name, which, unlike the Pod's address, survives a restart.
 func relabelings(c *api.RaftCluster, more Relabelings) []any {
 	rules := []any{
 		map[string]any{"action": "replace", "targetLabel": "job", "replacement": "etcd/" + c.Namespace + "/" + c.Name},

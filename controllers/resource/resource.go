@@ -1,5 +1,6 @@
-// Package resource builds the Kubernetes objects of a RaftCluster, one file per object. It consists of pure functions
-// of the RaftCluster and of the sizes that the plan determines. It uses no client, log or clock.
+// Package resource builds the Kubernetes objects for a RaftCluster, with one file per kind of object. All builders are
+// pure functions of the RaftCluster and of the sizes that the operator's planner chooses. They use no client, logger or
+// clock.
 package resource
 
 import (
@@ -29,8 +30,8 @@ const (
 // FieldOwner is the field manager of everything that the operator applies.
 const FieldOwner = "raftsman-operator"
 
-// Sizes are the values that the plan determines. They are never taken from the spec, so that the cluster is scaled only
-// in safe steps.
+// Sizes holds the values that the planner (package plan) chooses. They are never taken directly from the spec, so that
+// the cluster is scaled only in safe steps.
 type Sizes struct {
 	// Replicas of the StatefulSet.
 	Replicas int32
@@ -41,24 +42,24 @@ type Sizes struct {
 	Storage quantity.Quantity
 }
 
-// Defaults are the settings of the operator for what a RaftCluster does not set.
+// Defaults holds the operator-wide settings, including the defaults for fields that a RaftCluster leaves unset.
 type Defaults struct {
 	// Image of the members.
 	Image string
 	// PullSecrets are the names of the Secrets for pulling the image.
 	PullSecrets []string
-	// AssignedIDs reports that the platform assigns user and group IDs to Pods and rejects others, as OpenShift does.
+	// AssignedIDs is set if the platform assigns user and group IDs to Pods and rejects other IDs, as OpenShift does.
 	AssignedIDs bool
 	// NetworkPolicies enables the clusters' NetworkPolicies. They admit the operator's Pods in OperatorNamespace.
 	NetworkPolicies   bool
 	OperatorNamespace string
-	// Isolated reports that another NetworkPolicy already restricts the connections to the members of one cluster. See
+	// Isolated is set, per cluster, if another NetworkPolicy already restricts connections to the members. See
 	// observe.WithIsolation.
 	Isolated bool
 }
 
-// All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be
-// encoded.
+// All returns the RaftCluster's objects in the order in which they are applied. It returns an error if an object cannot
+// be encoded.
 func All(c *api.RaftCluster, d Defaults, s Sizes) ([]client.Object, error) {
 	var objects []client.Object
 	if c.Spec.ServiceAccountName == "" {
@@ -88,8 +89,8 @@ func ClaimName(pod string) string { return volume + "-" + pod }
 // volume is the name of the claim template and of the volume in the Pod.
 const volume = "data"
 
-// PeerAddress returns the address of a member for other members. It does not include the DNS domain of the Kubernetes
-// cluster: the resolver's search path adds it.
+// PeerAddress returns the address at which other members reach the member in the given Pod. It omits the Kubernetes
+// cluster's DNS domain, which the resolver's search path adds.
 func PeerAddress(c *api.RaftCluster, pod string) string {
 	return fmt.Sprintf("%s.%s.%s.svc:%d", pod, PeerServiceName(c), c.Namespace, PeerPort)
 }
@@ -99,7 +100,7 @@ func ClientURL(c *api.RaftCluster, pod string) string {
 	return fmt.Sprintf("http://%s.%s.%s.svc:%d", pod, PeerServiceName(c), c.Namespace, ClientPort)
 }
 
-// Endpoint returns the URL of the Service for clients, and the name of the Secret with which they connect. The name is
+// Endpoint returns the URL of the client Service, and the name of the Secret with the client certificate. The name is
 // empty if the members accept only plain text.
 func Endpoint(c *api.RaftCluster) (url, secret string) {
 	address := fmt.Sprintf("%s.%s.svc:%d", c.Name, c.Namespace, ClientPort)
@@ -109,19 +110,19 @@ func Endpoint(c *api.RaftCluster) (url, secret string) {
 	return "https://" + address, ClientSecretName(c.Name)
 }
 
-// ClusterLabel returns the label that identifies all objects of a RaftCluster. Services and the disruption budget
-// select only by this label, because people and tools also set others, such as app.kubernetes.io/instance.
+// ClusterLabel returns the label that identifies all of a RaftCluster's objects. Services and the disruption budget
+// select by this label alone, because users and tools overwrite other labels, such as app.kubernetes.io/instance.
 func ClusterLabel(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelCluster: c.Name}
 }
 
 // MemberLabels returns the labels by which the scheduling constraints in the Pod template select the members. They must
-// never change, because that would replace all Pods. Volume claims do not have the second one, see WithRetention.
+// never change, because that would replace all Pods. Volume claims do not have the instance label (see WithRetention).
 func MemberLabels(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelCluster: c.Name, api.LabelInstance: c.Name}
 }
 
-// labels returns the labels of spec.commonMetadata, others, and the operator's own. Later ones take precedence.
+// labels merges spec.commonMetadata's labels, others and the operator's own labels, in increasing order of precedence.
 func labels(c *api.RaftCluster, others map[string]string) map[string]string {
 	all := merged(map[string]string{api.LabelPartOf: "raftsman"}, c.Spec.CommonMetadata.Labels, others)
 	maps.Copy(all, map[string]string{
@@ -133,11 +134,12 @@ func labels(c *api.RaftCluster, others map[string]string) map[string]string {
 	return all
 }
 
-// annotations returns the annotations of spec.commonMetadata, and others that take precedence.
+// annotations merges spec.commonMetadata's annotations and others, which take precedence.
 func annotations(c *api.RaftCluster, others map[string]string) map[string]string {
 	return merged(c.Spec.CommonMetadata.Annotations, others)
 }
 
+// meta returns the metadata for an object that the RaftCluster controls.
 func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Name:            name,
@@ -148,7 +150,7 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	}
 }
 
-// metaWith returns the metadata of an object with the metadata of its template.
+// metaWith is like meta, but adds the labels and annotations from the object's template in the spec.
 func metaWith(c *api.RaftCluster, name string, template api.Metadata) metav1.ObjectMeta {
 	m := meta(c, name)
 	m.Labels = labels(c, template.Labels)
@@ -156,7 +158,7 @@ func metaWith(c *api.RaftCluster, name string, template api.Metadata) metav1.Obj
 	return m
 }
 
-// merged returns a new map with the entries of several. Later ones take precedence.
+// merged returns a new map with the entries of all the maps. Later maps take precedence.
 func merged(all ...map[string]string) map[string]string {
 	result := map[string]string{}
 	for _, m := range all {
@@ -170,15 +172,15 @@ func BelongsTo(c *api.RaftCluster, o client.Object) bool {
 	return metav1.IsControlledBy(o, c) || IsOrphan(o, c.Name)
 }
 
-// IsOrphan reports whether a deleted RaftCluster of that name has left the object behind: it has the operator's labels
-// and no owner.
+// IsOrphan reports whether o was left behind by a deleted RaftCluster with the given name. Such an object has the
+// operator's labels, but no controller.
 func IsOrphan(o metav1.Object, cluster string) bool {
 	return metav1.GetControllerOf(o) == nil && o.GetLabels()[api.LabelCluster] == cluster &&
 		o.GetLabels()[api.LabelManagedBy] == FieldOwner
 }
 
-// AddChecksum adds a checksum of the object as an annotation. It reveals every change of the desired object, including
-// removed fields. It returns an error if the object cannot be encoded.
+// AddChecksum stores a checksum of the object in an annotation. Comparing checksums detects every change to the desired
+// object, including removed fields. It returns an error if the object cannot be encoded.
 func AddChecksum(o client.Object) error {
 	text, err := json.Marshal(o)
 	if err != nil {

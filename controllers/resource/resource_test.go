@@ -103,8 +103,8 @@ func load(t *testing.T, file string) *api.RaftCluster {
 	return c
 }
 
-// TestFate checks that a claim without labels gets the one by which the operator finds it, and that the instance label
-// is removed once and stays if it comes back.
+// WithRetention must add the cluster label to a claim. It must remove the instance label once, but leave it if the same
+// value is added again.
 func TestFate(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	claim := &corev1.PersistentVolumeClaim{}
@@ -117,6 +117,7 @@ func TestFate(t *testing.T) {
 		t.Errorf("its labels are %v", claim.Labels)
 	}
 
+	// An instance label is removed.
 	claim.Labels[api.LabelInstance] = "team-a"
 	if HasRetention(c, claim) {
 		t.Error("the instance label is not removed")
@@ -127,18 +128,20 @@ func TestFate(t *testing.T) {
 		t.Errorf("with an instance label: %v, %v", claim.Labels, claim.Annotations)
 	}
 
+	// If an admission policy restores the same value, the label stays.
 	claim.Labels[api.LabelInstance] = "team-a"
 	if !HasRetention(c, claim) || !InstanceLabelRestored(claim) {
 		t.Error("a label that has come back is removed again")
 	}
 
+	// A different value is removed again.
 	claim.Labels[api.LabelInstance] = "other"
 	if HasRetention(c, claim) {
 		t.Error("another instance label is not removed")
 	}
 }
 
-// TestClaimTemplate checks that an existing claim gets new labels and annotations of the template.
+// An existing claim must get the labels and annotations that are later added to the claim template.
 func TestClaimTemplate(t *testing.T) {
 	for _, added := range []string{"{labels: {a: b}}", "{annotations: {a: b}}"} {
 		c := load(t, "testdata/demo.cr.yaml")
@@ -155,8 +158,8 @@ func TestClaimTemplate(t *testing.T) {
 	}
 }
 
-// TestStatefulSetOwnsNoClaim checks that a claim loses the owner that Kubernetes adds when a user edits the
-// StatefulSet's retention policy, and keeps other owners.
+// Kubernetes makes the StatefulSet an owner of its claims if a user edits its retention policy. WithRetention must
+// remove that owner, and keep all others.
 func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	other := metav1.OwnerReference{Kind: "ConfigMap", Name: c.Name}
@@ -171,8 +174,8 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	}
 }
 
-// TestUnwantedBudget checks that a disabled budget selects no Pod and requires none, because alerts compare the two
-// numbers. It still stores minAvailable.
+// A disabled budget must select no Pod and require none, because alerts compare those two numbers. MinAvailable must
+// still be able to read the stored number.
 func TestUnwantedBudget(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.DisruptionBudget.Enabled = new(false)
@@ -188,6 +191,7 @@ func TestUnwantedBudget(t *testing.T) {
 		}
 	}
 
+	// A maxUnavailable that another client has set is not the operator's number.
 	edited := DisruptionBudget(c, 2)
 	edited.Spec.MinAvailable, edited.Spec.MaxUnavailable = nil, edited.Spec.MinAvailable
 	if g := MinAvailable(edited); g != nil {
@@ -195,8 +199,8 @@ func TestUnwantedBudget(t *testing.T) {
 	}
 }
 
-// TestOneFamilyIsNamed checks that the IP family policy is always set: if the field is only removed, Kubernetes keeps
-// two address families.
+// The IP family policy must always be set, because Kubernetes keeps a Service dual-stack if the field is merely
+// removed.
 func TestOneFamilyIsNamed(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	both := corev1.IPFamilyPolicyPreferDualStack
@@ -213,7 +217,7 @@ func TestOneFamilyIsNamed(t *testing.T) {
 	}
 }
 
-// TestPullSecretsOfOthers checks that the list keeps existing entries, and is complete if it contains all desired ones.
+// KeepSecrets must preserve existing pull secrets, and report completeness only if all desired ones are present.
 func TestPullSecretsOfOthers(t *testing.T) {
 	list := func(names ...string) *corev1.ServiceAccount {
 		a := &corev1.ServiceAccount{}
@@ -238,8 +242,8 @@ func TestPullSecretsOfOthers(t *testing.T) {
 	}
 }
 
-// TestSelectorsNeedOneLabel checks that selectors do not use app.kubernetes.io/instance: people and tools overwrite it,
-// and the Services must still select the members.
+// Selectors must use only the cluster label. Users and tools overwrite app.kubernetes.io/instance, and the Services
+// must still select the members then.
 func TestSelectorsNeedOneLabel(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	own := map[string]string{api.LabelCluster: "demo"}
@@ -265,6 +269,7 @@ func TestSignatureSeesWhatIsTakenAway(t *testing.T) {
 	}
 }
 
+// statefulSetChecksum returns the checksum annotation of the cluster's StatefulSet.
 func signature(t *testing.T, c *api.RaftCluster) string {
 	t.Helper()
 	objects, err := All(c, Defaults{Image: "i"}, Sizes{})
@@ -285,8 +290,8 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 	}
 }
 
-// TestResizePolicy checks that a resize of memory restarts the member, unless the template says otherwise. The API
-// server rejects such a policy in the Pod of a Job, which never restarts.
+// Resizing the memory must restart a member, unless the template specifies otherwise. Job Pods must not have a resize
+// policy, because the API server rejects it for Pods that never restart.
 func TestResizePolicy(t *testing.T) {
 	const (
 		restart = "{resourceName: memory, restartPolicy: RestartContainer}"
@@ -310,7 +315,7 @@ func TestResizePolicy(t *testing.T) {
 	}
 }
 
-// TestDefaultRequests checks that a default request never replaces what the spec says, nor exceeds its limit.
+// A default request must never replace a value in the spec, or exceed a limit in the spec.
 func TestDefaultRequests(t *testing.T) {
 	for spec, want := range map[string]string{
 		"{}":                        "{requests: {cpu: 100m, memory: 128Mi}}",
@@ -340,7 +345,7 @@ func TestTag(t *testing.T) {
 	}
 }
 
-// TestRestartedAt checks that the template has the annotation of the RaftCluster in addition to those in the spec.
+// The Pod template must get the RaftCluster's restartedAt annotation in addition to the annotations in the spec.
 func TestRestartedAt(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Spec.PodTemplate.Metadata.Annotations = map[string]string{"a": "b"}
@@ -355,8 +360,8 @@ func TestRestartedAt(t *testing.T) {
 	}
 }
 
-// TestSpreadByDefault checks that the only default constraint is on nodes: with a second one on zones, the scheduler
-// would ignore both on nodes without zones. Zones are a preference, which the anti-affinity in the spec replaces.
+// The only default spread constraint must be on nodes. With a second one on zones, the scheduler would ignore both on
+// nodes without a zone. Zones are instead an anti-affinity preference, which an anti-affinity in the spec replaces.
 func TestSpreadByDefault(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name, c.Namespace = "c", "n"
@@ -372,20 +377,21 @@ func TestSpreadByDefault(t *testing.T) {
 		t.Errorf("zones: %+v", zones)
 	}
 
+	// A node affinity in the spec is combined with the default anti-affinity.
 	c.Spec.PodTemplate.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}}
 	if got := made(); got.Affinity.NodeAffinity == nil || got.Affinity.PodAntiAffinity == nil ||
 		c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity != nil {
 		t.Errorf("with an affinity of other things: %+v, the spec %+v", got.Affinity, c.Spec.PodTemplate.Spec.Affinity)
 	}
 
+	// An anti-affinity in the spec replaces the default.
 	c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{}
 	if got := made(); len(got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 0 {
 		t.Errorf("the spec's own is not kept: %+v", got.Affinity)
 	}
 }
 
-// TestAssignedIDs checks that no IDs are set if the platform assigns them, and that the rest of the security context
-// stays.
+// If the platform assigns IDs, the security context must set none, but keep its other restrictions.
 func TestAssignedIDs(t *testing.T) {
 	fixed, assigned := podSecurity(Defaults{}), podSecurity(Defaults{AssignedIDs: true})
 	if fixed.RunAsUser == nil || fixed.RunAsGroup == nil || fixed.FSGroup == nil {
@@ -397,8 +403,8 @@ func TestAssignedIDs(t *testing.T) {
 	}
 }
 
-// TestPullSecretsReachMembers checks that the operator's pull secrets are set on the ServiceAccount and not in the Pod
-// template, where a change would replace running Pods.
+// The operator's pull secrets must be set on the ServiceAccount and not in the Pod template, where a change would
+// replace running Pods.
 func TestPullSecretsReachMembers(t *testing.T) {
 	c, with := load(t, "testdata/demo.cr.yaml"), Defaults{Image: "i", PullSecrets: []string{"a", "b"}}
 	if got := ServiceAccount(c, with).ImagePullSecrets; len(got) != 2 || got[0].Name != "a" || got[1].Name != "b" {

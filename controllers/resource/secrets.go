@@ -9,13 +9,13 @@ import (
 // tlsVolume is the name of the volume with the members' Secret, and tlsDir its mount path.
 const tlsVolume, tlsDir = "raftsman-tls", "/etc/raftsman/tls"
 
-// MemberSecretName returns the name of the Secret that is the members' TLS directory.
+// MemberSecretName returns the name of the Secret that is mounted as the members' TLS directory.
 func MemberSecretName(cluster string) string { return cluster + "-member" }
 
-// ClientSecretName returns the name of the Secret with the client certificate of root.
+// ClientSecretName returns the name of the Secret with the root user's client certificate.
 func ClientSecretName(cluster string) string { return cluster + "-client" }
 
-// Secret returns a Secret of the RaftCluster.
+// Secret returns a Secret that the RaftCluster owns. Its type is TLS if data contains a certificate.
 func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Secret {
 	s := &corev1.Secret{ObjectMeta: meta(c, name), Data: data}
 	SetMetadata(&s.ObjectMeta, c.Spec.CommonMetadata)
@@ -25,7 +25,7 @@ func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Sec
 	return s
 }
 
-// The keys of the Secret with the signing key. Only the private key is read.
+// The data keys in the signing key Secret. Only the private key is ever read.
 const (
 	SigningKeyFile = "signing.key"
 	PublicKeyFile  = "signing.pub"
@@ -44,9 +44,9 @@ func HasOwnSigningKey(c *api.RaftCluster) bool {
 	return c.Spec.Backup != nil && c.Spec.Backup.Signing != nil
 }
 
-// SigningSecret returns the Secret with the signing key. It must outlive the RaftCluster, as the backups do. Like a
-// volume claim that is kept, it therefore has neither an owner nor the instance label, see WithRetention. A clone has
-// no backups.
+// SigningSecret returns the Secret with the signing key. The key must outlive the RaftCluster, because the backups do.
+// Like a retained claim, the Secret therefore has neither an owner nor the instance label (see WithRetention). A clone
+// has no backups, so its Secret is deleted with it.
 func SigningSecret(c *api.RaftCluster, privatePEM, publicPEM []byte) *corev1.Secret {
 	s := Secret(c, SigningSecretName(c), map[string][]byte{SigningKeyFile: privatePEM, PublicKeyFile: publicPEM})
 	if !isClone(c) {
@@ -56,13 +56,14 @@ func SigningSecret(c *api.RaftCluster, privatePEM, publicPEM []byte) *corev1.Sec
 	return s
 }
 
-// isClone reports whether a cluster is a temporary copy of another one. It no longer is once it has its own backups.
+// isClone reports whether c is a temporary copy of another cluster, created by `kubectl raft clone` or for a trial
+// restore. A cluster stops being a clone once it has its own spec.backup.
 func isClone(c *api.RaftCluster) bool {
 	return c.Labels[api.LabelCloneOf] != "" && c.Spec.Backup == nil
 }
 
-// Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port
-// forwarding. Names with another DNS domain than the usual one must be listed in the spec.
+// Hosts returns the DNS names and addresses at which clients reach the members. The loopback addresses are for
+// port-forwarding. Names in a DNS domain other than cluster.local must be listed in spec.tls.extraHosts.
 func Hosts(c *api.RaftCluster) []string {
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	for _, service := range []string{c.Name, PeerServiceName(c), "*." + PeerServiceName(c)} {
@@ -72,8 +73,8 @@ func Hosts(c *api.RaftCluster) []string {
 	return append(hosts, c.Spec.TLS.ExtraHosts...)
 }
 
-// addTLS gives the member its TLS directory. Certificates and the client mode are files in it, so their changes replace
-// no Pod.
+// addTLS mounts the member's TLS directory. The certificates and the client TLS mode are files in that directory, so
+// changing them does not replace any Pod.
 func addTLS(c *api.RaftCluster, pod *corev1.PodSpec) {
 	// Without an fsGroup the files belong to root, so they must be readable for all users of the container.
 	secret := &corev1.SecretVolumeSource{SecretName: MemberSecretName(c.Name), DefaultMode: new(int32(0o444))}

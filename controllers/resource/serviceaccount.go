@@ -10,14 +10,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// ServiceAccountName returns the name of the ServiceAccount of members and Jobs.
+// ServiceAccountName returns the name of the ServiceAccount that members and Jobs use.
 func ServiceAccountName(c *api.RaftCluster) string {
 	return cmp.Or(string(c.Spec.ServiceAccountName), c.Name+"-member")
 }
 
-// ServiceAccount is the members' ServiceAccount. It has no token, because members never connect to the API server. It
-// has the default pull secrets: Kubernetes adds them to new Pods that set none. In the Pod template, a change of them
-// would replace all Pods.
+// ServiceAccount returns the members' ServiceAccount. It does not mount a token, because members never connect to the
+// API server. The default pull secrets are set here, and Kubernetes adds them to new Pods that specify none. If they
+// were in the Pod template, changing them would replace all Pods.
 func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	var secrets []corev1.LocalObjectReference
 	for _, name := range d.PullSecrets {
@@ -31,9 +31,9 @@ func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	}
 }
 
-// KeepSecrets adds the pull secrets of the existing ServiceAccount to the desired ones and reports whether it already
-// has all of them. OpenShift adds a secret to every ServiceAccount. The API server treats the list as one value: two
-// controllers that each apply only their own secrets would overwrite each other forever.
+// KeepSecrets merges live's pull secrets into want, and reports whether live already has all the desired ones.
+// OpenShift adds a pull secret to every ServiceAccount, and server-side apply treats the list as atomic. Two
+// controllers that each applied only their own secrets would overwrite each other forever.
 func KeepSecrets(want, live *corev1.ServiceAccount) (complete bool) {
 	if len(want.ImagePullSecrets) == 0 {
 		return true

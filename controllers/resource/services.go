@@ -10,8 +10,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// PeerService is the headless Service through which members find each other. It includes Pods that are not ready,
-// because those need the other members' addresses to become ready.
+// PeerService returns the headless Service through which members find each other. It includes Pods that are not ready,
+// because members must reach each other in order to become ready.
 func PeerService(c *api.RaftCluster) *corev1.Service {
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
@@ -29,7 +29,7 @@ func PeerService(c *api.RaftCluster) *corev1.Service {
 	}
 }
 
-// ClientService is the Service for clients. It selects only ready members, which are voters that serve clients.
+// ClientService returns the Service for clients. It routes only to ready members, which are voters that serve clients.
 func ClientService(c *api.RaftCluster) *corev1.Service {
 	spec := c.Spec.ServiceTemplate.Spec.DeepCopy()
 
@@ -51,8 +51,8 @@ func ClientService(c *api.RaftCluster) *corev1.Service {
 	}
 }
 
-// ipFamilyPolicy returns the IP family policy of the spec or, by default, one family. It is always set, because
-// Kubernetes keeps two families if the field is removed.
+// ipFamilyPolicy returns the IP family policy from the spec, or SingleStack by default. The field is always set,
+// because Kubernetes keeps a Service dual-stack if the field is merely removed.
 func ipFamilyPolicy(c *api.RaftCluster) *corev1.IPFamilyPolicy {
 	return cmp.Or(c.Spec.ServiceTemplate.Spec.IPFamilyPolicy, new(corev1.IPFamilyPolicySingleStack))
 }

@@ -19,9 +19,9 @@ import (
 // DataDir is the mount path of a member's volume.
 const DataDir = "/var/lib/raftsman"
 
-// StatefulSet runs the members. All Pods start at the same time, because the cluster is bootstrapped when all of them
-// answer. Only the operator replaces Pods, because it knows the leader. The StatefulSet never deletes a volume claim,
-// see WithRetention.
+// StatefulSet returns the StatefulSet that runs the members. It starts all Pods in parallel, because the cluster is
+// bootstrapped only once all members respond. It uses the OnDelete update strategy, so that the operator, which knows
+// the leader, decides when to replace each Pod. It never deletes a volume claim (see WithRetention).
 func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	spec := memberPod(c, d)
 	addTLS(c, &spec)
@@ -44,7 +44,8 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 				WhenDeleted: appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 				WhenScaled:  appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 			},
-			Selector:             &metav1.LabelSelector{MatchLabels: ClusterLabel(c)}, // new claims get them as labels
+			// Also copied to new claims as labels.
+			Selector:             &metav1.LabelSelector{MatchLabels: ClusterLabel(c)},
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{claim(c, s.Storage)},
 			Template: corev1.PodTemplateSpec{
 				ObjectMeta: podMeta(c, d),
@@ -54,13 +55,14 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	}
 }
 
-// KeepImmutable copies the immutable fields of an existing StatefulSet. They differ if admission has changed them.
+// KeepImmutable copies the immutable fields from the live StatefulSet to set. They can differ if an admission webhook
+// changed them at creation.
 func KeepImmutable(set, live *appsv1.StatefulSet) {
 	set.Spec.Selector, set.Spec.VolumeClaimTemplates = live.Spec.Selector, live.Spec.VolumeClaimTemplates
 	set.Spec.ServiceName, set.Spec.PodManagementPolicy = live.Spec.ServiceName, live.Spec.PodManagementPolicy
 }
 
-// Pod returns the Pod with a name as Kubernetes would create it for a StatefulSet. It is only for checks and dry runs.
+// Pod returns the named Pod as Kubernetes would create it for the StatefulSet. It is used only for checks and dry runs.
 func Pod(set *appsv1.StatefulSet, name string) *corev1.Pod {
 	template := set.Spec.Template.DeepCopy()
 	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
@@ -88,6 +90,7 @@ func Pod(set *appsv1.StatefulSet, name string) *corev1.Pod {
 	return pod
 }
 
+// claim returns the StatefulSet's claim template. If size is zero, the size in the spec is used.
 func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeClaim {
 	if size.IsZero() {
 		size = c.Spec.Storage.Size
@@ -143,17 +146,19 @@ func memberPod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
 		{Name: "admin", ContainerPort: AdminPort, Protocol: corev1.ProtocolTCP},
 	}
 
-	// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
+	// Allow ten minutes for startup, because replaying a long log may take minutes. After that, a member that makes no
+	// progress is restarted.
 	member.StartupProbe = probe("/livez", 1, 600)
 	member.LivenessProbe = probe("/livez", 10, 3)
-	// An unhealthy member closes its clients' connections 4 s after it became unready. The Service must have dropped it
-	// by then, or the clients return to it.
+	// An unhealthy member closes its client connections 4 s after it becomes unready. The Service must have removed the
+	// Pod by then, or the clients would reconnect to it.
 	member.ReadinessProbe = probe("/readyz", 1, 2)
 	return spec
 }
 
-// withRestartForMemory adds a restart on a resize of memory, unless the template has its own policy for memory. A
-// member sizes its caches and queues from the limit once, at its start, and would be killed under a lower limit.
+// withRestartForMemory adds a policy that restarts the container when its memory is resized, unless the template has
+// its own policy for memory. A member sizes its caches and queues from the limit at startup, and would be OOM-killed
+// under a lower limit.
 func withRestartForMemory(own []corev1.ContainerResizePolicy) []corev1.ContainerResizePolicy {
 	isForMemory := func(p corev1.ContainerResizePolicy) bool { return p.ResourceName == corev1.ResourceMemory }
 	if slices.ContainsFunc(own, isForMemory) {
@@ -169,15 +174,16 @@ func Image(c *api.RaftCluster, d Defaults) string {
 	return cmp.Or(c.Spec.Image, d.Image)
 }
 
-// Tag returns the tag of an image; empty if it has none.
+// Tag returns the image's tag, or "" if it has none.
 func Tag(image string) string {
 	image, _, _ = strings.Cut(image, "@")
 	_, tag, _ := strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
 	return tag
 }
 
-// podMeta returns the labels and annotations of the Pods: the ones in the spec, the annotation that triggers a restart,
-// and the tag of the image as the version label, if the tag is a valid label value.
+// podMeta returns the labels and annotations for the member Pods. In addition to those in the spec, it sets the
+// annotation that triggers a rolling restart, and sets the version label to the image tag if that is a valid label
+// value.
 func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	own := c.Spec.PodTemplate.Metadata
 	m := metav1.ObjectMeta{Labels: labels(c, own.Labels), Annotations: annotations(c, own.Annotations)}
@@ -193,8 +199,9 @@ func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	return m
 }
 
-// args returns the flags of `raftsman node`. Addresses do not include the DNS domain: the resolver's search path adds
-// it. The schemes do not follow spec.tls.clients: the members read that from their TLS directory, without a restart.
+// args returns the arguments for `raftsman node`. Addresses omit the DNS domain, which the resolver's search path adds.
+// The URL schemes do not depend on spec.tls.clients, because members read that mode from their TLS directory without a
+// restart.
 func args(c *api.RaftCluster) []string {
 	peers := PeerServiceName(c) + ".$(POD_NAMESPACE).svc"
 	all := []string{
@@ -213,7 +220,8 @@ func args(c *api.RaftCluster) []string {
 		"--heartbeat-interval=" + string(c.Spec.HeartbeatInterval),
 	}
 
-	// Optional flags are set only if the spec has the field, so that a new field or default replaces no Pod.
+	// Pass an optional flag only if its spec field is set, so that a new field or a changed default does not replace
+	// Pods.
 	all = append(all, compactionArgs(c.Spec.AutoCompaction)...)
 	if every := c.Spec.WatchProgressNotifyInterval; every != "" {
 		all = append(all, "--watch-progress-notify-interval="+string(every))
@@ -243,7 +251,7 @@ func args(c *api.RaftCluster) []string {
 	return all
 }
 
-// compactionArgs returns the flags for automatic compaction; none for the members' default.
+// compactionArgs returns the flags for automatic compaction. It returns none if the members' default applies.
 func compactionArgs(a api.AutoCompactionSpec) []string {
 	switch {
 	case !api.IsEnabled(a.Enabled):
@@ -279,9 +287,9 @@ func probe(path string, period, failures int32) *corev1.Probe {
 	}
 }
 
-// spread returns the topology spread constraints of the spec. By default members prefer different nodes. There is no
-// default constraint on zones: the scheduler ignores all constraints on a node that lacks the label of one of them, and
-// many clusters have no zones.
+// spread returns the topology spread constraints from the spec. By default, members prefer different nodes. There is no
+// default constraint for zones, because many clusters have no zones, and the scheduler ignores all constraints on a
+// node that lacks the label for any of them.
 func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 	all := slices.Clone(c.Spec.PodTemplate.Spec.TopologySpreadConstraints)
 	for i := range all {
@@ -299,8 +307,8 @@ func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 	return all
 }
 
-// affinity returns the affinity of the spec. If the spec has neither anti-affinity nor spread constraints, members
-// prefer zones without other members.
+// affinity returns the affinity from the spec. If the spec has neither anti-affinity nor spread constraints, it adds a
+// preference for zones without other members.
 func affinity(c *api.RaftCluster) *corev1.Affinity {
 	own := &c.Spec.PodTemplate.Spec
 	if own.Affinity != nil && own.Affinity.PodAntiAffinity != nil {
@@ -325,7 +333,7 @@ func affinity(c *api.RaftCluster) *corev1.Affinity {
 	return all
 }
 
-// ignoreAuxiliary narrows all terms by withoutAuxiliary.
+// ignoreAuxiliary applies withoutAuxiliary to the selectors of all terms.
 func ignoreAuxiliary(a *corev1.PodAntiAffinity) {
 	for i := range a.RequiredDuringSchedulingIgnoredDuringExecution {
 		term := &a.RequiredDuringSchedulingIgnoredDuringExecution[i]
@@ -337,11 +345,12 @@ func ignoreAuxiliary(a *corev1.PodAntiAffinity) {
 	}
 }
 
-// withoutAuxiliary returns a copy of a user's selector that matches no Pod of a Job, a test or the operator. nil stays
-// nil.
+// withoutAuxiliary returns a copy of a user's selector that excludes auxiliary Pods, such as those of Jobs, tests and
+// the operator. It returns nil for a nil selector.
 //
-// Anti-affinity works in both directions. Three members on three nodes that avoid the label team=shop leave no node to
-// a backup with that label. The backup may need the label for a policy, so the selector changes instead.
+// This is needed because anti-affinity is symmetric. If three members on three nodes avoid Pods with the label
+// team=shop, a backup Pod with that label cannot be scheduled anywhere. A policy may require the backup to have the
+// label, so the selector is narrowed instead.
 func withoutAuxiliary(selector *metav1.LabelSelector) *metav1.LabelSelector {
 	if selector == nil {
 		return nil
