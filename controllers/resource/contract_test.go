@@ -30,7 +30,7 @@ func TestMemberContract(t *testing.T) {
 		release, item := words[0], words[1]
 		listed = append(listed, item)
 		if release != firstRelease && len(words) == 2 {
-			t.Errorf("%s does not say what keeps %s from the members before %s", file, item, release)
+			t.Errorf("%s does not explain why members older than %s never receive %s", file, release, item)
 		}
 		if !slices.Contains(used, item) {
 			t.Errorf("the operator no longer uses %s: remove it from %s, but let members accept it for one more "+

@@ -110,8 +110,11 @@ func TestVerifyStorage(t *testing.T) {
 			}
 		}
 		onNode := pod.Containers[0].Resources.Requests.StorageEphemeral().String()
-		if onNode != x.onNode || claim != x.claim {
-			t.Errorf("%s: %s on the node and the claim %q, want %s and %q", x.spec, onNode, claim, x.onNode, x.claim)
+		if onNode != x.onNode {
+			t.Errorf("%s: ephemeral storage request = %s, want %s", x.spec, onNode, x.onNode)
+		}
+		if claim != x.claim {
+			t.Errorf("%s: claim = %q, want %q", x.spec, claim, x.claim)
 		}
 	}
 }
@@ -124,7 +127,7 @@ func TestBackupIgnoresRefusedImage(t *testing.T) {
 
 	got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0].Image
 	if got != c.Status.Image {
-		t.Errorf("the backup runs %s, and the members %s", got, c.Status.Image)
+		t.Errorf("backup image = %s, want the members' image %s", got, c.Status.Image)
 	}
 }
 
@@ -137,7 +140,7 @@ func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 
 	got := RestoreJob(c, Defaults{}, "archive-0", c.InitialRestore()).Spec.Template.Spec.Affinity
 	if !equality.Semantic.DeepEqual(got, c.Spec.PodTemplate.Spec.Affinity) {
-		t.Errorf("the Job's affinity is %s", got)
+		t.Errorf("the Job's affinity = %s, want %s", got, c.Spec.PodTemplate.Spec.Affinity)
 	}
 }
 
@@ -158,8 +161,8 @@ func TestRestoreInPlace(t *testing.T) {
 		"--cluster-version=0.2": true,
 		"--or-empty":            false,
 	} {
-		if strings.Contains(args, text) != want {
-			t.Errorf("the arguments should have %q: %v; they are %s", text, want, args)
+		if got := strings.Contains(args, text); got != want {
+			t.Errorf("the arguments contain %q = %t, want %t; arguments: %s", text, got, want, args)
 		}
 	}
 }
@@ -171,9 +174,11 @@ func TestClone(t *testing.T) {
 	c.Spec.Backup = nil
 
 	claim := StatefulSet(c, Defaults{}, Sizes{}).Spec.VolumeClaimTemplates[0]
-	owners := SigningSecret(c, nil, nil).OwnerReferences
-	if claim.Labels[api.LabelCloneOf] != "demo" || len(owners) != 1 {
-		t.Errorf("the claim has the labels %v, and the signing key the owners %v", claim.Labels, owners)
+	if got := claim.Labels[api.LabelCloneOf]; got != "demo" {
+		t.Errorf("claim label %s = %q, want demo", api.LabelCloneOf, got)
+	}
+	if owners := SigningSecret(c, nil, nil).OwnerReferences; len(owners) != 1 {
+		t.Errorf("owners of the signing Secret = %v, want only the RaftCluster", owners)
 	}
 }
 
@@ -197,8 +202,11 @@ func TestJobTemplate(t *testing.T) {
 
 		mounts := pod.Containers[0].VolumeMounts
 		for i, name := range []string{"ca", "own"} {
-			if pod.Volumes[i].Name != name || mounts[i].Name != name {
-				t.Errorf("the Job in the pool %s lacks %s: volumes %v, mounts %v", pool, name, pod.Volumes, mounts)
+			if got := pod.Volumes[i].Name; got != name {
+				t.Errorf("Job in pool %s: volume %d = %s, want %s", pool, i, got, name)
+			}
+			if got := mounts[i].Name; got != name {
+				t.Errorf("Job in pool %s: mount %d = %s, want %s", pool, i, got, name)
 			}
 		}
 	}
@@ -224,8 +232,11 @@ func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
 	for mode, want := range map[api.TLSMode]bool{api.TLSDisable: true, api.TLSAllow: false} {
 		c.Status.TLS.Clients = mode
 		got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0]
-		if slices.Contains(got.Args, "--user=root") != want || slices.ContainsFunc(got.Env, isPassword) != want {
-			t.Errorf("%s: arguments %q, variables %v", mode, got.Args, got.Env)
+		if has := slices.Contains(got.Args, "--user=root"); has != want {
+			t.Errorf("TLS mode %s: has --user=root = %t, want %t; arguments: %q", mode, has, want, got.Args)
+		}
+		if has := slices.ContainsFunc(got.Env, isPassword); has != want {
+			t.Errorf("TLS mode %s: has the password variable = %t, want %t; variables: %v", mode, has, want, got.Env)
 		}
 	}
 }
@@ -255,8 +266,11 @@ func TestMembersIgnoreJobs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !selector.Matches(kubelabels.Set(member)) || selector.Matches(kubelabels.Set(job)) {
-				t.Errorf("%s must select %v, and not %v", selector, member, job)
+			if !selector.Matches(kubelabels.Set(member)) {
+				t.Errorf("selector %s does not match the member labels %v, want a match", selector, member)
+			}
+			if selector.Matches(kubelabels.Set(job)) {
+				t.Errorf("selector %s matches the Job labels %v, want no match", selector, job)
 			}
 		}
 	}
@@ -264,7 +278,7 @@ func TestMembersIgnoreJobs(t *testing.T) {
 	// The operator cannot narrow the selectors of users' budgets and Services, so the standard labels must differ.
 	for _, key := range []string{api.LabelCluster, api.LabelName, api.LabelInstance, api.LabelComponent} {
 		if job[key] == member[key] {
-			t.Errorf("a Job has the members' label %s=%s", key, job[key])
+			t.Errorf("Job label %s = %q, want it to differ from the members' label", key, job[key])
 		}
 	}
 }
@@ -280,8 +294,11 @@ func TestBackupJobNames(t *testing.T) {
 
 				name := BackupJobName(b)
 				problems := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...)
-				if len(problems) > 0 || seen[name] {
-					t.Errorf("the Job of %s is %s, which is taken or invalid: %v", b.Name, name, problems)
+				if len(problems) > 0 {
+					t.Errorf("BackupJobName(%s) = %s, want a valid name: %v", b.Name, name, problems)
+				}
+				if seen[name] {
+					t.Errorf("BackupJobName(%s) = %s, want a name that no other backup has", b.Name, name)
 				}
 				seen[name] = true
 			}

@@ -34,10 +34,16 @@ func TestCommonMetadataIsOnAllObjects(t *testing.T) {
 	}
 
 	for i, o := range all {
-		has := o.GetLabels()
-		labelled := has["owner"] == "a" && has[api.LabelPartOf] == "shop" && has[api.LabelName] != ""
-		if !labelled || o.GetAnnotations()["contact"] != "b" {
-			t.Errorf("object %d, a %T, has %v and %v", i, o, has, o.GetAnnotations())
+		for key, want := range map[string]string{"owner": "a", api.LabelPartOf: "shop"} {
+			if got := o.GetLabels()[key]; got != want {
+				t.Errorf("object %d (%T): label %s = %q, want %q", i, o, key, got, want)
+			}
+		}
+		if o.GetLabels()[api.LabelName] == "" {
+			t.Errorf("object %d (%T): label %s is missing", i, o, api.LabelName)
+		}
+		if got := o.GetAnnotations()["contact"]; got != "b" {
+			t.Errorf("object %d (%T): annotation contact = %q, want \"b\"", i, o, got)
 		}
 	}
 }
@@ -50,13 +56,19 @@ func TestSetMetadata(t *testing.T) {
 	for _, added := range []map[string]string{{"a": "1", "b": "1"}, {"a": "2", "b": "1"}, {"a": "2"}, nil} {
 		spec := api.Metadata{Labels: added, Annotations: added}
 		if HasMetadata(m, spec) {
-			t.Errorf("%v is no change of %v", added, m.Labels)
+			t.Errorf("HasMetadata(%v) before SetMetadata = true, want false; labels: %v", added, m.Labels)
 		}
 
 		SetMetadata(&m, spec)
-		want, notes := merged(others, added), without(m.Annotations, []string{api.AnnotationAddedMetadata})
-		if !maps.Equal(m.Labels, want) || !maps.Equal(notes, want) || !HasMetadata(m, spec) {
-			t.Errorf("with %v the object has %v and %v", added, m.Labels, m.Annotations)
+		want := merged(others, added)
+		if !maps.Equal(m.Labels, want) {
+			t.Errorf("SetMetadata(%v): labels = %v, want %v", added, m.Labels, want)
+		}
+		if got := without(m.Annotations, []string{api.AnnotationAddedMetadata}); !maps.Equal(got, want) {
+			t.Errorf("SetMetadata(%v): annotations = %v, want %v", added, got, want)
+		}
+		if !HasMetadata(m, spec) {
+			t.Errorf("HasMetadata(%v) after SetMetadata = false, want true", added)
 		}
 	}
 }

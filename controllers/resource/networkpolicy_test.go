@@ -53,7 +53,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 			c.Spec.NetworkPolicy = x.spec
 			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff, Isolated: x.isolated})
 			if (policy != nil) != x.exists {
-				t.Fatalf("got the policy %v, want one: %v", policy, x.exists)
+				t.Fatalf("NetworkPolicy = %v, want a policy: %t", policy, x.exists)
 			}
 			if policy == nil {
 				return
@@ -96,7 +96,7 @@ func TestNetworkPolicyAdmitsJobs(t *testing.T) {
 		}
 
 		if len(admitted) != 2 || !admitted[ClientPort] || !admitted[MetricsPort] {
-			t.Errorf("with %+v, Jobs reach the ports %v", spec, admitted)
+			t.Errorf("spec %+v: ports open to Jobs = %v, want %d and %d", spec, admitted, ClientPort, MetricsPort)
 		}
 	}
 }

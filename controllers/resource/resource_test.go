@@ -26,16 +26,16 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 func TestGolden(t *testing.T) {
 	samples, err := filepath.Glob("testdata/*.cr.yaml")
 	if err != nil || len(samples) == 0 {
-		t.Fatalf("no sample: %v", err)
+		t.Fatalf("found no testdata/*.cr.yaml files (error: %v)", err)
 	}
 	for _, sample := range samples {
 		t.Run(filepath.Base(sample), func(t *testing.T) {
-			objects, err := All(
-				load(t, sample), Defaults{
-					Image:             "localhost/raftsman:0.2.0",
-					NetworkPolicies:   true,
-					OperatorNamespace: "raftsman-system",
-				}, Sizes{Replicas: 2, MinAvailable: 1})
+			defaults := Defaults{
+				Image:             "localhost/raftsman:0.2.0",
+				NetworkPolicies:   true,
+				OperatorNamespace: "raftsman-system",
+			}
+			objects, err := All(load(t, sample), defaults, Sizes{Replicas: 2, MinAvailable: 1})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -108,37 +108,43 @@ func load(t *testing.T, file string) *api.RaftCluster {
 func TestFate(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	claim := &corev1.PersistentVolumeClaim{}
-	if HasRetention(c, claim) {
-		t.Error("a claim without labels needs none")
+	checkHasRetention := func(state string, want bool) {
+		t.Helper()
+		if got := HasRetention(c, claim); got != want {
+			t.Errorf("%s: HasRetention = %t, want %t", state, got, want)
+		}
 	}
+	checkHasRetention("without labels", false)
 
 	claim = WithRetention(c, claim)
-	if claim.Labels[api.LabelCluster] != "demo" || !HasRetention(c, claim) {
-		t.Errorf("its labels are %v", claim.Labels)
+	if got := claim.Labels[api.LabelCluster]; got != "demo" {
+		t.Errorf("cluster label = %q, want demo", got)
 	}
+	checkHasRetention("after adding the cluster label", true)
 
 	// An instance label is removed.
 	claim.Labels[api.LabelInstance] = "team-a"
-	if HasRetention(c, claim) {
-		t.Error("the instance label is not removed")
-	}
+	checkHasRetention("with an instance label", false)
 
 	claim = WithRetention(c, claim)
-	if _, is := claim.Labels[api.LabelInstance]; is || !HasRetention(c, claim) || InstanceLabelRestored(claim) {
-		t.Errorf("with an instance label: %v, %v", claim.Labels, claim.Annotations)
+	if got, ok := claim.Labels[api.LabelInstance]; ok {
+		t.Errorf("instance label = %q, want it removed", got)
+	}
+	checkHasRetention("after removing the instance label", true)
+	if InstanceLabelRestored(claim) {
+		t.Error("after removing the instance label: InstanceLabelRestored = true, want false")
 	}
 
 	// If an admission policy restores the same value, the label stays.
 	claim.Labels[api.LabelInstance] = "team-a"
-	if !HasRetention(c, claim) || !InstanceLabelRestored(claim) {
-		t.Error("a label that has come back is removed again")
+	checkHasRetention("with the restored instance label", true)
+	if !InstanceLabelRestored(claim) {
+		t.Error("with the restored instance label: InstanceLabelRestored = false, want true")
 	}
 
 	// A different value is removed again.
 	claim.Labels[api.LabelInstance] = "other"
-	if HasRetention(c, claim) {
-		t.Error("another instance label is not removed")
-	}
+	checkHasRetention("with a different instance label", false)
 }
 
 // An existing claim must get the labels and annotations that are later added to the claim template.
@@ -148,12 +154,15 @@ func TestClaimTemplate(t *testing.T) {
 		claim := Claim(c, "demo-0", quantity.Quantity{})
 		c.Spec.Storage.ClaimTemplate.Metadata = decode[api.Metadata](t, added)
 		if HasRetention(c, claim) {
-			t.Errorf("%s is not added", added)
+			t.Errorf("%s: HasRetention before the update = true, want false", added)
 		}
 
 		claim = WithRetention(c, claim)
-		if claim.Labels["a"]+claim.Annotations["a"] != "b" || !HasRetention(c, claim) {
-			t.Errorf("with %s the claim has %v and %v", added, claim.Labels, claim.Annotations)
+		if got := claim.Labels["a"] + claim.Annotations["a"]; got != "b" {
+			t.Errorf("%s: value of key a on the claim = %q, want b", added, got)
+		}
+		if !HasRetention(c, claim) {
+			t.Errorf("%s: HasRetention after the update = false, want true", added)
 		}
 	}
 }
@@ -167,7 +176,7 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	claim.OwnerReferences = []metav1.OwnerReference{{Kind: "StatefulSet", Name: c.Name}, other}
 
 	if HasRetention(c, claim) {
-		t.Error("a claim may belong to the StatefulSet")
+		t.Error("HasRetention = true for a claim that the StatefulSet owns, want false")
 	}
 	if got := WithRetention(c, claim).OwnerReferences; len(got) != 1 || got[0] != other {
 		t.Errorf("the owners are %v, want only %v", got, other)
@@ -180,22 +189,27 @@ func TestUnwantedBudget(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.DisruptionBudget.Enabled = new(false)
 	b := DisruptionBudget(c, 2)
-	if b.Spec.Selector != nil || b.Spec.MinAvailable != nil {
-		t.Errorf("the budget that is not wanted is %+v", b.Spec)
+	if b.Spec.Selector != nil {
+		t.Errorf("disabled budget: Selector = %v, want nil", b.Spec.Selector)
+	}
+	if b.Spec.MinAvailable != nil {
+		t.Errorf("disabled budget: spec.minAvailable = %v, want nil", b.Spec.MinAvailable)
 	}
 
 	c.Spec.DisruptionBudget.Enabled = nil
 	for _, b := range []*policyv1.PodDisruptionBudget{b, DisruptionBudget(c, 2)} {
-		if g := MinAvailable(b); g == nil || *g != 2 {
-			t.Errorf("the guard is %v of %+v", g, b.Spec)
+		if got := MinAvailable(b); got == nil {
+			t.Errorf("MinAvailable(%+v) = nil, want 2", b.Spec)
+		} else if *got != 2 {
+			t.Errorf("MinAvailable(%+v) = %d, want 2", b.Spec, *got)
 		}
 	}
 
 	// A maxUnavailable that another client has set is not the operator's number.
 	edited := DisruptionBudget(c, 2)
 	edited.Spec.MinAvailable, edited.Spec.MaxUnavailable = nil, edited.Spec.MinAvailable
-	if g := MinAvailable(edited); g != nil {
-		t.Errorf("the maxUnavailable of another client is returned as a guard of %d", *g)
+	if got := MinAvailable(edited); got != nil {
+		t.Errorf("MinAvailable of an edited budget = %d, want nil", *got)
 	}
 }
 
@@ -227,17 +241,21 @@ func TestPullSecretsOfOthers(t *testing.T) {
 		return a
 	}
 	for _, c := range []struct {
-		want, live, both *corev1.ServiceAccount
-		complete         bool
+		desired, live, merged *corev1.ServiceAccount
+		complete              bool
 	}{
 		{list("ours"), list("theirs"), list("theirs", "ours"), false},
 		{list("ours"), list("ours", "theirs"), list("ours", "theirs"), true},
 		{list("ours"), list(), list("ours"), false},
 		{list(), list("theirs"), list(), true},
 	} {
-		if complete := KeepSecrets(c.want, c.live); complete != c.complete || !reflect.DeepEqual(c.want, c.both) {
-			t.Errorf("beside %v: %v, complete %v, want %v",
-				c.live.ImagePullSecrets, c.want.ImagePullSecrets, complete, c.both.ImagePullSecrets)
+		live := c.live.ImagePullSecrets
+		if got := KeepSecrets(c.desired, c.live); got != c.complete {
+			t.Errorf("live secrets %v: KeepSecrets = %t, want %t", live, got, c.complete)
+		}
+		if !reflect.DeepEqual(c.desired, c.merged) {
+			t.Errorf("live secrets %v: merged secrets = %v, want %v",
+				live, c.desired.ImagePullSecrets, c.merged.ImagePullSecrets)
 		}
 	}
 }
@@ -265,7 +283,7 @@ func TestSignatureSeesWhatIsTakenAway(t *testing.T) {
 	before := signature(t, c)
 	c.Spec.PodTemplate.Spec.NodeSelector = nil
 	if signature(t, c) == before {
-		t.Error("a node selector was taken away and the checksum is the same")
+		t.Errorf("checksum after removing the node selector = %s, want it to change", before)
 	}
 }
 
@@ -285,8 +303,14 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 		{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule},
 	}
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 3}).Spec.Template.Spec.TopologySpreadConstraints
-	if len(got) != 1 || got[0].TopologyKey != "rack" || got[0].LabelSelector.MatchLabels[api.LabelCluster] != "demo" {
-		t.Errorf("spread: %+v", got)
+	if len(got) != 1 {
+		t.Fatalf("constraints = %+v, want 1", got)
+	}
+	if key := got[0].TopologyKey; key != "rack" {
+		t.Errorf("TopologyKey = %q, want rack", key)
+	}
+	if selected := got[0].LabelSelector.MatchLabels; selected[api.LabelCluster] != "demo" {
+		t.Errorf("selector = %v, want %s=demo", selected, api.LabelCluster)
 	}
 }
 
@@ -305,12 +329,12 @@ func TestResizePolicy(t *testing.T) {
 
 		got := memberPod(c, Defaults{}).Containers[0].ResizePolicy
 		if !reflect.DeepEqual(got, decode[[]corev1.ContainerResizePolicy](t, "["+want+"]")) {
-			t.Errorf("with [%s]: got %v, want [%s]", own, got, want)
+			t.Errorf("template policy [%s]: member policy = %v, want [%s]", own, got, want)
 		}
 
 		job := RestoreJob(c, Defaults{}, "archive-0", c.InitialRestore())
 		if got := job.Spec.Template.Spec.Containers[0].ResizePolicy; len(got) > 0 {
-			t.Errorf("with [%s] a Job has %v", own, got)
+			t.Errorf("template policy [%s]: Job policy = %v, want none", own, got)
 		}
 	}
 }
@@ -350,13 +374,16 @@ func TestRestartedAt(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Spec.PodTemplate.Metadata.Annotations = map[string]string{"a": "b"}
 	if got := StatefulSet(c, Defaults{}, Sizes{Replicas: 1}).Spec.Template.Annotations; len(got) != 1 {
-		t.Errorf("without it: %v", got)
+		t.Errorf("Pod annotations without a restart = %v, want only the one from the spec", got)
 	}
+
 	c.Annotations = map[string]string{api.AnnotationRestartedAt: "now", "other": "x"}
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 1}).Spec.Template.Annotations
-	if len(got) != 2 || got["a"] != "b" || got[api.AnnotationRestartedAt] != "now" ||
-		len(c.Spec.PodTemplate.Metadata.Annotations) != 1 {
-		t.Errorf("with it: %v; the spec's own are %v", got, c.Spec.PodTemplate.Metadata.Annotations)
+	if want := map[string]string{"a": "b", api.AnnotationRestartedAt: "now"}; !maps.Equal(got, want) {
+		t.Errorf("Pod annotations after a restart = %v, want %v", got, want)
+	}
+	if inSpec := c.Spec.PodTemplate.Metadata.Annotations; len(inSpec) != 1 {
+		t.Errorf("annotations in the spec = %v, want them unchanged", inSpec)
 	}
 }
 
@@ -365,29 +392,40 @@ func TestRestartedAt(t *testing.T) {
 func TestSpreadByDefault(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name, c.Namespace = "c", "n"
-	made := func() corev1.PodSpec { return memberPod(c, Defaults{}) }
-	got := made()
+	got := memberPod(c, Defaults{})
 	if s := got.TopologySpreadConstraints; len(s) != 1 || s[0].TopologyKey != corev1.LabelHostname {
-		t.Errorf("spread: %+v", s)
+		t.Errorf("spread constraints = %+v, want one on %s", s, corev1.LabelHostname)
 	}
 
 	zones := got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution
-	if len(zones) != 1 || zones[0].PodAffinityTerm.TopologyKey != corev1.LabelTopologyZone ||
-		len(zones[0].PodAffinityTerm.LabelSelector.MatchLabels) == 0 {
-		t.Errorf("zones: %+v", zones)
+	if len(zones) != 1 {
+		t.Fatalf("anti-affinity terms = %+v, want 1", zones)
+	}
+	if key := zones[0].PodAffinityTerm.TopologyKey; key != corev1.LabelTopologyZone {
+		t.Errorf("anti-affinity TopologyKey = %q, want %q", key, corev1.LabelTopologyZone)
+	}
+	if len(zones[0].PodAffinityTerm.LabelSelector.MatchLabels) == 0 {
+		t.Error("the anti-affinity selector is empty, want it to select the members")
 	}
 
 	// A node affinity in the spec is combined with the default anti-affinity.
 	c.Spec.PodTemplate.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}}
-	if got := made(); got.Affinity.NodeAffinity == nil || got.Affinity.PodAntiAffinity == nil ||
-		c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity != nil {
-		t.Errorf("with an affinity of other things: %+v, the spec %+v", got.Affinity, c.Spec.PodTemplate.Spec.Affinity)
+	got = memberPod(c, Defaults{})
+	if got.Affinity.NodeAffinity == nil {
+		t.Error("NodeAffinity = nil, want the one from the spec")
+	}
+	if got.Affinity.PodAntiAffinity == nil {
+		t.Error("PodAntiAffinity = nil, want the default")
+	}
+	if inSpec := c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity; inSpec != nil {
+		t.Errorf("PodAntiAffinity in the spec = %+v, want it to remain nil", inSpec)
 	}
 
 	// An anti-affinity in the spec replaces the default.
 	c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{}
-	if got := made(); len(got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 0 {
-		t.Errorf("the spec's own is not kept: %+v", got.Affinity)
+	got = memberPod(c, Defaults{})
+	if terms := got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution; len(terms) != 0 {
+		t.Errorf("anti-affinity terms = %+v, want none, as in the spec", terms)
 	}
 }
 
@@ -395,11 +433,16 @@ func TestSpreadByDefault(t *testing.T) {
 func TestAssignedIDs(t *testing.T) {
 	fixed, assigned := podSecurity(Defaults{}), podSecurity(Defaults{AssignedIDs: true})
 	if fixed.RunAsUser == nil || fixed.RunAsGroup == nil || fixed.FSGroup == nil {
-		t.Errorf("by default: %+v", fixed)
+		t.Errorf("default security context = %+v, want the user, group and fsGroup set", fixed)
 	}
-	if assigned.RunAsUser != nil || assigned.RunAsGroup != nil || assigned.FSGroup != nil || !*assigned.RunAsNonRoot ||
-		assigned.SeccompProfile == nil {
-		t.Errorf("with assigned IDs: %+v", assigned)
+	if assigned.RunAsUser != nil || assigned.RunAsGroup != nil || assigned.FSGroup != nil {
+		t.Errorf("with assigned IDs: security context = %+v, want no user, group or fsGroup", assigned)
+	}
+	if !*assigned.RunAsNonRoot {
+		t.Error("with assigned IDs: RunAsNonRoot = false, want true")
+	}
+	if assigned.SeccompProfile == nil {
+		t.Error("with assigned IDs: SeccompProfile = nil, want a profile")
 	}
 }
 
@@ -408,9 +451,9 @@ func TestAssignedIDs(t *testing.T) {
 func TestPullSecretsReachMembers(t *testing.T) {
 	c, with := load(t, "testdata/demo.cr.yaml"), Defaults{Image: "i", PullSecrets: []string{"a", "b"}}
 	if got := ServiceAccount(c, with).ImagePullSecrets; len(got) != 2 || got[0].Name != "a" || got[1].Name != "b" {
-		t.Errorf("the members' ServiceAccount has %v", got)
+		t.Errorf("the ServiceAccount's pull secrets = %v, want a and b", got)
 	}
 	if !reflect.DeepEqual(StatefulSet(c, with, Sizes{}), StatefulSet(c, Defaults{Image: "i"}, Sizes{})) {
-		t.Error("the operator's pull secrets change the Pod template")
+		t.Error("the operator's pull secrets changed the StatefulSet, want it unchanged")
 	}
 }
