@@ -10,12 +10,12 @@ import (
 )
 
 // The error for each invalid setting must mention the setting's flag.
-func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
+func TestValidateMentionsInvalidFlag(t *testing.T) {
 	good := Options{MemberImage: "i", Namespace: "n", Concurrency: 1, Poll: time.Second}
 	if err := good.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	for flag, spoil := range map[string]func(*Options){
+	for flag, invalidate := range map[string]func(*Options){
 		"--member-image":     func(o *Options) { o.MemberImage = "" },
 		"--metrics-insecure": func(o *Options) { o.MetricsSecurity.Insecure, o.MetricsSecurity.CertDir = true, "tls" },
 		"--concurrency":      func(o *Options) { o.Concurrency = 0 },
@@ -23,7 +23,7 @@ func TestOptionsAreRefusedWithTheRemedy(t *testing.T) {
 		"--namespace":        func(o *Options) { o.Namespace = "" },
 	} {
 		o := good
-		spoil(&o)
+		invalidate(&o)
 		if err := o.Validate(); err == nil || !strings.Contains(err.Error(), flag) {
 			t.Errorf("Validate: error = %v, want one that mentions %s", err, flag)
 		}

@@ -19,25 +19,25 @@ import (
 )
 
 // fakeCache is a cache that contains the given RaftClusters.
-type found struct {
+type fakeCache struct {
 	cache.Cache
 	items []api.RaftCluster
 }
 
-func (f *found) List(_ context.Context, into client.ObjectList, _ ...client.ListOption) error {
+func (f *fakeCache) List(_ context.Context, into client.ObjectList, _ ...client.ListOption) error {
 	into.(*api.RaftClusterList).Items = f.items
 	return nil
 }
 
 // fakeManager is a manager that becomes the leader when elected is closed.
-type candidate struct {
+type fakeManager struct {
 	manager.Manager
-	objects *found
+	objects *fakeCache
 	elected chan struct{}
 }
 
-func (c candidate) GetCache() cache.Cache    { return c.objects }
-func (c candidate) Elected() <-chan struct{} { return c.elected }
+func (c fakeManager) GetCache() cache.Cache    { return c.objects }
+func (c fakeManager) Elected() <-chan struct{} { return c.elected }
 
 func TestClusterMetrics(t *testing.T) {
 	r := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
@@ -69,8 +69,8 @@ func TestClusterMetrics(t *testing.T) {
 	other.Name = "not-exported"
 	other.Status.OperatorNamespace = "other"
 
-	objects, elected := &found{items: []api.RaftCluster{r, other}}, make(chan struct{})
-	c := newClusterCollector("own", listIfElected(candidate{objects: objects, elected: elected}))
+	objects, elected := &fakeCache{items: []api.RaftCluster{r, other}}, make(chan struct{})
+	c := newClusterCollector("own", listIfElected(fakeManager{objects: objects, elected: elected}))
 	if n := testutil.CollectAndCount(c); n != 0 {
 		t.Errorf("before the election: exported %d metrics, want 0", n)
 	}
@@ -93,7 +93,7 @@ func TestClusterMetrics(t *testing.T) {
 func TestTwoManagersShareTheCounter(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	for range 2 {
-		steps, err := RegisterMetrics(registry, "own", listIfElected(candidate{}))
+		steps, err := RegisterMetrics(registry, "own", listIfElected(fakeManager{}))
 		if err != nil {
 			t.Fatal(err)
 		}

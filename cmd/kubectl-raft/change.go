@@ -31,7 +31,7 @@ func (p plugin) newRestartCommand() *cobra.Command {
 		Short: "Perform a rolling restart of the members",
 		Long: `Perform a rolling restart. The operator restarts the members one at a time, and the leader last. The
 command sets the raftsman.dev/restartedAt annotation and returns without waiting.`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
@@ -49,7 +49,7 @@ func (p plugin) newPauseCommand() *cobra.Command {
 		Short: "Pause reconciliation, so that the operator makes no changes or repairs",
 		Long: `Pause reconciliation by setting spec.paused, so that the operator makes no changes or repairs. The
 members keep serving clients, and the operator still updates the status and renews certificates.`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
@@ -68,7 +68,7 @@ func (p plugin) newResumeCommand() *cobra.Command {
 		Use:   "resume NAME",
 		Short: "Resume reconciliation of a paused cluster",
 		Long:  "Resume reconciliation of a paused cluster by setting spec.paused to false.",
-		Args:  takes(1, 1),
+		Args:  argsBetween(1, 1),
 	}
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
@@ -91,7 +91,7 @@ volume and Pod, and adds a new member with the same name, possibly on another no
 The command sets the raftsman.dev/replace-member annotation to the member's ID and returns without
 waiting.`,
 		Example: "  kubectl raft replace demo demo-1",
-		Args:    takes(2, 2),
+		Args:    argsBetween(2, 2),
 	}
 	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
 
@@ -133,7 +133,7 @@ the release that they run. After that, you cannot roll back to an earlier releas
 
 The command sets the raftsman.dev/finalize-upgrade annotation to the new cluster version and returns
 without waiting.`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "skip the confirmation prompt")
 
@@ -179,7 +179,7 @@ RaftBackupSchedule, or spec.backup if there is no schedule. The retention policy
 deletes an on-demand backup.`,
 		Example: `  kubectl raft backup demo
   kubectl raft backup demo --claim backups --name before-upgrade`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 
 	f := cmd.Flags()

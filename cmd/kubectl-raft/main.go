@@ -174,7 +174,7 @@ func (p plugin) cluster(ctx context.Context, name string) (kube.Cluster, error) 
 }
 
 // argsBetween returns a validator that accepts between least and most arguments.
-func takes(least, most int) cobra.PositionalArgs {
+func argsBetween(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {
 			return fmt.Errorf("wrong number of arguments: use %s", cmd.UseLine())

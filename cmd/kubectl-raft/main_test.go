@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/cmd/internal/release"
 )
 
-func TestVersionIsThatOfTheServer(t *testing.T) {
+func TestVersionFlagPrintsRelease(t *testing.T) {
 	text, code := run(t, "kubectl-raft --version", "")
 	if code != 0 {
 		t.Errorf("--version: exit code = %d, want 0", code)

@@ -29,7 +29,7 @@ func (p plugin) newUICommand() *cobra.Command {
 		Long: `Serve a web UI for a cluster on 127.0.0.1 and open it in a browser. The command runs until you
 interrupt it. The page shows members, logs, elections and load. It is read-only and does not display
 keys.`,
-		Args: takes(0, 1),
+		Args: argsBetween(0, 1),
 	}
 	cmd.Flags().IntVar(&port, "port", 0, "port to listen on at 127.0.0.1 (default: any free port)")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "print the URL without opening a browser")
@@ -62,7 +62,7 @@ func (p plugin) newLogsCommand() *cobra.Command {
 		Short: "Print the member and operator logs in chronological order",
 		Long: `Print the logs of all members, merged in chronological order with the operator's log lines for this
 cluster. With --follow, the command streams new lines, even across Pod restarts.`,
-		Args: takes(0, 1),
+		Args: argsBetween(0, 1),
 	}
 
 	f := cmd.Flags()
@@ -98,7 +98,7 @@ func (p plugin) newUsageCommand() *cobra.Command {
 		Long:  usage.Help + " It authenticates with the NAME-client Secret.",
 		Example: `  kubectl raft usage demo
   kubectl raft usage demo --prefix /registry/events/ --depth 1 --top 30`,
-		Args: takes(0, 1),
+		Args: argsBetween(0, 1),
 	}
 	o.Register(cmd)
 	cmd.Flags().StringVar(&member, "member", "", "member on which to run the scan (default: a follower)")
@@ -131,7 +131,7 @@ func (p plugin) newReportCommand() *cobra.Command {
 
 The file contains no keys, values or Secrets. However, it does contain IP addresses and the names of
 nodes, users and buckets, so review it before you share it.`,
-		Args: takes(0, 1),
+		Args: argsBetween(0, 1),
 	}
 	cmd.Flags().StringVar(&path, "file", "", "file to create (default: raftsman-NAME-TIME.zip)")
 

@@ -40,7 +40,7 @@ The recovery is rejected while a member's node is not ready, unless that node ha
 node.kubernetes.io/out-of-service. It is also rejected if the archive or the volume of a member that
 does not answer may have later writes than the survivor, unless you set --accept-data-loss.`,
 		Example: "  kubectl raft recover demo",
-		Args:    takes(1, 1),
+		Args:    argsBetween(1, 1),
 	}
 	cmd.Flags().BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&o.acceptDataLoss, "accept-data-loss", false,
@@ -69,8 +69,8 @@ func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 
 	// Show why members do not respond. Some causes, such as a bad image, can be fixed without a recovery.
 	for _, m := range c.Inspect(ctx, nil).Members {
-		if m.Silence != "" {
-			warn(cmd, m.Name+": "+m.Silence)
+		if m.NoAnswerReason != "" {
+			warn(cmd, m.Name+": "+m.NoAnswerReason)
 		}
 	}
 

@@ -70,12 +70,12 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 		options  restoreOptions
 		restored int64
 		// wantErr is a substring of the expected error, or empty if the restore may proceed.
-		refusal string
+		wantErr string
 	}{
 		{name: "nothing is newer", restored: 80},
-		{name: "a newer survivor", restored: 60, refusal: newer},
-		{name: "an unknown revision", restored: 0, refusal: newer},
-		{name: "only a branch", restored: 60, options: restoreOptions{state: stateFlags{branch: "b"}}, refusal: newer},
+		{name: "a newer survivor", restored: 60, wantErr: newer},
+		{name: "an unknown revision", restored: 0, wantErr: newer},
+		{name: "only a branch", restored: 60, options: restoreOptions{state: stateFlags{branch: "b"}}, wantErr: newer},
 		{name: "a named state", restored: 60, options: restoreOptions{state: stateFlags{revision: 60}}},
 		{name: "an accepted loss", restored: 60, options: restoreOptions{acceptDataLoss: true}},
 	} {
@@ -84,11 +84,11 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 		cmd.SetErr(io.Discard)
 
 		err := tc.options.checkSurvivors(cmd, c, tc.restored)
-		if tc.refusal == "" && err != nil {
+		if tc.wantErr == "" && err != nil {
 			t.Errorf("%s: got %v, want no error", tc.name, err)
 		}
-		if tc.refusal != "" && (err == nil || !strings.Contains(err.Error(), tc.refusal)) {
-			t.Errorf("%s: got %v, want an error with %q", tc.name, err, tc.refusal)
+		if tc.wantErr != "" && (err == nil || !strings.Contains(err.Error(), tc.wantErr)) {
+			t.Errorf("%s: got %v, want an error with %q", tc.name, err, tc.wantErr)
 		}
 	}
 }

@@ -86,12 +86,12 @@ func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOpt
 }
 
 // specifiesState reports whether the flags select a specific state, rather than the latest state of a branch.
-func (o *stateFlags) namesState() bool { return o.time != "" || o.revision != 0 || o.backup != "" }
+func (o *stateFlags) specifiesState() bool { return o.time != "" || o.revision != 0 || o.backup != "" }
 
 // selectsNewest reports whether the flags select the latest state of the cluster's current branch.
 func (o *stateFlags) selectsNewest(c kube.Cluster) bool {
 	archive, _ := c.Archive()
-	return !o.namesState() && (o.branch == "" || o.branch == archive.Branch)
+	return !o.specifiesState() && (o.branch == "" || o.branch == archive.Branch)
 }
 
 const operatorContinues = "The operator continues even if you interrupt this command."
@@ -132,7 +132,7 @@ not backed up. The source cluster and its backups are not modified.
 To remove the clone and its volume, run: kubectl delete raftcluster CLONE`,
 		Example: `  kubectl raft clone demo demo-before --to-time 2026-12-24T14:05:00Z
   kubectl raft clone demo rehearsal --dry-run -o yaml`,
-		Args: takes(2, 2),
+		Args: argsBetween(2, 2),
 	}
 	state.register(cmd)
 	format.Register(cmd)
@@ -248,7 +248,7 @@ restore. The operator then stops all members and replaces their data. From that 
 continues even if you interrupt the command.`,
 		Example: `  kubectl raft restore demo --to-time 2026-12-24T14:05:00Z
   kubectl raft restore demo --backup before-upgrade`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 
 	o.state.register(cmd)
@@ -443,7 +443,7 @@ func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, rest
 	switch {
 	case newer == "":
 		return nil
-	case !o.acceptDataLoss && !o.state.namesState():
+	case !o.acceptDataLoss && !o.state.specifiesState():
 		return fmt.Errorf("%s\nTo discard that data, add --accept-data-loss", newer)
 	}
 

@@ -22,7 +22,7 @@ func (p plugin) newRevertCommand() *cobra.Command {
 		Example: `  kubectl raft revert demo --prefix /shop/
   kubectl raft revert demo --prefix /shop/ --to-revision 8811
   kubectl raft revert demo --prefix /shop/ --from demo-before --deleted-only`,
-		Args: takes(1, 1),
+		Args: argsBetween(1, 1),
 	}
 	cmd.Flags().StringVar(&from, "from", "",
 		"restored RaftCluster in the same namespace from which to read the earlier state")

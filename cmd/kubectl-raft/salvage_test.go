@@ -8,7 +8,7 @@ import (
 )
 
 // Before the user confirms a restore, the output must warn if the backup was salvaged from a damaged member.
-func TestTrialShowsASalvage(t *testing.T) {
+func TestCaveatsMentionSalvagedBackup(t *testing.T) {
 	var out strings.Builder
 	describeCaveats(&out, &api.RestoreStatus{Salvage: "backup b was salvaged", Unused: []string{"branch x"}})
 

@@ -46,7 +46,7 @@ you only have the view role, it shows the status of the RaftCluster and its Pods
 		Example: `  kubectl raft status demo
   kubectl raft status demo -o json | jq .verdict
   kubectl raft status -A`,
-		Args:              takes(0, 1),
+		Args:              argsBetween(0, 1),
 		ValidArgsFunction: p.completeCluster,
 		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, p, args) },
 	}
@@ -157,7 +157,7 @@ Unlike status, this command also lists checks that passed or whose result is unk
 are in docs/guides/runbooks.md.
 
 ` + status.ExitHelp,
-		Args: takes(0, 1),
+		Args: argsBetween(0, 1),
 	}
 	format.Register(cmd)
 

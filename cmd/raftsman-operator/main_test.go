@@ -50,7 +50,7 @@ func TestHelpFits(t *testing.T) {
 }
 
 // Each error for an invalid setting must identify the setting and explain how to fix it.
-func TestOperatorRefusesWithTheRemedy(t *testing.T) {
+func TestInvalidSettingsAreRejectedWithAdvice(t *testing.T) {
 	for _, name := range []string{"KUBECONFIG", "POD_NAMESPACE", "RAFTSMAN_MEMBER_IMAGE", "KUBERNETES_SERVICE_HOST"} {
 		t.Setenv(name, "")
 	}

@@ -84,7 +84,7 @@ func TestRejectedConfigFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	wantError(t, "raftsman node --config-file=f", "cannot read --config-file")
 
-	for file, says := range map[string]string{
+	for file, wantText := range map[string]string{
 		"ETCD_NAME=a":            "must be YAML",
 		"wal-dir: w":             "wal-dir in f",
 		"election-timeout: soon": "election-timeout in f",
@@ -97,8 +97,8 @@ func TestRejectedConfigFiles(t *testing.T) {
 		"discovery-config: {client: {endpoints: [a]}}": "--initial-cluster",
 	} {
 		nodetest.WriteFile(t, "f", []byte(file))
-		if err := configure("--config-file=f").err; !strings.Contains(fmt.Sprint(err), says) {
-			t.Errorf("file %q: error = %v, want one that contains %q", file, err, says)
+		if err := configure("--config-file=f").err; !strings.Contains(fmt.Sprint(err), wantText) {
+			t.Errorf("file %q: error = %v, want one that contains %q", file, err, wantText)
 		}
 	}
 }

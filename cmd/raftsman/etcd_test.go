@@ -69,9 +69,9 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 	nodetest.NoError(t, os.MkdirAll("old.raftsman/member", 0o700))
 
 	for _, test := range []struct {
-		args  string
-		says  string
-		fails bool
+		args     string
+		wantText string
+		fails    bool
 	}{
 		{"--version", "etcd Version: " + etcdapi.Version + "\nGit SHA: ", false},
 		{"-version", "\nRaftsman Version: " + release.Version + "\n", false},
@@ -87,8 +87,8 @@ func TestCommandLinesUnderEtcdsName(t *testing.T) {
 		if (err != nil) != test.fails {
 			t.Errorf("etcd %s: error = %v, want failure = %t", test.args, err, test.fails)
 		}
-		if !strings.Contains(string(out), test.says) {
-			t.Errorf("etcd %s: output:\n%s\nwant it to contain %q", test.args, out, test.says)
+		if !strings.Contains(string(out), test.wantText) {
+			t.Errorf("etcd %s: output:\n%s\nwant it to contain %q", test.args, out, test.wantText)
 		}
 	}
 }

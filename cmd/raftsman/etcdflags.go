@@ -102,9 +102,9 @@ var etcdFlags = []struct {
 		"not needed: it controls a part of etcd that Raftsman does not have",
 		always,
 	},
-	{"enable-v2 enable-v2v3", "not supported: only the v3 API is served", ifOff},
+	{"enable-v2 enable-v2v3", "not supported: only the v3 API is served", isOff},
 	{"v2-deprecation", "not needed: only the v3 API is served", always},
-	{"proxy", "not supported: give clients the URLs of all members", ifOff},
+	{"proxy", "not supported: give clients the URLs of all members", isOff},
 	{
 		`proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout
 		discovery-fallback self-signed-cert-validity`,
@@ -130,7 +130,7 @@ var etcdFlags = []struct {
 	{
 		`auto-tls peer-auto-tls`,
 		"create certificates with `raftsman certs`, and pass --tls-dir",
-		ifOff,
+		isOff,
 	},
 	{
 		`client-cert-file client-key-file`,
@@ -159,7 +159,7 @@ var etcdFlags = []struct {
 		"not needed: the log is always JSON on standard error; let systemd or the container runtime store it",
 		always,
 	},
-	{"debug log-package-levels", "use --log-level", ifOff},
+	{"debug log-package-levels", "use --log-level", isOff},
 	{"metrics", "not needed: all metrics are always served; see --listen-metrics-urls", always},
 	{
 		`warning-apply-duration warning-unary-request-duration`,
@@ -170,7 +170,7 @@ var etcdFlags = []struct {
 		`enable-distributed-tracing distributed-tracing-address distributed-tracing-instance-id
 		distributed-tracing-sampling-rate distributed-tracing-service-name`,
 		"not supported: use /metrics and --enable-pprof",
-		ifOff,
+		isOff,
 	},
 }
 
@@ -187,7 +187,7 @@ func never(string) bool { return false }
 
 // isOff reports whether value disables a feature. It also accepts "off", which --proxy uses, and "no", which start
 // scripts use.
-func ifOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }
+func isOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }
 
 func hasWord(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
 

@@ -11,9 +11,9 @@ import (
 )
 
 // correction is an expected startup error, together with the change to the settings that fixes it.
-type correction struct{ says, remove, add string }
+type correction struct{ wantText, remove, add string }
 
-var allowPlainText = correction{says: "allow plain text with --insecure", add: "--insecure"}
+var allowPlainText = correction{wantText: "allow plain text with --insecure", add: "--insecure"}
 
 const kubeadm = `--name=a --data-dir=d --snapshot-count=10000 --listen-metrics-urls=http://127.0.0.1:2381
 	--listen-client-urls=https://127.0.0.1:2379,https://192.0.2.1:2379 --advertise-client-urls=https://192.0.2.1:2379
@@ -79,8 +79,8 @@ var usersOfEtcd = []struct {
 			ETCD_AUTO_TLS=false ETCD_PEER_AUTO_TLS=false ETCD_CLIENT_CERT_AUTH=false ETCD_INITIAL_CLUSTER=
 			ETCD_ON_K8S=no ETCD_START_FROM_SNAPSHOT=no ETCD_DISASTER_RECOVERY=no`,
 		corrections: []correction{
-			{says: "`etcdctl auth enable`", remove: "ETCD_ROOT_PASSWORD=p"},
-			{says: "remove ALLOW_NONE_AUTHENTICATION", remove: "ALLOW_NONE_AUTHENTICATION=no"},
+			{wantText: "`etcdctl auth enable`", remove: "ETCD_ROOT_PASSWORD=p"},
+			{wantText: "remove ALLOW_NONE_AUTHENTICATION", remove: "ALLOW_NONE_AUTHENTICATION=no"},
 			allowPlainText,
 		},
 		want: "default in d bootstraps 1, serves 0.0.0.0:2379",
@@ -89,7 +89,7 @@ var usersOfEtcd = []struct {
 		name: "APISIX",
 		settings: `ETCD_ENABLE_V2=true ALLOW_NONE_AUTHENTICATION=yes
 			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://a:2379`,
-		corrections: []correction{{says: "ETCD_ENABLE_V2", remove: "ETCD_ENABLE_V2=true"}, allowPlainText},
+		corrections: []correction{{wantText: "ETCD_ENABLE_V2", remove: "ETCD_ENABLE_V2=true"}, allowPlainText},
 		want:        "default in default.raftsman bootstraps 1, serves 0.0.0.0:2379",
 	},
 	{
@@ -99,7 +99,7 @@ var usersOfEtcd = []struct {
 			ETCD_INITIAL_CLUSTER=a=http://a:2380,b=http://b:2380,c=http://c:2380
 			ETCD_INITIAL_CLUSTER_STATE=new ETCD_INITIAL_CLUSTER_TOKEN=t`,
 		corrections: []correction{
-			{says: "add --advertise-client-urls", add: "--advertise-client-urls=http://a:2379"},
+			{wantText: "add --advertise-client-urls", add: "--advertise-client-urls=http://a:2379"},
 			allowPlainText,
 		},
 		want: "a in a.raftsman bootstraps 3, serves 0.0.0.0:2379",
@@ -154,8 +154,8 @@ func TestUsersOfEtcd(t *testing.T) {
 		t.Run(user.name, func(t *testing.T) {
 			settings := user.settings
 			for _, c := range user.corrections {
-				if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.says) {
-					t.Errorf("error = %v, want one that contains %q", err, c.says)
+				if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.wantText) {
+					t.Errorf("error = %v, want one that contains %q", err, c.wantText)
 				}
 				settings = strings.Replace(" "+settings, c.remove, c.add, 1)
 			}
@@ -175,7 +175,7 @@ func TestUsersOfEtcd(t *testing.T) {
 
 // If etcd's default data directory exists, a member must not start empty in Raftsman's default directory, unless the
 // user specifies that directory.
-func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
+func TestEtcdDataDirIsNotOverlooked(t *testing.T) {
 	converted := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 	t.Chdir(t.TempDir())
 	nodetest.NoError(t, os.MkdirAll("a.etcd/member", 0o700))
@@ -195,7 +195,7 @@ func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
 
 // By default, a member must open only the ports that etcd opens. Any other port might be needed by a second member on
 // the same machine.
-func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
+func TestOnlyEtcdPortsOpenByDefault(t *testing.T) {
 	for _, settings := range []string{"", "--listen-metrics-urls="} {
 		got := configure(settings)
 		got.cfg.Default()

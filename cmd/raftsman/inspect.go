@@ -46,7 +46,7 @@ member/store.`,
 }
 
 func inspectLog(out io.Writer, dir string) error {
-	log, salt, err := partOf(dir, "log")
+	log, salt, err := locatePart(dir, "log")
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func inspectLog(out io.Writer, dir string) error {
 }
 
 func inspectStore(out io.Writer, dir string) error {
-	store, _, err := partOf(dir, "store")
+	store, _, err := locatePart(dir, "store")
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func inspectStore(out io.Writer, dir string) error {
 // locatePart returns the directory of the given part, "log" or "store". dir is either a data directory or the part's
 // directory itself. It also returns the log's checksum salt from the member's identity file, or 0 if there is none. The
 // error matches datadir.ErrVersion if this release cannot read the data directory.
-func partOf(dir, part string) (path string, salt uint64, err error) {
+func locatePart(dir, part string) (path string, salt uint64, err error) {
 	if _, err := os.Stat(datadir.MemberDir(dir)); err == nil {
 		dir = filepath.Join(datadir.MemberDir(dir), part)
 	}

@@ -43,7 +43,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for args, says := range map[string]string{
+	for args, wantText := range map[string]string{
 		"log " + filepath.Join(dir, "member", "log"):     `"kind":"entries","write":2,"first":1,"last":1}`,
 		"store " + filepath.Join(dir, "member", "store"): `{"durable":0,"revision":1}`,
 		"log " + dir:   `"kind":"entries","write":2,"first":1,"last":1}`,
@@ -53,8 +53,8 @@ func TestInspect(t *testing.T) {
 		if err != nil {
 			t.Errorf("inspect %s: error = %v, want nil", args, err)
 		}
-		if !strings.Contains(out, says) {
-			t.Errorf("inspect %s: output = %s, want it to contain %s", args, out, says)
+		if !strings.Contains(out, wantText) {
+			t.Errorf("inspect %s: output = %s, want it to contain %s", args, out, wantText)
 		}
 	}
 

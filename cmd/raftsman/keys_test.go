@@ -159,7 +159,7 @@ func TestWatchEndsWithoutLeader(t *testing.T) {
 	}
 }
 
-func TestKeyCommandNamesSilentEndpoint(t *testing.T) {
+func TestKeyCommandReportsUnreachableEndpoint(t *testing.T) {
 	t.Parallel()
 	endpoint := nodetest.FreeAddress(t)
 

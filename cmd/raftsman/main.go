@@ -79,7 +79,7 @@ func newRootCommand() *cobra.Command {
 func withSubcommands(root *cobra.Command) *cobra.Command {
 	root.SilenceUsage = true
 	root.SilenceErrors = true
-	root.PersistentPreRun = limitGarbage
+	root.PersistentPreRun = applyMemoryLimit
 
 	help.AddCommands(root, "Server",
 		newNodeCommand(),
@@ -112,7 +112,7 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 
 // applyMemoryLimit makes the garbage collector respect the container's memory limit. If the limit cannot be read, the
 // command runs without one.
-func limitGarbage(cmd *cobra.Command, _ []string) {
+func applyMemoryLimit(cmd *cobra.Command, _ []string) {
 	// A member sets the limit itself, and would mistake a limit set here for the user's GOMEMLIMIT.
 	if isMember := cmd.Name() == "node" || !cmd.HasParent(); isMember {
 		return

@@ -103,7 +103,7 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 	// Choose the cluster ID in advance, so that the guard process can recognize a completed copy by it.
 	o.target.Cluster = raft.ClusterID(datadir.RandomID())
-	guard := guard{order: guardOrder{Source: source, Target: o.target.Target}, report: report}
+	guard := guard{config: guardConfig{Source: source, Target: o.target.Target}, report: report}
 	printer := migrationPrinter{report: report, requested: requested.Load}
 	result.Revision, err = migrate.Run(ctx, migrate.Config{
 		Source:  source,

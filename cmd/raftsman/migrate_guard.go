@@ -34,7 +34,7 @@ const (
 // indefinitely, so the guard process unfreezes it. The guard detects the migration's death by reading from a pipe,
 // which the kernel closes however the migration exits.
 type guard struct {
-	order  guardOrder
+	config guardConfig
 	report *progress.Reporter
 
 	started bool
@@ -42,7 +42,7 @@ type guard struct {
 }
 
 // guardConfig is sent to the guard over the pipe. Command-line arguments would expose the credentials to other users.
-type guardOrder struct {
+type guardConfig struct {
 	Source etcdclient.Config
 	Target newcluster.Target
 }
@@ -86,7 +86,7 @@ func (g *guard) startProcess() error {
 	}
 
 	g.process = process
-	return json.NewEncoder(pipe).Encode(g.order)
+	return json.NewEncoder(pipe).Encode(g.config)
 }
 
 // dismiss kills the guard process, so that it does not unfreeze the source.
@@ -107,15 +107,15 @@ func newGuardCommand() *cobra.Command {
 			keepPrivate()
 			signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 
-			var order guardOrder
-			if err := json.NewDecoder(cmd.InOrStdin()).Decode(&order); err != nil {
+			var config guardConfig
+			if err := json.NewDecoder(cmd.InOrStdin()).Decode(&config); err != nil {
 				return fmt.Errorf("read which migration to guard: %w", err)
 			}
 			if _, err := io.Copy(io.Discard, cmd.InOrStdin()); err != nil {
 				return fmt.Errorf("wait for the end of the migration: %w", err)
 			}
 
-			result := order.release(cmd.Context())
+			result := config.release(cmd.Context())
 			fmt.Fprintln(cmd.ErrOrStderr(), "raftsman migrate has died during the cut-over;", result)
 			return nil
 		},
@@ -123,7 +123,7 @@ func newGuardCommand() *cobra.Command {
 }
 
 // release unfreezes the source unless the copy was completed, and returns instructions for the user.
-func (o guardOrder) release(ctx context.Context) string {
+func (o guardConfig) release(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
 

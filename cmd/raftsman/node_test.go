@@ -43,7 +43,7 @@ func TestDataIsPrivate(t *testing.T) {
 
 // hasOpenedData reports whether a starting member has opened its log and store. The member then persists its new
 // incarnation number, so its identity file differs from before, the file's content before the start.
-func counted(dir string, before []byte) bool {
+func hasOpenedData(dir string, before []byte) bool {
 	_, err := os.Stat(filepath.Join(dir, "member", "home"))
 	now, _ := os.ReadFile(filepath.Join(dir, "member", "identity"))
 	return err == nil && !bytes.Equal(now, before)
@@ -71,7 +71,7 @@ func runNode(t *testing.T, dir string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 
-	for !counted(dir, before) {
+	for !hasOpenedData(dir, before) {
 		select {
 		case err := <-done:
 			t.Fatalf("the member exited before it opened its data: %v", err)
@@ -86,8 +86,8 @@ func runNode(t *testing.T, dir string) {
 }
 
 // The error must identify the invalid flag or argument.
-func TestRefusedFlags(t *testing.T) {
-	for args, says := range map[string]string{
+func TestInvalidFlagsAreRejected(t *testing.T) {
+	for args, wantText := range map[string]string{
 		"extra": `accepts only flags, but got the argument "extra"`,
 		"--name=a --data-dir=" + t.TempDir() + " --watch-progress-notify-interval=0": "at least 100ms",
 	} {
@@ -95,8 +95,8 @@ func TestRefusedFlags(t *testing.T) {
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true
 		cmd.SetArgs(strings.Fields(args))
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: error = %v, want one that contains %q", args, err, says)
+		if err := cmd.ExecuteContext(ctx); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: error = %v, want one that contains %q", args, err, wantText)
 		}
 		cancel()
 	}

@@ -32,7 +32,7 @@ func runSignaledJob(t *testing.T, signals ...syscall.Signal) (cause error) {
 
 // A shutdown signal must cancel the command's context instead of killing the process. SIGPIPE, and SIGHUP under nohup,
 // must do neither.
-func TestJobsEndInOrder(t *testing.T) {
+func TestSignalsCancelJobContext(t *testing.T) {
 	// wantEndedBy checks that only the last of the signals cancels the context.
 	wantEndedBy := func(signals ...syscall.Signal) {
 		want := signals[len(signals)-1].String() + " signal received"

@@ -75,7 +75,7 @@ func TestImportsShareNoRevision(t *testing.T) {
 
 // Importing a compressed file without a checksum requires --skip-hash-check, prints a warning, and leaves no temporary
 // files.
-func TestImportOfAPackedDatabase(t *testing.T) {
+func TestImportCompressedFileWithoutChecksum(t *testing.T) {
 	snapshot := savedSnapshot(t)
 	var packed bytes.Buffer
 	packer := gzip.NewWriter(&packed)

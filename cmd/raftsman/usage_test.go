@@ -72,7 +72,7 @@ PREFIX            KEYS        SIZE   VERSIONS     HISTORY  SHARE
 	}
 }
 
-func TestOnlyRootSeesNames(t *testing.T) {
+func TestUsageRequiresRootRole(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	tooDeep := usageRequest("")
 	tooDeep.Depth = api.MaxDepth + 1

@@ -89,7 +89,7 @@ func (e environment) apply() error {
 	for _, name := range variablesWith(etcdPrefix) {
 		errs = append(errs, e.applyEtcd(name))
 	}
-	if ifOff(os.Getenv(noAuthVariable)) {
+	if isOff(os.Getenv(noAuthVariable)) {
 		errs = append(errs, e.rejectScriptVariable(noAuthVariable))
 	}
 	return errors.Join(errs...)
@@ -174,7 +174,7 @@ func (e environment) rejectScriptVariable(name string) error {
 	case plain == "ETCD_ROOT_PASSWORD" || name == noAuthVariable:
 		advice = "it does not enable authentication; run `etcdctl user add root` and `etcdctl auth enable` " +
 			"before other clients can connect"
-	case restores && !ifOff(os.Getenv(name)):
+	case restores && !isOff(os.Getenv(name)):
 		advice = "it restores nothing; run `raftsman snapshot import` before the first start"
 	case isInConfigFile || flagOf(e.flags, plain) != nil:
 		advice = "only a start script would read it; use flags, their variables or --config-file"

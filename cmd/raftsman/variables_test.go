@@ -110,7 +110,7 @@ func TestVariableEqualsFlag(t *testing.T) {
 
 // A setting that provides security or protects data must never be ignored. The error must mention the setting, but not
 // its value.
-func TestRefusedSettings(t *testing.T) {
+func TestUnsafeSettingsAreRejected(t *testing.T) {
 	for _, settings := range []string{
 		"ETCD_AUTO_TLS=true",
 		"ETCD_PEER_AUTO_TLS=1",

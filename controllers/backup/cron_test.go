@@ -93,7 +93,7 @@ func TestRuns(t *testing.T) {
 }
 
 // simulateRuns returns the runs that an operator would start between from and to if it reconciled every ten minutes.
-func follow(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (all []time.Time) {
+func simulateRuns(t *testing.T, spec api.RaftBackupScheduleSpec, from, to time.Time) (all []time.Time) {
 	t.Helper()
 	last := from
 	for now := from; !now.After(to); now = now.Add(10 * time.Minute) {
@@ -135,7 +135,7 @@ func TestDailyRunsOnceWhenClocksChange(t *testing.T) {
 			noon, _ := time.ParseInLocation(layout, day+" 12:00", location)
 			for _, schedule := range []string{"0 0", "30 0", "30 1", "0 2", "10 2", "30 2", "0 3", "30 23"} {
 				spec := api.RaftBackupScheduleSpec{Schedule: schedule + " * * *", TimeZone: zone}
-				if got := follow(t, spec, noon.AddDate(0, 0, -2), noon.AddDate(0, 0, 1)); len(got) != 3 {
+				if got := simulateRuns(t, spec, noon.AddDate(0, 0, -2), noon.AddDate(0, 0, 1)); len(got) != 3 {
 					t.Errorf("%q in %s, three days around %s: runs = %v, want 3", spec.Schedule, zone, day, got)
 				}
 			}
@@ -154,7 +154,7 @@ func TestFrequentRunsKeepTheirPace(t *testing.T) {
 		from := utc(t, day+" 00:00")
 		for schedule, pace := range paces {
 			spec := api.RaftBackupScheduleSpec{Schedule: schedule, TimeZone: "Europe/Berlin"}
-			got := follow(t, spec, from, from.Add(3*time.Hour))
+			got := simulateRuns(t, spec, from, from.Add(3*time.Hour))
 			if want := int(3 * time.Hour / pace); len(got) != want {
 				t.Errorf("%q, first three hours of %s: runs = %v, want %d", schedule, day, got, want)
 			}

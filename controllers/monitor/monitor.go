@@ -54,7 +54,7 @@ type Controller struct {
 }
 
 // lastApply records the RaftCluster's generation and the PodMonitor's resource version after the most recent apply.
-type application struct {
+type lastApply struct {
 	generation int64
 	version    string
 }
@@ -104,7 +104,7 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 // it.
 func (m *Controller) isUnchanged(c *api.RaftCluster, found *unstructured.Unstructured) bool {
 	last, _ := m.applied.Load(client.ObjectKeyFromObject(c))
-	return last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
+	return last == lastApply{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
 }
 
 // apply creates or updates the PodMonitor. It fails if an unrelated PodMonitor has the same name.
@@ -129,7 +129,7 @@ func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstru
 	}
 
 	// want now holds the response.
-	m.applied.Store(client.ObjectKeyFromObject(c), application{c.Generation, want.GetResourceVersion()})
+	m.applied.Store(client.ObjectKeyFromObject(c), lastApply{c.Generation, want.GetResourceVersion()})
 	return nil
 }
 

@@ -27,15 +27,15 @@ import (
 // user's token is the user name.
 type reviewer struct {
 	client.Writer
-	tokens  int
-	revoked bool
-	err     error
+	tokenReviews int
+	revoked      bool
+	err          error
 }
 
 func (r *reviewer) Create(_ context.Context, o client.Object, _ ...client.CreateOption) error {
 	switch o := o.(type) {
 	case *authenticationv1.TokenReview:
-		r.tokens++
+		r.tokenReviews++
 		o.Status.Authenticated = o.Spec.Token == "reader" || o.Spec.Token == "other"
 		o.Status.User.Username = o.Spec.Token
 	case *authorizationv1.SubjectAccessReview:
@@ -74,8 +74,8 @@ func TestAuthorizer(t *testing.T) {
 		}
 
 		check("Bearer guess", http.StatusTooManyRequests)
-		if apiServer.tokens != reviewBurst {
-			t.Errorf("%d tokens were reviewed, want %d", apiServer.tokens, reviewBurst)
+		if apiServer.tokenReviews != reviewBurst {
+			t.Errorf("%d tokens were reviewed, want %d", apiServer.tokenReviews, reviewBurst)
 		}
 
 		// The known token still works, and is reviewed every time, so a revocation takes effect immediately.

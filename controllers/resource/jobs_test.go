@@ -39,7 +39,7 @@ func TestBackupResources(t *testing.T) {
 }
 
 // The resources in a RaftBackup take precedence over those in spec.jobPodTemplate.
-func TestResourcesOfBackupWin(t *testing.T) {
+func TestBackupResourcesOverrideJobTemplate(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.JobPodTemplate = decode[api.PodTemplate](t,
 		"spec: {containers: [{name: raftsman, resources: {limits: {memory: 3Gi}}}]}")
@@ -120,7 +120,7 @@ func TestVerifyStorage(t *testing.T) {
 }
 
 // If the operator rejected the image in the spec, a backup must use the image that the members run.
-func TestBackupIgnoresRefusedImage(t *testing.T) {
+func TestBackupIgnoresRejectedImage(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.Image, c.Status.Image = "raftsman:0.2.0", "raftsman:0.3.0"
 	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
@@ -133,7 +133,7 @@ func TestBackupIgnoresRefusedImage(t *testing.T) {
 
 // A restore Job must have the members' anti-affinity, so that it does not bind a new volume where the member cannot
 // run.
-func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
+func TestRestoreInheritsAntiAffinity(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.PodTemplate.Spec.Affinity = new(decode[corev1.Affinity](t,
 		"podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}"))

@@ -13,43 +13,47 @@ import (
 func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
 	for name, x := range map[string]struct {
-		wanted, inUse api.TLSMode
-		spec          api.NetworkPolicySpec
-		operatorOff   bool
-		isolated      bool
-		exists        bool
-		open          []int
+		specMode, statusMode api.TLSMode
+		spec                 api.NetworkPolicySpec
+		operatorOff          bool
+		isolated             bool
+		exists               bool
+		open                 []int
 	}{
-		"default": {inUse: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
+		"default": {statusMode: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
 		"named clients": {
-			inUse:  api.TLSRequire,
-			spec:   api.NetworkPolicySpec{Clients: some},
-			exists: true,
-			open:   []int{MetricsPort},
+			statusMode: api.TLSRequire,
+			spec:       api.NetworkPolicySpec{Clients: some},
+			exists:     true,
+			open:       []int{MetricsPort},
 		},
 		"named Prometheus": {
-			inUse:  api.TLSRequire,
-			spec:   api.NetworkPolicySpec{Metrics: some},
-			exists: true,
-			open:   []int{ClientPort},
+			statusMode: api.TLSRequire,
+			spec:       api.NetworkPolicySpec{Metrics: some},
+			exists:     true,
+			open:       []int{ClientPort},
 		},
 		"disabled": {
-			inUse: api.TLSRequire,
-			spec:  api.NetworkPolicySpec{Clients: some, Enabled: new(false)},
+			statusMode: api.TLSRequire,
+			spec:       api.NetworkPolicySpec{Clients: some, Enabled: new(false)},
 		},
-		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
-		"new cluster":               {exists: true, open: []int{ClientPort, MetricsPort}},
-		"new cluster, plain text":   {wanted: api.TLSAllow},
-		"plain text, default-deny":  {inUse: api.TLSAllow, isolated: true, exists: true},
-		"plain text":                {inUse: api.TLSAllow},
-		"moving to Require":         {wanted: api.TLSRequire, inUse: api.TLSAllow},
-		"leaving Require":           {wanted: api.TLSAllow, inUse: api.TLSRequire},
-		"plain text, named clients": {inUse: api.TLSAllow, spec: api.NetworkPolicySpec{Clients: some}, exists: true},
+		"disabled in the operator": {statusMode: api.TLSRequire, operatorOff: true},
+		"new cluster":              {exists: true, open: []int{ClientPort, MetricsPort}},
+		"new cluster, plain text":  {specMode: api.TLSAllow},
+		"plain text, default-deny": {statusMode: api.TLSAllow, isolated: true, exists: true},
+		"plain text":               {statusMode: api.TLSAllow},
+		"moving to Require":        {specMode: api.TLSRequire, statusMode: api.TLSAllow},
+		"leaving Require":          {specMode: api.TLSAllow, statusMode: api.TLSRequire},
+		"plain text, named clients": {
+			statusMode: api.TLSAllow,
+			spec:       api.NetworkPolicySpec{Clients: some},
+			exists:     true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := load(t, "testdata/demo.cr.yaml")
-			c.Spec.TLS.Clients = x.wanted
-			c.Status.TLS.Clients = x.inUse
+			c.Spec.TLS.Clients = x.specMode
+			c.Status.TLS.Clients = x.statusMode
 			c.Spec.NetworkPolicy = x.spec
 			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff, Isolated: x.isolated})
 			if (policy != nil) != x.exists {

@@ -105,7 +105,7 @@ func load(t *testing.T, file string) *api.RaftCluster {
 
 // WithRetention must add the cluster label to a claim. It must remove the instance label once, but leave it if the same
 // value is added again.
-func TestFate(t *testing.T) {
+func TestRetentionLabels(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	claim := &corev1.PersistentVolumeClaim{}
 	checkHasRetention := func(state string, want bool) {
@@ -185,7 +185,7 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 
 // A disabled budget must select no Pod and require none, because alerts compare those two numbers. MinAvailable must
 // still be able to read the stored number.
-func TestUnwantedBudget(t *testing.T) {
+func TestDisabledBudgetSelectsNoPod(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.DisruptionBudget.Enabled = new(false)
 	b := DisruptionBudget(c, 2)
@@ -215,7 +215,7 @@ func TestUnwantedBudget(t *testing.T) {
 
 // The IP family policy must always be set, because Kubernetes keeps a Service dual-stack if the field is merely
 // removed.
-func TestOneFamilyIsNamed(t *testing.T) {
+func TestIPFamilyPolicyIsAlwaysSet(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	both := corev1.IPFamilyPolicyPreferDualStack
 	for want, spec := range map[corev1.IPFamilyPolicy]*corev1.IPFamilyPolicy{
@@ -232,7 +232,7 @@ func TestOneFamilyIsNamed(t *testing.T) {
 }
 
 // KeepSecrets must preserve existing pull secrets, and report completeness only if all desired ones are present.
-func TestPullSecretsOfOthers(t *testing.T) {
+func TestKeepSecretsPreservesExistingSecrets(t *testing.T) {
 	list := func(names ...string) *corev1.ServiceAccount {
 		a := &corev1.ServiceAccount{}
 		for _, n := range names {
@@ -277,18 +277,18 @@ func TestSelectorsNeedOneLabel(t *testing.T) {
 	}
 }
 
-func TestSignatureSeesWhatIsTakenAway(t *testing.T) {
+func TestChecksumDetectsRemovedField(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.PodTemplate.Spec.NodeSelector = map[string]string{"disk": "fast"}
-	before := signature(t, c)
+	before := statefulSetChecksum(t, c)
 	c.Spec.PodTemplate.Spec.NodeSelector = nil
-	if signature(t, c) == before {
+	if statefulSetChecksum(t, c) == before {
 		t.Errorf("checksum after removing the node selector = %s, want it to change", before)
 	}
 }
 
 // statefulSetChecksum returns the checksum annotation of the cluster's StatefulSet.
-func signature(t *testing.T, c *api.RaftCluster) string {
+func statefulSetChecksum(t *testing.T, c *api.RaftCluster) string {
 	t.Helper()
 	objects, err := All(c, Defaults{Image: "i"}, Sizes{})
 	if err != nil {

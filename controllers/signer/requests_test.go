@@ -15,7 +15,7 @@ import (
 
 // After a cluster has moved to another operator, the previous operator still has its CAs, but must not sign with them.
 // The new operator gets as far as checking spec.access.
-func TestOnlyOwnClustersAreSignedFor(t *testing.T) {
+func TestSignerIgnoresOtherOperatorsClusters(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)

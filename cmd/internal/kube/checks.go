@@ -36,7 +36,7 @@ const (
 // accessResult returns the severity of a failed read. A missing permission is only a note, because it does not indicate
 // a problem with the cluster.
 func accessResult(err error) status.Result {
-	if _, missing := errors.AsType[missingRight](err); missing || apierrors.IsForbidden(err) {
+	if _, missing := errors.AsType[missingPermission](err); missing || apierrors.IsForbidden(err) {
 		return status.Note
 	}
 	return status.Warning
@@ -104,7 +104,7 @@ func passOnRecord(s *status.Cluster, topic, message string) {
 }
 
 // checkArchive checks that continuous archiving works, and that something prunes the archive.
-func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBackupSchedule]) {
+func (c Cluster) checkArchive(s *status.Cluster, schedules readResult[[]api.RaftBackupSchedule]) {
 	const topic = status.TopicArchive
 	if !c.Archives() {
 		return
@@ -211,7 +211,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 }
 
 // checkOperator checks that an operator is running for this cluster, and that it keeps the status up to date.
-func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod]) {
+func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.Pod]) {
 	recorded, actual := s.Recorded.State, s.Verdict.State
 	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
 		return isReady(&p) && !c.HasOtherOperator(p.Namespace)
@@ -248,8 +248,8 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 // describeBackups sets s.LastBackupTime and s.Backups, the summary of the newest and the next backup.
 func (c Cluster) describeBackups(
 	s *status.Cluster,
-	backups reading[[]api.RaftBackup],
-	schedules reading[[]api.RaftBackupSchedule],
+	backups readResult[[]api.RaftBackup],
+	schedules readResult[[]api.RaftBackupSchedule],
 	now time.Time,
 ) {
 	if backups.err != nil || schedules.err != nil {
@@ -302,8 +302,8 @@ const scheduleTolerance = 5 * time.Minute
 // first.
 func (c Cluster) checkBackups(
 	s *status.Cluster,
-	backups reading[[]api.RaftBackup],
-	schedules reading[[]api.RaftBackupSchedule],
+	backups readResult[[]api.RaftBackup],
+	schedules readResult[[]api.RaftBackupSchedule],
 	now time.Time,
 ) {
 	if err := cmp.Or(backups.err, schedules.err); err != nil {

@@ -109,12 +109,12 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 		&spec.CommonMetadata, &storage.ClaimTemplate.Metadata,
 		&spec.PodTemplate.Metadata, &spec.JobPodTemplate.Metadata,
 	} {
-		m.Labels, m.Annotations = unclaimed(m.Labels), unclaimed(m.Annotations)
+		m.Labels, m.Annotations = withoutTrackingKeys(m.Labels), withoutTrackingKeys(m.Annotations)
 	}
 
 	clone := &api.RaftCluster{
 		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind},
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name, Labels: unclaimed(c.Labels)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name, Labels: withoutTrackingKeys(c.Labels)},
 		Spec:       *spec,
 	}
 	metav1.SetMetaDataLabel(&clone.ObjectMeta, api.LabelCloneOf, c.Name)
@@ -126,15 +126,15 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 
 // withoutTrackingKeys returns a copy of the labels or annotations without the keys by which Helm, Flux, Argo CD, kapp
 // and kubectl apply --prune track their objects. Other keys are kept, because an admission policy may require them.
-func unclaimed(all map[string]string) map[string]string {
-	marks := []string{
+func withoutTrackingKeys(all map[string]string) map[string]string {
+	trackingKeys := []string{
 		api.LabelInstance, api.LabelManagedBy,
 		"helm.sh/", "fluxcd.io/", "argoproj.io/", "k14s.io/", "applyset.kubernetes.io/",
 	}
 
 	kept := maps.Clone(all)
 	maps.DeleteFunc(kept, func(key, _ string) bool {
-		return slices.ContainsFunc(marks, func(mark string) bool { return strings.Contains(key, mark) })
+		return slices.ContainsFunc(trackingKeys, func(part string) bool { return strings.Contains(key, part) })
 	})
 	return kept
 }

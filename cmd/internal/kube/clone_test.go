@@ -12,7 +12,7 @@ import (
 )
 
 // originalYAML is a Helm-managed RaftCluster with every kind of setting that a clone must keep, change or omit.
-const released = `
+const originalYAML = `
 metadata:
   namespace: default
   name: demo
@@ -41,7 +41,7 @@ status:
 `
 
 // cloneYAML is the expected clone of originalYAML.
-const cloned = `
+const cloneYAML = `
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
@@ -74,14 +74,14 @@ func parseCluster(t *testing.T, text string) *api.RaftCluster {
 }
 
 func TestNewClone(t *testing.T) {
-	c := Cluster{RaftCluster: parseCluster(t, released)}
+	c := Cluster{RaftCluster: parseCluster(t, originalYAML)}
 	source, err := c.Source(t.Context(), api.RestoreOptions{Revision: 7})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	got, _ := yaml.Marshal(c.NewClone("copy", source))
-	want, _ := yaml.Marshal(parseCluster(t, cloned))
+	want, _ := yaml.Marshal(parseCluster(t, cloneYAML))
 	if string(got) != string(want) {
 		t.Errorf("the clone is\n%s\nwant\n%s", got, want)
 	}
@@ -89,14 +89,14 @@ func TestNewClone(t *testing.T) {
 
 // A clone must not be created if a deleted cluster with the same name left claims behind, because the clone would adopt
 // those claims and later delete them.
-func TestCloneLeavesKeptVolumes(t *testing.T) {
+func TestCloneDoesNotAdoptRetainedClaims(t *testing.T) {
 	scheme, err := newScheme()
 	if err != nil {
 		t.Fatal(err)
 	}
 	kept := &corev1.PersistentVolumeClaim{ObjectMeta: object("data-copy-2")}
 	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(kept).Build()
-	c := Cluster{parseCluster(t, released), &Client{Objects: objects}}
+	c := Cluster{parseCluster(t, originalYAML), &Client{Objects: objects}}
 	c.Namespace = kept.Namespace
 
 	clone := c.NewClone("copy", &api.RestoreOptions{})
@@ -108,7 +108,7 @@ func TestCloneLeavesKeptVolumes(t *testing.T) {
 
 // If a clone is deleted before the operator has set an owner on its claim, the claim must not block the next clone, and
 // DeleteClone must delete it.
-func TestCloneDeletedAtOnce(t *testing.T) {
+func TestDeleteCloneDeletesUnownedClaim(t *testing.T) {
 	scheme, err := newScheme()
 	if err != nil {
 		t.Fatal(err)

@@ -28,21 +28,21 @@ const (
 )
 
 // readResult is the result of an API request.
-type reading[T any] struct {
+type readResult[T any] struct {
 	value T
 	err   error
 }
 
-// start calls read in the background. The returned function waits for its result.
-func start[T any](ctx context.Context, read func(context.Context) (T, error)) func() reading[T] {
-	var result reading[T]
+// readAsync calls read in the background. The returned function waits for its result.
+func readAsync[T any](ctx context.Context, read func(context.Context) (T, error)) func() readResult[T] {
+	var result readResult[T]
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		result.value, result.err = read(ctx)
 	}()
 
-	return func() reading[T] {
+	return func() readResult[T] {
 		<-done
 		return result
 	}
@@ -57,11 +57,11 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	ctx, cancel := context.WithTimeout(ctx, c.client.timeout())
 	defer cancel()
 
-	backups := start(ctx, c.backups)
-	schedules := start(ctx, c.schedules)
-	operators := start(ctx, c.client.operatorPods)
-	pods := start(ctx, c.pods)
-	members := start(ctx, func(ctx context.Context) ([]status.Member, error) { return c.askMembers(ctx, pods) })
+	backups := readAsync(ctx, c.backups)
+	schedules := readAsync(ctx, c.schedules)
+	operators := readAsync(ctx, c.client.operatorPods)
+	pods := readAsync(ctx, c.pods)
+	members := readAsync(ctx, func(ctx context.Context) ([]status.Member, error) { return c.askMembers(ctx, pods) })
 
 	now := time.Now()
 	s := c.describe(now)
@@ -202,13 +202,13 @@ func (c Cluster) describeOperation(now time.Time) string {
 
 // askMembers queries each member for its status report. If the members cannot be queried, it returns the cause,
 // together with the members as Kubernetes describes them.
-func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Pod]) ([]status.Member, error) {
-	reach := start(ctx, c.metricsPorts)
+func (c Cluster) askMembers(ctx context.Context, pods func() readResult[[]corev1.Pod]) ([]status.Member, error) {
+	reach := readAsync(ctx, c.metricsPorts)
 	members := c.members(ctx, pods())
 
 	ports := reach()
 	if apierrors.IsForbidden(ports.err) {
-		return members, missingRight("get the Secret " + c.Name + "-metrics and create pods/portforward")
+		return members, missingPermission("get the Secret " + c.Name + "-metrics and create pods/portforward")
 	}
 	if ports.err != nil {
 		return members, ports.err
@@ -223,20 +223,20 @@ func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Po
 	})
 
 	// A rejected port-forward request yields an untyped error, so match the text of the API server's response.
-	refused := func(m status.Member) bool { return strings.Contains(m.Silence, `resource "pods/portforward"`) }
+	refused := func(m status.Member) bool { return strings.Contains(m.NoAnswerReason, `resource "pods/portforward"`) }
 	if slices.ContainsFunc(asked.Members, refused) {
-		return members, missingRight("create pods/portforward")
+		return members, missingPermission("create pods/portforward")
 	}
 	return asked.Members, nil
 }
 
 // missingPermission is an error that describes an action that the user is not authorized to perform.
-type missingRight string
+type missingPermission string
 
-func (r missingRight) Error() string { return "this requires permission to " + string(r) }
+func (r missingPermission) Error() string { return "this requires permission to " + string(r) }
 
 // members returns the members as the RaftCluster, their Pods and their nodes describe them.
-func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (members []status.Member) {
+func (c Cluster) members(ctx context.Context, pods readResult[[]corev1.Pod]) (members []status.Member) {
 	for _, m := range c.Status.Members {
 		if c.isReplaced(m) {
 			continue
@@ -277,7 +277,7 @@ func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (membe
 func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod) admin.Probe {
 	i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.Name })
 	if i < 0 {
-		m.Ready, m.Silence = false, "it has no Pod"
+		m.Ready, m.NoAnswerReason = false, "it has no Pod"
 		return admin.ProbeStopped
 	}
 
@@ -288,19 +288,19 @@ func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod
 	m.Ready = isReady(pod)
 
 	if !m.Ready && c.client.nodeIsNotReady(ctx, pod) {
-		m.Silence = fmt.Sprintf("its node %s is not ready", m.Node)
+		m.NoAnswerReason = fmt.Sprintf("its node %s is not ready", m.Node)
 		m.Runbook = api.ReasonNodeNotReady
 		return admin.ProbeStopped // port-forwarding needs the kubelet
 	}
 
-	m.Silence = whyNotRunning(pod)
+	m.NoAnswerReason = whyNotRunning(pod)
 	if podCondition(pod, corev1.PodScheduled).Status == corev1.ConditionFalse {
 		m.Runbook = api.ReasonPodBlocked
 	}
 
 	memberIsReady := func(s corev1.ContainerStatus) bool { return s.Name == memberContainer && s.Ready }
 	switch {
-	case m.Silence != "":
+	case m.NoAnswerReason != "":
 		return admin.ProbeStopped
 	case m.Ready || slices.ContainsFunc(pod.Status.ContainerStatuses, memberIsReady): // ignore unready sidecars
 		return admin.ProbeReady

@@ -31,7 +31,7 @@ import (
 
 // fakeKube describes a fake Kubernetes cluster that contains a healthy three-member RaftCluster named demo. Tests
 // modify it and then call open. Connections to the members hang until the test ends.
-type world struct {
+type fakeKube struct {
 	cluster *api.RaftCluster
 	pods    []*corev1.Pod // the three member Pods, followed by the operator Pod
 	others  []client.Object
@@ -40,8 +40,8 @@ type world struct {
 	logs   map[string]string // log contents by Pod name
 }
 
-func newWorld() *world {
-	w := &world{cluster: &api.RaftCluster{ObjectMeta: object("demo")}}
+func newFakeKube() *fakeKube {
+	w := &fakeKube{cluster: &api.RaftCluster{ObjectMeta: object("demo")}}
 	s := &w.cluster.Status
 	s.Leader, s.VotingMembers = "demo-0", 3
 	s.FailureTolerance = new(int32(1))
@@ -70,7 +70,7 @@ func object(name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: "default", Name: name}
 }
 
-func (w *world) addPod(name string, labels map[string]string) {
+func (w *fakeKube) addPod(name string, labels map[string]string) {
 	pod := &corev1.Pod{ObjectMeta: object(name), Spec: corev1.PodSpec{NodeName: "node-" + name}}
 	pod.Labels = labels
 	pod.Status.Conditions = []corev1.PodCondition{
@@ -84,9 +84,9 @@ func (w *world) addPod(name string, labels map[string]string) {
 }
 
 // loseNode marks the Pod with the given index as not ready, as the node controller does when a node is lost.
-func (w *world) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = corev1.ConditionFalse }
+func (w *fakeKube) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = corev1.ConditionFalse }
 
-func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
+func (w *fakeKube) addSchedule(name, claim string) *api.RaftBackupSchedule {
 	schedule := &api.RaftBackupSchedule{ObjectMeta: object(name)}
 	schedule.Spec.Backup.ClusterName = "demo"
 	schedule.Spec.Backup.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(claim)}}
@@ -95,7 +95,7 @@ func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 }
 
 // addPrunedArchiveInAzure is like addPrunedArchive with an Azure target. It returns the schedule's copy of the target.
-func (w *world) addPrunedArchiveInAzure() *api.AzureLocation {
+func (w *fakeKube) addPrunedArchiveInAzure() *api.AzureLocation {
 	schedule := w.addPrunedArchive()
 	w.cluster.Spec.Backup.Target = api.Location{Azure: &api.AzureLocation{StorageAccount: "a", Container: "own"}}
 	schedule.Backup.Target = w.cluster.Spec.Backup.Target.DeepCopy()
@@ -103,7 +103,7 @@ func (w *world) addPrunedArchiveInAzure() *api.AzureLocation {
 }
 
 // addPrunedArchive enables archiving, adds a schedule that prunes the archive, and returns the schedule's spec.
-func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
+func (w *fakeKube) addPrunedArchive() *api.RaftBackupScheduleSpec {
 	w.cluster.Spec.Backup = &api.BackupSpec{Target: api.Location{S3: &api.S3Location{Bucket: "own"}}}
 	w.cluster.Status.Archive = &api.ArchiveStatus{
 		Schedule:             "nightly",
@@ -117,13 +117,13 @@ func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 }
 
 // upgrade adds an unfinalized upgrade to the status. Automatic finalization is enabled by default.
-func (w *world) upgrade() *api.UpgradeStatus {
+func (w *fakeKube) upgrade() *api.UpgradeStatus {
 	w.cluster.Status.Upgrade = &api.UpgradeStatus{TargetVersion: "0.3"}
 	return w.cluster.Status.Upgrade
 }
 
 // open builds a fake client from w, and reads the RaftCluster through it.
-func (w *world) open(t *testing.T) Cluster {
+func (w *fakeKube) open(t *testing.T) Cluster {
 	t.Helper()
 	scheme, err := newScheme()
 	if err != nil {
@@ -174,9 +174,9 @@ func getAsViewer(
 }
 
 // The first lines of the status must be available immediately, even if no member responds.
-func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
+func TestHeaderDoesNotWaitForUnresponsiveMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newWorld().open(t)
+		c := newFakeKube().open(t)
 		began := time.Now()
 
 		var head strings.Builder
@@ -197,8 +197,8 @@ func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
 			t.Errorf("Exit = %v, want %v", got, status.ExitWarning)
 		}
 		for _, m := range s.Members {
-			if want := "no answer in time"; !strings.Contains(m.Silence, want) {
-				t.Errorf("%s: Silence = %q, want it to contain %q", m.Name, m.Silence, want)
+			if want := "no answer in time"; !strings.Contains(m.NoAnswerReason, want) {
+				t.Errorf("%s: NoAnswerReason = %q, want it to contain %q", m.Name, m.NoAnswerReason, want)
 			}
 		}
 	})
@@ -206,7 +206,7 @@ func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
 
 func TestRequestTimeoutExtendsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newWorld().open(t)
+		c := newFakeKube().open(t)
 		c.client.Timeout = time.Minute
 
 		began := time.Now()
@@ -219,8 +219,8 @@ func TestRequestTimeoutExtendsTheWait(t *testing.T) {
 
 // If the Pods cannot be listed, the verdict must come from the operator's status. The test uses the status during a
 // replacement, which lists one name twice.
-func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
-	w := newWorld()
+func TestVerdictWhenPodsCannotBeListed(t *testing.T) {
+	w := newFakeKube()
 	w.viewer = true
 	w.cluster.Status.Members = append(w.cluster.Status.Members, api.MemberStatus{Name: "demo-2", ID: "old"})
 
@@ -239,88 +239,88 @@ func TestStatusWithTheRoleView(t *testing.T) {
 	tests := []struct {
 		want   string // a regular expression that the output must match
 		exit   error
-		change func(*world)
+		change func(*fakeKube)
 	}{
-		{`note +the members were not queried: .* get the Secret demo-metrics`, nil, func(*world) {}},
+		{`note +the members were not queried: .* get the Secret demo-metrics`, nil, func(*fakeKube) {}},
 		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
-			status.ExitWarning, func(w *world) { w.loseNode(1) }},
-		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *world) {
+			status.ExitWarning, func(w *fakeKube) { w.loseNode(1) }},
+		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *fakeKube) {
 			w.loseNode(1)
 			w.loseNode(2)
 		}},
-		{`(?s)Unavailable: 0 of 3 members are ready.*still reports Available`, status.ExitFailed, func(w *world) {
+		{`(?s)Unavailable: 0 of 3 members are ready.*still reports Available`, status.ExitFailed, func(w *fakeKube) {
 			w.loseNode(0)
 			w.loseNode(1)
 			w.loseNode(2)
 		}},
-		{`failed +Unavailable: Restoring \(according to the operator\)\n`, status.ExitFailed, func(w *world) {
+		{`failed +Unavailable: Restoring \(according to the operator\)\n`, status.ExitFailed, func(w *fakeKube) {
 			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
 			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
 		}},
-		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
+		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *fakeKube) {
 			w.upgrade().FinalizationTime = metav1.Unix(24*3600, 0)
 		}},
-		{`is not scheduled yet`, nil, func(w *world) { w.upgrade() }},
-		{`still roll back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
-		{`can no longer roll back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
-		{`at any moment`, nil, func(w *world) {
+		{`is not scheduled yet`, nil, func(w *fakeKube) { w.upgrade() }},
+		{`still roll back, because it is too new`, nil, func(w *fakeKube) { w.upgrade().Problem = "it is too new" }},
+		{`can no longer roll back`, nil, func(w *fakeKube) { w.upgrade().Finalizing = true }},
+		{`at any moment`, nil, func(w *fakeKube) {
 			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().TargetVersion}
 		}},
-		{`until you run kubectl raft finalize-upgrade -n default demo`, nil, func(w *world) {
+		{`until you run kubectl raft finalize-upgrade -n default demo`, nil, func(w *fakeKube) {
 			w.upgrade()
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},
-		{`Available`, nil, func(w *world) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
-		{`could not prune the archive: denied`, status.ExitWarning, func(w *world) {
+		{`Available`, nil, func(w *fakeKube) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
+		{`could not prune the archive: denied`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Spec.Backup = &api.BackupSpec{}
 			w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
 		}},
-		{`has its own base backup; no RaftBackup is complete`, nil, func(w *world) { w.addPrunedArchive() }},
-		{`revision 7\n`, nil, func(w *world) { w.addPrunedArchive() }},
-		{`revision 7; a restore replays up to 3.0 MiB`, nil, func(w *world) {
+		{`has its own base backup; no RaftBackup is complete`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
+		{`revision 7\n`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
+		{`revision 7; a restore replays up to 3.0 MiB`, nil, func(w *fakeKube) {
 			w.addPrunedArchive()
 			w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
 		}},
-		{`grows without limit`, status.ExitWarning, func(w *world) {
+		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
 			w.addPrunedArchive()
 			w.others = nil // the schedule is deleted
 		}},
-		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Suspend = true }},
-		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Keep.Count = 0 }},
-		{`grows without limit`, status.ExitWarning, func(w *world) {
+		{`grows without limit`, status.ExitWarning, func(w *fakeKube) { w.addPrunedArchive().Suspend = true }},
+		{`grows without limit`, status.ExitWarning, func(w *fakeKube) { w.addPrunedArchive().Keep.Count = 0 }},
+		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
 			w.addPrunedArchive().Backup.Target = &api.Location{S3: &api.S3Location{Bucket: "other"}}
 		}},
-		{`grows without limit`, status.ExitWarning, func(w *world) {
+		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
 			w.addPrunedArchiveInAzure().StorageAccount = "other"
 		}},
-		{`Available`, nil, func(w *world) { w.addPrunedArchiveInAzure().CredentialsSecretName = "other" }},
-		{`Available`, nil, func(w *world) { w.addPrunedArchive() }},
-		{`note +.*restored without verifying signatures`, nil, func(w *world) {
+		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchiveInAzure().CredentialsSecretName = "other" }},
+		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
+		{`note +.*restored without verifying signatures`, nil, func(w *fakeKube) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
 		}},
-		{`note +.*the restored backup b was salvaged`, nil, func(w *world) {
+		{`note +.*the restored backup b was salvaged`, nil, func(w *fakeKube) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, Salvage: "backup b was salvaged"}
 		}},
-		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
-		{`no operator Pod is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
-		{`no operator in namespace mistyped`, status.ExitWarning, func(w *world) {
+		{`demo-0: it has no Pod`, status.ExitWarning, func(w *fakeKube) { w.pods = w.pods[1:] }},
+		{`no operator Pod is ready`, status.ExitWarning, func(w *fakeKube) { w.loseNode(3) }},
+		{`no operator in namespace mistyped`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "mistyped"}
 		}},
-		{`being deleted.*example.com/hold`, status.ExitWarning, func(w *world) {
+		{`being deleted.*example.com/hold`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.DeletionTimestamp = new(metav1.Now())
 			w.cluster.Finalizers = []string{"example.com/hold"}
 		}},
-		{`no operator Pod is ready in namespace uninstalled`, status.ExitWarning, func(w *world) {
+		{`no operator Pod is ready in namespace uninstalled`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Status.OperatorNamespace = "uninstalled"
 		}},
-		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {
+		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Status.TLS.CertificateExpirationTime = new(metav1.NewTime(time.Now().Add(-time.Hour)))
 		}},
-		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *world) {
+		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *fakeKube) {
 			failed := metav1.Condition{Type: api.ScheduleBackingUp, Status: metav1.ConditionFalse, Message: "denied"}
 			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
 		}},
-		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *world) {
+		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Status.Details = []api.ConditionDetails{
 				{Types: []string{api.ConditionStalled}, Message: "the whole text"},
 			}
@@ -334,7 +334,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 	}
 
 	for _, test := range tests {
-		w := newWorld()
+		w := newFakeKube()
 		w.viewer = true
 		test.change(w)
 		s := w.open(t).Inspect(t.Context(), nil)
@@ -356,8 +356,8 @@ func TestStatusWithTheRoleView(t *testing.T) {
 	}
 }
 
-func TestReplaceNamesTheID(t *testing.T) {
-	c := newWorld().open(t)
+func TestReplaceAnnotatesMemberID(t *testing.T) {
+	c := newFakeKube().open(t)
 	m, err := c.Replaceable("demo-1")
 	if err != nil {
 		t.Fatal(err)
@@ -391,7 +391,7 @@ func TestBackupTarget(t *testing.T) {
 	}
 
 	for _, test := range tests {
-		w := newWorld()
+		w := newFakeKube()
 		w.cluster.Spec.Backup = &api.BackupSpec{}
 		w.addSchedule("foreign", "of-another-cluster").Spec.Backup.ClusterName = "other"
 		for _, name := range test.schedules {
@@ -414,7 +414,7 @@ func TestBackupTarget(t *testing.T) {
 }
 
 func TestLogsAreMergedByTime(t *testing.T) {
-	w := newWorld()
+	w := newFakeKube()
 	w.logs = map[string]string{
 		"demo-0": "2026-01-01T00:00:01Z one\n2026-01-01T00:00:04Z four\n",
 		"demo-1": "2026-01-01T00:00:02.5Z two\n",
@@ -453,7 +453,7 @@ func TestReportHasNothingConfidential(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	w := newWorld()
+	w := newFakeKube()
 	w.viewer = true
 	w.logs = map[string]string{"demo-0": "2026-01-01T00:00:01Z " + string(line)}
 	w.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "visible-account", Prefixes: []string{"secret/"}}}
@@ -500,7 +500,7 @@ func unzip(t *testing.T, file []byte) string {
 
 // While a node does not respond, dials must respect their own deadlines and share one attempt to open the tunnel. After
 // that attempt fails, the next dial must start a new one.
-func TestForwardingToASilentNode(t *testing.T) {
+func TestForwardingToUnresponsiveNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failures := make(chan error)
 		f := &forwarder{
@@ -540,7 +540,7 @@ func TestMembersAfterLostVolumes(t *testing.T) {
 		{Name: "demo-2", Role: api.RoleUnknown},
 	}
 
-	members := c.members(t.Context(), reading[[]corev1.Pod]{err: errors.New("forbidden")})
+	members := c.members(t.Context(), readResult[[]corev1.Pod]{err: errors.New("forbidden")})
 	if len(members) != 3 {
 		t.Errorf("members = %+v, want 3, one for each Pod", members)
 	}

@@ -51,8 +51,8 @@ type logSource struct {
 	pod        client.ObjectKey
 	isOperator bool
 	// last is the timestamp of the last line that was read.
-	last    time.Time
-	reading sync.Mutex
+	last time.Time
+	busy sync.Mutex
 }
 
 // Logs calls emit, in timestamp order, for the members' log lines and for the operator's log lines about this cluster.
@@ -114,10 +114,10 @@ func (c Cluster) readBacklog(
 		options.TailLines = &o.Tail
 	}
 
-	var results []func() reading[[]LogLine]
+	var results []func() readResult[[]LogLine]
 	began := time.Now()
 	for _, source := range sources {
-		results = append(results, start(ctx, func(ctx context.Context) (own []LogLine, err error) {
+		results = append(results, readAsync(ctx, func(ctx context.Context) (own []LogLine, err error) {
 			err = c.readLog(ctx, source, options, func(line LogLine) { own = append(own, line) })
 			if source.last.IsZero() {
 				source.last = began // so that follow does not emit old lines that the options excluded
@@ -157,12 +157,12 @@ func (c Cluster) follow(ctx context.Context, sources map[client.ObjectKey]*logSo
 
 		for _, pod := range pods {
 			source := sources[client.ObjectKeyFromObject(&pod)]
-			if !source.reading.TryLock() {
+			if !source.busy.TryLock() {
 				continue
 			}
 
 			readers.Go(func() {
-				defer source.reading.Unlock()
+				defer source.busy.Unlock()
 				_ = c.readLog(ctx, source, corev1.PodLogOptions{Follow: true}, emitOne)
 			})
 		}

@@ -105,8 +105,8 @@ func bestMember(members []status.Member, role string) string {
 
 		// The criteria are in order of importance. The score is the number of leading criteria that the member meets.
 		score := 0
-		for _, merit := range []bool{m.Silence == "", hasData, m.Ready, m.Role == role} {
-			if !merit {
+		for _, criterion := range []bool{m.NoAnswerReason == "", hasData, m.Ready, m.Role == role} {
+			if !criterion {
 				break
 			}
 			score++

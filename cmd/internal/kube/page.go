@@ -22,8 +22,8 @@ type pageSource struct {
 	cluster    Cluster
 	ports      metricsPorts
 	operations []page.Operation
-	backups    reading[[]api.RaftBackup]
-	schedules  reading[[]api.RaftBackupSchedule]
+	backups    readResult[[]api.RaftBackup]
+	schedules  readResult[[]api.RaftBackupSchedule]
 	readAt     time.Time
 }
 
@@ -44,7 +44,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 		return page.Cluster{}, err
 	}
 	if time.Since(s.readAt) >= slowReadInterval {
-		s.readSlowly(ctx, c)
+		s.refreshSlowData(ctx, c)
 	}
 
 	described := page.Cluster{
@@ -64,7 +64,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 
 	pods, err := c.pods(ctx)
 	described.Complete = err == nil
-	members := c.members(ctx, reading[[]corev1.Pod]{pods, err})
+	members := c.members(ctx, readResult[[]corev1.Pod]{pods, err})
 
 	// During a replacement, the RaftCluster lists the same name with two IDs. The page shows only one row per Pod.
 	sameName := func(a, b status.Member) bool { return a.Name == b.Name }
@@ -73,7 +73,7 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 			Name:    m.Name,
 			Node:    m.Node,
 			Zone:    m.Zone,
-			Problem: m.Silence,
+			Problem: m.NoAnswerReason,
 			Probe:   m.Probe,
 		}
 		if m.Probe != admin.ProbeStopped {
@@ -109,10 +109,10 @@ func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster
 
 // refreshSlowData reloads the data that rarely changes. If a read fails, the backups are shown as unknown, whereas the
 // previous certificate and events remain in use.
-func (s *pageSource) readSlowly(ctx context.Context, c Cluster) {
+func (s *pageSource) refreshSlowData(ctx context.Context, c Cluster) {
 	s.readAt = time.Now()
-	backups := start(ctx, c.backups)
-	schedules := start(ctx, c.schedules)
+	backups := readAsync(ctx, c.backups)
+	schedules := readAsync(ctx, c.schedules)
 
 	if ports, err := c.metricsPorts(ctx); err == nil {
 		s.ports = ports

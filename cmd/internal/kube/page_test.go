@@ -14,7 +14,7 @@ import (
 
 // The live page shows a topic as unknown if the topic has a check but no description.
 func TestPageHasBackupsAndCertificates(t *testing.T) {
-	w := newWorld()
+	w := newFakeKube()
 	describe := func() status.Cluster {
 		source := pageSource{cluster: w.open(t)}
 		described, err := source.describe(t.Context())

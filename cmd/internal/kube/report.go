@@ -49,9 +49,9 @@ func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) 
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 
-	contents := map[string]func() reading[[]byte]{}
+	contents := map[string]func() readResult[[]byte]{}
 	for name, read := range files {
-		contents[name] = start(ctx, read)
+		contents[name] = readAsync(ctx, read)
 	}
 
 	archive := zip.NewWriter(w)

@@ -22,22 +22,22 @@ const retryInterval = 50 * time.Millisecond
 var errNoLeader = errors.New("the cluster has no leader")
 
 // observedMember is a running member together with its status.
-type reporting struct {
+type observedMember struct {
 	launch.Member
 	status admin.Status
 }
 
 // observe reads the status of every running member, and finds the leader.
-func (g *group) observe(ctx context.Context) (members []reporting, leader reporting, err error) {
+func (g *group) observe(ctx context.Context) (members []observedMember, leader observedMember, err error) {
 	for _, m := range g.running() {
 		status, err := g.client.Status(ctx, g.cfg.adminURL(m.Member), admin.StatusOptions{})
 		if err != nil {
 			return nil, leader, fmt.Errorf("member %s: %w", m.Name, err)
 		}
 
-		members = append(members, reporting{m.Member, status})
+		members = append(members, observedMember{m.Member, status})
 		if status.Role == admin.RoleLeader && status.Term > leader.status.Term {
-			leader = reporting{m.Member, status}
+			leader = observedMember{m.Member, status}
 		}
 	}
 
@@ -93,7 +93,7 @@ func (g *group) advance(ctx context.Context) (done bool, err error) {
 		return false, g.client.Change(ctx, g.cfg.adminURL(leader.Member), change)
 	}
 
-	allReady := !slices.ContainsFunc(members, func(m reporting) bool { return !m.status.Ready })
+	allReady := !slices.ContainsFunc(members, func(m observedMember) bool { return !m.status.Ready })
 	return isSettled(leader.status.Membership) && allReady, nil
 }
 
@@ -101,7 +101,7 @@ func isSettled(m *admin.Membership) bool { return m.Committed && !m.Joint }
 
 // nextChange returns a request that adds, as learners, the members that are not in the leader's membership. If there
 // are none, the request promotes the learners.
-func (g *group) nextChange(leader admin.Status, members []reporting) admin.ChangeRequest {
+func (g *group) nextChange(leader admin.Status, members []observedMember) admin.ChangeRequest {
 	suffrages := map[string]admin.Suffrage{}
 	for _, x := range leader.Membership.Members {
 		suffrages[x.ID] = x.Suffrage

@@ -123,7 +123,7 @@ func (o *observation) findEvent(kind admin.EventKind, term uint64) (string, admi
 // wonElection builds the election that the named member won. events[elected] is its EventElected.
 func wonElection(o *observation, name string, events []admin.Event, elected int) election {
 	won := events[elected]
-	e := attempt(o, name, events[:elected])
+	e := electionAttempt(o, name, events[:elected])
 	e.Time = won.Time
 	e.Term = won.Term
 	e.Won = true
@@ -152,7 +152,7 @@ func failoverTime(events []admin.Event, won admin.Event) time.Duration {
 
 // electionAttempt builds an undecided election from the steps that the named member has taken since it last had a
 // leader.
-func attempt(o *observation, name string, events []admin.Event) election {
+func electionAttempt(o *observation, name string, events []admin.Event) election {
 	e := election{Candidate: name, Cause: name + " started, and found no leader."}
 
 	var campaign admin.Event
@@ -273,14 +273,14 @@ func transferCause(o *observation, leader string, term uint64) string {
 
 // currentElection returns the election to display. While there is no leader, that is the attempt that started first.
 // Otherwise it is the last election that was won. It returns nil if no election is known.
-func currentElection(o *observation, p *present, won []election) *election {
+func currentElection(o *observation, p *presentState, won []election) *election {
 	var current *election
 	for _, m := range p.members {
 		if p.leaderID != "" || !m.answers {
 			continue
 		}
 
-		e := attempt(o, m.Name, m.events)
+		e := electionAttempt(o, m.Name, m.events)
 		if len(e.Steps) > 0 && (current == nil || e.Steps[0].Time.Before(current.Steps[0].Time)) {
 			current = &e
 		}

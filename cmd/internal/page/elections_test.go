@@ -9,7 +9,7 @@ import (
 )
 
 // addEvents adds events to the named member's response, dated secondsAgo by that member's clock.
-func (w *world) happen(name string, secondsAgo int, events ...admin.Event) {
+func (w *fakeCluster) addEvents(name string, secondsAgo int, events ...admin.Event) {
 	answer := w.answers[name]
 	for _, event := range events {
 		event.Time = answer.Time.Add(-time.Duration(secondsAgo) * time.Second)
@@ -19,8 +19,8 @@ func (w *world) happen(name string, secondsAgo int, events ...admin.Event) {
 
 // addElectionOfA makes member a win term 5 with c's vote. transferredBy is the leader that transferred its leadership
 // to a, or "" if the election followed a timeout.
-func (w *world) win(secondsAgo int, transferredBy string) {
-	w.happen("a", secondsAgo,
+func (w *fakeCluster) addElectionOfA(secondsAgo int, transferredBy string) {
+	w.addEvents("a", secondsAgo,
 		admin.Event{Kind: admin.EventCampaign, Term: 5, Peer: transferredBy},
 		admin.Event{Kind: admin.EventVote, Term: 5, Peer: "c", Granted: true},
 		admin.Event{Kind: admin.EventElected, Term: 5, Members: voters("a", "b", "c")},
@@ -41,38 +41,38 @@ func stepDown(term uint64, reason string) admin.Event {
 
 // Each case maps the expected explanation to the events that the members report.
 func TestCauseOfAnElection(t *testing.T) {
-	causes := map[string]func(*world){
-		"a started, and found no leader.": func(w *world) {
-			w.happen("a", 20, following("b", 3), timeout("b", 3), admin.Event{Kind: admin.EventStarted})
-			w.happen("a", 10, timeout("", 4))
-			w.win(10, "")
+	causes := map[string]func(*fakeCluster){
+		"a started, and found no leader.": func(w *fakeCluster) {
+			w.addEvents("a", 20, following("b", 3), timeout("b", 3), admin.Event{Kind: admin.EventStarted})
+			w.addEvents("a", 10, timeout("", 4))
+			w.addElectionOfA(10, "")
 		},
-		"The leader b fell silent: a received nothing from it for 1.2 s.": func(w *world) {
-			w.happen("a", 10, following("b", 4), timeout("b", 4))
-			w.win(10, "")
-			w.happen("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
+		"The leader b fell silent: a received nothing from it for 1.2 s.": func(w *fakeCluster) {
+			w.addEvents("a", 10, following("b", 4), timeout("b", 4))
+			w.addElectionOfA(10, "")
+			w.addEvents("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
 		},
-		"The leader b stopped: it closed its connection to a, and no longer answered.": func(w *world) {
+		"The leader b stopped: it closed its connection to a, and no longer answered.": func(w *fakeCluster) {
 			stopped := admin.Event{Kind: admin.EventTimeout, Term: 4, Peer: "b", Stopped: true}
-			w.happen("a", 10, following("b", 4), stopped)
-			w.win(10, "")
+			w.addEvents("a", 10, following("b", 4), stopped)
+			w.addElectionOfA(10, "")
 		},
-		"The leader b stepped down: its disk does not respond.": func(w *world) {
-			w.happen("b", 12, stepDown(4, "its disk does not respond"))
-			w.happen("a", 10, following("b", 4), timeout("b", 4))
-			w.win(10, "")
+		"The leader b stepped down: its disk does not respond.": func(w *fakeCluster) {
+			w.addEvents("b", 12, stepDown(4, "its disk does not respond"))
+			w.addEvents("a", 10, following("b", 4), timeout("b", 4))
+			w.addElectionOfA(10, "")
 		},
-		"The leader b transferred its leadership (requested).": func(w *world) {
-			w.happen("b", 10, admin.Event{Kind: admin.EventTransfer, Term: 4, Peer: "a", Reason: "requested"})
-			w.win(10, "b")
+		"The leader b transferred its leadership (requested).": func(w *fakeCluster) {
+			w.addEvents("b", 10, admin.Event{Kind: admin.EventTransfer, Term: 4, Peer: "a", Reason: "requested"})
+			w.addElectionOfA(10, "b")
 		},
-		"The cause is unknown: a has restarted since then, or does not answer.": func(w *world) {
-			w.happen("c", 10, following("b", 4), following("a", 5))
+		"The cause is unknown: a has restarted since then, or does not answer.": func(w *fakeCluster) {
+			w.addEvents("c", 10, following("b", 4), following("a", 5))
 		},
 	}
 
 	for want, change := range causes {
-		w := newWorld("a", "b", "c")
+		w := newFakeCluster("a", "b", "c")
 		change(w)
 
 		got := w.view().Election
@@ -93,26 +93,26 @@ func TestCauseOfAnElection(t *testing.T) {
 }
 
 func TestFailoverTime(t *testing.T) {
-	w := newWorld("a", "b", "c")
-	w.happen("a", 30, timeout("c", 3))
-	w.happen("a", 12, following("b", 4), timeout("b", 4))
-	w.win(10, "")
+	w := newFakeCluster("a", "b", "c")
+	w.addEvents("a", 30, timeout("c", 3))
+	w.addEvents("a", 12, following("b", 4), timeout("b", 4))
+	w.addElectionOfA(10, "")
 	if got := w.view().Election.FailoverSeconds; got != 3.2 {
 		t.Errorf("FailoverSeconds = %v, want 3.2 (1.2 s without a heartbeat and 2 s for the election)", got)
 	}
 
-	w = newWorld("a", "b", "c")
-	w.win(10, "b")
+	w = newFakeCluster("a", "b", "c")
+	w.addElectionOfA(10, "b")
 	if got := w.view().Election.FailoverSeconds; got != 0 {
 		t.Errorf("after a leadership transfer: FailoverSeconds = %v, want 0", got)
 	}
 }
 
 func TestBallots(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	// A vote in an earlier, lost campaign.
-	w.happen("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true})
-	w.win(10, "")
+	w.addEvents("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true})
+	w.addElectionOfA(10, "")
 
 	want := []ballot{{"a", voteGranted}, {"b", voteMissing}, {"c", voteGranted}}
 	if got := w.view().Election.Ballots; !slices.Equal(got, want) {
@@ -122,10 +122,10 @@ func TestBallots(t *testing.T) {
 
 // A member that restarts and finds a leader has not witnessed an election, because that leader may have been elected at
 // any time. The page must show neither that election nor the older one in term 4.
-func TestNoElectionIsInvented(t *testing.T) {
-	w := newWorld("a", "b", "c")
-	w.happen("b", 100, admin.Event{Kind: admin.EventElected, Term: 4})
-	w.happen("c", 10, following("b", 4), admin.Event{Kind: admin.EventStarted}, following("a", 5))
+func TestRestartIsNotShownAsElection(t *testing.T) {
+	w := newFakeCluster("a", "b", "c")
+	w.addEvents("b", 100, admin.Event{Kind: admin.EventElected, Term: 4})
+	w.addEvents("c", 10, following("b", 4), admin.Event{Kind: admin.EventStarted}, following("a", 5))
 
 	if got := w.view().Election; got != nil {
 		t.Errorf("Election = %+v, want nil", got)
@@ -134,9 +134,9 @@ func TestNoElectionIsInvented(t *testing.T) {
 
 // Without a leader, the page shows the attempt that started first.
 func TestUndecidedElection(t *testing.T) {
-	w := newWorld("a", "b", "c")
-	w.happen("b", 3, following("a", 5), timeout("a", 5))
-	w.happen("c", 4, following("a", 5), timeout("a", 5))
+	w := newFakeCluster("a", "b", "c")
+	w.addEvents("b", 3, following("a", 5), timeout("a", 5))
+	w.addEvents("c", 4, following("a", 5), timeout("a", 5))
 	w.loseLeader()
 
 	got := w.view().Election
@@ -152,7 +152,7 @@ func TestUndecidedElection(t *testing.T) {
 }
 
 func TestTimeline(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	w.answers["c"].Time = w.now.Add(-time.Hour) // c's clock is an hour behind
 	w.cluster.Operations = []Operation{
 		{Time: w.now.Add(-window - time.Second), Text: "Too old."},
@@ -170,17 +170,17 @@ func TestTimeline(t *testing.T) {
 		return event
 	}
 	// Member d joins, is promoted and is removed.
-	w.happen("a", 50, change(10, "", admin.SuffrageLearner))
-	w.happen("a", 45, change(11, admin.SuffrageLearner, admin.SuffrageIncoming))
-	w.happen("a", 44, change(12, admin.SuffrageIncoming, admin.SuffrageVoter))
-	w.happen("a", 30, change(14, admin.SuffrageOutgoing, ""))
-	w.happen("b", 2, change(10, "", admin.SuffrageLearner)) // b catches up and reports the same change late
+	w.addEvents("a", 50, change(10, "", admin.SuffrageLearner))
+	w.addEvents("a", 45, change(11, admin.SuffrageLearner, admin.SuffrageIncoming))
+	w.addEvents("a", 44, change(12, admin.SuffrageIncoming, admin.SuffrageVoter))
+	w.addEvents("a", 30, change(14, admin.SuffrageOutgoing, ""))
+	w.addEvents("b", 2, change(10, "", admin.SuffrageLearner)) // b catches up and reports the same change late
 
 	// Member a replaces the leader b. Later, c alone loses contact with a.
-	w.happen("a", 10, timeout("b", 4))
-	w.win(10, "")
-	w.happen("c", 10, timeout("b", 4), following("a", 5)) // covered by the election's entry
-	w.happen("c", 5, timeout("a", 5))
+	w.addEvents("a", 10, timeout("b", 4))
+	w.addElectionOfA(10, "")
+	w.addEvents("c", 10, timeout("b", 4), following("a", 5)) // covered by the election's entry
+	w.addEvents("c", 5, timeout("a", 5))
 
 	var got []string
 	for _, entry := range w.view().Timeline {

@@ -15,7 +15,7 @@ import (
 // network is an http.RoundTripper that serves a fakeCluster's responses and counts the requests. A request to a member
 // without a response hangs.
 type network struct {
-	*world
+	*fakeCluster
 	requests atomic.Int64
 }
 
@@ -33,8 +33,8 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // startMonitor starts a monitor for w. Its Source fails while sourceFails is set.
-func startMonitor(t *testing.T, w *world, sourceFails *atomic.Bool) (*monitor, *network) {
-	n := &network{world: w}
+func startMonitor(t *testing.T, w *fakeCluster, sourceFails *atomic.Bool) (*monitor, *network) {
+	n := &network{fakeCluster: w}
 	for i := range w.cluster.Members {
 		w.cluster.Members[i].HTTP = &http.Client{Transport: n}
 	}
@@ -51,7 +51,7 @@ func startMonitor(t *testing.T, w *world, sourceFails *atomic.Bool) (*monitor, *
 
 func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, n := startMonitor(t, newWorld("a", "b", "c"), new(atomic.Bool))
+		m, n := startMonitor(t, newFakeCluster("a", "b", "c"), new(atomic.Bool))
 		<-time.After(time.Minute + pollInterval/2)
 
 		views, unsubscribe := m.subscribe()
@@ -68,8 +68,8 @@ func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
 
 func TestHangingMemberAndFailingSourceDoNotStopTheViews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld("a", "b", "c")
-		w.hide("c")
+		w := newFakeCluster("a", "b", "c")
+		w.hideFromPage("c")
 		var sourceFails atomic.Bool
 		m, _ := startMonitor(t, w, &sourceFails)
 

@@ -11,7 +11,7 @@ import (
 )
 
 func TestProtection(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	// Each wanted topic is written as "{name level text [findings]}".
 	wantTopics := func(v *view, want ...string) {
 		t.Helper()

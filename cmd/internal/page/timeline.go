@@ -60,16 +60,16 @@ func newTimeline(o *observation, elections []election, now time.Time) []entry {
 func memberEntries(name string, events []admin.Event, elections []election) []entry {
 	var entries []entry
 	for _, event := range events {
-		tellsIt := func(e election) bool { return e.Term > event.Term && e.Time.Sub(event.Time) < electionSpan }
+		followsEvent := func(e election) bool { return e.Term > event.Term && e.Time.Sub(event.Time) < electionSpan }
 		next := entry{Time: event.Time, Kind: entryMember, Warning: true}
 
 		switch {
 		case event.Kind == admin.EventStarted:
 			next.Text = name + " started."
 			next.Warning = false
-		case event.Kind == admin.EventStepDown && !slices.ContainsFunc(elections, tellsIt):
+		case event.Kind == admin.EventStepDown && !slices.ContainsFunc(elections, followsEvent):
 			next.Text = stepDownText(name, event)
-		case event.Kind == admin.EventTimeout && event.Peer != "" && !slices.ContainsFunc(elections, tellsIt):
+		case event.Kind == admin.EventTimeout && event.Peer != "" && !slices.ContainsFunc(elections, followsEvent):
 			next.Text = silenceText(name, event)
 		default:
 			continue
@@ -138,5 +138,5 @@ func sentence(names []string, singular, plural string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return agree(slices.Sorted(slices.Values(names)), singular, plural)
+	return withVerb(slices.Sorted(slices.Values(names)), singular, plural)
 }

@@ -38,7 +38,7 @@ const (
 )
 
 func newView(o *observation, controls bool, now time.Time) *view {
-	present := newPresent(o, now)
+	state := newPresentState(o, now)
 	elections := findElections(o)
 
 	v := &view{
@@ -47,14 +47,14 @@ func newView(o *observation, controls bool, now time.Time) *view {
 		Time:     now,
 		Controls: controls,
 		Writing:  o.cluster.Writing,
-		Summary:  present.summary(o.cluster.Operator),
-		Members:  present.rows(),
+		Summary:  state.summary(o.cluster.Operator),
+		Members:  state.rows(),
 		Trace:    o.trace,
-		Election: currentElection(o, present, elections),
+		Election: currentElection(o, state, elections),
 		Timeline: newTimeline(o, elections, now),
 		Curves:   o.load.curves(now),
 
-		Protection: newProtection(o, present),
+		Protection: newProtection(o, state),
 	}
 
 	if o.sourceError != nil {
@@ -81,7 +81,7 @@ func list(words []string) string {
 }
 
 // withVerb joins the names and appends the singular or the plural verb, as in "a is" or "a and b are".
-func agree(names []string, singular, plural string) string {
+func withVerb(names []string, singular, plural string) string {
 	if len(names) == 1 {
 		return names[0] + " " + singular
 	}

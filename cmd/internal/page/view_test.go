@@ -11,15 +11,15 @@ import (
 )
 
 // fakeCluster holds what the Source and the members report about a cluster. A member's ID is its name in upper case.
-type world struct {
+type fakeCluster struct {
 	now     time.Time
 	cluster Cluster
 	answers map[string]*admin.Activity // by name; a member without an entry does not respond
 }
 
 // newFakeCluster returns a healthy cluster whose first member is the leader in term 5.
-func newWorld(names ...string) *world {
-	w := &world{now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), answers: map[string]*admin.Activity{}}
+func newFakeCluster(names ...string) *fakeCluster {
+	w := &fakeCluster{now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), answers: map[string]*admin.Activity{}}
 	membership := &admin.Membership{Index: 1, Committed: true, Members: voters(names...)}
 
 	w.cluster.Complete = true
@@ -58,17 +58,17 @@ func voters(names ...string) (members []admin.Member) {
 	return members
 }
 
-func (w *world) status(name string) *admin.Status { return &w.answers[name].Status }
+func (w *fakeCluster) status(name string) *admin.Status { return &w.answers[name].Status }
 
 // hideFromPage makes the members unreachable from the page, but not from each other.
-func (w *world) hide(names ...string) {
+func (w *fakeCluster) hideFromPage(names ...string) {
 	for _, name := range names {
 		delete(w.answers, name)
 	}
 }
 
 // cutOff partitions a follower from the leader, a.
-func (w *world) cutOff(name string) {
+func (w *fakeCluster) cutOff(name string) {
 	w.answers[name].LeaderContact = false
 	for i, progress := range w.status("a").Progress {
 		if progress.ID == strings.ToUpper(name) {
@@ -78,7 +78,7 @@ func (w *world) cutOff(name string) {
 }
 
 // slowDisks makes the members report a slow disk, and sets their readiness.
-func (w *world) slowDisks(ready bool, names ...string) {
+func (w *fakeCluster) slowDisks(ready bool, names ...string) {
 	for _, name := range names {
 		w.status(name).Ready = ready
 		w.status(name).Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "its disk is slow"}
@@ -86,15 +86,15 @@ func (w *world) slowDisks(ready bool, names ...string) {
 }
 
 // loseLeader makes the leader, a, fail, and makes the followers notice it.
-func (w *world) loseLeader() {
-	w.hide("a")
+func (w *fakeCluster) loseLeader() {
+	w.hideFromPage("a")
 	for _, answer := range w.answers {
 		answer.LeaderContact = false
 	}
 }
 
 // observe returns the observation after one poll of all members.
-func (w *world) observe() *observation {
+func (w *fakeCluster) observe() *observation {
 	o := newObservation()
 	o.setCluster(w.cluster, nil)
 
@@ -108,7 +108,7 @@ func (w *world) observe() *observation {
 	return o
 }
 
-func (w *world) view() *view { return newView(w.observe(), false, w.now) }
+func (w *fakeCluster) view() *view { return newView(w.observe(), false, w.now) }
 
 func TestSummary(t *testing.T) {
 	const (
@@ -119,67 +119,71 @@ func TestSummary(t *testing.T) {
 
 	tests := []struct {
 		name   string
-		change func(*world)
+		change func(*fakeCluster)
 		level  level
 		text   string
 	}{
-		{"healthy", func(*world) {}, levelOK, survivesOne},
+		{"healthy", func(*fakeCluster) {}, levelOK, survivesOne},
 		{
 			"the operator works",
-			func(w *world) { w.cluster.Operator = "The operator restarts c." },
+			func(w *fakeCluster) { w.cluster.Operator = "The operator restarts c." },
 			levelOK, survivesOne + " The operator restarts c.",
 		},
-		{"only the page misses a follower", func(w *world) { w.hide("c") }, levelOK, survivesOne},
-		{"only the page misses the leader", func(w *world) { w.hide("a") }, levelWarning, survivesUnknown},
+		{"only the page misses a follower", func(w *fakeCluster) { w.hideFromPage("c") }, levelOK, survivesOne},
+		{
+			"only the page misses the leader",
+			func(w *fakeCluster) { w.hideFromPage("a") },
+			levelWarning, survivesUnknown,
+		},
 		{
 			"the page reaches only a follower that is cut off",
-			func(w *world) {
+			func(w *fakeCluster) {
 				w.cutOff("c")
-				w.hide("a", "b")
+				w.hideFromPage("a", "b")
 			},
 			levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page.",
 		},
 		{
 			"a follower answers, but is cut off",
-			func(w *world) { w.cutOff("c") },
+			func(w *fakeCluster) { w.cutOff("c") },
 			levelWarning, survivesNone + " c is down or cut off.",
 		},
 		{
 			"a follower is frozen, and the leader has not noticed",
-			func(w *world) { w.cluster.Members[2].Process = ProcessFrozen },
+			func(w *fakeCluster) { w.cluster.Members[2].Process = ProcessFrozen },
 			levelWarning, survivesNone + " c is down or cut off.",
 		},
 		{
 			"a follower is unhealthy",
-			func(w *world) { w.slowDisks(false, "c") },
+			func(w *fakeCluster) { w.slowDisks(false, "c") },
 			levelWarning, survivesNone + " c is unhealthy: its disk is slow.",
 		},
 		{
 			"both followers are unhealthy, but ready",
-			func(w *world) { w.slowDisks(true, "b", "c") },
+			func(w *fakeCluster) { w.slowDisks(true, "b", "c") },
 			levelWarning, survivesNone + " b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
 		{
 			"both followers are unhealthy, and not ready",
-			func(w *world) { w.slowDisks(false, "b", "c") },
+			func(w *fakeCluster) { w.slowDisks(false, "b", "c") },
 			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
 				"b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
 		{
 			"a former leader has suspected a difference",
-			func(w *world) { w.status("b").Suspected = 7 },
+			func(w *fakeCluster) { w.status("b").Suspected = 7 },
 			levelOK,
 			survivesOne,
 		},
 		{
 			"no space",
-			func(w *world) { w.status("a").NoSpace = true },
+			func(w *fakeCluster) { w.status("a").NoSpace = true },
 			levelWarning, "The cluster is serving only reads and deletes, and can survive the failure of 1 member. " +
 				"Disk space is low.",
 		},
 		{
 			"a majority on one node",
-			func(w *world) {
+			func(w *fakeCluster) {
 				w.cluster.Members[1].Node = "n"
 				w.cluster.Members[2].Node = "n"
 			},
@@ -187,7 +191,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"a majority in one of two zones",
-			func(w *world) {
+			func(w *fakeCluster) {
 				for i, zone := range []string{"x", "y", "y"} {
 					w.cluster.Members[i].Zone = zone
 				}
@@ -196,18 +200,18 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"the leader is killed, and the followers have not noticed",
-			func(w *world) { w.cluster.Members[0].Process = ProcessStopped },
+			func(w *fakeCluster) { w.cluster.Members[0].Process = ProcessStopped },
 			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
 		},
 		{
 			"the leader fails",
-			(*world).loseLeader,
+			(*fakeCluster).loseLeader,
 			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. " +
 				"a does not answer this page.",
 		},
 		{
 			"the leader is alone",
-			func(w *world) {
+			func(w *fakeCluster) {
 				w.cutOff("b")
 				w.cutOff("c")
 			},
@@ -216,7 +220,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"the old half of a joint configuration has no majority",
-			func(w *world) {
+			func(w *fakeCluster) {
 				members := w.status("a").Membership.Members
 				members[1].Suffrage = admin.SuffrageOutgoing
 				members[2].Suffrage = admin.SuffrageIncoming
@@ -226,7 +230,7 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"no member is ready",
-			func(w *world) {
+			func(w *fakeCluster) {
 				for name := range w.answers {
 					w.status(name).Ready = false
 				}
@@ -235,13 +239,13 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"no member answers",
-			func(w *world) { w.hide("a", "b", "c") },
+			func(w *fakeCluster) { w.hideFromPage("a", "b", "c") },
 			levelUnknown, "It is unknown whether the cluster is serving: no member answers this page.",
 		},
 	}
 
 	for _, test := range tests {
-		w := newWorld("a", "b", "c")
+		w := newFakeCluster("a", "b", "c")
 		test.change(w)
 
 		got := w.view().Summary
@@ -251,8 +255,8 @@ func TestSummary(t *testing.T) {
 	}
 }
 
-func TestOldAnswersSayNothingAboutNow(t *testing.T) {
-	w := newWorld("a", "b", "c")
+func TestStaleResponsesGiveUnknownState(t *testing.T) {
+	w := newFakeCluster("a", "b", "c")
 	v := newView(w.observe(), false, w.now.Add(answerLifetime))
 
 	if got := v.Summary.Level; got != levelUnknown {
@@ -265,7 +269,7 @@ func TestOldAnswersSayNothingAboutNow(t *testing.T) {
 
 // Member a still believes that it leads term 5, but b has won term 6.
 func TestDeposedLeader(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	w.status("b").Role = admin.RoleLeader
 	w.status("b").Term = 6
 	w.status("b").Progress = []admin.Progress{{ID: "A"}, {ID: "C", Active: true}}
@@ -283,7 +287,7 @@ func TestDeposedLeader(t *testing.T) {
 }
 
 func TestRows(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	setLog := func(name string, applied, commit, last uint64) {
 		w.status(name).Applied = applied
 		w.status(name).Commit = commit
@@ -295,7 +299,7 @@ func TestRows(t *testing.T) {
 	w.status("a").Progress[1].Match = 40
 
 	w.cutOff("c")
-	w.hide("c")
+	w.hideFromPage("c")
 	w.cluster.Members[2].Problem = "its node is not ready"
 
 	rows := w.view().Members
@@ -322,11 +326,11 @@ func TestRows(t *testing.T) {
 // A new leader has no Match for members that failed before the election. The lag must come from the member's own last
 // report (b), and be unknown if there is none (c).
 func TestLagUnderANewLeader(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	w.status("a").Commit = 100
 	w.status("b").Commit = 90
 	w.cluster.Members[1].Process = ProcessStopped
-	w.hide("c")
+	w.hideFromPage("c")
 
 	rows := w.view().Members
 	if got := *rows[1].Lag; got != 10 {
@@ -340,16 +344,16 @@ func TestLagUnderANewLeader(t *testing.T) {
 // After a recovery or a restore, the cluster ID changes and terms may start again from a lower value. The page must
 // show the new cluster's election and trace, even though the old ones have a higher term.
 func TestNewClusterUnderTheSameNames(t *testing.T) {
-	w := newWorld("a", "b", "c")
+	w := newFakeCluster("a", "b", "c")
 	w.status("a").ClusterID = "old"
 	w.answers["a"].Trace = &admin.Trace{Term: 9, Proposed: w.now.Add(-time.Minute)}
-	w.happen("a", 100, admin.Event{Kind: admin.EventElected, Term: 9})
+	w.addEvents("a", 100, admin.Event{Kind: admin.EventElected, Term: 9})
 	o := w.observe()
 
-	w = newWorld("a", "b", "c")
+	w = newFakeCluster("a", "b", "c")
 	w.status("a").ClusterID = "new"
 	w.answers["a"].Trace = &admin.Trace{Term: 5, Proposed: w.now}
-	w.win(10, "")
+	w.addElectionOfA(10, "")
 	o.add(answer{name: "a", activity: *w.answers["a"], received: w.now})
 
 	v := newView(o, false, w.now)

@@ -45,7 +45,7 @@ type gaps struct {
 
 // randomSources returns the sources for m, with random gaps. earlier is the previous status, which is served instead of
 // the current one to simulate an operator that has stopped.
-func drawSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
+func randomSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
 	rng := rand.New(rand.NewPCG(m.Seed, uint64(m.Iteration)))
 	s := &sources{moment: m, recorded: m.Status}
 	for _, gap := range []*bool{&s.staleStatus, &s.noPods, &s.noBackups, &s.noOperator, &s.noForwarding} {

@@ -45,7 +45,7 @@ func TestStatementsAreTrue(t *testing.T) {
 		if m.Seed != last.Seed || m.Status.ClusterID != last.Status.ClusterID {
 			last = worlds.Moment{}
 		}
-		a.sources = drawSources(m, last.Status)
+		a.sources = randomSources(m, last.Status)
 		last = m
 		moments++
 
@@ -73,7 +73,7 @@ type audit struct {
 	t *testing.T
 	*sources
 	// component is the name of the program whose output is being checked.
-	speaker      string
+	component    string
 	output       any
 	made, untrue map[string]int
 }
@@ -85,7 +85,7 @@ func (a *audit) check(statement string, isMade, isTrue bool) {
 		return
 	}
 
-	statement = a.speaker + ": " + statement
+	statement = a.component + ": " + statement
 	a.made[statement]++
 	if isTrue {
 		return
@@ -111,7 +111,7 @@ func (a *audit) lacksSources() bool { return a.noPods || a.noForwarding || len(a
 
 func (a *audit) checkOperator() {
 	m := a.moment
-	a.speaker, a.output = "operator", m.Status.Conditions
+	a.component, a.output = "operator", m.Status.Conditions
 	available := meta.FindStatusCondition(m.Status.Conditions, api.ConditionAvailable)
 	degraded := meta.FindStatusCondition(m.Status.Conditions, api.ConditionDegraded)
 	misses := func(s api.MemberStatus) bool { return s.Role == api.RoleUnknown && a.pod(s.Name).Report != nil }
@@ -134,7 +134,7 @@ func (a *audit) checkOperator() {
 
 func (a *audit) checkPlugin(c kube.Cluster) {
 	s := c.Inspect(a.t.Context(), nil)
-	a.speaker = "plugin"
+	a.component = "plugin"
 	a.checkScreen(s)
 
 	hasNoStatus := len(a.recorded.Conditions) == 0
@@ -144,7 +144,7 @@ func (a *audit) checkPlugin(c kube.Cluster) {
 	}
 
 	if !a.staleStatus {
-		a.speaker = "plugin, from the RaftCluster"
+		a.component = "plugin, from the RaftCluster"
 		a.checkVerdict(*s.Recorded)
 
 		forms := meta.IsStatusConditionFalse(a.recorded.Conditions, api.ConditionInitialized)
@@ -166,7 +166,7 @@ func (a *audit) checkStandalone() {
 	}
 
 	s.Assess()
-	a.speaker = "raftsman status"
+	a.component = "raftsman status"
 	a.checkScreen(s)
 }
 
@@ -194,7 +194,7 @@ func (a *audit) checkScreen(s *status.Cluster) {
 		p := a.pod(m.Name)
 		a.check("all are ready", allReady, p.Ready)
 		a.check("a member is not ready", says(m.Name+": it is not ready"), !p.Ready)
-		a.check("a member is frozen", strings.Contains(m.Silence, "frozen"), !p.Ready)
+		a.check("a member is frozen", strings.Contains(m.NoAnswerReason, "frozen"), !p.Ready)
 
 		if r := p.Report; r != nil {
 			a.check("no disk fills", says("no disk is filling up\n"), r.Disk.FreeBytes >= 2*r.Disk.LowBytes)
@@ -220,7 +220,7 @@ func (a *audit) checkPage(c kube.Cluster) {
 	m := a.moment
 	v := page.FirstView(a.t.Context(), source)
 	s := v.Summary
-	a.speaker, a.output = "page", s
+	a.component, a.output = "page", s
 
 	a.check("available", strings.HasPrefix(s.Text, "The cluster is serving"), m.Serves)
 	a.check("unavailable", strings.HasPrefix(s.Text, "The cluster is not serving"), !m.Writes)

@@ -33,9 +33,9 @@ func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Mem
 			report, err := client.Status(ctx, base, admin.StatusOptions{Quorum: true})
 			switch {
 			case err == nil:
-				m.Report, m.Silence = &report, ""
-			case m.Silence == "":
-				m.Silence = explain(err)
+				m.Report, m.NoAnswerReason = &report, ""
+			case m.NoAnswerReason == "":
+				m.NoAnswerReason = explain(err)
 				m.refused = errors.Is(err, syscall.ECONNREFUSED)
 			}
 		})
@@ -148,7 +148,7 @@ func (c *Cluster) checkEndpoints(asked *Cluster, endpoints []string) {
 				"correct --endpoints, or stop the wrong member", m.Name, r.ClusterID)
 		case len(c.Silent()) > 0: // may be the endpoint of an unresponsive member, which gets its own warning
 		case r == nil:
-			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.Silence)
+			c.Add(topicEndpoints, Warning, "", "%s: %s", m.Name, m.NoAnswerReason)
 		case !slices.ContainsFunc(c.Members, func(row Member) bool { return row.ID == r.MemberID }):
 			c.Add(topicEndpoints, Warning, "", "%s is not a member of this cluster: see its log for the reason", m.Name)
 		}
@@ -182,7 +182,7 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 // rowOf returns the row for membership entry e, given that c has one row per queried URL. base is the URL at which the
 // member is expected.
 func (c *Cluster) rowOf(e admin.Member, base string) Member {
-	m := Member{Name: e.Name, ID: e.ID, Silence: "its address is not known: add it to --endpoints"}
+	m := Member{Name: e.Name, ID: e.ID, NoAnswerReason: "its address is not known: add it to --endpoints"}
 	if e.Name == "" { // a member that was added but has not started yet has no name
 		m.Name = e.PeerAddress
 	}
@@ -190,16 +190,17 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	for _, asked := range c.Members {
 		switch {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:
-			m.Report, m.Silence = asked.Report, ""
+			m.Report, m.NoAnswerReason = asked.Report, ""
 			return m
 		case asked.Name == base && asked.converts():
-			m.Silence = fmt.Sprintf("%s: %s", base, asked.Report.Conversion)
+			m.NoAnswerReason = fmt.Sprintf("%s: %s", base, asked.Report.Conversion)
 		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
-			m.Silence = fmt.Sprintf("%s: an empty member answers at this address: its log explains how to add it", base)
+			m.NoAnswerReason = fmt.Sprintf(
+				"%s: an empty member answers at this address: its log explains how to add it", base)
 		case asked.Name == base && asked.Report != nil:
-			m.Silence = fmt.Sprintf("%s: another member answers there", base)
+			m.NoAnswerReason = fmt.Sprintf("%s: another member answers there", base)
 		case asked.Name == base:
-			m.Silence = fmt.Sprintf("%s: %s", base, asked.Silence)
+			m.NoAnswerReason = fmt.Sprintf("%s: %s", base, asked.NoAnswerReason)
 		}
 	}
 	return m

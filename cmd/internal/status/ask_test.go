@@ -21,7 +21,7 @@ func serveReport(t *testing.T, report *admin.Status) *httptest.Server {
 }
 
 // statusOutput discovers the cluster at the endpoints, and returns the printed status.
-func screenOf(t *testing.T, endpoints Endpoints) string {
+func statusOutput(t *testing.T, endpoints Endpoints) string {
 	t.Helper()
 	c, err := Discover(t.Context(), admin.Client{}, endpoints)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 		b.Close()
 		c.Close()
 
-		text := screenOf(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.isDefault})
+		text := statusOutput(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.isDefault})
 		if !strings.Contains(text, test.want) {
 			t.Errorf("status output:\n%s\nwant it to contain %q", text, test.want)
 		}
@@ -77,7 +77,7 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 	endpoints := []string{serve("a").URL, serve("b").URL, stopped.URL}
 	stopped.Close()
 
-	text := screenOf(t, Endpoints{URLs: endpoints})
+	text := statusOutput(t, Endpoints{URLs: endpoints})
 	for _, want := range []string{
 		"a: it has not joined",
 		"b: it has not joined",
@@ -117,7 +117,7 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 		{[]string{one, stopped.URL}, true, `a +leader .*`},
 		{[]string{stopped.URL, one}, true, `note .* was found at ` + one + `.*`},
 	} {
-		text := screenOf(t, Endpoints{URLs: test.urls, Default: test.isDefault})
+		text := statusOutput(t, Endpoints{URLs: test.urls, Default: test.isDefault})
 		if !regexp.MustCompile(test.want + `\n$`).MatchString(text) {
 			t.Errorf("status output:\n%s\nwant the last line to match %q", text, test.want)
 		}
@@ -130,7 +130,7 @@ func TestDiscoverDuringAConversion(t *testing.T) {
 	etcd := httptest.NewServer(http.NotFoundHandler())
 	defer etcd.Close()
 
-	text := screenOf(t, Endpoints{URLs: []string{a.URL, etcd.URL}})
+	text := statusOutput(t, Endpoints{URLs: []string{a.URL, etcd.URL}})
 	for _, want := range []string{"the conversion of etcd's data has not finished", "a: " + waiting, "may be etcd"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("status output:\n%s\nwant it to contain %q", text, want)

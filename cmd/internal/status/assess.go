@@ -344,10 +344,10 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return fmt.Sprintf("it was added, but the leader cannot connect to it (%s). Start it and check its log, "+
 			"correct its peer URL with `etcdctl member update %s --peer-urls=URL`, "+
 			"or run `etcdctl member remove %[2]s`", obstacleTo(leader, m.ID), m.ID)
-	case m.Silence != "" && leader != nil && leader.KeepsUp(m.ID):
-		return m.Silence + "; it has recently answered the leader"
-	case m.Silence != "":
-		return m.Silence
+	case m.NoAnswerReason != "" && leader != nil && leader.KeepsUp(m.ID):
+		return m.NoAnswerReason + "; it has recently answered the leader"
+	case m.NoAnswerReason != "":
+		return m.NoAnswerReason
 	case r == nil && !m.Ready && !m.isUnknown():
 		return "it is not ready"
 	case r == nil:

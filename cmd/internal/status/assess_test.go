@@ -109,7 +109,7 @@ func TestAssess(t *testing.T) {
 			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
 		}},
 		{"c: it was added, but the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
-			c.Members[2] = Member{Name: "c", ID: "c", Silence: "no answer"}
+			c.Members[2] = Member{Name: "c", ID: "c", NoAnswerReason: "no answer"}
 			l.Membership.Members[2].Suffrage = admin.SuffrageLearner
 			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
 		}},
@@ -140,11 +140,11 @@ func TestAssess(t *testing.T) {
 			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing
 		}},
 		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			c.Members[1] = Member{Name: "b", Silence: "timeout"}
+			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
 		}},
 		{"Unknown: no member has confirmed", ExitUnknown, func(c *Cluster, _ *admin.Status) {
-			c.Members[0] = Member{Name: "a", Silence: "timeout"}
-			c.Members[1] = Member{Name: "b", Silence: "timeout"}
+			c.Members[0] = Member{Name: "a", NoAnswerReason: "timeout"}
+			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
 			c.Members[2].Report.Quorate = false
 		}},
 		{"is 0.2, and it is too late", nil, func(c *Cluster, l *admin.Status) {
@@ -180,7 +180,7 @@ func TestAssess(t *testing.T) {
 	}
 }
 
-func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
+func TestRunbookNamesMatchAPI(t *testing.T) {
 	for _, name := range []string{
 		runbookQuorumLost,
 		runbookMemberUnhealthy,
@@ -197,7 +197,7 @@ func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
 }
 
 // Behind is unknown for a member that has not replied to the current leader.
-func TestBehindOfAMemberThatTheLeaderHasNotReached(t *testing.T) {
+func TestBehindIsUnknownUntilMemberReplies(t *testing.T) {
 	c, leader := healthy()
 	leader.Commit = 9
 	leader.Progress[0].Match = 7

@@ -68,8 +68,8 @@ type Member struct {
 
 	// Report is the status that the member returned. If it is nil, NoAnswerReason explains why the member did not or
 	// cannot respond.
-	Report  *admin.Status `json:"report,omitempty"`
-	Silence string        `json:"silence,omitempty"`
+	Report         *admin.Status `json:"report,omitempty"`
+	NoAnswerReason string        `json:"silence,omitempty"`
 	// Probe is what other sources, such as the Pod, reveal about a member without a Report. If there is neither a
 	// Report nor a Probe, Ready is only the last known state.
 	Probe admin.Probe `json:"probe,omitempty"`

@@ -127,7 +127,7 @@ func (m Member) readyCell() string {
 	switch {
 	case m.isUnknown():
 		return "unknown"
-	case m.Ready && m.Silence != "":
+	case m.Ready && m.NoAnswerReason != "":
 		return "silent"
 	case m.Ready:
 		return "yes"

@@ -92,7 +92,7 @@ func TestStop(t *testing.T) {
 	}
 }
 
-func TestSettingsOfEtcdAreNotInherited(t *testing.T) {
+func TestEtcdVariablesAreNotInherited(t *testing.T) {
 	t.Setenv("ETCD_NAME", "other")
 	t.Setenv("ETCDCTL_API", "3")
 
