@@ -24,7 +24,8 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// growingCluster is a cluster to which a test adds members in etcd's order: first the request, then the start.
+// growingCluster is a cluster to which a test adds members in etcd's order: first MemberAdd, then the start of the new
+// member. The leader assigns the new ID to the empty data directory that it finds at the peer URL (the assignee).
 type growingCluster struct {
 	*nodetest.Cluster
 	t *testing.T
@@ -32,6 +33,7 @@ type growingCluster struct {
 
 func (c growingCluster) client() pb.ClusterClient { return pb.NewClusterClient(c.Dial(c.Leader())) }
 
+// add calls MemberAdd with the peer address, and returns the ID of the new member.
 func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
 	c.t.Helper()
 	added, err := c.client().MemberAdd(nodetest.Context(c.t), &pb.MemberAddRequest{
@@ -46,7 +48,8 @@ func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
 	return raft.MemberID(added.Member.ID)
 }
 
-// takeID runs an empty member until it has taken the ID under which it was added.
+// runUntilIDAssigned runs an empty member until it is assigned the ID that MemberAdd returned. The member then stops
+// with ErrNewID, and the caller must restart it.
 func (c growingCluster) takeID(cfg node.Config) {
 	c.t.Helper()
 	if err := nodetest.AwaitFailure(c.t, c.Start(cfg)); !errors.Is(err, membership.ErrNewID) {
@@ -55,7 +58,7 @@ func (c growingCluster) takeID(cfg node.Config) {
 	c.Stop(cfg.Name)
 }
 
-// awaitListedVoter waits until the member list shows a started voter, and checks that it really votes.
+// awaitListedVoter waits until MemberList shows the member as a started voter, and checks that it is a voter in Raft.
 func (c growingCluster) awaitListedVoter(id raft.MemberID) {
 	c.t.Helper()
 	client := c.client()
@@ -73,7 +76,8 @@ func (c growingCluster) awaitListedVoter(id raft.MemberID) {
 	}
 }
 
-// awaitObstacle waits until the leader's status says why it cannot connect to a member.
+// awaitConnectionProblem waits until the leader's status reports want as the reason why it cannot connect to the
+// member.
 func (c growingCluster) awaitObstacle(id raft.MemberID, want string) {
 	c.t.Helper()
 	nodetest.Eventually(c.t, "the cause "+want, func() error {
@@ -85,8 +89,8 @@ func (c growingCluster) awaitObstacle(id raft.MemberID, want string) {
 	})
 }
 
-// The whole life of a process under node.Run: it takes its ID, becomes a voter under another leader than the one that
-// added it, and exits when it is removed.
+// This test covers the whole life of a process under node.Run. The member is assigned its ID, becomes a voter although
+// the leader that added it has crashed, and exits when it is removed.
 func TestVoterAddedBeforeItsStart(t *testing.T) { inVirtualTime(t, testVoterAddedBeforeItsStart) }
 
 func testVoterAddedBeforeItsStart(t *testing.T) {
@@ -126,7 +130,7 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 	c.takeID(cfg)
 	c.Restart("b")
 
-	// A learner answers only after the time in which a voter would have been promoted.
+	// A learner responds only after the time in which a voter would have been promoted.
 	status, err := pb.NewMaintenanceClient(c.Dial("b")).Status(nodetest.Context(t), &pb.StatusRequest{})
 	if err != nil || !status.IsLearner || status.Header.MemberId != uint64(id) {
 		t.Fatalf("the status of member %d is %v, %v", uint64(id), status, err)
@@ -137,7 +141,8 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 	c.awaitListedVoter(id)
 }
 
-// An old cluster sends a snapshot to a new member, whose log stays empty for as long as that takes.
+// A leader with a compacted log sends a snapshot to a new member, whose log stays empty during the transfer. The member
+// must not mistake that for a leader that has not connected.
 func TestSlowFirstSnapshotIsNoObstacle(t *testing.T) {
 	inVirtualTime(t, testSlowFirstSnapshotIsNoObstacle)
 }
@@ -175,7 +180,7 @@ func testSlowFirstSnapshotIsNoObstacle(t *testing.T) {
 	c.AwaitSnapshots("b", 1)
 }
 
-// On etcd, a cluster of one has no quorum after this request.
+// On etcd, a single-member cluster loses its quorum when a voter is added with a wrong peer URL.
 func TestMistypedPeerURLCanBeCorrected(t *testing.T) {
 	inVirtualTime(t, testMistypedPeerURLCanBeCorrected)
 }
@@ -216,7 +221,8 @@ func testSilentAddressDelaysNoOtherMember(t *testing.T) {
 	}
 }
 
-// The cluster cannot know whether the lost directory has used the ID, so the next directory must not get it.
+// The cluster cannot know whether the lost data directory has already used the ID, so it must not assign the same ID to
+// the next directory.
 func TestAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	inVirtualTime(t, testAssigneeThatLosesItsDiskIsReplaced)
 }
@@ -239,7 +245,7 @@ func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	}
 }
 
-// Tools may add a member again while the process of the removed member still answers at its address.
+// Tools may add a member again while the process of the removed member is still listening at the same address.
 func TestRemovedIDIsNotAddedAgain(t *testing.T) { inVirtualTime(t, testRemovedIDIsNotAddedAgain) }
 
 func testRemovedIDIsNotAddedAgain(t *testing.T) {
@@ -262,7 +268,8 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	})
 	c.Stop("b")
 
-	// If a supervisor's restart made it an empty member, it would vote by the time that its directory is deleted.
+	// The removed member must not start on its old directory. If a supervisor's restart turned it into an empty member,
+	// it would already be a voter when the administrator deletes the directory.
 	if _, err := c.TryStart(c.Config("b")); !strings.Contains(fmt.Sprint(err), "permanently removed") {
 		t.Fatalf("the start on the old directory: %v", err)
 	}
@@ -273,7 +280,8 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	c.AwaitEqual()
 }
 
-// A directory that is left over from a first attempt holds a cluster of its own. Its clients would write other data.
+// A data directory that is left over from a first attempt contains a separate cluster. If the member started on it, its
+// clients would write to the wrong cluster.
 func TestAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 	inVirtualTime(t, testAddedMemberWithAnotherClusterDoesNotStart)
 }
@@ -315,7 +323,7 @@ func testJoiningMemberExplainsWhyItWaits(t *testing.T) {
 	g.awaitWaiting("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
 }
 
-// A forgotten or mistyped request must not make a voter of a process that is meant to be another cluster.
+// A forgotten or mistyped MemberAdd request must not capture a process that is meant to bootstrap its own cluster.
 func TestNewClusterIsNotCapturedByAnother(t *testing.T) {
 	inVirtualTime(t, testNewClusterIsNotCapturedByAnother)
 }
@@ -335,7 +343,7 @@ func testNewClusterIsNotCapturedByAnother(t *testing.T) {
 	g.awaitWaiting("b", "member remove "+id.String())
 	g.Stop("b")
 
-	// If only the flag was forgotten, the same directory can still join.
+	// If the user only forgot the flag for joining, the same data directory can still join.
 	cfg.JoinOnly = true
 	c.takeID(cfg)
 	c.Start(cfg)

@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// serviceAccount returns the user of a Kubernetes service account that may read and write keys with the prefixes.
 func serviceAccount(name string, prefixes ...string) admin.User {
 	u := admin.User{Name: pki.ServiceAccount{Namespace: "n", Name: name}.User()}
 	for _, prefix := range prefixes {
@@ -44,6 +45,7 @@ func TestSetAccess(t *testing.T) {
 	}))
 	cluster.Leader()
 
+	// Repeating a request, even with the users in another order, writes nothing to the log.
 	shop := serviceAccount("shop", "z/", "a/")
 	all := serviceAccount("all", "")
 	nodetest.NoError(t, cluster.SetAccess("a", true, shop, all))
@@ -53,6 +55,7 @@ func TestSetAccess(t *testing.T) {
 		t.Error("a repeated request was written to the log")
 	}
 
+	// Invalid user lists are rejected.
 	for _, users := range [][]admin.User{
 		{{Name: "root"}},
 		{{Name: shop.Name, PasswordHash: "h"}},
@@ -70,6 +73,7 @@ func TestSetAccess(t *testing.T) {
 	nodetest.NoError(t, cluster.SetAccess("a", false, shop))
 	client := pb.NewAuthClient(cluster.Dial("a"))
 
+	// When a client changes a managed user, the digest shows the change, and the next SetAccess reverts it.
 	checkRepair := func(response any, err error) {
 		t.Helper()
 		ok(response, err)
@@ -94,7 +98,7 @@ func TestSetAccess(t *testing.T) {
 	}))
 }
 
-// TestPasswordsOfManagedUsers: in plain text, a user of the operator may use its prefix with its current password.
+// Without TLS, a user that the operator manages can access only its own prefix, and only with its current password.
 func TestPasswordsOfManagedUsers(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -145,6 +149,7 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 	ok := nodetest.Expect(t, nil)
 	seen := map[string]bool{"": true}
 
+	// checkKey checks that the call which enabled authentication generated a new key. It then disables authentication.
 	checkKey := func(response any, err error) {
 		t.Helper()
 		ok(response, err)
@@ -162,8 +167,8 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 	checkKey("operator again", cluster.SetAccess("a", true))
 }
 
-// TestAccessChangesFailNoRequest enables and disables authentication, and changes other permissions, while clients with
-// certificates use every member. Each write must be applied exactly once.
+// This test enables and disables authentication, and changes unrelated permissions, while clients with certificates
+// send requests to every member. Each write must be applied exactly once.
 func TestAccessChangesFailNoRequest(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

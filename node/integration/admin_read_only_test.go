@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/server/adminport"
 )
 
+// activityOf fetches the recent activity of the named member, including a write trace, from its metrics port.
 func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Activity {
 	t.Helper()
 	url := "http://" + cluster.Member(name).MetricsAddress()
@@ -23,7 +24,7 @@ func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Acti
 	return activity
 }
 
-// TestActivity: real members report a write without its key and value, and an election with its cause.
+// The activity shows a write without revealing its key or value, and an election together with its cause.
 func TestActivity(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -98,7 +99,7 @@ func TestMetricsPortIsReadOnly(t *testing.T) {
 	}
 }
 
-// failingMigration is a member whose copy differs from its source.
+// failingMigration is a fake member whose migration status contains a key that differs from the source cluster.
 type failingMigration struct{ admin.Node }
 
 func (failingMigration) Status(context.Context, admin.StatusOptions) (admin.Status, error) {

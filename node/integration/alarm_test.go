@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// TestActivatedAlarms: an alarm affects all members and survives a restart, until it is deactivated.
+// An alarm affects all members, and survives a restart, until it is deactivated.
 func TestActivatedAlarms(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -69,8 +69,8 @@ func TestActivatedAlarms(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestFrozenClusterChangesNothing: neither clients, time, elections nor restarts change a cluster with the alarm
-// CORRUPT. Members can still be added. After the alarm, only the lease without renewals expires.
+// The CORRUPT alarm freezes a cluster: clients, the passing of time, elections and restarts do not change its data.
+// Members can still be added. After the alarm is deactivated, only the lease that is not renewed expires.
 func TestFrozenClusterChangesNothing(t *testing.T) { inVirtualTime(t, testFrozenClusterChangesNothing) }
 
 func testFrozenClusterChangesNothing(t *testing.T) {
@@ -91,7 +91,8 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 		}
 	}
 
-	// Another cluster may have taken over, and a confirmed renewal would not keep the lease alive there.
+	// Renewals are rejected, because another cluster may have taken over, and a renewal that this cluster confirms
+	// would not keep the lease alive there.
 	rejected := nodetest.Expect(t, rpctypes.ErrGRPCCorrupt)
 	failToRenewForTwoTTLs := func() {
 		t.Helper()
@@ -119,6 +120,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	rejected(pb.NewAuthClient(cluster.Dial("a")).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "late"}))
 	failToRenewForTwoTTLs()
 
+	// Restart every member, and add a fourth.
 	for _, name := range names {
 		cluster.Crash(name)
 		cluster.Restart(name)
@@ -139,7 +141,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestOperatorSetsAccessDuringFreeze: a frozen cluster serves reads, so the operator must be able to restrict them.
+// A cluster with the CORRUPT alarm still serves reads, so the operator must be able to restrict access to it.
 func TestOperatorSetsAccessDuringFreeze(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -148,7 +150,7 @@ func TestOperatorSetsAccessDuringFreeze(t *testing.T) {
 	nodetest.NoError(t, cluster.SetAccess("a", true))
 }
 
-// setFreeze activates or deactivates the alarm CORRUPT through the member a.
+// setFreeze activates or deactivates the CORRUPT alarm through member a.
 func setFreeze(t *testing.T, cluster *nodetest.Cluster, action pb.AlarmRequest_AlarmAction) {
 	t.Helper()
 	request := &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_CORRUPT}

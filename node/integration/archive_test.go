@@ -22,7 +22,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// archiveTo returns a change of settings that makes a member archive to the repository.
+// These tests cover the backup archive, which enables point-in-time recovery. The leader continuously uploads deltas
+// (the changes in a range of revisions) and marks (pairs of a time and a revision). A restore loads a backup and
+// replays the deltas that follow it.
+
+// archiveTo returns a configuration change that makes a member archive to r every second.
 func archiveTo(r nodetest.Repository) func(*node.Config) {
 	return func(cfg *node.Config) {
 		cfg.Archive = archive.Config{Location: r.Dir, Recipients: r.Keys.Recipients, Interval: time.Second}
@@ -30,7 +34,7 @@ func archiveTo(r nodetest.Repository) func(*node.Config) {
 	}
 }
 
-// awaitArchive waits for a state of the leader's archive.
+// awaitArchive waits until the leader's archive status satisfies holds. what describes the awaited state.
 func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds func(admin.Archive) bool) {
 	t.Helper()
 	nodetest.Eventually(t, what, func() error {
@@ -55,7 +59,7 @@ func awaitArchived(t *testing.T, cluster *nodetest.Cluster) {
 	})
 }
 
-// awaitMark waits until the leader has marked a second after the call, and returns that second.
+// awaitMark waits until the archive contains a mark that is later than the call, and returns the time of that mark.
 func awaitMark(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
 	t.Helper()
 	now := time.Now()
@@ -66,7 +70,7 @@ func awaitMark(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
 	return second
 }
 
-// TestRestoreToAnyMoment restores the states between writes, before and after a change of leader.
+// This test restores the states between writes, by time and by revision, before and after a leader change.
 func TestRestoreToAnyMoment(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -85,6 +89,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	cluster.PutLeased(at, "old lease", 1)
 	awaitArchived(t, cluster)
 
+	// Record the expected state for each restore point.
 	states := map[catalog.Point]string{}
 	nodetest.Put(t, client, "k", "1")
 	cluster.PutLeased(at, "new lease", 2)
@@ -101,7 +106,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	nodetest.Put(t, client, "k", "2")
 	states[catalog.Point{Revision: 7}] = cluster.LeaderState()
 
-	// With this leader's mark: another member may have read its own after the next write.
+	// Wait for this leader's mark, because the next leader might record its own mark only after the next write.
 	awaitArchived(t, cluster)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
@@ -116,6 +121,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 		r.CheckRestore(restore.Request{Point: point}, want)
 	}
 
+	// Only the leader reports an archive status, and it also exports that status as metrics.
 	leader := cluster.Leader()
 	s := cluster.Status(leader).Archive
 	if s == nil || s.RPOSeconds <= 0 || s.RPOSeconds > time.Since(s.Until).Seconds() ||
@@ -133,8 +139,8 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	}
 }
 
-// TestArchiveOfUsers: users change without a revision. The newest state has the newest ones, from the archive or from a
-// backup.
+// Changes to users and roles do not increase the revision. Restoring the newest state must still include the latest
+// changes, whether they are in the archive or in a backup.
 func TestArchiveOfUsers(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
@@ -157,7 +163,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
-// archivedMember starts a member whose archive continues a backup.
+// startArchivedMember starts a single-member cluster, and waits until it has taken a backup and archived revision 2.
 func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repository) {
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartCluster(t, archiveTo(r), "a")
@@ -187,7 +193,7 @@ func TestDamagedDelta(t *testing.T) {
 	t.Errorf("revision 2 has no delta: %v", r.Files("archive"))
 }
 
-// TestDamagedNewestBackup: the restore replays the archive on the older backup, and says so.
+// If the newest backup is damaged, the restore replays the archive on top of an older backup, and warns about it.
 func TestDamagedNewestBackup(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := archivedMember(t)
@@ -210,6 +216,7 @@ func TestDamagedNewestBackup(t *testing.T) {
 		}
 	})
 
+	// The backup is intact again. Restoring it by name leaves out the archive, and the result reports that.
 	done, err := restore.Run(t.Context(), r.Repository, restore.Request{
 		Target: nodetest.RestoreTarget(cluster.NewConfig("b")),
 		Point:  catalog.Point{Backup: "newest"},
@@ -224,8 +231,7 @@ func TestDamagedNewestBackup(t *testing.T) {
 	}
 }
 
-// TestArchiveTakesBackups: after a gap, and after a change of the recipients, the leader takes the backup that it
-// needs.
+// The leader takes a new backup by itself when the archive has a gap, and when the encryption recipients change.
 func TestArchiveTakesBackups(t *testing.T) {
 	t.Parallel()
 	cluster, _, r := archivedMember(t)
@@ -252,7 +258,8 @@ func TestArchiveTakesBackups(t *testing.T) {
 	}
 }
 
-// TestCompactionAtTheCurrentRevision: it leaves no gap, and the history is purged once it is archived.
+// A compaction at the current revision leaves no gap in the archive, because the compacted history is purged only after
+// it has been archived.
 func TestCompactionAtTheCurrentRevision(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := archivedMember(t)
@@ -273,8 +280,8 @@ func TestCompactionAtTheCurrentRevision(t *testing.T) {
 	})
 }
 
-// TestArchiveOfARolledBackVolume: the member begins a new branch with a new backup, and no restore mixes the two
-// histories.
+// After its volume is rolled back, a member starts a new branch (a separate history) with a new backup. No restore
+// mixes the two histories.
 func TestArchiveOfARolledBackVolume(t *testing.T) {
 	t.Parallel()
 	cluster, _, r := archivedMember(t)
@@ -306,8 +313,8 @@ func TestArchiveOfARolledBackVolume(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 4}}, "several histories")
 }
 
-// TestForgedBackupObjects: a copy of the member stands for someone who may write to the location, but lacks the signing
-// key.
+// The member, restarted without its signing key, plays an attacker who can write to the backup location but cannot sign
+// objects.
 func TestForgedBackupObjects(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
@@ -342,8 +349,8 @@ func TestForgedBackupObjects(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "no backup that the given public keys verify")
 }
 
-// TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing
-// afterwards.
+// The backup location first becomes unwritable, then is empty, and finally gets its old contents back. No write may be
+// missing afterwards.
 func TestArchiveLocationVanishes(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := archivedMember(t)
@@ -366,7 +373,8 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
-// TestBackupsNameAbandonedClusters: both the leader's own backup and a client's backup replace such a cluster.
+// A backup records the clusters that its own cluster has replaced (AbandonedClusters), so that a restore ignores them.
+// This holds both for the leader's own backups and for backups that a client takes.
 func TestBackupsNameAbandonedClusters(t *testing.T) {
 	t.Parallel()
 	archived, manual := nodetest.NewRepository(t), nodetest.NewRepository(t)
@@ -417,7 +425,7 @@ func TestSurvivorReportsNewerArchive(t *testing.T) {
 	})
 }
 
-// TestArchiveAtStop stops all members long before the next upload is due.
+// A graceful shutdown archives the last writes, even if the next upload is not due for an hour.
 func TestArchiveAtStop(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
@@ -436,8 +444,8 @@ func TestArchiveAtStop(t *testing.T) {
 	}
 }
 
-// TestArchiveAtStopUnderLoad stops all members while clients write to each, as a restore in place does. Their signals
-// arrive at the same time, or a little apart.
+// This test stops all members while clients write to each of them, as an in-place restore does. The members get their
+// stop signals at the same time or slightly apart. Every acknowledged write must be in the archive.
 func TestArchiveAtStopUnderLoad(t *testing.T) {
 	t.Parallel()
 	for _, c := range []stopCase{

@@ -22,7 +22,8 @@ import (
 // auditedValue is the value of all keys in these tests.
 const auditedValue = "confidential-value"
 
-// auditedCluster has an etcd client that is logged in as root at the member a, and the members' lines about writes.
+// auditedCluster is a cluster that collects the audit log lines of KV and Lease requests. Its etcd client is logged in
+// as root at member a.
 type auditedCluster struct {
 	*nodetest.AuthCluster
 	t      *testing.T
@@ -67,7 +68,7 @@ func (c *auditedCluster) commit(ops ...clientv3.Op) int64 {
 	return r.Header.Revision
 }
 
-// fill writes n keys below a prefix.
+// fill writes n keys with the prefix.
 func (c *auditedCluster) fill(prefix string, n int, options ...clientv3.OpOption) {
 	c.t.Helper()
 	var puts []clientv3.Op
@@ -87,7 +88,7 @@ func (c *auditedCluster) deletePrefix(prefix string) int64 {
 	return r.Header.Revision
 }
 
-// takeLines returns the lines since its last call.
+// takeLines returns the audit lines that were logged since the previous call.
 func (c *auditedCluster) takeLines() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +97,8 @@ func (c *auditedCluster) takeLines() []string {
 	return lines
 }
 
-// requireLine waits for exactly one new line. It must name the caller, have the target and the ending, and no value.
+// requireLine waits for exactly one new audit line. The line must identify the caller, end with target and ending, and
+// not contain the value of any key.
 func (c *auditedCluster) requireLine(target, ending string) {
 	c.t.Helper()
 	var lines []string
@@ -122,6 +124,7 @@ func (c *auditedCluster) requireNoLine() {
 	}
 }
 
+// deletedAt returns the ending of the audit line for a request that deleted that many keys at the revision.
 func deletedAt(keys int, revision int64) string {
 	return fmt.Sprintf(`"deleted"=%d "revision"=%d`, keys, revision)
 }
@@ -145,7 +148,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	revision := c.deletePrefix("a/")
 	c.requireLine(`delete "a/" to "a0"`, deletedAt(3, revision))
 
-	// Single deletes add up. Only the branch that was executed is listed.
+	// Single-key deletes in a transaction add up. The line lists only the operations that were executed.
 	c.fill("b/", 2)
 	never := []clientv3.Cmp{clientv3.Compare(clientv3.Version("none"), "=", 1)}
 	skipped := []clientv3.Op{clientv3.OpDelete("skipped")}
@@ -153,7 +156,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	revision = c.commit(clientv3.OpPut("put", auditedValue), clientv3.OpDelete("b/0"), nested)
 	c.requireLine(`delete "b/0", delete "b/1"`, deletedAt(2, revision))
 
-	// The line is bounded, and begins with the largest deletion.
+	// The length of the line is limited, and the largest deletion comes first.
 	long := "\n" + strings.Repeat("x", 1000)
 	c.fill(long, 4)
 	var ops []clientv3.Op
@@ -164,6 +167,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	target := fmt.Sprintf(`delete %q to "\v", delete "0", delete "1", delete "2", delete "3", and 3 more`, long[:200])
 	c.requireLine(target, deletedAt(4, revision))
 
+	// Revoking a lease counts as a deletion of its keys.
 	lease, err := c.client.Grant(ctx, 600)
 	nodetest.NoError(t, err)
 	c.fill("l/", 5, clientv3.WithLease(lease.ID))
@@ -171,6 +175,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	nodetest.NoError(t, err)
 	c.requireLine(fmt.Sprintf("revoke lease %016x", lease.ID), deletedAt(5, revoked.Header.Revision))
 
+	// Requests through the JSON gateway are logged too.
 	c.fill("j", 2)
 	login, err := c.client.Authenticate(ctx, "root", nodetest.Password)
 	nodetest.NoError(t, err)
@@ -179,7 +184,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	c.requireLine(`delete "j" to "k"`, deletedAt(2, revoked.Header.Revision+2))
 }
 
-// TestAuditOfAbandonedDeletion: the client gives up while the cluster has no quorum. The entry can be committed later.
+// The client gives up while the cluster has no quorum. The entry may still be committed later, so it must be logged.
 func TestAuditOfAbandonedDeletion(t *testing.T) {
 	t.Parallel()
 	c := startAuditedCluster(t, false, "a", "b")
@@ -194,6 +199,7 @@ func TestAuditOfAbandonedDeletion(t *testing.T) {
 	c.requireLine(`delete "a/" to "a0"`, `"outcome"="unknown"`)
 }
 
+// A flood of small deletions hits the rate limit of the audit log, but larger deletions are still logged.
 func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 	t.Parallel()
 	c := startAuditedCluster(t, false, "a")

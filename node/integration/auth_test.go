@@ -27,8 +27,8 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 )
 
-// TestAuthIsOff: the Auth service responds like an etcd with disabled authentication. Clients with a configured
-// user depend on it, because they authenticate first.
+// While authentication is disabled, the Auth service responds as etcd does. Clients with a configured user depend on
+// that, because they always authenticate first.
 func TestAuthIsOff(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -70,7 +70,8 @@ func TestAuthIsOff(t *testing.T) {
 	}
 }
 
-// firstResponse calls any method, also a streaming one, with one request.
+// firstResponse sends one request to a unary or streaming method, and waits for the first response. It returns the
+// method name as the result, so that nodetest.Expect prints it on failure.
 func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string, request any) (string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -78,7 +79,7 @@ func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string, re
 	if err != nil {
 		return method, err
 	}
-	_ = s.SendMsg(request) // RecvMsg returns the reason of a failure
+	_ = s.SendMsg(request) // if this fails, RecvMsg returns the cause
 	return method, s.RecvMsg(&emptypb.Empty{})
 }
 
@@ -89,7 +90,8 @@ func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 	}
 }
 
-// TestWhoMayCallWhat calls every method of etcd's API without a user, with an invalid token and without the role root.
+// This test calls every method of etcd's API without a user, with an invalid token, and as a user without the root
+// role.
 func TestWhoMayCallWhat(t *testing.T) { inVirtualTime(t, testWhoMayCallWhat) }
 
 func testWhoMayCallWhat(t *testing.T) {
@@ -98,7 +100,7 @@ func testWhoMayCallWhat(t *testing.T) {
 	ok := nodetest.Expect(t, nil)
 	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
 
-	// Only members may name a caller.
+	// Members use this header to pass on the caller of a forwarded request. It must be ignored when a client sends it.
 	anonymous := metadata.AppendToOutgoingContext(nodetest.Context(t), "raftsman-caller-bin",
 		strings.Repeat("\x00", 8)+"root")
 	invalid := metadata.AppendToOutgoingContext(anonymous, "token", "x")
@@ -123,6 +125,7 @@ func testWhoMayCallWhat(t *testing.T) {
 		}
 	}
 
+	// For these methods, the result depends on the request.
 	ok(cluster.Auth.AuthStatus(anonymous, &pb.AuthStatusRequest{}))
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(cluster.Auth.AuthStatus(invalid, &pb.AuthStatusRequest{}))
 	ok(cluster.Auth.Authenticate(invalid, &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password}))
@@ -191,8 +194,8 @@ func testLeasesExpireWithAuthEnabled(t *testing.T) {
 	})
 }
 
-// TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation
-// cancels the watchers of all members.
+// A new token is valid on every member at once, forwarded requests keep their caller, and revoking a role cancels the
+// user's watchers on all members.
 func TestAuthOnEveryMember(t *testing.T) { inVirtualTime(t, testAuthOnEveryMember) }
 
 func testAuthOnEveryMember(t *testing.T) {
@@ -222,6 +225,7 @@ func testAuthOnEveryMember(t *testing.T) {
 			ok(leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: id}))
 		}
 
+		// The user may use the lease until root attaches a key to it that the user cannot access.
 		useLease(ok)
 		ok(kv.Put(cluster.Root, &pb.PutRequest{Key: []byte("foreign"), Lease: id}))
 		useLease(denied)
@@ -240,8 +244,8 @@ func testAuthOnEveryMember(t *testing.T) {
 	}
 }
 
-// TestWatchesAfterAccessChanges: a watch of etcd's Go client continues while its user may read the keys, and reports
-// a password that is no longer valid.
+// A watch of etcd's Go client continues as long as its user may read the keys. It ends with an error when the client's
+// password is no longer valid.
 func TestWatchesAfterAccessChanges(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -268,7 +272,7 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 		}
 	}
 
-	// From here on the idle watchers could not resume on a new stream.
+	// After this compaction, the idle watchers could not resume on a new stream, so the old stream must stay open.
 	ok(root.Put(ctx, "other", ""))
 	last, err := root.Put(ctx, "other", "")
 	nodetest.NoError(t, err)
@@ -289,8 +293,8 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	putAndReceive("a", rpctypes.ErrAuthFailed)
 }
 
-// TestWatchesWhenAuthIsEnabled: a watch of etcd's Go client continues if its password permits it, and otherwise
-// ends with the reason.
+// When authentication is enabled, a running watch of etcd's Go client continues if the client's user may read the keys.
+// Otherwise it ends with an error that gives the reason.
 func TestWatchesWhenAuthIsEnabled(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -341,6 +345,8 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 		return nil
 	})
 
+	// The follower learns of the revoked role from a snapshot at its first restart, and from its own disk at the
+	// second.
 	for _, snapshots := range []uint64{1, 0} {
 		cluster.Restart(stopped)
 		cluster.AwaitEqual()
@@ -404,7 +410,8 @@ func TestChangePasswordByHash(t *testing.T) {
 	ok(cluster.Auth.Authenticate(nodetest.Context(t), &pb.AuthenticateRequest{Name: "u", Password: "new"}))
 }
 
-// TestGuessesDelayNoOtherLogin: all clients have one address. A login ends before most of the earlier guesses.
+// All clients connect from one IP address. A correct login must complete before most of the password guesses that were
+// queued earlier.
 func TestGuessesDelayNoOtherLogin(t *testing.T) {
 	t.Parallel()
 	const guesses = 200
@@ -453,7 +460,7 @@ func TestGuessesDelayNoOtherLogin(t *testing.T) {
 	}
 }
 
-// TestStreamsExtendSimpleToken: the steps of a stream keep its token valid for other calls, but do not revive it.
+// Activity on a stream keeps its simple token valid for other calls, but does not revive a token that has expired.
 func TestStreamsExtendSimpleToken(t *testing.T) { inVirtualTime(t, testStreamsExtendSimpleToken) }
 
 func testStreamsExtendSimpleToken(t *testing.T) {

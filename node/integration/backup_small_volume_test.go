@@ -27,7 +27,7 @@ import (
 
 const smallVolumeMiB = 64
 
-// smallMember is the only member of a cluster, on a small volume and with an archive.
+// smallMember is a single-member cluster that stores its data on a small volume and writes a backup archive.
 type smallMember struct {
 	t          *testing.T
 	cluster    *nodetest.Cluster
@@ -64,7 +64,7 @@ func (m *smallMember) awaitArchived() {
 	})
 }
 
-// write commits operations, and compacts by hand. It repeats them while the member frees space.
+// write commits ops in one transaction, and compacts the history. It retries while the member is freeing disk space.
 func (m *smallMember) write(ops ...*pb.RequestOp) {
 	m.t.Helper()
 	var revision int64
@@ -80,15 +80,15 @@ func (m *smallMember) write(ops ...*pb.RequestOp) {
 	}
 }
 
-// putRandom returns the put of a value that cannot be compressed. The order of the keys is not the order of their
-// numbers.
+// putRandom returns a put of an incompressible value. The key number is hashed, so that consecutive numbers are
+// scattered over the key space.
 func (m *smallMember) putRandom(key, valueBytes int) *pb.RequestOp {
 	value := make([]byte, valueBytes)
 	_, _ = m.random.Read(value) // it never fails
 	return nodetest.OpPut(fmt.Sprintf("k%08x", uint32(key)*2654435761), string(value))
 }
 
-// fill puts new keys until the store takes a part of the volume, and returns their number.
+// fill puts new keys until the store uses the given percentage of the volume, and returns the number of keys.
 func (m *smallMember) fill(percent int64, put func(key int) *pb.RequestOp, perWrite int) (keys int) {
 	for m.cluster.Member("a").Disk.Store.UsedBytes() < smallVolumeMiB<<20*percent/100 {
 		m.write(nodetest.Ops(perWrite, func(i int) *pb.RequestOp { return put(keys + i) })...)
@@ -107,7 +107,8 @@ func keysSumOf(t *testing.T, member *nodetest.Member) etcdfile.KeysSum {
 	return export.KeysSum()
 }
 
-// TestRestoreOntoAnEqualVolume: what a member has held fits on another volume of its size, where it accepts writes.
+// Any data that a member could store must fit on another volume of the same size when it is restored, and the restored
+// member must accept writes.
 func TestRestoreOntoAnEqualVolume(t *testing.T) {
 	t.Parallel()
 	for name, load := range map[string]func(*smallMember){
@@ -168,7 +169,7 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 	}
 }
 
-// TestRecoveryOnAFullVolume: a recovery needs no room for the keys of the leases that it makes non-renewable.
+// A recovery from a survivor makes all leases non-renewable. That must not need disk space for each attached key.
 func TestRecoveryOnAFullVolume(t *testing.T) {
 	t.Parallel()
 	m := startSmallMember(t, time.Second)
@@ -181,7 +182,7 @@ func TestRecoveryOnAFullVolume(t *testing.T) {
 	want := m.cluster.LeaderState()
 
 	m.cluster.RestartWith("a", func(cfg *node.Config) {
-		// The survivor has less free space than the sixteenth that an import keeps in reserve.
+		// Leave less free space than the sixteenth of the volume that an import keeps free.
 		free, size, err := vfs.OS().Free(cfg.DataDir)
 		nodetest.NoError(t, err)
 		ballast := filepath.Join(cfg.DataDir, "..", "ballast")
@@ -200,7 +201,8 @@ func TestRecoveryOnAFullVolume(t *testing.T) {
 	m.write(m.putRandom(0, 400))
 }
 
-// TestArchiveDoesNotWaitForItsInterval: the writes of one interval would be more than a small volume can retain.
+// The member uploads before the archive interval has passed, because a small volume could not retain all the writes of
+// one interval.
 func TestArchiveDoesNotWaitForItsInterval(t *testing.T) {
 	t.Parallel()
 	m := startSmallMember(t, time.Hour)

@@ -88,7 +88,7 @@ func TestBackupAndRestore(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "several histories")
 }
 
-// TestRestoreAfterOneOfAnOldBackup: the writes that the first restore has left out are still reported.
+// Restoring an old backup skips the writes in newer backups. A later restore must still report those writes as unused.
 func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
@@ -143,6 +143,7 @@ func TestDamagedBackup(t *testing.T) {
 	nodetest.Put(t, client, "k", "v")
 	m := r.MustCreate(cluster.BackupRequest("second"))
 
+	// The snapshot of the newest backup is damaged.
 	nodetest.WhileDamaged(t, r.Location(m), func(missing bool) {
 		want := "the object is damaged"
 		if missing {
@@ -157,6 +158,7 @@ func TestDamagedBackup(t *testing.T) {
 		}
 	})
 
+	// The manifest of the newest backup is damaged.
 	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
 		r.CheckRestoreFails(restore.Request{Point: catalog.Point{Backup: "second"}}, "has no backup second")
 		if !missing {
@@ -168,6 +170,7 @@ func TestDamagedBackup(t *testing.T) {
 		}
 	})
 
+	// The checksum in the manifest does not match the keys.
 	m.KeysSum = "1:0000000000000000"
 	err := restore.VerifyBackup(t.Context(), r.Repository, m, t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "do not use this backup") {
@@ -185,7 +188,8 @@ func (s interceptedStore) Put(ctx context.Context, name string, content io.Reade
 	return s.Store.Put(ctx, name, s.intercept(content), maxBytes)
 }
 
-// TestRepeatedBackup: failed attempts leave nothing, and a name belongs to one request.
+// A failed attempt leaves no objects behind. A backup name belongs to one request ID: repeating that request returns
+// the same backup, and other requests are rejected.
 func TestRepeatedBackup(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -228,7 +232,7 @@ func TestRepeatedBackup(t *testing.T) {
 	}
 }
 
-// swappedSource identifies one cluster, and sends the snapshot of another.
+// swappedSource reports the ID of one cluster, but sends the snapshot of another cluster.
 type swappedSource struct {
 	backup.Source
 	other backup.Source
@@ -241,7 +245,7 @@ func (s swappedSource) Open(ctx context.Context, earlier []int64) (*backup.Snaps
 	return s.other.Open(ctx, earlier)
 }
 
-// TestSnapshotOfAnotherCluster: the endpoint leads to another cluster by the time of the snapshot.
+// The endpoint leads to a different cluster by the time the snapshot is requested.
 func TestSnapshotOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
@@ -256,8 +260,8 @@ func TestSnapshotOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestBackupAfterARollback: without an archive, too, the backup of the abandoned history is not the newest one, whether
-// the cluster has reached its revision again or not.
+// After a volume rollback, the next backup starts a new branch, even without an archive. A restore prefers that backup
+// to the backup of the abandoned history, whether or not the cluster has reached the old revision again.
 func TestBackupAfterARollback(t *testing.T) {
 	t.Parallel()
 	for _, writes := range []int{1, 3, 5} {
@@ -281,7 +285,7 @@ func TestBackupAfterARollback(t *testing.T) {
 	}
 }
 
-// TestNewSigningKeyAfterARollback: the first backup with another key continues the newest branch, not the first one.
+// The first backup with a new signing key continues the newest branch, not the abandoned first branch.
 func TestNewSigningKeyAfterARollback(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -311,7 +315,7 @@ func TestNewSigningKeyAfterARollback(t *testing.T) {
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
-// TestReplacedSnapshot: whatever is put in the place of a snapshot is damage, and not a wrong key or a full disk.
+// If a snapshot is replaced by any other object, the restore reports damage, rather than a wrong key or a full disk.
 func TestReplacedSnapshot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -348,7 +352,7 @@ func backUpStopped(t *testing.T, r nodetest.Repository, name, dataDir string) {
 	})
 }
 
-// TestBackupOfAnAbandonedVolume: it does not become the newest state because of its higher revision.
+// A backup of a volume from before a rollback must not count as the newest state just because its revision is higher.
 func TestBackupOfAnAbandonedVolume(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -371,7 +375,8 @@ func TestBackupOfAnAbandonedVolume(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "several histories")
 }
 
-// TestBackupOfAStoppedMember: it needs no quorum. A member that has missed writes does not pass for a rollback.
+// A stopped member can be backed up without a quorum. If the member has missed writes, its backup must not be mistaken
+// for a rollback.
 func TestBackupOfAStoppedMember(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -392,8 +397,7 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 	r.CheckRestore(restore.Request{Point: catalog.Point{Backup: follower}}, onAll)
 }
 
-// TestRecoveredClusterContinuesTheLineage: a cluster that was made from a survivor replaces the old one at the
-// location.
+// A cluster that was recovered from a surviving member succeeds the old cluster in the backup location.
 func TestRecoveredClusterContinuesTheLineage(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -412,7 +416,7 @@ func TestRecoveredClusterContinuesTheLineage(t *testing.T) {
 	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: old.ClusterID}}, cluster.LeaderState())
 }
 
-// laterSource is a cluster with the version 9.1.
+// laterSource pretends to be a cluster with version 9.1.
 type laterSource struct{ backup.Source }
 
 func (s laterSource) Open(ctx context.Context, earlier []int64) (*backup.Snapshot, error) {
@@ -423,7 +427,7 @@ func (s laterSource) Open(ctx context.Context, earlier []int64) (*backup.Snapsho
 	return snapshot, err
 }
 
-// TestBackupOfALaterRelease: this program does not know the layout that the manifest would name.
+// This binary does not know the snapshot layout of a later release, so it cannot describe that layout in a manifest.
 func TestBackupOfALaterRelease(t *testing.T) {
 	t.Parallel()
 	repository := nodetest.NewRepository(t)

@@ -10,9 +10,10 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// parallelTests returns how many tests run at the same time, unless -parallel says otherwise. Go's default of one for
-// each core would leave the cores idle, because most tests wait for elections, timeouts and fsync. Under the race
-// detector they mostly compute, and more of them would starve members until those report themselves unhealthy.
+// parallelTests returns how many tests run at the same time, unless -parallel overrides it. Go's default of one test
+// per core would leave the cores idle, because most tests wait for elections, timeouts and fsync. Under the race
+// detector the tests are CPU-bound, and running more of them would starve the members until they report themselves
+// unhealthy.
 func parallelTests() int {
 	if nodetest.RaceDetector {
 		return runtime.GOMAXPROCS(0)
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 	nodetest.Main(m)
 }
 
-// inVirtualTime runs a test in parallel with others, and in virtual time.
+// inVirtualTime runs test in parallel with other tests, on a fake clock that advances when all goroutines are blocked.
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
 	nodetest.InVirtualTime(t, test)
