@@ -43,7 +43,7 @@ func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
 	nodetest.NoError(c.t, err)
 
 	if added.Member.IsLearner != asLearner {
-		c.t.Errorf("the new member is %v", added.Member)
+		c.t.Errorf("IsLearner of the new member = %t, want %t", added.Member.IsLearner, asLearner)
 	}
 	return raft.MemberID(added.Member.ID)
 }
@@ -53,7 +53,7 @@ func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
 func (c growingCluster) takeID(cfg node.Config) {
 	c.t.Helper()
 	if err := nodetest.AwaitFailure(c.t, c.Start(cfg)); !errors.Is(err, membership.ErrNewID) {
-		c.t.Fatalf("%s stops with %v", cfg.Name, err)
+		c.t.Fatalf("%s stopped with error %v, want ErrNewID", cfg.Name, err)
 	}
 	c.Stop(cfg.Name)
 }
@@ -66,13 +66,13 @@ func (c growingCluster) awaitListedVoter(id raft.MemberID) {
 	nodetest.Eventually(c.t, "a started voter", func() error {
 		list, err := client.MemberList(nodetest.Context(c.t), &pb.MemberListRequest{})
 		if err == nil && !slices.ContainsFunc(list.Members, isStarted) {
-			return fmt.Errorf("the members are %v", list.Members)
+			return fmt.Errorf("members = %v, want %v as a started voter", list.Members, id)
 		}
 		return err
 	})
 
 	if got := c.Member(c.Leader()).Runner.Status().Suffrage(id); got != raft.SuffrageVoter {
-		c.t.Errorf("the member is listed as a voter, but it is %v", got)
+		c.t.Errorf("suffrage of the listed voter = %v, want %v", got, raft.SuffrageVoter)
 	}
 }
 
@@ -83,7 +83,7 @@ func (c growingCluster) awaitObstacle(id raft.MemberID, want string) {
 	nodetest.Eventually(c.t, "the cause "+want, func() error {
 		status := c.Status(c.Leader())
 		if p, _ := status.ProgressOf(id.String()); !strings.Contains(p.Obstacle, want) {
-			return fmt.Errorf("the cause is %q", p.Obstacle)
+			return fmt.Errorf("Obstacle = %q, want it to contain %q", p.Obstacle, want)
 		}
 		return nil
 	})
@@ -132,9 +132,9 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 
 	// A learner responds only after the time in which a voter would have been promoted.
 	status, err := pb.NewMaintenanceClient(c.Dial("b")).Status(nodetest.Context(t), &pb.StatusRequest{})
-	if err != nil || !status.IsLearner || status.Header.MemberId != uint64(id) {
-		t.Fatalf("the status of member %d is %v, %v", uint64(id), status, err)
-	}
+	nodetest.NoError(t, err)
+	checkEqual(t, "IsLearner", status.IsLearner, true)
+	checkEqual(t, "MemberId", status.Header.MemberId, uint64(id))
 
 	_, err = c.client().MemberPromote(t.Context(), promotion)
 	nodetest.NoError(t, err)
@@ -155,7 +155,7 @@ func testSlowFirstSnapshotIsNoObstacle(t *testing.T) {
 			nodetest.Put(t, client, rand.Text(), rand.Text())
 		}
 		if first := c.Status("a").First; first <= 1 {
-			return fmt.Errorf("the log begins at %d", first)
+			return fmt.Errorf("first log index = %d, want more than 1", first)
 		}
 		return nil
 	})
@@ -216,7 +216,7 @@ func testSilentAddressDelaysNoOtherMember(t *testing.T) {
 		began := time.Now()
 		c.awaitListedVoter(c.add(m.PeerAddress(), false))
 		if took := time.Since(began); took > m.Config.ElectionTimeout {
-			t.Errorf("the promotion of %s took %v", name, took)
+			t.Errorf("the promotion of %s took %v, want at most %v", name, took, m.Config.ElectionTimeout)
 		}
 	}
 }
@@ -240,9 +240,10 @@ func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 
 	id := c.add(cfg.ListenPeer, false)
 	c.awaitListedVoter(id)
-	if all := c.Member("a").Membership.Members(); id == lost || len(all.Members) != 2 {
-		t.Errorf("after the loss of %v the members are %v", lost, all)
+	if id == lost {
+		t.Errorf("the new member has the lost member's ID %v, want a new ID", id)
 	}
+	checkEqual(t, "number of members", len(c.Member("a").Membership.Members().Members), 2)
 }
 
 // Tools may add a member again while the process of the removed member is still listening at the same address.
@@ -256,13 +257,13 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 
 	id := c.add(c.Config("b").ListenPeer, true)
 	if id == removed {
-		t.Fatalf("the ID %v is used again", id)
+		t.Fatalf("MemberAdd returned the removed ID %v, want a new ID", id)
 	}
 	c.awaitObstacle(id, "a member with other data")
 
 	nodetest.Eventually(t, "the report of the removal", func() error {
 		if state := c.Status("b").State; state != admin.StateRemoved {
-			return fmt.Errorf("the state is %s", state)
+			return fmt.Errorf("State = %s, want %s", state, admin.StateRemoved)
 		}
 		return nil
 	})
@@ -271,7 +272,7 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	// The removed member must not start on its old directory. If a supervisor's restart turned it into an empty member,
 	// it would already be a voter when the administrator deletes the directory.
 	if _, err := c.TryStart(c.Config("b")); !strings.Contains(fmt.Sprint(err), "permanently removed") {
-		t.Fatalf("the start on the old directory: %v", err)
+		t.Fatalf("start on the old directory: error = %v, want \"permanently removed\"", err)
 	}
 
 	nodetest.NoError(t, os.RemoveAll(c.Config("b").DataDir))
@@ -288,16 +289,16 @@ func TestAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 
 func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 	g := newListedGroup(t)
-	printed := g.configs["b"]
+	joining := g.configs["b"]
 	g.setList("a", config.Alone("a"))
 	g.setList("b", config.Alone("b"))
 	g.start("ab")
 	g.AwaitReady("a", "b")
 	g.Stop("b")
 
-	growingCluster{g.Cluster, t}.add(printed.ListenPeer, false)
-	if _, err := g.TryStart(printed); !strings.Contains(fmt.Sprint(err), "empty data directory") {
-		t.Fatalf("the start with the list from member add: %v", err)
+	growingCluster{g.Cluster, t}.add(joining.ListenPeer, false)
+	if _, err := g.TryStart(joining); !strings.Contains(fmt.Sprint(err), "empty data directory") {
+		t.Fatalf("start with the list that member add prints: error = %v, want \"empty data directory\"", err)
 	}
 
 	// If the peer URL was a mistake, the cluster at that address must keep working.

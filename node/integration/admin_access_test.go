@@ -51,9 +51,7 @@ func TestSetAccess(t *testing.T) {
 	nodetest.NoError(t, cluster.SetAccess("a", true, shop, all))
 	last := cluster.Status("a").Last
 	nodetest.NoError(t, cluster.SetAccess("a", true, all, shop))
-	if cluster.Status("a").Last != last {
-		t.Error("a repeated request was written to the log")
-	}
+	checkEqual(t, "last log index after a repeated request", cluster.Status("a").Last, last)
 
 	// Invalid user lists are rejected.
 	for _, users := range [][]admin.User{
@@ -78,7 +76,7 @@ func TestSetAccess(t *testing.T) {
 		t.Helper()
 		ok(response, err)
 		if cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
-			t.Error("the digest does not show the client's change")
+			t.Error("UsersDigest is unchanged after a client changed the user, want a different digest")
 		}
 		nodetest.NoError(t, cluster.SetAccess("a", false, shop))
 	}
@@ -155,7 +153,7 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 		ok(response, err)
 		key := cluster.Member("a").Disk.Store.Auth().TokenKey()
 		if seen[key] {
-			t.Errorf("the token key %q is not new", key)
+			t.Errorf("token key = %q, want a new, non-empty key", key)
 		}
 		seen[key] = true
 		nodetest.NoError(t, cluster.SetAccess("a", false))
@@ -196,7 +194,8 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 					_, putErr := kv.Put(ctx, &pb.PutRequest{Key: key})
 					r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
 					if putErr != nil || err != nil || r.Kvs[0].Version != version {
-						t.Errorf("write %d of %s at %s: %v, then %v, %v", version, user, name, putErr, r, err)
+						t.Errorf("%s at %s: Put error = %v, Range = %v, %v; want no errors and version %d",
+							user, name, putErr, r, err, version)
 						return
 					}
 				}

@@ -33,7 +33,7 @@ func TestActivity(t *testing.T) {
 		leader := cluster.Leader()
 		nodetest.Put(t, cluster.KV(leader), "secret-key", "secret-value")
 		if trace := activityOf(t, cluster, leader).Trace; trace == nil || trace.Applied == 0 {
-			return fmt.Errorf("trace %+v", trace)
+			return fmt.Errorf("Trace = %+v, want the trace of an applied write", trace)
 		}
 		return nil
 	})
@@ -46,12 +46,12 @@ func TestActivity(t *testing.T) {
 				return nil
 			}
 		}
-		return fmt.Errorf("samples %+v", activity.Samples)
+		return fmt.Errorf("Samples = %+v, want a sample that counts a write", activity.Samples)
 	})
 
 	old := cluster.Leader()
 	if page := cluster.MetricsPage(old, "/v1/activity"); strings.Contains(page.Text, "secret") {
-		t.Errorf("the activity has a key or a value: %s", page.Text)
+		t.Errorf("/v1/activity = %s, want neither the key nor the value in it", page.Text)
 	}
 
 	cluster.Crash(old)
@@ -61,7 +61,7 @@ func TestActivity(t *testing.T) {
 			return e.Kind == admin.EventTimeout && e.Peer == old && e.Stopped
 		})
 		if timeout < 0 {
-			return fmt.Errorf("no timeout in %+v", events)
+			return fmt.Errorf("Events = %+v, want a timeout of the stopped leader %s", events, old)
 		}
 
 		for _, kind := range []admin.EventKind{admin.EventCampaign, admin.EventVote, admin.EventElected} {
@@ -94,7 +94,7 @@ func TestMetricsPortIsReadOnly(t *testing.T) {
 	}
 	for _, test := range tests {
 		if page := nodetest.Fetch(t, http.DefaultClient, test.url, test.body); page.Code != test.code {
-			t.Errorf("%s: %d %s, want %d", test.url, page.Code, page.Text, test.code)
+			t.Errorf("%s: status = %d (%s), want %d", test.url, page.Code, page.Text, test.code)
 		}
 	}
 }
@@ -112,6 +112,6 @@ func TestReadOnlyWithholdsKeysOfAMigration(t *testing.T) {
 	nodetest.NoError(t, err)
 
 	if problem := activity.Status.Migration.Problem; problem == "" || strings.Contains(problem, "secret") {
-		t.Errorf("problem %q, want one without the key", problem)
+		t.Errorf("Migration.Problem = %q, want a message without the key", problem)
 	}
 }

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -36,8 +35,12 @@ func TestActivatedAlarms(t *testing.T) {
 			t.Helper()
 			request := &pb.AlarmRequest{Action: action, MemberID: 7, Alarm: c.alarm}
 			r, err := pb.NewMaintenanceClient(cluster.Dial(member)).Alarm(ctx, request)
-			if err != nil || len(r.Alarms) != want || (want > 0 && r.Alarms[0].MemberID != 7) {
-				t.Fatalf("%v: %v, %v; want %d alarms", request, r, err, want)
+			nodetest.NoError(t, err)
+			if len(r.Alarms) != want {
+				t.Fatalf("Alarm(%v) = %v, want %d alarms", request, r.Alarms, want)
+			}
+			if want > 0 {
+				checkEqual(t, "MemberID of the alarm", r.Alarms[0].MemberID, 7)
 			}
 		}
 
@@ -54,12 +57,10 @@ func TestActivatedAlarms(t *testing.T) {
 		ok(keys.Range(ctx, &pb.RangeRequest{Key: put.Key}))
 
 		health := nodetest.Fetch(t, http.DefaultClient, "http://"+cluster.Member("b").ClientAddress()+"/health", "")
-		if !strings.Contains(health.Text, "ALARM "+c.alarm.String()) {
-			t.Errorf("/health with %v: %+v", c.alarm, health)
-		}
+		checkContains(t, "/health", health.Text, "ALARM "+c.alarm.String())
 
 		if got := cluster.Status("b").Alarms; len(got) != 1 || got[0] != c.alarm.String() {
-			t.Errorf("the status with %v has the alarms %v", c.alarm, got)
+			t.Errorf("Alarms in the status = %v, want only %v", got, c.alarm)
 		}
 
 		checkAlarm("c", pb.AlarmRequest_DEACTIVATE, 1)
@@ -86,7 +87,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 		for range 2 * ttl {
 			<-ticks
 			if got := keepAlive(nodetest.Context(t), t, cluster, "a", renewed); got != ttl {
-				t.Fatalf("the lease was renewed for %d s", got)
+				t.Fatalf("TTL after a renewal = %d s, want %d s", got, ttl)
 			}
 		}
 	}
@@ -131,7 +132,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	failToRenewForTwoTTLs()
 
 	if got := cluster.LeaderState(); got != frozen {
-		t.Errorf("the cluster was frozen with\n%s\nand now has\n%s", frozen, got)
+		t.Errorf("state of the frozen cluster:\n%s\nwant it unchanged:\n%s", got, frozen)
 	}
 	ok(cluster.KV("a").Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("renewed"), Revision: 2}))
 
@@ -168,13 +169,13 @@ func TestAlarmLimits(t *testing.T) {
 	}
 
 	if err := activate(0, 257); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an unknown type: %v", err)
+		t.Errorf("activating an unknown alarm type: error = %v, want InvalidArgument", err)
 	}
 
 	for member := range uint64(limit.Alarms) {
 		nodetest.NoError(t, activate(member, pb.AlarmType_NOSPACE))
 	}
 	if err := activate(limit.Alarms, pb.AlarmType_NOSPACE); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("beyond the limit: %v", err)
+		t.Errorf("activating more alarms than the limit: error = %v, want FailedPrecondition", err)
 	}
 }

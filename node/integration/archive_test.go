@@ -39,7 +39,7 @@ func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds fu
 	t.Helper()
 	nodetest.Eventually(t, what, func() error {
 		if s := cluster.Status(cluster.Leader()).Archive; s == nil || !holds(*s) {
-			return fmt.Errorf("the archive has the status %+v", s)
+			return fmt.Errorf("archive status = %+v, want %s", s, what)
 		}
 		return nil
 	})
@@ -124,17 +124,20 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	// Only the leader reports an archive status, and it also exports that status as metrics.
 	leader := cluster.Leader()
 	s := cluster.Status(leader).Archive
-	if s == nil || s.RPOSeconds <= 0 || s.RPOSeconds > time.Since(s.Until).Seconds() ||
-		cluster.Status(cluster.Follower()).Archive != nil {
-		t.Errorf("the leader reports %+v, and a follower %+v", s, cluster.Status(cluster.Follower()).Archive)
+	if s == nil {
+		t.Fatal("the leader reports no archive status, want one")
 	}
+	if age := time.Since(s.Until).Seconds(); s.RPOSeconds <= 0 || s.RPOSeconds > age {
+		t.Errorf("RPOSeconds = %v, want more than 0 and at most %v", s.RPOSeconds, age)
+	}
+	checkEqual(t, "archive status of a follower", cluster.Status(cluster.Follower()).Archive, nil)
 
 	metrics := cluster.MetricsPage(leader, "/metrics").Text
 	for _, want := range []string{
 		"\nraftsman_archive_rpo_seconds ", "\nraftsman_archive_revision 10\n", "\nraftsman_archive_healthy 1\n",
 	} {
 		if !strings.Contains(metrics, want) {
-			t.Errorf("the metrics lack %q", want)
+			t.Errorf("/metrics does not contain %q", want)
 		}
 	}
 }
@@ -158,7 +161,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(cluster.Auth.RoleDelete(cluster.Login("root"), &pb.AuthRoleDeleteRequest{Role: "r"}))
 	if r.MustCreate(cluster.RootBackupRequest("second")).Revision != m.Revision {
-		t.Fatal("the revision has changed")
+		t.Fatalf("the second backup has a new revision, want %d as in the first backup", m.Revision)
 	}
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
@@ -190,7 +193,7 @@ func TestDamagedDelta(t *testing.T) {
 		}
 	}
 
-	t.Errorf("revision 2 has no delta: %v", r.Files("archive"))
+	t.Errorf("archive files = %v, want a delta for revision 2", r.Files("archive"))
 }
 
 // If the newest backup is damaged, the restore replays the archive on top of an older backup, and warns about it.
@@ -205,15 +208,15 @@ func TestDamagedNewestBackup(t *testing.T) {
 
 	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
 		done := r.CheckRestore(restore.Request{}, want)
-		if !strings.Contains(done.Warnings[0], "backup newest cannot be used") || done.Time.Before(marked) ||
-			len(done.Unused) > 0 {
-			t.Errorf("restored %+v, want a warning about the newest backup, a time from %v on, and nothing unused",
-				done, marked)
+		checkContains(t, "first warning", done.Warnings[0], "backup newest cannot be used")
+		if done.Time.Before(marked) {
+			t.Errorf("restored time = %v, want %v or later", done.Time, marked)
+		}
+		if len(done.Unused) > 0 {
+			t.Errorf("Unused = %q, want none", done.Unused)
 		}
 		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
-		if err == nil || !strings.Contains(err.Error(), "revision 3 can still be restored") {
-			t.Errorf("verify: %v", err)
-		}
+		checkErrorContains(t, "Verify", err, "revision 3 can still be restored")
 	})
 
 	// The backup is intact again. Restoring it by name leaves out the archive, and the result reports that.
@@ -221,14 +224,17 @@ func TestDamagedNewestBackup(t *testing.T) {
 		Target: nodetest.RestoreTarget(cluster.NewConfig("b")),
 		Point:  catalog.Point{Backup: "newest"},
 	})
-	if err != nil || !done.Time.Equal(newest.Started) || len(done.Unused) != 1 ||
-		!strings.Contains(done.Unused[0], "up to revision 3") {
-		t.Errorf("with the name of a backup: %+v, %v", done, err)
+	nodetest.NoError(t, err)
+	if !done.Time.Equal(newest.Started) {
+		t.Errorf("restored time = %v, want the start of the backup, %v", done.Time, newest.Started)
 	}
+	if len(done.Unused) != 1 || !strings.Contains(done.Unused[0], "up to revision 3") {
+		t.Errorf("Unused = %q, want one note about the writes up to revision 3", done.Unused)
+	}
+
 	v, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
-	if err != nil || v.Restored.Revision != 3 {
-		t.Errorf("verify: %+v, %v", v, err)
-	}
+	nodetest.NoError(t, err)
+	checkEqual(t, "verified revision", v.Restored.Revision, 3)
 }
 
 // The leader takes a new backup by itself when the archive has a gap, and when the encryption recipients change.
@@ -274,7 +280,7 @@ func TestCompactionAtTheCurrentRevision(t *testing.T) {
 		view := cluster.Member("a").Disk.Store.View()
 		defer view.Close()
 		if revision, err := view.RetainedAfter(); err != nil || revision != 3 {
-			return errors.Join(err, fmt.Errorf("purged up to revision %d", revision))
+			return errors.Join(err, fmt.Errorf("purged up to revision %d, want 3", revision))
 		}
 		return nil
 	})
@@ -300,14 +306,16 @@ func TestArchiveOfARolledBackVolume(t *testing.T) {
 	current := write("new", 5)
 
 	status := cluster.Status("a").Archive
-	if status.Branch == first || !strings.Contains(status.Notice, "different history") || len(r.Files("backups")) != 2 {
-		t.Errorf("the status is %+v, with the backups %v", status, r.Files("backups"))
+	if status.Branch == first {
+		t.Errorf("Branch after the rollback = %v, want a new branch", status.Branch)
 	}
+	checkContains(t, "Notice", status.Notice, "different history")
+	checkEqual(t, "number of backups", len(r.Files("backups")), 2)
 
 	cluster.RestartWith("a", func(*node.Config) {})
 	awaitArchived(t, cluster)
 	if done := r.CheckRestore(restore.Request{}, current); done.Branch != status.Branch {
-		t.Errorf("restored %+v, want the branch %v", done, status.Branch)
+		t.Errorf("restored branch = %v, want %v", done.Branch, status.Branch)
 	}
 	r.CheckRestore(restore.Request{Point: catalog.Point{Branch: first}}, abandoned)
 	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 4}}, "several histories")
@@ -335,15 +343,14 @@ func TestForgedBackupObjects(t *testing.T) {
 	r.MustCreate(cluster.BackupRequest("forged"))
 
 	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
-	if done.SignaturesVerified || !strings.Contains(strings.Join(done.Warnings, "; "), "could have forged") {
-		t.Errorf("without the public key: %+v", done)
-	}
+	checkEqual(t, "SignaturesVerified without the public key", done.SignaturesVerified, false)
+	checkContains(t, "warnings without the public key", strings.Join(done.Warnings, "; "), "could have forged")
 
 	r.Keys = public
 	done = r.CheckRestore(restore.Request{}, genuine)
-	if !done.SignaturesVerified || len(done.Warnings) > 0 || !strings.Contains(done.Unused[0], "not signed") {
-		t.Errorf("with the public key: %+v", done)
-	}
+	checkEqual(t, "SignaturesVerified with the public key", done.SignaturesVerified, true)
+	checkEqual(t, "warnings with the public key", strings.Join(done.Warnings, "; "), "")
+	checkContains(t, "Unused[0]", done.Unused[0], "not signed")
 
 	_, r.Keys = nodetest.NewSigningKey(t)
 	r.CheckRestoreFails(restore.Request{}, "no backup that the given public keys verify")
@@ -513,7 +520,10 @@ func (c stopCase) check(t *testing.T) {
 	into := nodetest.NewMemoryLoader(t)
 	done, err := restore.Into(t.Context(), r.Repository, into, restore.Request{KeepRevision: true})
 	nodetest.NoError(t, err)
-	if slices.Min(acknowledged) == 0 || done.Revision < slices.Max(acknowledged) {
-		t.Errorf("the archive ends at revision %d, but the members have acknowledged %v", done.Revision, acknowledged)
+	if slices.Min(acknowledged) == 0 {
+		t.Errorf("last acknowledged revisions = %v, want a write through every member", acknowledged)
+	}
+	if want := slices.Max(acknowledged); done.Revision < want {
+		t.Errorf("the archive ends at revision %d, want at least the acknowledged revision %d", done.Revision, want)
 	}
 }

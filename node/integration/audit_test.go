@@ -111,16 +111,22 @@ func (c *auditedCluster) requireLine(target, ending string) {
 	})
 
 	want := fmt.Sprintf(`"target"=%q %s`, target, ending)
-	hasCaller := strings.Contains(lines[0], `"caller"="root" "remote"="127.0.0.1:`)
-	if len(lines) != 1 || !hasCaller || !strings.HasSuffix(lines[0], want) || strings.Contains(lines[0], auditedValue) {
-		c.t.Errorf("want one line of root that ends in %s, got:\n%s", want, strings.Join(lines, "\n"))
+	if len(lines) != 1 {
+		c.t.Errorf("audit lines = %q, want exactly one", lines)
+	}
+	checkContains(c.t, "audit line", lines[0], `"caller"="root" "remote"="127.0.0.1:`)
+	if !strings.HasSuffix(lines[0], want) {
+		c.t.Errorf("audit line = %s, want it to end in %s", lines[0], want)
+	}
+	if strings.Contains(lines[0], auditedValue) {
+		c.t.Errorf("audit line = %s, want no value in it", lines[0])
 	}
 }
 
 func (c *auditedCluster) requireNoLine() {
 	c.t.Helper()
 	if lines := c.takeLines(); len(lines) > 0 {
-		c.t.Errorf("unexpected lines: %q", lines)
+		c.t.Errorf("audit lines = %q, want none", lines)
 	}
 }
 
@@ -141,7 +147,7 @@ func TestAuditOfDeletions(t *testing.T) {
 	c.deletePrefix("none/")
 	_, err := c.client.Revoke(ctx, 99)
 	if err == nil {
-		t.Fatal("an unknown lease was revoked")
+		t.Fatal("revoking an unknown lease succeeded, want an error")
 	}
 	c.requireNoLine()
 
@@ -194,7 +200,7 @@ func TestAuditOfAbandonedDeletion(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	if _, err := c.client.Delete(ctx, "a/", clientv3.WithPrefix()); err == nil {
-		t.Fatal("the deletion has succeeded without a quorum")
+		t.Fatal("Delete without a quorum succeeded, want an error")
 	}
 	c.requireLine(`delete "a/" to "a0"`, `"outcome"="unknown"`)
 }
@@ -213,7 +219,7 @@ func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 	}
 	allowed := logging.BurstLines + int(time.Since(began).Seconds()) + 1
 	if lines := len(c.takeLines()); lines < logging.BurstLines || lines > allowed {
-		t.Errorf("%d lines, want %d to %d", lines, logging.BurstLines, allowed)
+		t.Errorf("got %d audit lines, want %d to %d", lines, logging.BurstLines, allowed)
 	}
 
 	revision := c.deletePrefix("medium/")

@@ -52,21 +52,22 @@ func TestAuthIsOff(t *testing.T) {
 		{"RoleGet", role, rpctypes.ErrGRPCRoleNotFound},
 	} {
 		if !sameStatus(x.got, x.want) {
-			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
+			t.Errorf("%s: error = %v, want %v as on etcd", x.name, x.got, x.want)
 		}
 	}
 
 	st, err := c.AuthStatus(ctx, &pb.AuthStatusRequest{})
-	if err != nil || st.Enabled || st.AuthRevision != 1 || st.Header.GetRevision() != 1 {
-		t.Errorf("AuthStatus: %v, %v", st, err)
-	}
+	nodetest.NoError(t, err)
+	checkEqual(t, "Enabled", st.Enabled, false)
+	checkEqual(t, "AuthRevision", st.AuthRevision, 1)
+	checkEqual(t, "Header.Revision", st.Header.GetRevision(), 1)
 
 	users, err := c.UserList(ctx, &pb.AuthUserListRequest{})
 	if err != nil || len(users.Users) != 0 {
-		t.Errorf("UserList: %v, %v", users, err)
+		t.Errorf("UserList = %v, %v; want no users", users, err)
 	}
 	if _, err := c.AuthDisable(ctx, &pb.AuthDisableRequest{}); err != nil {
-		t.Errorf("AuthDisable: %v", err)
+		t.Errorf("AuthDisable: error = %v, want nil", err)
 	}
 }
 
@@ -86,7 +87,7 @@ func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string, re
 func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 	t.Helper()
 	if !r.Canceled || r.WatchId != id || r.CancelReason != reason.Error() || len(r.Events) > 0 {
-		t.Fatalf("%v, want watcher %d canceled with %v", r, id, reason)
+		t.Fatalf("watch response = %v, want watcher %d canceled with %v", r, id, reason)
 	}
 }
 
@@ -119,8 +120,9 @@ func testWhoMayCallWhat(t *testing.T) {
 			nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(firstResponse(anonymous, conn, method, &emptypb.Empty{}))
 			nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(firstResponse(invalid, conn, method, &emptypb.Empty{}))
 			_, err := firstResponse(cluster.User, conn, method, &emptypb.Empty{})
-			if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) == slices.Contains(forUsers, name) {
-				t.Errorf("%s without the role root: %v", method, err)
+			gotDenied := errors.Is(err, rpctypes.ErrGRPCPermissionDenied)
+			if wantDenied := !slices.Contains(forUsers, name); gotDenied != wantDenied {
+				t.Errorf("%s without the root role: error = %v, want permission denied: %t", method, err, wantDenied)
 			}
 		}
 	}
@@ -168,7 +170,7 @@ func testWatchOutlivesItsToken(t *testing.T) {
 	cluster.Root = cluster.Login("root")
 	ok(cluster.Auth.RoleAdd(cluster.Root, &pb.AuthRoleAddRequest{Name: "other"}))
 	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("b")}); r.Canceled {
-		t.Fatalf("a watcher after the token has expired: %v", r)
+		t.Fatalf("creating a watcher after the token expired: response = %v, want it not canceled", r)
 	}
 
 	ok(kv.Txn(cluster.Root, &pb.TxnRequest{
@@ -188,7 +190,7 @@ func testLeasesExpireWithAuthEnabled(t *testing.T) {
 	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
 	nodetest.Eventually(t, "the revocation of the lease", func() error {
 		if r, err := leases.LeaseLeases(cluster.Root, &pb.LeaseLeasesRequest{}); err != nil || len(r.Leases) > 0 {
-			return fmt.Errorf("%v, %v", r, err)
+			return fmt.Errorf("LeaseLeases = %v, %v; want no leases", r, err)
 		}
 		return nil
 	})
@@ -268,7 +270,8 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 		r := <-watches[key]
 		delivered := len(r.Events) == 1 && r.Events[0].Kv.ModRevision == put.Header.Revision
 		if delivered != (want == nil) || !strings.Contains(fmt.Sprint(r.Err()), fmt.Sprint(want)) {
-			t.Fatalf("watch of %s: events %v and error %v, want error %v", key, r.Events, r.Err(), want)
+			t.Fatalf("watch of %s: got events %v and error %v, want error %v (and the put only if that is nil)",
+				key, r.Events, r.Err(), want)
 		}
 	}
 
@@ -285,7 +288,7 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	ok(root.RoleRevokePermission(ctx, "r", "x", ""))
 	ok(root.Put(ctx, "x", ""))
 	if r := <-watches["x"]; len(r.Events) > 0 || ctx.Err() != nil {
-		t.Fatalf("the watch of x has not ended: %v", r)
+		t.Fatalf("watch of x after the permission was revoked: response = %v, want the watch to end", r)
 	}
 	putAndReceive("a", nil)
 
@@ -318,7 +321,8 @@ func TestWatchesWhenAuthIsEnabled(t *testing.T) {
 		r := <-events
 		delivered := len(r.Events) > 0
 		if delivered != (want == nil) || !strings.Contains(fmt.Sprint(r.Err()), fmt.Sprint(want)) {
-			t.Errorf("events %v and error %v, want error %v", r.Events, r.Err(), want)
+			t.Errorf("got events %v and error %v, want error %v (and events only if that is nil)",
+				r.Events, r.Err(), want)
 		}
 	}
 }
@@ -340,7 +344,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 			ok(pb.NewKVClient(conn).Put(cluster.Root, &pb.PutRequest{Key: []byte("k")}))
 		}
 		if first := cluster.Status(cluster.Leader()).First; first <= last+1 {
-			return fmt.Errorf("it begins at %d", first)
+			return fmt.Errorf("first log index = %d, want more than %d", first, last+1)
 		}
 		return nil
 	})
@@ -389,7 +393,7 @@ func TestAuditOfClientCalls(t *testing.T) {
 		sent["token"][0]:  false,
 	} {
 		if strings.Contains(log, text) != want {
-			t.Errorf("the log contains %s: %t\n%s", text, !want, log)
+			t.Errorf("log contains %s = %t, want %t; log:\n%s", text, !want, want, log)
 		}
 	}
 }
@@ -446,7 +450,7 @@ func TestGuessesDelayNoOtherLogin(t *testing.T) {
 			}
 			nodetest.Eventually(t, "all guesses have arrived", func() error {
 				if n := cluster.Metric("a", started) - before; n < guesses {
-					return fmt.Errorf("%g have", n)
+					return fmt.Errorf("%g guesses have arrived, want %d", n, guesses)
 				}
 				return nil
 			})
@@ -454,7 +458,7 @@ func TestGuessesDelayNoOtherLogin(t *testing.T) {
 			earlier := answered.Load()
 			cluster.Login(c.user)
 			if n := answered.Load() - earlier; n > guesses/4 {
-				t.Errorf("the login of %s has waited for %d guesses", c.user, n)
+				t.Errorf("the login of %s waited for %d guesses, want at most %d", c.user, n, guesses/4)
 			}
 		})
 	}
@@ -503,7 +507,7 @@ func testStreamsExtendSimpleToken(t *testing.T) {
 			seconds.Add(3)
 		}
 		if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}); err != nil {
-			t.Errorf("a put after 12 s of %s: %v", name, err)
+			t.Errorf("Put after 12 s of %s: error = %v, want nil", name, err)
 		}
 
 		seconds.Add(6)

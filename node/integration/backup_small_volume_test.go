@@ -58,7 +58,7 @@ func (m *smallMember) awaitArchived() {
 	revision := int64(m.cluster.Member("a").Disk.Store.Revision())
 	nodetest.Eventually(m.t, "a complete archive", func() error {
 		if s := m.cluster.Status("a").Archive; s == nil || s.Revision != revision || s.NeedsBackup {
-			return fmt.Errorf("its status is %+v", s)
+			return fmt.Errorf("archive status = %+v, want revision %d and no need for a backup", s, revision)
 		}
 		return nil
 	})
@@ -159,7 +159,7 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 			nodetest.Expect(t, nil)(restore.Run(t.Context(), old.repository.Repository, req))
 
 			if got := keysSumOf(t, cluster.Start(cfg)); got != want {
-				t.Errorf("the keys have the checksum %v, want %v", got, want)
+				t.Errorf("checksum of the restored keys = %v, want %v", got, want)
 			}
 			nodetest.Eventually(t, "a write", func() error {
 				_, err := cluster.KV("a").Put(t.Context(), &pb.PutRequest{Key: []byte("new")})
@@ -212,7 +212,7 @@ func TestArchiveDoesNotWaitForItsInterval(t *testing.T) {
 
 	nodetest.Eventually(t, "an upload", func() error {
 		if s := m.cluster.Status("a").Archive; s.Revision == 1 {
-			return fmt.Errorf("the status is %+v", s)
+			return fmt.Errorf("archive status = %+v, want a revision after 1", s)
 		}
 		return nil
 	})

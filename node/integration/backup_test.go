@@ -22,68 +22,140 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-func TestBackupAndRestore(t *testing.T) {
-	t.Parallel()
-	r := nodetest.NewRepository(t)
-	old := nodetest.StartCluster(t, nil, "a", "b")
-	nodetest.Put(t, old.KV("a"), "k", "v")
-	old.PutLeased("a", "leased", 7)
+// backedUpCluster is a cluster of two members with one verified backup, named "first". The backup contains revision 3,
+// with the key "k" and with the key "leased" on lease 7. One more key was written after the backup.
+type backedUpCluster struct {
+	*nodetest.Cluster
+	repository nodetest.Repository
+	manifest   format.Manifest
+	// backedUpState describes the store at the time of the backup.
+	backedUpState string
+}
 
-	req := old.BackupRequest("first")
-	want := old.LeaderState()
-	req.VerifyIn = t.TempDir()
-	m := r.MustCreate(req)
-	if m.Member != "http://"+old.Member(old.Follower()).ClientAddress() || m.Revision != 3 || !m.Verified ||
-		!strings.HasPrefix(m.KeysSum, "2:") {
-		t.Errorf("manifest %+v", m)
+func startBackedUpCluster(t *testing.T) backedUpCluster {
+	t.Helper()
+	c := backedUpCluster{
+		Cluster:    nodetest.StartCluster(t, nil, "a", "b"),
+		repository: nodetest.NewRepository(t),
 	}
-	nodetest.Put(t, old.KV("a"), "later", "v")
+	nodetest.Put(t, c.KV("a"), "k", "v")
+	c.PutLeased("a", "leased", 7)
+	c.backedUpState = c.LeaderState()
 
+	req := c.BackupRequest("first")
+	req.VerifyIn = t.TempDir()
+	c.manifest = c.repository.MustCreate(req)
+
+	nodetest.Put(t, c.KV("a"), "later", "v")
+	return c
+}
+
+// startRestoredCluster restores the newest backup in r, and starts a cluster with the only member a from it.
+func startRestoredCluster(t *testing.T, r nodetest.Repository) (*nodetest.Cluster, restore.Result) {
+	t.Helper()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	restoring := restore.Request{Target: nodetest.RestoreTarget(cfg)}
-	restoring.Target.Cluster = 9
-	first, err := restore.Run(t.Context(), r.Repository, restoring)
-	if err != nil || first.Revision != 3 || first.NewRevision < 1_000_000_000 {
-		t.Fatalf("restored %+v (error %v), want revision 3, raised to at least a billion", first, err)
-	}
-
-	// A repeated restore is recognized, even with an empty repository.
-	empty := nodetest.NewRepository(t)
-	nodetest.Expect(t, datadir.ErrImported)(restore.Run(t.Context(), empty.Repository, restoring))
+	req := restore.Request{Target: nodetest.RestoreTarget(cfg)}
+	req.Target.Cluster = 9
+	result, err := restore.Run(t.Context(), r.Repository, req)
+	nodetest.NoError(t, err)
 
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
-	cluster.CheckCompactedAt("a", first.NewRevision)
-	if got := cluster.LeaderState(); got != want {
-		t.Errorf("\n have %s\n want %s", got, want)
-	}
+	return cluster, result
+}
 
+func TestBackupManifestDescribesSnapshotOfFollower(t *testing.T) {
+	t.Parallel()
+	c := startBackedUpCluster(t)
+
+	checkEqual(t, "Member", c.manifest.Member, "http://"+c.Member(c.Follower()).ClientAddress())
+	checkEqual(t, "Revision", c.manifest.Revision, 3)
+	checkEqual(t, "Verified", c.manifest.Verified, true)
+	if !strings.HasPrefix(c.manifest.KeysSum, "2:") {
+		t.Errorf("KeysSum = %q, want the checksum of 2 keys", c.manifest.KeysSum)
+	}
+}
+
+// A restored cluster has the keys and leases of the backup, at a much higher revision and without their history.
+func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
+	old := startBackedUpCluster(t)
+	cluster, result := startRestoredCluster(t, old.repository)
+
+	checkEqual(t, "Revision", result.Revision, 3)
+	if result.NewRevision < 1_000_000_000 {
+		t.Errorf("NewRevision = %d, want at least a billion", result.NewRevision)
+	}
+	cluster.CheckCompactedAt("a", result.NewRevision)
+	checkEqual(t, "restored state", cluster.LeaderState(), old.backedUpState)
+
+	// The key is still attached to its lease.
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
 	cluster.AwaitKeyCount("a", 1)
+}
 
-	second := r.CheckRestore(restore.Request{}, want)
-	if second.NewRevision <= int64(cluster.Member("a").Disk.Store.Revision()) {
-		t.Errorf("the second restore begins at revision %d, the first one at %d", second.NewRevision, first.NewRevision)
+// Repeating a restore into the same directory returns ErrImported, even if the backup no longer exists.
+func TestRepeatedRestoreIsRecognized(t *testing.T) {
+	t.Parallel()
+	r := startBackedUpCluster(t).repository
+	req := restore.Request{Target: nodetest.RestoreTarget(nodetest.NewCluster(t).NewConfig("a"))}
+	req.Target.Cluster = 9
+	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
+
+	empty := nodetest.NewRepository(t)
+	nodetest.Expect(t, datadir.ErrImported)(restore.Run(t.Context(), empty.Repository, req))
+}
+
+func TestSecondRestoreStartsAboveRevisionsOfTheFirst(t *testing.T) {
+	t.Parallel()
+	old := startBackedUpCluster(t)
+	first, _ := startRestoredCluster(t, old.repository)
+	nodetest.Put(t, first.KV("a"), "k", "after the restore")
+
+	second := old.repository.CheckRestore(restore.Request{}, old.backedUpState)
+	if reached := int64(first.Member("a").Disk.Store.Revision()); second.NewRevision <= reached {
+		t.Errorf("NewRevision of the second restore = %d, want more than %d", second.NewRevision, reached)
 	}
-	if done := r.CheckRestore(restore.Request{KeepRevision: true}, want); done.NewRevision != 3 {
-		t.Errorf("with KeepRevision: %+v", done)
-	}
+}
 
-	r.CheckRestore(restore.Request{File: m.ClusterID + "/data/" + m.Data}, want)
-	r.CheckRestoreFails(restore.Request{File: "none.db"}, "has no file")
+func TestRestoreCanKeepTheRevision(t *testing.T) {
+	t.Parallel()
+	old := startBackedUpCluster(t)
 
-	// The restored cluster continues the old one.
+	result := old.repository.CheckRestore(restore.Request{KeepRevision: true}, old.backedUpState)
+	checkEqual(t, "NewRevision", result.NewRevision, 3)
+}
+
+func TestRestoreFromNamedFile(t *testing.T) {
+	t.Parallel()
+	old := startBackedUpCluster(t)
+
+	file := old.manifest.ClusterID + "/data/" + old.manifest.Data
+	old.repository.CheckRestore(restore.Request{File: file}, old.backedUpState)
+	old.repository.CheckRestoreFails(restore.Request{File: "none.db"}, "has no file")
+}
+
+// A lineage is a cluster and the clusters that were restored from it. A restore selects the newest state of the
+// lineage, unless the request specifies a backup.
+func TestRestoredClusterContinuesTheLineage(t *testing.T) {
+	t.Parallel()
+	old := startBackedUpCluster(t)
+	r := old.repository
+	oldID := old.manifest.ClusterID
+
+	cluster, _ := startRestoredCluster(t, r)
+	nodetest.Put(t, cluster.KV("a"), "k", "after the restore")
 	r.MustCreate(cluster.BackupRequest("first"))
-	r.CheckRestore(restore.Request{}, cluster.LeaderState())
-	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: m.ClusterID}}, cluster.LeaderState())
-	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: m.ClusterID, Backup: "first"}}, want)
 
 	if unused := r.CheckRestore(restore.Request{}, cluster.LeaderState()).Unused; len(unused) > 0 {
-		t.Errorf("the new cluster has all that the old one has backed up, but %q", unused)
+		t.Errorf("Unused = %q, want none, because the new cluster has all that the old cluster backed up", unused)
 	}
+	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: oldID}}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: oldID, Backup: "first"}}, old.backedUpState)
 
+	// If the old cluster takes another backup, both clusters are alive, and the user must choose one.
 	r.MustCreate(old.BackupRequest("second"))
 	r.CheckRestoreFails(restore.Request{}, "several histories")
 }
@@ -106,9 +178,7 @@ func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
 	r.MustCreate(cluster.BackupRequest("successor"))
 
 	unused := strings.Join(r.CheckRestore(restore.Request{}, cluster.LeaderState()).Unused, "; ")
-	if !strings.Contains(unused, "has writes up to revision 2") || !strings.Contains(unused, "began from revision 1 ") {
-		t.Errorf("not used: %q", unused)
-	}
+	checkContains(t, "Unused", unused, "has writes up to revision 2", "began from revision 1 ")
 }
 
 func TestEncryptedBackup(t *testing.T) {
@@ -118,7 +188,7 @@ func TestEncryptedBackup(t *testing.T) {
 	r.Keys = nodetest.NewBackupKeys(t)
 	req := cluster.BackupRequest("first")
 	if _, err := backup.Create(t.Context(), r.Repository, req); err == nil {
-		t.Error("a backup has succeeded without a user")
+		t.Error("a backup without credentials succeeded, want an error")
 	}
 
 	req = cluster.RootBackupRequest("first")
@@ -153,9 +223,7 @@ func TestDamagedBackup(t *testing.T) {
 		r.CheckRestoreFails(restore.Request{}, want)
 		r.CheckRestoreFails(restore.Request{}, "to revision 1:")
 		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("verify: %v, want %q", err, want)
-		}
+		checkErrorContains(t, "Verify", err, want)
 	})
 
 	// The manifest of the newest backup is damaged.
@@ -165,17 +233,13 @@ func TestDamagedBackup(t *testing.T) {
 			r.CheckRestoreFails(restore.Request{}, "second.json: the object is damaged")
 		}
 		done := r.CheckRestore(restore.Request{Point: catalog.Point{Backup: "first"}}, older)
-		if !strings.Contains(strings.Join(done.Unused, "; "), "second") {
-			t.Errorf("not used: %q", done.Unused)
-		}
+		checkContains(t, "Unused", strings.Join(done.Unused, "; "), "second")
 	})
 
 	// The checksum in the manifest does not match the keys.
 	m.KeysSum = "1:0000000000000000"
 	err := restore.VerifyBackup(t.Context(), r.Repository, m, t.TempDir())
-	if err == nil || !strings.Contains(err.Error(), "do not use this backup") {
-		t.Errorf("verify with another checksum: %v", err)
-	}
+	checkErrorContains(t, "VerifyBackup with a wrong checksum", err, "do not use this backup")
 }
 
 // interceptedStore passes the content of every Put through a function.
@@ -203,10 +267,9 @@ func TestRepeatedBackup(t *testing.T) {
 		t.Helper()
 		intercepted := catalog.Repository{Store: interceptedStore{r.Store, intercept}}
 		_, err := backup.Create(nodetest.Context(t), intercepted, req)
-		if err == nil || !strings.Contains(err.Error(), want) || len(r.Files("data")) != backups ||
-			len(r.Files("backups")) != backups {
-			t.Errorf("%v, want %q; files %v", err, want, r.Files("*"))
-		}
+		checkErrorContains(t, "Create", err, want)
+		checkEqual(t, "number of snapshots", len(r.Files("data")), backups)
+		checkEqual(t, "number of manifests", len(r.Files("backups")), backups)
 	}
 
 	wantError(req, "disconnected", 0, func(in io.Reader) io.Reader {
@@ -227,9 +290,9 @@ func TestRepeatedBackup(t *testing.T) {
 	wantError(other, "choose another name", 1, nil)
 
 	nodetest.Put(t, client, "k", "v")
-	if again := r.MustCreate(req); again.Data != first.Data || again.Revision != first.Revision {
-		t.Errorf("%+v, then %+v", first, again)
-	}
+	again := r.MustCreate(req)
+	checkEqual(t, "Data of the repeated backup", again.Data, first.Data)
+	checkEqual(t, "Revision of the repeated backup", again.Revision, first.Revision)
 }
 
 // swappedSource reports the ID of one cluster, but sends the snapshot of another cluster.
@@ -255,8 +318,9 @@ func TestSnapshotOfAnotherCluster(t *testing.T) {
 	}
 
 	_, err := backup.Create(nodetest.Context(t), r.Repository, backup.Request{Name: "b", Source: source})
-	if err == nil || !strings.Contains(err.Error(), "use the endpoints of one cluster") || len(r.Files("*")) > 0 {
-		t.Errorf("%v; files %v", err, r.Files("*"))
+	checkErrorContains(t, "Create", err, "use the endpoints of one cluster")
+	if files := r.Files("*"); len(files) > 0 {
+		t.Errorf("files after the failed backup = %v, want none", files)
 	}
 }
 
@@ -278,8 +342,14 @@ func TestBackupAfterARollback(t *testing.T) {
 			nodetest.Put(t, cluster.KV("a"), "k", "new")
 		}
 		created, err := backup.Create(nodetest.Context(t), r.Repository, cluster.BackupRequest("current"))
-		if err != nil || !created.Diverged || created.Branch != 2 {
-			t.Errorf("after %d writes: %+v, %v", writes, created, err)
+		if err != nil {
+			t.Fatalf("Create after %d writes: %v", writes, err)
+		}
+		if !created.Diverged {
+			t.Errorf("Diverged after %d writes = false, want true", writes)
+		}
+		if created.Branch != 2 {
+			t.Errorf("Branch after %d writes = %d, want 2", writes, created.Branch)
 		}
 		r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	}
@@ -330,9 +400,7 @@ func TestReplacedSnapshot(t *testing.T) {
 	nodetest.WriteFile(t, r.Location(r.MustCreate(cluster.BackupRequest("replaced"))), foreign)
 
 	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
-	if !strings.Contains(done.Warnings[0], "the object is damaged") {
-		t.Errorf("restored %+v, want a warning that the object is damaged", done)
-	}
+	checkContains(t, "first warning", done.Warnings[0], "the object is damaged")
 }
 
 // backUpStopped backs up the data directory of a stopped member.
@@ -434,10 +502,8 @@ func TestBackupOfALaterRelease(t *testing.T) {
 	source := laterSource{nodetest.StartCluster(t, nil, "a").BackupSource()}
 
 	_, err := backup.Create(nodetest.Context(t), repository.Repository, backup.Request{Name: "b", Source: source})
-	if err == nil || !strings.Contains(err.Error(), "run Raftsman 9.1") {
-		t.Error(err)
-	}
+	checkErrorContains(t, "Create", err, "run Raftsman 9.1")
 	if files := repository.Files("*"); len(files) > 0 {
-		t.Errorf("it has left %v", files)
+		t.Errorf("files after the failed backup = %v, want none", files)
 	}
 }
