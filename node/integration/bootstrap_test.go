@@ -25,13 +25,17 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// listedGroup is the members a, b and c, whose settings never change. Its methods take names as in "ab".
+// staticCluster consists of the members a, b and c, whose settings stay the same across restarts, as in a systemd unit
+// or a static Pod. By default, all three have the same --initial-cluster list. Member a is the founder: it creates the
+// cluster, and then adds the other two.
+//
+// Methods with a names parameter take one letter per member, as in "ab".
 type listedGroup struct {
 	*nodetest.Cluster
 	t       *testing.T
 	configs map[string]node.Config
-	logs    map[string]*sync.Map // the lines since the last start
-	// onLine is called for every line that a logs.
+	logs    map[string]*sync.Map // the log lines of each member since its last start
+	// onLine is called for every line that member a logs.
 	onLine func(string)
 }
 
@@ -52,11 +56,13 @@ func newListedGroup(t *testing.T) *listedGroup {
 
 	for name := range g.configs {
 		g.setList(name, list)
-		list = membership.InitialCluster{list[1], list[2], list[0]} // the order has no meaning
+		// Rotate the list, because its order must not matter.
+		list = membership.InitialCluster{list[1], list[2], list[0]}
 	}
 	return g
 }
 
+// setList sets the --initial-cluster list for the next start of the named member.
 func (g *listedGroup) setList(name string, list membership.InitialCluster) {
 	cfg := g.configs[name]
 	cfg.InitialCluster = list
@@ -106,6 +112,7 @@ func (g *listedGroup) startUntil(step string) (resume func()) {
 	return func() { close(resumed) }
 }
 
+// wipe stops the members and deletes their data directories.
 func (g *listedGroup) wipe(names string) {
 	for name := range strings.SplitSeq(names, "") {
 		g.Stop(name)
@@ -113,7 +120,8 @@ func (g *listedGroup) wipe(names string) {
 	}
 }
 
-// awaitWaiting returns the submatches of a line that a member logs, and checks that the member has no cluster.
+// awaitWaitingLog waits until a member that has not joined a cluster logs a line that matches pattern, and returns the
+// submatches. The test fails if the member joins a cluster in the meantime.
 func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
 	g.t.Helper()
 	expression := regexp.MustCompile(pattern)
@@ -152,7 +160,7 @@ func (g *listedGroup) awaitComplete() raft.ClusterID {
 	return g.Member("a").Membership.Local.Cluster()
 }
 
-// replace does what the command in the log of an empty member says.
+// replace runs the `etcdctl member add` command that the named empty member suggests in its log.
 func (g *listedGroup) replace(name string) {
 	g.t.Helper()
 	match := g.awaitWaiting(name,
@@ -250,7 +258,7 @@ func testFounderContinuesWithAnEmptyLog(t *testing.T) {
 	}
 }
 
-// No client has written yet, so the member is replaced without a command.
+// No client has written yet, so the founder replaces the member without a `member add` command.
 func TestDiskLostDuringTheBootstrap(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"bootstrapped", "adding members"} {
@@ -327,6 +335,7 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 	g.start("ab")
 	g.awaitWaiting("a", `c at \S+ does not answer`)
 
+	// Once c is back, member a logs the command that recovers the cluster from c. Run that command.
 	g.start("c")
 	match := g.awaitWaiting("a", `new-cluster --data-dir=(\S+) --initial-advertise-peer-urls=http://(\S+)"`)
 	g.Stop("a", "b", "c")
@@ -344,7 +353,7 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 	}
 }
 
-// makeOnlyMember gives a stopped member a cluster of its own, as a restore does.
+// makeOnlyMember turns the data directory of a stopped member into a new single-member cluster, as a restore does.
 func (g *listedGroup) makeOnlyMember(name string) {
 	g.t.Helper()
 	cfg := g.configs[name]
@@ -367,14 +376,14 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 		}
 	}
 
-	// b and c still serve the old cluster.
+	// The restored member a must not start while b and c still serve the old cluster.
 	g.Stop("a")
 	g.makeOnlyMember("a")
 	g.AwaitReady("b", "c")
 	g.Leader()
 	checkRefused("a")
 
-	// c alone has no quorum, so a is a recovery.
+	// Member c alone has no quorum, so starting a now is a legitimate recovery.
 	g.Stop("b", "c")
 	g.start("ca")
 	g.AwaitReady("a")
@@ -383,7 +392,7 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 	g.makeOnlyMember("b")
 	checkRefused("b")
 
-	// With a list of its own, b is another cluster that only names the same address.
+	// With a different list, b counts as an unrelated cluster that merely lists the same address.
 	other := g.configs["b"]
 	other.InitialCluster = slices.DeleteFunc(slices.Clone(other.InitialCluster), func(m membership.InitialMember) bool {
 		return m.Name == "c"
@@ -392,7 +401,7 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 	g.AwaitReady("b")
 }
 
-// newGrownGroup returns a cluster that a has founded alone, as with kubeadm.
+// newGrownCluster returns a cluster that member a founded alone and that b and c joined later, as with kubeadm.
 func newGrownGroup(t *testing.T) *listedGroup {
 	g := newListedGroup(t)
 	g.setList("a", config.Alone("a"))
@@ -404,7 +413,8 @@ func newGrownGroup(t *testing.T) *listedGroup {
 	return g
 }
 
-// The list of a does not name b and c. It learns of them because they dial its address.
+// The list of member a contains neither b nor c. After losing its disk, it learns of them because they dial its
+// address.
 func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
 	inVirtualTime(t, testGrownClusterOfOneLosesItsFounder)
 }
@@ -442,7 +452,8 @@ func testStopDuringBootstrapDelay(t *testing.T) {
 	}
 }
 
-// The founder returns without its disk while the others cannot reach it, so it cannot avoid a second cluster.
+// The founder restarts with an empty disk while the other members cannot reach it, so it unavoidably creates a second
+// cluster. It must stop as soon as a quorum of the first cluster reaches it.
 func TestSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
 	inVirtualTime(t, testSecondClusterStopsWhenTheFirstReturns)
 }
@@ -455,7 +466,7 @@ func testSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
 	g.start("a")
 	g.AwaitReady("a")
 
-	// One member's word is not enough.
+	// The report of a single member is not enough.
 	g.Network.SetLink("b", "a", memnet.Link{})
 	select {
 	case err := <-g.Member("a").Failed():

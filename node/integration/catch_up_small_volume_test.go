@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// startWithLargeStores starts three members whose stores take more than half of their volumes. It returns the name of a
-// follower, which is stopped.
+// startWithLargeStores starts three members whose stores use more than half of their volumes. It then stops a follower,
+// and returns that follower's name.
 func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
 	t.Helper()
 	nodetest.SkipUnderRace(t)
@@ -32,7 +32,8 @@ func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
 	return cluster, follower
 }
 
-// putSmallValues writes many more entries than the logs of startOnVolumes keep.
+// putSmallValues waits until the leader notices the stopped follower. It then writes many more log entries than the
+// members that startOnVolumes configures normally keep.
 func putSmallValues(t *testing.T, cluster *nodetest.Cluster) {
 	t.Helper()
 	leader := cluster.Leader()
@@ -63,14 +64,15 @@ func TestShortAbsenceNeedsNoSnapshot(t *testing.T) {
 	}
 }
 
-// TestSnapshotReplacesALargeStore: a follower needs a snapshot that does not fit beside its store. It keeps the store
-// while only one other member runs, and says why it does not catch up. Once both run, it makes room.
+// A follower needs a snapshot that does not fit next to its current store. While only one other member is running, the
+// follower keeps its store and reports why it cannot catch up. Once both others are running, it deletes the store to
+// make room.
 func TestSnapshotReplacesALargeStore(t *testing.T) {
 	t.Parallel()
 	cluster, follower := startWithLargeStores(t)
 	putSmallValues(t, cluster)
 
-	// Only the leader has kept its log for the follower.
+	// Only the leader has kept the log entries that the follower needs, so the next leader must send a snapshot.
 	leader := cluster.Leader()
 	cluster.Crash(leader)
 	member := cluster.Restart(follower)

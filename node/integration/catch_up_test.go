@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestCatchUp: a member that missed a few entries while it was stopped catches up from the leader's log. If the
-// leader has compacted these entries, it catches up by a snapshot. In both cases the states are equal afterwards.
+// A member that missed some entries while it was stopped catches up from the leader's log. If the leader has compacted
+// these entries, the member catches up from a snapshot. In both cases all members end up with the same state.
 func TestCatchUp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -69,8 +69,8 @@ type peerProxy struct {
 	mu       struct {
 		sync.Mutex
 		target string
-		// The number of bytes after which each of the next snapshot connections is interrupted; -1 rejects all further
-		// ones.
+		// cutAfter holds, for each of the next snapshot connections, the number of bytes after which it is interrupted.
+		// The value -1 rejects all further snapshot connections.
 		cutAfter []int
 		cutCount int // interrupted connections
 		conns    []net.Conn
@@ -139,7 +139,7 @@ func (p *peerProxy) track(c net.Conn) bool {
 	return !p.mu.closed
 }
 
-// limit returns how many bytes a new connection of that kind may carry, if it is limited.
+// limit returns how many bytes a new connection of the given kind may carry. Only snapshot connections are limited.
 func (p *peerProxy) limit(kind byte) (limit int, limited bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +160,7 @@ func (p *peerProxy) serve(c net.Conn) {
 	p.mu.Lock()
 	target := p.mu.target
 	p.mu.Unlock()
-	head := make([]byte, 9) // the magic and the kind
+	head := make([]byte, 9) // the magic string and the connection kind
 	if !p.track(c) || target == "" {
 		return
 	}
@@ -198,8 +198,8 @@ func (p *peerProxy) serve(c net.Conn) {
 	_, _ = io.Copy(to, c)
 }
 
-// fillForSnapshot writes that many MiB, each 64 KiB with a new key. Then it overwrites a key until the log was
-// compacted.
+// fillForSnapshot writes the given number of MiB through the member at, as new keys with 64 KiB each. It then
+// overwrites one key until the log has been compacted, so that a new member needs a snapshot.
 func fillForSnapshot(t *testing.T, cluster *nodetest.Cluster, at string, mebibytes int) {
 	t.Helper()
 	kv := cluster.KV(at)
@@ -252,9 +252,9 @@ func awaitInterrupted(t *testing.T, cluster *nodetest.Cluster, at string) {
 	})
 }
 
-// TestInterruptedSnapshotResumes: the snapshot for a new member is interrupted. It resumes where it was interrupted
-// if sender and receiver still hold it, and otherwise starts again. In both cases the new member gets the full state,
-// and no partial data is left.
+// The snapshot transfer to a new member is interrupted. It resumes at that point if both the sender and the receiver
+// still hold the snapshot, and otherwise starts again. In both cases the new member gets the full state, and no partial
+// data is left.
 func TestInterruptedSnapshotResumes(t *testing.T) {
 	t.Parallel()
 	const mebibytes = 6
@@ -332,7 +332,7 @@ func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *peerProxy, resume
 			receiver.Resumed, sender.Resumed, resumed)
 	}
 
-	// Since then, only the membership has changed the size of the state.
+	// Since the snapshot was taken, only the membership has changed the size of the state.
 	if resumed > 0 && (received > whole || received+1024 < whole) {
 		t.Errorf("%d bytes were received, the state has %d", received, whole)
 	}

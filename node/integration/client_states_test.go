@@ -28,7 +28,11 @@ import (
 	"raftsman.dev/node/nodetest/memnet"
 )
 
-// dialRoundRobin returns a plain gRPC connection to all members, which repeats no call.
+// These tests check how a member treats its clients while it is starting or unhealthy. An unhealthy member redirects
+// its clients if other members can serve them: it sends GOAWAY on gRPC connections and closes HTTP connections, so that
+// the clients reconnect elsewhere.
+
+// dialRoundRobin returns a plain gRPC connection that balances over all members and never retries a call.
 func dialRoundRobin(t *testing.T, cluster *nodetest.Cluster) *grpc.ClientConn {
 	t.Helper()
 	var state resolver.State
@@ -55,11 +59,11 @@ func setLinksOf(cluster *nodetest.Cluster, member string, link memnet.Link) {
 	}
 }
 
-// sendsClientsAwayWithin is the time after the beginning of a fault by which a member has sent its clients away.
+// clientRedirectDelay is the longest time from the start of a fault until the member has redirected its clients.
 const sendsClientsAwayWithin = 10 * time.Second
 
-// TestStartingMemberDropsClientThatGivesUp: it neither keeps the connection, nor runs its request later. A client that
-// waits is served, as the user of its certificate.
+// If a client gives up while a member is starting, the member neither keeps the connection nor executes the request
+// later. A client that keeps waiting is served, as the user in its certificate.
 func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
@@ -88,7 +92,7 @@ func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	nodetest.Expect(t, nil)(pb.NewKVClient(patient).Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("k")}))
 }
 
-// TestPlainClientsLeaveUnhealthyMember: while others serve, the member gets no gRPC call, and closes HTTP connections.
+// While other members are serving, an unhealthy member receives no gRPC calls and closes HTTP connections.
 func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -108,8 +112,8 @@ func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 	})
 }
 
-// requireSentAwayOverHTTP checks that the gateway refuses a request that requires a leader within 4 s, and closes its
-// connection.
+// checkGatewayRejectsAndCloses checks that the JSON gateway of m rejects a request that requires a leader within 4 s,
+// and closes the connection.
 func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, path, body string) {
 	t.Helper()
 	client := cluster.HTTPClient(nil)
@@ -129,8 +133,9 @@ func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetes
 	}
 }
 
-// TestCutOffMemberFailsNoWrite: such a member accepts connections, so etcd's Go client sends it a third of its calls.
-// The client repeats a write elsewhere only after one particular text. Calls that need no other member are served.
+// A partitioned member still accepts connections, so etcd's Go client sends it a third of its calls. The client retries
+// a write on another member only after one particular error message, which the member must therefore use. Calls that
+// need no other member are still served.
 func TestCutOffMemberFailsNoWrite(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -164,7 +169,8 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 	})
 }
 
-// TestClientLeavesCutOffMemberAgain: a slow load balancer sends a client back. After its next check, the client moves.
+// A load balancer that is slow to notice the fault sends a client back to the partitioned member. After the member's
+// next health check, the client is redirected again.
 func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -189,8 +195,8 @@ func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 	})
 }
 
-// TestRenewalEndsEarlyOnlyToSaveItsLease: during a fault of 4 s, a stream of renewals ends only if its lease is short,
-// its client resumes it, and another member may do better.
+// During a fault of 4 s, the member ends a keep-alive stream early only if the lease is short, the client is known to
+// reopen the stream, and another member may be able to renew the lease.
 func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	t.Parallel()
 	cutOff := func(cluster *nodetest.Cluster, member string) {
@@ -241,8 +247,8 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	}
 }
 
-// TestUnansweredRenewalEndsAsOnEtcd: the member still hears its leader, but cannot forward a renewal. A client that
-// reopens its stream without saying so must not wait for longer than etcd's request timeout.
+// The member still receives messages from its leader, but cannot forward a renewal. A client may reopen its stream
+// without announcing that ability, so it must not wait for longer than etcd's request timeout.
 func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -257,7 +263,7 @@ func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
 			cluster.Network.SetLink(sick, other, memnet.Link{CutDialed: true})
 		}
 
-		// The member begins to send its clients away while this renewal waits.
+		// The member starts to redirect its clients while this renewal is waiting.
 		<-time.After(3 * time.Second)
 		waited, err := renew()
 		timeout := cluster.Member(sick).Config.RequestTimeout()
@@ -281,8 +287,8 @@ func openRenewals(ctx context.Context, t *testing.T, conn *grpc.ClientConn) func
 	}
 }
 
-// TestReopenedRenewalDoesNotWaitAgain: a renewal times out just before its member sends GOAWAY, so the client can
-// reopen its stream at the same member. A stream that was already open still gets the whole timeout.
+// A renewal times out just before its member sends GOAWAY, so the client can reopen its stream at the same member. The
+// reopened stream must fail at once. A stream that was already open still gets the whole timeout.
 func TestReopenedRenewalDoesNotWaitAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -306,8 +312,8 @@ func TestReopenedRenewalDoesNotWaitAgain(t *testing.T) {
 	})
 }
 
-// TestUnhealthyMemberKeepsWorkingRenewals: a member behind a slow link sends its clients away, but can still renew
-// leases. A client with a single endpoint could not open another stream, so its stream stays until a renewal is late.
+// A member behind a slow link redirects its clients, but can still renew leases. A client with a single endpoint could
+// not open another stream, so the member keeps the stream open until a renewal is late.
 func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -332,8 +338,8 @@ func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
 	})
 }
 
-// TestBackoffDoesNotGrowAtUnhealthyMember: a client with a single endpoint is waiting at its member, or about to
-// connect, at every moment of a long fault. So it is served soon after the fault, whenever that ends.
+// At every moment of a long fault, a client with a single endpoint is either waiting at its member or about to
+// reconnect. It is therefore served soon after the fault ends, whenever that is.
 func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -363,7 +369,7 @@ func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 	})
 }
 
-// TestOpenWatchesKeepFewGoroutines: each fault leaves a gRPC server behind, for the watch that was open then.
+// Each fault leaves an old gRPC server running for the watch that was open at that time. Such a server must be cheap.
 func TestOpenWatchesKeepFewGoroutines(t *testing.T) {
 	nodetest.InVirtualTime(t, func(t *testing.T) { // not in parallel, because it counts all goroutines
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

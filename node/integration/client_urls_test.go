@@ -39,7 +39,8 @@ func gatewayServes(t *testing.T, network, address string, secure *tls.Config) bo
 	return nodetest.Fetch(t, client, url, `{"key":"aw=="}`).Code == http.StatusOK
 }
 
-// TestFollowerOnUnixSocket: a member without a TCP port for clients serves gRPC and HTTP, and forwards to the leader.
+// A member that has no TCP port for clients serves gRPC and HTTP on its Unix socket, and forwards requests to the
+// leader.
 func TestFollowerOnUnixSocket(t *testing.T) {
 	t.Chdir(t.TempDir()) // the path of a socket must be short
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -68,7 +69,7 @@ func TestFollowerOnUnixSocket(t *testing.T) {
 	}
 }
 
-// TestEachClientURLHasItsScheme: a URL in plain text does not weaken the URLs with TLS.
+// A plaintext listen URL does not make the URLs with TLS accept plaintext.
 func TestEachClientURLHasItsScheme(t *testing.T) {
 	t.Chdir(t.TempDir())
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// dialCompressing connects with a compressor of its own. A registered one would also serve the members of this process.
+// dialCompressing connects with a compressor for this connection only. That API is deprecated, but a globally
+// registered compressor would also be used by the members in this process.
 //
 //nolint:staticcheck // see above
 func dialCompressing(t *testing.T, address string, c grpc.Compressor) *grpc.ClientConn {
@@ -38,7 +39,7 @@ func gzipBytes(content []byte) []byte {
 	return b.Bytes()
 }
 
-// compressor sends what it returns for a request, as gzip.
+// compressor is a grpc.Compressor that sends the function's result, labeled as gzip.
 type compressor func(request []byte) []byte
 
 func (compressor) Type() string { return "gzip" }
@@ -66,7 +67,7 @@ func TestCompressedRequests(t *testing.T) {
 		}
 	}
 
-	// The rule of Alarm depends on a field, which is still compressed when the caller is checked.
+	// The permission for Alarm depends on a request field, which is still compressed when the caller is checked.
 	alarms := pb.NewMaintenanceClient(conn)
 	ok(alarms.Alarm(cluster.User, &pb.AlarmRequest{Alarm: pb.AlarmType_NOSPACE}))
 	disarm := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}

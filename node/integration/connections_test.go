@@ -32,7 +32,7 @@ func getPage(c net.Conn, path string) error {
 	return err
 }
 
-// TestProbesOnBusyPort: clients that keep connections to the metrics port or the admin port open do not delay a probe.
+// Clients that keep connections to the metrics port or the admin port open do not delay a probe.
 func TestProbesOnBusyPort(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -48,8 +48,7 @@ func TestProbesOnBusyPort(t *testing.T) {
 	}
 }
 
-// TestConnectionsFollowFromMemory: the member's memory bounds the number of client connections, even if more files may
-// be open.
+// The member's memory budget limits the number of client connections, even if the file descriptor limit allows more.
 func TestConnectionsFollowFromMemory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -76,8 +75,8 @@ func TestConnectionsFollowFromMemory(t *testing.T) {
 	}
 }
 
-// TestIdleConnectionsLeaveFiles: clients open more idle connections on every port than the process may open files.
-// The member can still open the files that it needs to write and read.
+// Clients open more idle connections on every port than the process has file descriptors. The member must still be able
+// to open the files that it needs for writes and reads.
 func TestIdleConnectionsLeaveFiles(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()

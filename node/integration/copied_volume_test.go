@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run.
-// The error says how to make the copy a separate cluster.
+// A copy of a data directory does not start at another address, whether all, some or none of the original members are
+// running. The error explains how to turn the copy into a separate cluster.
 func TestCopyIsRefused(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -59,8 +59,8 @@ func TestCopyIsRefused(t *testing.T) {
 	cluster.CheckWrites("restarted")
 }
 
-// TestCopyOfAMachineIsRefusedByPeers: a copy of a whole machine looks like a member that has moved, so it starts. The
-// original members reject its connections, and are not disturbed otherwise.
+// A copy of a whole machine looks like a member that has moved, so it starts. The original members reject its
+// connections, and are not disturbed otherwise.
 func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -92,8 +92,8 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	}
 }
 
-// TestCopyUnderAnOperator: under an operator a member on a volume that was copied from another namespace serves only
-// its admin and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
+// Under an operator, a member whose volume was copied from another namespace serves only its admin and metrics ports.
+// It must not report the volume as damaged, because the operator deletes damaged volumes.
 func TestCopyUnderAnOperator(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -113,6 +113,7 @@ func TestCopyUnderAnOperator(t *testing.T) {
 		t.Errorf("the copy reports entry %d of term %d as the end of its log", s.Last, s.LastTerm)
 	}
 
+	// The volume is unchanged, so it still works at its original address.
 	cluster.Stop("a")
 	original := cfg
 	original.AdvertisePeer = ""
@@ -121,7 +122,7 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	cluster.Stop("a")
 	cluster.Start(cfg)
 
-	// As with `kubectl exec`, while the member runs and reports the problem.
+	// Run new-cluster while the member is running and reporting the problem, as a user would with `kubectl exec`.
 	id, err := newcluster.FromSurvivor(newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.AdvertisePeer,
@@ -137,8 +138,8 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	}
 }
 
-// TestMemberMovesWithItsData: a data directory may be copied to another machine after `member update` has set the new
-// address. This is how members are moved, as with etcd.
+// A data directory may be copied to another machine after `member update` has set the new address. This is how members
+// are moved, as with etcd.
 func TestMemberMovesWithItsData(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

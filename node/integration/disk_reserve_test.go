@@ -22,7 +22,10 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// tenantCluster is a cluster with authentication on small volumes. The user u is the tenant.
+// When a disk runs low, the cluster rejects puts with NOSPACE and keeps a reserve of free space, so that deletions and
+// compactions can still be written. These tests check that an ordinary user cannot use up that reserve.
+
+// tenantCluster is a cluster with authentication on small volumes. The tenant is the unprivileged user u.
 type tenantCluster struct {
 	*nodetest.AuthCluster
 	t       *testing.T
@@ -30,8 +33,8 @@ type tenantCluster struct {
 	volumes map[string]nodetest.Volume
 }
 
-// startTenantCluster starts one member for each size of a volume, in MiB. The first one leads.
-// Below 64 MiB, segments and memtables no longer shrink with the volume.
+// startTenantCluster starts one member for each volume size, in MiB. The first member, m0, is the leader. Use at least
+// 64 MiB, because below that the log segments and memtables no longer shrink with the volume.
 func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
 	nodetest.SkipUnderRace(t)
 
@@ -48,8 +51,8 @@ func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
 	return c
 }
 
-// fill sends numbered requests of the tenant until they fail with NOSPACE, and a compaction of the logs does not
-// end that. The members free space several times on the way, so each request has a deadline of its own.
+// fill calls send with increasing numbers until the tenant's requests fail with NOSPACE and log compaction cannot free
+// more space. The members free space several times along the way, so each request gets its own deadline.
 func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 	c.t.Helper()
 	full := false
@@ -58,7 +61,7 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.User), nodetest.Timeout)
 			defer cancel()
 
-			// A compaction of the store may take the last space for a moment. m0 then hands over to a member with a
+			// A store compaction may briefly use the last free space. Then m0 transfers leadership to a member with a
 			// larger disk, which would accept writes until m0 falls behind.
 			if m0 := c.Member("m0"); !m0.Runner.Status().Leads() {
 				err := c.Member(c.Leader()).Membership.MoveLeader(ctx, m0.Identity.Member)
@@ -82,8 +85,8 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 	c.User, c.Root = c.Login("u"), c.Login("root") // with new deadlines
 }
 
-// staysFull returns an error unless the cluster stays low on space, because the leader m0 does or all others do. Equal
-// volumes do not fill up in step: each store flushes and compacts at its own times.
+// checkClusterStaysFull returns nil if the cluster will stay low on space, because either the leader m0 or all other
+// members will. Equal volumes do not fill up in step, because each store flushes and compacts at its own times.
 func (c *tenantCluster) staysFull() error {
 	leader := c.memberStaysFull("m0")
 	if leader == nil || len(c.names) == 1 {
@@ -98,7 +101,7 @@ func (c *tenantCluster) staysFull() error {
 	return nil
 }
 
-// memberStaysFull returns an error if a member has free space, or can still free some by itself.
+// checkMemberStaysFull returns an error if the named member has free space, or can still free some by itself.
 func (c *tenantCluster) memberStaysFull(name string) error {
 	disk := c.Member(name).Disk
 	segments := disk.Log.Stats().Segments
@@ -111,7 +114,7 @@ func (c *tenantCluster) memberStaysFull(name string) error {
 	return nil
 }
 
-// fillWithValues fills the disks with large values. Three of four are under a/, and the others in between under b/.
+// fillWithValues fills the disks with large values. Every fourth key is under b/, and the other keys are under a/.
 func (c *tenantCluster) fillWithValues() {
 	kv, value := c.KV("m0"), nodetest.Incompressible(64<<10)
 	c.fill(func(ctx context.Context, i int) error {
@@ -121,7 +124,8 @@ func (c *tenantCluster) fillWithValues() {
 	})
 }
 
-// flood sends commands of the tenant that free nothing, in parallel through all members: about a volume in all.
+// flood sends tenant requests that free no space, in parallel through all members. Together they are about as large as
+// a volume.
 func (c *tenantCluster) flood() {
 	long := func(n int) string { return "a" + strings.Repeat("x", n) }
 	deletion := []*pb.RequestOp{nodetest.OpDelete("absent", "")}
@@ -162,7 +166,7 @@ func (c *tenantCluster) compact(kv pb.KVClient) {
 	nodetest.NoError(c.t, err)
 }
 
-// awaitFree waits until that part of the volume of m0 is free.
+// awaitFree waits until the given fraction of m0's volume is free.
 func (c *tenantCluster) awaitFree(part float64) {
 	c.t.Helper()
 	nodetest.Eventually(c.t, "free space", func() error {
@@ -210,8 +214,8 @@ func deleteRange(ctx context.Context, kv pb.KVClient, key, end string) (int64, e
 	return r.GetDeleted(), err
 }
 
-// TestTenantCannotUseUpReserve: after NOSPACE a tenant floods the log. It can still delete its keys afterwards, the
-// members start again, and root's deletion and compaction free the space.
+// After NOSPACE, a tenant floods the log. Afterwards the tenant can still delete its keys, the members can restart, and
+// root can free the space with a deletion and a compaction.
 func TestTenantCannotUseUpReserve(t *testing.T) {
 	t.Parallel()
 	for name, sizes := range map[string][]int{
@@ -246,8 +250,8 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 	}
 }
 
-// TestRootRepairsFullDisk: another program takes all space that was left. The member starts again and serves its data,
-// and with a little space root can delete, revoke and compact while the tenant cannot write to the log.
+// Another program uses up all remaining space. The member still restarts and serves its data. While the disk is full,
+// the tenant cannot write to the log. With a little more space, root can delete, revoke and compact.
 func TestRootRepairsFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)
@@ -262,7 +266,8 @@ func TestRootRepairsFullDisk(t *testing.T) {
 
 	kv := c.KV("m0")
 	_, err = deleteRange(c.User, kv, "a/0", "")
-	stillOut := c.Member("m0").Disk.Space.State().Out // cutting the log after the start may free enough for tenants
+	// Truncating the log after the restart may have freed enough space for tenants.
+	stillOut := c.Member("m0").Disk.Space.State().Out
 	if stillOut && !isNoSpace(err) {
 		t.Errorf("a deletion of the tenant: %v", err)
 	}
@@ -276,7 +281,7 @@ func TestRootRepairsFullDisk(t *testing.T) {
 	c.awaitFree(0.45)
 }
 
-// TestLeasesOnFullDisk: a lease with a checkpoint is renewed, and an abandoned lease expires with its key.
+// On a full disk, a lease that has a checkpoint can be renewed, and an abandoned lease expires together with its key.
 func TestLeasesOnFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)
@@ -308,8 +313,8 @@ func TestLeasesOnFullDisk(t *testing.T) {
 	})
 }
 
-// TestSlowReaderDoesNotKeepDiskFull: the tenant streams its keys, and reads just fast enough not to count as stalled.
-// Root's deletion and compaction free the space nevertheless.
+// The tenant streams its keys, and reads just fast enough not to count as stalled. Root's deletion and compaction must
+// free the space nevertheless.
 func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)
@@ -336,8 +341,8 @@ func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
 	c.checkAcceptsPuts(kv)
 }
 
-// TestDeletionLargerThanFreeSpace: the keys are long and the values empty, so their deletion writes more than the
-// reserve holds. It is refused with the remedy, for a range and for a lease, and the remedy works.
+// The keys are long and the values empty, so deleting them all would write more than the disk reserve holds. Both a
+// range deletion and a lease revocation are rejected with advice, and following that advice works.
 func TestDeletionLargerThanFreeSpace(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)

@@ -4,7 +4,7 @@
 // The tests share one package because that builds much faster. Go links a binary for each package with tests. If such a
 // package also has internal tests, Go compiles all packages between it and nodetest a second time.
 //
-// Build tags say what else a test needs:
+// Build tags specify what else a test needs:
 //
 //	(none)       only Go, and a few seconds                           make test
 //	integration  a real etcd, or a large volume of data or requests   make test-integration

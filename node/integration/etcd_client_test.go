@@ -40,8 +40,7 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
-// TestEtcdClientListsMembers: each result belongs to its endpoint, and one that does not answer does not hide the
-// others.
+// Members returns one result for each endpoint, in order. An unreachable endpoint does not hide the other results.
 func TestEtcdClientListsMembers(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -76,7 +75,7 @@ func TestEtcdClientListsMembers(t *testing.T) {
 	}
 }
 
-// TestEtcdClientWithoutAnswer: the error has the real reason for each endpoint, not a timeout.
+// If no endpoint responds, the error contains the actual cause for each endpoint, rather than a timeout.
 func TestEtcdClientWithoutAnswer(t *testing.T) {
 	t.Parallel()
 	endpoints := []string{"http://" + nodetest.FreeAddress(t), "http://" + nodetest.FreeAddress(t)}
@@ -110,7 +109,7 @@ func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
 	}
 }
 
-// TestEtcdClientWithMutualTLS: the client verifies the member, and presents its certificate.
+// The client verifies the member's certificate, and presents its own.
 func TestEtcdClientWithMutualTLS(t *testing.T) {
 	t.Parallel()
 	authority := nodetest.NewAuthority(t, "clients")
@@ -131,7 +130,7 @@ func TestEtcdClientWithMutualTLS(t *testing.T) {
 	wantError(t, err, "unknown authority")
 }
 
-// TestSnapshotAsRoot: only root gets a snapshot. It arrives in several messages, and has the announced size.
+// Only root may request a snapshot. The snapshot arrives in several messages, and has the announced size.
 func TestSnapshotAsRoot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -165,7 +164,7 @@ func TestSnapshotAsRoot(t *testing.T) {
 	}
 }
 
-// scriptedSnapshot is a server that answers a request for a snapshot with the messages, and then ends with err.
+// scriptedSnapshot is a fake server that responds to a snapshot request with messages, and then returns err.
 type scriptedSnapshot struct {
 	pb.UnimplementedMaintenanceServer
 	messages []*pb.SnapshotResponse
@@ -197,7 +196,7 @@ func (s *scriptedSnapshot) read(t *testing.T) ([]byte, error) {
 	return io.ReadAll(snapshot)
 }
 
-// TestIncompleteSnapshot: a stream that ends early is an error, even if gRPC reports success.
+// A snapshot stream that ends early is an error, even if gRPC reports success.
 func TestIncompleteSnapshot(t *testing.T) {
 	t.Parallel()
 	checksum := bytes.Repeat([]byte("s"), 32)

@@ -48,6 +48,8 @@ func startEtcdWithOneKey(t *testing.T) (path string, stop func()) {
 	return filepath.Join(dataDir, "member", "snap", "db"), stop
 }
 
+// The database file of an etcd member is like a snapshot without the trailing checksum. It can be opened on request
+// once etcd has stopped, but a damaged file is always rejected.
 func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	t.Parallel()
 	path, stop := startEtcdWithOneKey(t)
@@ -63,6 +65,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	}
 	wantKeyInDatabase(t, path, true)
 
+	// With a checksum appended, the file is an ordinary snapshot.
 	database, err := os.ReadFile(path)
 	nodetest.NoError(t, err)
 	sum := sha256.Sum256(database)
@@ -89,7 +92,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	}
 }
 
-// wantKeyInDatabase checks that a file has what startEtcdWithOneKey has written.
+// checkDatabaseContents checks that the file at path contains what startEtcdWithOneKey wrote.
 func wantKeyInDatabase(t *testing.T, path string, noChecksum bool) {
 	t.Helper()
 	file, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())

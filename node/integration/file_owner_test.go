@@ -29,14 +29,14 @@ func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
 		t.Fatalf("the error is %v, or the directory has changed", err)
 	}
 
-	// The member runs as root now, and its store is from an earlier user.
+	// If the member itself runs as root and only its store belongs to an earlier user, root may proceed.
 	nodetest.NoError(t, os.Chown(identity, 0, 0))
 	nodetest.NoError(t, os.Chown(filepath.Join(cfg.DataDir, "member", "store"), 65532, 65532))
 	_, err = newcluster.FromSurvivor(survivor)
 	nodetest.NoError(t, err)
 }
 
-// TestRootImportsNothingForAnotherUser covers restores, snapshots and migrations, which all use Import.
+// This test covers restores, snapshot imports and migrations, which all use Import.
 func TestRootImportsNothingForAnotherUser(t *testing.T) {
 	t.Parallel()
 	target := newcluster.Target{DataDir: t.TempDir(), Name: "a", PeerAddress: "localhost:2380"}
@@ -57,9 +57,9 @@ func TestRootImportsNothingForAnotherUser(t *testing.T) {
 	}
 }
 
-// TestDataOfAnEarlierUser: runAsUser and fsGroup have changed, and the kubelet has given the new group access to the
-// files, which keep their owner. The member starts, and new-cluster works. The test changes the user of the whole
-// process, so it must not run in parallel.
+// The Pod's runAsUser and fsGroup have changed. The kubelet has given the new group access to the files, which keep
+// their owner. The member must start, and new-cluster must work. This test changes the user of the whole process, so it
+// must not run in parallel.
 func TestDataOfAnEarlierUser(t *testing.T) {
 	const (
 		earlierUser = 1000

@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// edit changes the settings of members for their next starts.
+// edit changes the settings for the next start of the members in names, which has one letter per member.
 func (g *listedGroup) edit(names string, change func(*node.Config)) {
 	for name := range strings.SplitSeq(names, "") {
 		cfg := g.configs[name]
@@ -43,7 +43,7 @@ func (g *listedGroup) hasLogged(name, text string) bool {
 	return false
 }
 
-// newCrashedGroup returns a cluster with the key k, all of whose members have crashed, and the ID of that cluster.
+// newCrashedCluster starts three members, writes the key k, and crashes all members. It also returns the cluster ID.
 func newCrashedGroup(t *testing.T) (*listedGroup, raft.ClusterID) {
 	g := newListedGroup(t)
 	g.start("abc")
@@ -57,7 +57,8 @@ func newCrashedGroup(t *testing.T) (*listedGroup, raft.ClusterID) {
 	return g, id
 }
 
-// checkRecovered checks that a member is the only member of another cluster than old, and that it has the key k.
+// checkRecovered checks that the named member is the only member of a new cluster, whose ID differs from old, and that
+// it still has the key k.
 func (g *listedGroup) checkRecovered(name string, old raft.ClusterID) {
 	g.t.Helper()
 	g.AwaitReady(name)
@@ -84,7 +85,7 @@ func testForceNewClusterActsOnce(t *testing.T) {
 		t.Errorf("the revision is %d, want it raised as by new-cluster", got)
 	}
 
-	// The flag is forgotten while the cluster grows again.
+	// The user forgets to remove the flag while the cluster grows again.
 	g.wipe("bc")
 	g.start("bc")
 	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
@@ -100,7 +101,7 @@ func testForceNewClusterActsOnce(t *testing.T) {
 		}
 	}
 
-	// One start without the flag makes it work again.
+	// After one start without the flag, the flag takes effect again.
 	g.Stop("a", "b", "c")
 	g.setForce("a", false)
 	g.start("a")
@@ -149,7 +150,7 @@ func TestForceNewClusterContinuesAfterACrash(t *testing.T) {
 	}
 }
 
-// A failed attempt must not use up the flag.
+// A failed attempt must not count as the one time that the flag takes effect.
 func TestForceNewClusterAfterAFailure(t *testing.T) {
 	inVirtualTime(t, testForceNewClusterAfterAFailure)
 }
@@ -195,7 +196,7 @@ func testForceNewClusterOnARemovedMember(t *testing.T) {
 	g.start("c")
 	g.checkRecovered("c", old)
 
-	// Its address is no longer that of a voter, so the others only report it.
+	// The address of c no longer belongs to a voter, so the other members only report the new cluster and keep running.
 	g.awaitOtherCluster("a", "c")
 	g.checkKeepServing("ab")
 }

@@ -33,7 +33,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// forger writes the peer protocol, as the documentation of package transport specifies it, in the name of a member.
+// forger impersonates a member towards the member to. It encodes the peer protocol by hand, following the documentation
+// of package transport.
 type forger struct {
 	t  *testing.T
 	as transport.Identity
@@ -51,7 +52,9 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 	return b
 }
 
-// handshake returns a hello, and a last-seen message that has seen this incarnation of the receiver.
+// handshake returns the two messages that open a connection of the given kind: a hello, and a last-seen message which
+// reports that the sender has seen seenIncarnation of the receiver. An incarnation is the number of one run of a
+// member.
 func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
 		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Incarnation))
@@ -59,7 +62,7 @@ func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 		withChecksum(append(appendIntegers(nil, f.as.RunID, seenIncarnation, 0, 0, 0, 0), 0))...)
 }
 
-// The kinds of frames that the tests name.
+// The frame kinds that the tests refer to by name.
 const (
 	frameAppend         = 3
 	frameAppendReply    = 4
@@ -71,7 +74,7 @@ const (
 	frameRepairReply    = 14
 )
 
-// forgedFrame has the parts of a frame. Fields that are left out at the end are zero.
+// forgedFrame holds the parts of a frame. The receiver treats trailing fields that are omitted as zero.
 type forgedFrame struct {
 	kind    byte
 	term    uint64
@@ -131,8 +134,8 @@ func (f forger) frame(x forgedFrame) []byte {
 	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
 }
 
-// send sends data on a new connection, and returns the answer once the member has closed the connection. Unless the
-// data is impossible, send ends its own side first.
+// send sends data on a new connection, and returns the response once the member has closed the connection. If mustClose
+// is true, the member must close the connection on its own. Otherwise send closes its write side first.
 func (f forger) send(what string, data []byte, impossible bool) string {
 	f.t.Helper()
 	c, err := net.Dial("tcp", f.to.Config.AdvertisePeer)
@@ -159,7 +162,7 @@ func encodedEntry(index, term uint64, kind raft.EntryKind, payload []byte) []byt
 	return e.AppendTo(nil)
 }
 
-// sendImpossible sends input after which the member must close the connection.
+// sendInvalidInputs sends inputs that no correct member could send. The member must close each connection.
 func (f forger) sendImpossible() {
 	s := f.to.Runner.Status()
 	term := uint64(s.Term)
@@ -242,8 +245,8 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 	}
 }
 
-// TestForgedFrames: a program without any secret sends frames of every kind to members without TLS, in the names of the
-// other members. No member stops or records anything that outlasts a restart, and the cluster serves afterwards.
+// An attacker without any secret impersonates members of a cluster without TLS, and sends frames of every kind. No
+// member may stop or persist anything that outlasts a restart, and the cluster must serve requests afterwards.
 func TestForgedFrames(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -260,6 +263,7 @@ func TestForgedFrames(t *testing.T) {
 		return forger{t, cluster.Member(from).PeerIdentity(), cluster.Member(to)}
 	}
 
+	// Send invalid input, and frames with huge indexes and counters, to every member.
 	for i, name := range names {
 		f := as(names[(i+1)%3], name)
 		f.sendImpossible()
@@ -272,6 +276,8 @@ func TestForgedFrames(t *testing.T) {
 		}
 	}
 
+	// Send false reports that would stop a follower. The follower must check them with its peers and log the
+	// refutation.
 	const commit, read = uint64(0), uint64(0)
 	const diverged = true
 	space := array{false, false}
@@ -294,6 +300,7 @@ func TestForgedFrames(t *testing.T) {
 		})
 	}
 
+	// No member has been harmed, and each can restart with its ID.
 	cluster.AwaitReady(names...)
 	for _, name := range names {
 		m := cluster.Member(name)
@@ -320,7 +327,7 @@ func TestForgedFrames(t *testing.T) {
 	cluster.CheckWrites("afterwards")
 }
 
-// TestInvalidFramesAreLoggedAtBoundedRate: without TLS, any caller can send them.
+// Without TLS, anyone can send invalid frames, so they must not be able to flood the log.
 func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 	t.Parallel()
 	var lines atomic.Int64
@@ -345,8 +352,8 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 	}
 }
 
-// TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a
-// dialer. It joins once it is added, and gives up its ID once it is removed.
+// A new member that knows the address of one member does not join just because an incoming connection says so. It joins
+// once it has been added, and gives up its ID once it has been removed.
 func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")

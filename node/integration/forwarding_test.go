@@ -31,8 +31,8 @@ func dialAsMember(t *testing.T, cluster *nodetest.Cluster, from, to string) *grp
 	return conn
 }
 
-// TestForwardingOverPeerPort: followers forward requests without the leader's client port. The peer port serves only
-// such requests and does not forward them again.
+// Followers forward requests to the leader's peer port, so they do not need its client port. The peer port serves only
+// the methods that are forwarded, and does not forward a request a second time.
 func TestForwardingOverPeerPort(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -78,7 +78,7 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	}
 }
 
-// TestForwardedRenewalsAreSmall: the leader sends only the TTL to a follower, which adds the rest for its client.
+// The leader sends only the TTL to a follower, which fills in the rest of the response for its client.
 func TestForwardedRenewalsAreSmall(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -103,8 +103,7 @@ func TestForwardedRenewalsAreSmall(t *testing.T) {
 	}
 }
 
-// TestRemoveLeaderThroughFollower: the removal succeeds, although it changes the leader while the follower waits for
-// the response.
+// The removal succeeds, although it changes the leader while the follower is waiting for the response.
 func TestRemoveLeaderThroughFollower(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

@@ -53,9 +53,9 @@ func tryPut(kv pb.KVClient, key string) error {
 
 func isNoSpace(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.ErrNoSpace) }
 
-// fillUntilNoSpace puts values until all puts fail with NOSPACE, and returns how many were acknowledged. Any other
-// error fails the test. As long as the free space changes, a compaction of a log or a store is running and may free
-// more space.
+// fillUntilNoSpace puts values until puts keep failing with NOSPACE, and returns how many were acknowledged. Any other
+// error fails the test. It keeps trying as long as the free space changes, because a log or store compaction is then
+// still running and may free more space.
 func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) int {
 	t.Helper()
 	acked := 0
@@ -99,9 +99,9 @@ func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 	return all
 }
 
-// TestFullDisks: puts fill the small volumes of three members until they fail with NOSPACE, and with no other error.
-// Reads and deletes still work at every member, and the status reports the disk space. When the volumes grow, puts work
-// again without an intervention. No acknowledged write is lost.
+// Puts fill the small volumes of three members until they fail with NOSPACE, and with no other error. Reads and deletes
+// still work at every member, and the status reports the disk space. When the volumes grow, puts work again without any
+// intervention. No acknowledged write is lost.
 func TestFullDisks(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -153,8 +153,7 @@ func TestFullDisks(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestCompactedLogFreesDiskSpace: the disk space of compacted log segments is freed soon, even if there are no further
-// writes.
+// The disk space of compacted log segments is freed soon, even if there are no further writes.
 func TestCompactedLogFreesDiskSpace(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -197,9 +196,9 @@ func fileBytes(dir string) (bytes int64) {
 	return bytes
 }
 
-// TestOneFullDisk: another program fills the volume of one follower completely. The member keeps running, and the
-// others accept puts. Once there is free space again, the member catches up. Then the same happens to the leader:
-// another member becomes the leader.
+// Another program completely fills the volume of one follower. That member keeps running, and the others accept puts.
+// Once there is free space again, the member catches up. Then the same happens to the leader, which must give up its
+// leadership.
 func TestOneFullDisk(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)

@@ -25,8 +25,8 @@ type watchLine struct {
 	}
 }
 
-// TestJSONStreams: watches and keep-alives work over JSON. A watch delivers each event at once, and ends when the
-// member stops.
+// Watches and keep-alives work through the JSON gateway. A watch delivers each event at once, and ends when the member
+// stops.
 func TestJSONStreams(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -80,8 +80,8 @@ func TestJSONStreams(t *testing.T) {
 	}
 }
 
-// TestWatchWithInvalidRequestEnds: the gateway stops decoding at an invalid request. The member must still notice that
-// the client has left, although the watched key never changes.
+// The gateway stops decoding a stream at an invalid request. The member must still notice that the client has left,
+// although the watched key never changes.
 func TestWatchWithInvalidRequestEnds(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a")
@@ -114,8 +114,8 @@ func TestWatchWithInvalidRequestEnds(t *testing.T) {
 	})
 }
 
-// TestWebPages: requests from web pages of other sites are rejected, also if the host name of such a page resolves to
-// the member (DNS rebinding). Requests of other programs are accepted under any host name.
+// Requests from web pages of other sites are rejected, even if the host name of such a page resolves to the member (DNS
+// rebinding). Requests from programs other than browsers are accepted under any host name.
 func TestWebPages(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -150,7 +150,8 @@ func TestWebPages(t *testing.T) {
 	}
 }
 
-// TestGatewayCaller: the caller is the user of the token or else of the certificate, whatever else the request says.
+// The caller is the user of the token or, without a token, the user of the certificate. Other headers cannot override
+// it.
 func TestGatewayCaller(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -183,6 +184,7 @@ func TestGatewayCaller(t *testing.T) {
 	}
 }
 
+// watchA creates a watcher for the key "a".
 const watchA = `{"create_request":{"key":"YQ=="}}`
 
 // testSocket is a watch over WebSocket.
@@ -206,7 +208,7 @@ func (s testSocket) send(text string) {
 	nodetest.NoError(s.t, s.WriteMessage(websocket.TextMessage, []byte(text)))
 }
 
-// expect reads a message, which must contain a text.
+// expect reads a message, and checks that it contains want.
 func (s testSocket) expect(want string) {
 	s.t.Helper()
 	if _, text, err := s.ReadMessage(); !strings.Contains(string(text), want) {
@@ -265,8 +267,8 @@ func TestWebSocketCallers(t *testing.T) {
 	}
 }
 
-// TestWebSocketMemory: a message is charged while it arrives, and no longer. So all messages together may exceed the
-// limit of one.
+// A WebSocket message counts against the request memory only while it is arriving. All messages of a connection
+// together may therefore exceed the size limit of a single message.
 func TestWebSocketMemory(t *testing.T) {
 	t.Parallel()
 	const messageBytes = 1 << 20

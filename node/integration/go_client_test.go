@@ -19,9 +19,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestGoClient uses a cluster through etcd's Go client while the leader crashes. The client's watch delivers every
-// write once and in order, and its session keeps a lock. hack/e2e/suites/clients runs more of this client, also on
-// etcd.
+// This test uses a cluster through etcd's Go client while the leader crashes. The client's watch must deliver every
+// write once and in order, and its session must keep a lock. hack/e2e/suites/clients tests more of this client, also
+// against etcd.
 func TestGoClient(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -61,8 +61,7 @@ func TestGoClient(t *testing.T) {
 	nodetest.NoError(t, othersLock.Lock(ctx))
 }
 
-// TestWritesAvoidMemberThatDoesNotServe: a client with all endpoints gets no error from a member that has not joined
-// yet, or is a learner.
+// A client with all endpoints gets no error from a member that has not joined yet, or that is a learner.
 func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	inVirtualTime(t, testWritesAvoidMemberThatDoesNotServe)
 }
@@ -86,8 +85,8 @@ func testWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	repeatUntilRefused(ctx, t, cluster, "b", client, put)
 }
 
-// TestRequestsAvoidMemberThatCatchesUp: while a restarted member receives a snapshot for a minute, no request of a
-// client with all endpoints fails or waits, also without retries. The member's probe says why it is not ready.
+// While a restarted member receives a snapshot for a minute, no request of a client with all endpoints fails or waits,
+// even if the client never retries. The member's readiness probe reports why it is not ready.
 func TestRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	inVirtualTime(t, testRequestsAvoidMemberThatCatchesUp)
 }
@@ -104,7 +103,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)
 	large := string(nodetest.Incompressible(1 << 20))
-	for i := range 62 { // a second of the transfer each
+	for i := range 62 { // each value takes one second of the snapshot transfer
 		nodetest.Put(t, kv, fmt.Sprint("large", i), large)
 	}
 	nodetest.Eventually(t, "the leader compacts its log", func() error {
@@ -150,7 +149,8 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	}
 }
 
-// repeatUntilRefused repeats an operation until a member has refused it. The client must get no error.
+// repeatUntilRejected repeats op until the given member has rejected it at least once. The client must retry elsewhere,
+// and never return an error.
 func repeatUntilRefused(
 	ctx context.Context,
 	t *testing.T,
