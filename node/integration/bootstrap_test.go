@@ -107,7 +107,7 @@ func (g *listedGroup) startUntil(step string) (resume func()) {
 	select {
 	case <-reached:
 	case <-time.After(nodetest.Timeout):
-		g.t.Fatal("the founder has not reached the step")
+		g.t.Fatalf("the founder did not log %q in time", step)
 	}
 	return func() { close(resumed) }
 }
@@ -127,7 +127,7 @@ func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
 	expression := regexp.MustCompile(pattern)
 	nodetest.Eventually(g.t, name+" to log "+pattern, func() error {
 		if id := g.Member(name).Membership.Local.Cluster(); id != 0 {
-			g.t.Fatalf("%s belongs to cluster %v", name, id)
+			g.t.Fatalf("%s belongs to cluster %v, want it to wait without a cluster", name, id)
 		}
 
 		var all []any
@@ -137,7 +137,7 @@ func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
 			}
 			all = append(all, line)
 		}
-		return fmt.Errorf("it has logged %v", all)
+		return fmt.Errorf("no match in the log lines %v", all)
 	})
 	return match
 }
@@ -150,7 +150,7 @@ func (g *listedGroup) awaitComplete() raft.ClusterID {
 			now := m.Runner.Status()
 			for _, other := range g.Members() {
 				if len(now.Membership.Members) != 3 || now.Suffrage(other.Membership.Self.ID) != raft.SuffrageVoter {
-					return fmt.Errorf("%s has the membership %v", m.Config.Name, now.Membership)
+					return fmt.Errorf("membership at %s = %v, want three voters", m.Config.Name, now.Membership)
 				}
 			}
 		}
@@ -175,7 +175,7 @@ func (g *listedGroup) replace(name string) {
 			asLearner := &pb.MemberAddRequest{PeerURLs: match[2:], IsLearner: true}
 			_, err := client.MemberAdd(nodetest.Context(g.t), asLearner)
 			if !strings.Contains(fmt.Sprint(err), "without --learner") {
-				return fmt.Errorf("the error is %v", err)
+				return fmt.Errorf("MemberAdd as a learner: error = %v, want \"without --learner\"", err)
 			}
 			return nil
 		})
@@ -254,7 +254,7 @@ func testFounderContinuesWithAnEmptyLog(t *testing.T) {
 
 	g.start("bca")
 	if got := g.awaitComplete(); got != recorded {
-		t.Errorf("the cluster is %v, but the founder had recorded %v", got, recorded)
+		t.Errorf("cluster ID = %v, want %v, which the founder had recorded", got, recorded)
 	}
 }
 
@@ -295,7 +295,7 @@ func testListDoesNotAddARemovedMember(t *testing.T) {
 	g.AwaitReady("a", "b")
 	g.awaitWaiting("c", "to add it, run the command.* member add c ")
 	if members := g.Member("a").Runner.Status().Membership.Members; len(members) != 2 {
-		t.Errorf("after a restart the members are %v", members)
+		t.Errorf("members after a restart = %v, want only a and b", members)
 	}
 }
 
@@ -315,9 +315,8 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 
 			g.start(others)
 			g.replace(lost)
-			if after := g.awaitComplete(); after != before || nodetest.Get(t, g.KV(lost), "k") != "v" {
-				t.Errorf("cluster %v has become %v, or has lost its data", before, after)
-			}
+			checkEqual(t, "cluster ID after the replacement", g.awaitComplete(), before)
+			checkEqual(t, "value of k", nodetest.Get(t, g.KV(lost), "k"), "v")
 		})
 	}
 }
@@ -349,7 +348,7 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 	}
 	g.awaitComplete()
 	if got := nodetest.Get(t, g.KV("a"), "k"); got != "v" {
-		t.Errorf("the recovered cluster has %q", got)
+		t.Errorf("value of k in the recovered cluster = %q, want v", got)
 	}
 }
 
@@ -372,7 +371,7 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 	checkRefused := func(name string) {
 		t.Helper()
 		if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-			t.Fatalf("the start of %s: %v", name, err)
+			t.Fatalf("start of %s: error = %v, want \"on one member only\"", name, err)
 		}
 	}
 
@@ -445,7 +444,7 @@ func testStopDuringBootstrapDelay(t *testing.T) {
 	nodetest.NoError(t, node.Run(ctx, cfg))
 
 	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("the member was stopped after 1s, and exited after %v", took)
+		t.Errorf("Run returned after %v, want at most 2s when it is stopped after 1s", took)
 	}
 	if datadir.HasJoined(vfs.OS(), cfg.DataDir) {
 		t.Error("the member founded a cluster after it was stopped")
@@ -470,14 +469,14 @@ func testSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
 	g.Network.SetLink("b", "a", memnet.Link{})
 	select {
 	case err := <-g.Member("a").Failed():
-		t.Fatalf("a stops without the answers of a quorum: %v", err)
+		t.Fatalf("a stopped with %v, want it to run until a quorum reports the first cluster", err)
 	case <-time.After(nodetest.Timeout):
 	}
 
 	g.Network.SetLink("c", "a", memnet.Link{})
 	for range 2 { // also after a supervisor has restarted it
 		if err := nodetest.AwaitFailure(t, g.Member("a")); !strings.Contains(err.Error(), "split brain") {
-			t.Fatalf("a stops with %v", err)
+			t.Fatalf("a stopped with error %v, want \"split brain\"", err)
 		}
 		g.Stop("a")
 		g.start("a")

@@ -37,7 +37,7 @@ func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
 func putSmallValues(t *testing.T, cluster *nodetest.Cluster) {
 	t.Helper()
 	leader := cluster.Leader()
-	nodetest.Eventually(t, "a leader that misses a follower", func() error {
+	nodetest.Eventually(t, "the leader to report an inactive follower", func() error {
 		for _, p := range cluster.Status(leader).Progress {
 			if !p.Active {
 				return nil
@@ -60,7 +60,7 @@ func TestShortAbsenceNeedsNoSnapshot(t *testing.T) {
 	cluster.Restart(follower)
 	cluster.AwaitEqual()
 	if n := cluster.Status(follower).Snapshots; n != 0 {
-		t.Errorf("%s has installed %d snapshots", follower, n)
+		t.Errorf("%s installed %d snapshots, want 0", follower, n)
 	}
 }
 
@@ -78,13 +78,13 @@ func TestSnapshotReplacesALargeStore(t *testing.T) {
 	member := cluster.Restart(follower)
 	nodetest.Eventually(t, "a snapshot that does not fit", func() error {
 		if s := cluster.Status(follower); s.Disk.UnfitSnapshotBytes == 0 {
-			return fmt.Errorf("applied %d, disk %+v", s.Applied, s.Disk)
+			return fmt.Errorf("applied index %d, disk %+v; want UnfitSnapshotBytes > 0", s.Applied, s.Disk)
 		}
 		return nil
 	})
 	select {
 	case err := <-member.Failed():
-		t.Fatalf("%s has stopped without a healthy quorum of others: %v", follower, err)
+		t.Fatalf("%s stopped with %v, want it to keep its store until the others form a quorum", follower, err)
 	default:
 	}
 
@@ -98,7 +98,7 @@ func TestSnapshotReplacesALargeStore(t *testing.T) {
 	nodetest.Eventually(t, "a read at "+follower, func() error {
 		r, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("small"), Serializable: true})
 		if err == nil && (len(r.Kvs) == 0 || string(r.Kvs[0].Value) != "999") {
-			return fmt.Errorf("it returns %v", r.Kvs)
+			return fmt.Errorf("Range = %v, want the value 999", r.Kvs)
 		}
 		return err
 	})

@@ -48,7 +48,8 @@ func TestCatchUp(t *testing.T) {
 				}
 				n++
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
-				return fmt.Errorf("the leader's log begins at %d, %s ends at %d", first, stopped, last)
+				return fmt.Errorf("the leader's log begins at %d and the log of %s ends at %d, want a gap: %t",
+					first, stopped, last, c.snapshots > 0)
 			})
 
 			cluster.Restart(stopped)
@@ -143,7 +144,8 @@ func (p *peerProxy) track(c net.Conn) bool {
 func (p *peerProxy) limit(kind byte) (limit int, limited bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if kind != 2 || len(p.mu.cutAfter) == 0 {
+	const snapshotConnection = 2
+	if kind != snapshotConnection || len(p.mu.cutAfter) == 0 {
 		return 0, false
 	}
 	limit = p.mu.cutAfter[0]
@@ -220,7 +222,7 @@ func fillForSnapshot(t *testing.T, cluster *nodetest.Cluster, at string, mebibyt
 			nodetest.Put(t, kv, "more", fmt.Sprint(n))
 		}
 		if first := cluster.Status(at).First; first < 10 {
-			return fmt.Errorf("the log begins at %d", first)
+			return fmt.Errorf("first log index = %d, want at least 10", first)
 		}
 		return nil
 	})
@@ -246,7 +248,7 @@ func awaitInterrupted(t *testing.T, cluster *nodetest.Cluster, at string) {
 	nodetest.Eventually(t, "an interrupted snapshot at "+at, func() error {
 		all := cluster.Status(at).SnapshotStreams
 		if len(all) != 1 || !all[0].Cut || all[0].Bytes == 0 || all[0].Chunks == 0 {
-			return fmt.Errorf("%+v", all)
+			return fmt.Errorf("SnapshotStreams = %+v, want one interrupted stream with some data", all)
 		}
 		return nil
 	})
@@ -318,7 +320,7 @@ func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *peerProxy, resume
 
 	nodetest.Eventually(t, "the end of all snapshot streams", func() error {
 		if n := len(cluster.Status("a").SnapshotStreams) + len(cluster.Status("c").SnapshotStreams); n > 0 {
-			return fmt.Errorf("%d are left", n)
+			return fmt.Errorf("%d streams are left, want 0", n)
 		}
 		return nil
 	})
@@ -334,12 +336,12 @@ func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *peerProxy, resume
 
 	// Since the snapshot was taken, only the membership has changed the size of the state.
 	if resumed > 0 && (received > whole || received+1024 < whole) {
-		t.Errorf("%d bytes were received, the state has %d", received, whole)
+		t.Errorf("received %d bytes, want the state's size of %d bytes or up to 1024 less", received, whole)
 	}
 
 	cluster.AwaitSnapshots("c", 1)
 	dirs, err := filepath.Glob(filepath.Join(cluster.Config("c").DataDir, "member", "store", "gen-*"))
 	if err != nil || len(dirs) != 1 {
-		t.Errorf("the new member's store holds %q (%v)", dirs, err)
+		t.Errorf("store generations of the new member = %q (error %v), want exactly one", dirs, err)
 	}
 }

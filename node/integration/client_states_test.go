@@ -85,7 +85,7 @@ func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	nodetest.NoError(t, impatient.CloseWrite())
 	nodetest.NoError(t, impatient.SetReadDeadline(time.Now().Add(10*time.Second)))
 	if answer, err := io.ReadAll(impatient); err != nil || len(answer) > 0 {
-		t.Errorf("the client that has given up receives %d bytes and %v, want only the end", len(answer), err)
+		t.Errorf("the client that gave up read %d bytes with error %v, want only EOF", len(answer), err)
 	}
 
 	cluster.Restart("b")
@@ -128,9 +128,8 @@ func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetes
 	nodetest.NoError(t, err)
 	defer response.Body.Close()
 
-	if response.StatusCode != http.StatusServiceUnavailable || !response.Close {
-		t.Errorf("the gateway answers %s, and closes the connection: %v", response.Status, response.Close)
-	}
+	checkEqual(t, "HTTP status", response.StatusCode, http.StatusServiceUnavailable)
+	checkEqual(t, "response.Close", response.Close, true)
 }
 
 // A partitioned member still accepts connections, so etcd's Go client sends it a third of its calls. The client retries
@@ -158,14 +157,10 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 		}
 
 		if cluster.Metric(sick, `raftsman_rejected_requests_total{reason="unhealthy"}`) == 0 {
-			t.Error("no write has reached the member")
+			t.Error("the partitioned member rejected no request, want some of the writes to reach it")
 		}
 		_, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
-		text := fmt.Sprint(err)
-		if !strings.Contains(text, sick+" is unhealthy: no leader is known") ||
-			!strings.Contains(text, ": use another member") {
-			t.Errorf("a linearizable read: %v", err)
-		}
+		checkErrorContains(t, "linearizable read", err, sick+" is unhealthy: no leader is known", ": use another member")
 	})
 }
 
@@ -389,7 +384,7 @@ func TestOpenWatchesKeepFewGoroutines(t *testing.T) {
 
 		before := goroutinesAfterFaults()
 		if each := (goroutinesAfterFaults() - before) / faults; each > 40 {
-			t.Errorf("each fault leaves %d goroutines behind, including those of the client", each)
+			t.Errorf("each fault leaves %d goroutines behind (including the client's), want at most 40", each)
 		}
 	})
 }

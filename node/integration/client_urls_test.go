@@ -58,14 +58,14 @@ func TestFollowerOnUnixSocket(t *testing.T) {
 	leases := pb.NewLeaseClient(conn)
 	nodetest.Expect(t, nil)(leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 600}))
 	if lease, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); lease.GetTTL() <= 0 {
-		t.Errorf("the forwarded request returns %v, %v", lease, err)
+		t.Errorf("forwarded LeaseTimeToLive = %v, %v; want a positive TTL", lease, err)
 	}
 
 	if !gatewayServes(t, "unix", "localhost:1", nil) {
-		t.Error("the gateway does not answer")
+		t.Error("the gateway does not serve a read on the Unix socket")
 	}
 	if got := cluster.Member(follower).Config.AdvertiseClient; !slices.Equal(got, []string{"unix://localhost:1"}) {
-		t.Errorf("the member advertises %v", got)
+		t.Errorf("AdvertiseClient = %v, want [unix://localhost:1]", got)
 	}
 }
 

@@ -63,7 +63,7 @@ func TestCompressedRequests(t *testing.T) {
 	for _, value := range [][]byte{nil, bytes.Repeat([]byte("v"), 1<<20), nodetest.Incompressible(100_000)} {
 		ok(keys.Put(cluster.User, &pb.PutRequest{Key: []byte("a"), Value: value}))
 		if got := watch.Next().Events[0].Kv.Value; !bytes.Equal(got, value) {
-			t.Errorf("put %d bytes, watched %d", len(value), len(got))
+			t.Errorf("the watch delivered a different value of %d bytes, want the %d bytes put", len(got), len(value))
 		}
 	}
 
@@ -98,7 +98,7 @@ func TestInvalidCompression(t *testing.T) {
 	} {
 		keys := pb.NewKVClient(dialCompressing(t, cluster.Member("a").ClientAddress(), fixedCompressor(c.compressed)))
 		if _, err := keys.Put(cluster.User, put); status.Code(err) != c.want {
-			t.Errorf("%s: %v, want %v", name, err, c.want)
+			t.Errorf("%s: error = %v, want %v", name, err, c.want)
 		}
 	}
 }

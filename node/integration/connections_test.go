@@ -102,6 +102,6 @@ func TestIdleConnectionsLeaveFiles(t *testing.T) {
 
 	ctx := nodetest.Context(t)
 	if r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("first")}); err != nil || len(r.Kvs) != 1 {
-		t.Errorf("a read returns %v (%v)", r, err)
+		t.Errorf("Range = %v, %v; want one key", r, err)
 	}
 }

@@ -28,8 +28,8 @@ func TestCopyIsRefused(t *testing.T) {
 		t.Helper()
 		for name, cfg := range copies {
 			_, err := nodetest.NewCluster(t).TryStart(cfg)
-			if err == nil {
-				t.Errorf("%s: the copy of %s has started", when, name)
+			if !errors.Is(err, datadir.ErrCopy) {
+				t.Errorf("%s: start of the copy of %s: error = %v, want ErrCopy", when, name, err)
 				continue
 			}
 			for _, want := range []string{
@@ -38,9 +38,7 @@ func TestCopyIsRefused(t *testing.T) {
 					" --initial-advertise-peer-urls http://" + cfg.ListenPeer,
 				"--moved",
 			} {
-				if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), want) {
-					t.Errorf("%s: %v does not say %q", when, err, want)
-				}
+				checkErrorContains(t, when+": start of the copy of "+name, err, want)
 			}
 		}
 	}
@@ -77,18 +75,15 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	for _, name := range names {
 		err := nodetest.AwaitFailure(t, copied.Member(name))
 		if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), "raftsman new-cluster") {
-			t.Errorf("the copy of %s: %v", name, err)
+			t.Errorf("the copy of %s stopped with %v, want ErrCopy with the advice to run new-cluster", name, err)
 		}
 		copied.Stop(name)
 	}
 
 	cluster.CheckWrites("after copies")
 	for name, m := range cluster.Members() {
-		term := m.Runner.Status().Term
-		failed := len(m.Failed()) > 0
-		if term != cluster.Member("a").Runner.Status().Term || failed {
-			t.Errorf("%s is in term %d, and has failed: %v", name, term, failed)
-		}
+		checkEqual(t, "term of "+name, m.Runner.Status().Term, cluster.Member("a").Runner.Status().Term)
+		checkEqual(t, "failures of "+name, len(m.Failed()), 0)
 	}
 }
 
@@ -105,12 +100,13 @@ func TestCopyUnderAnOperator(t *testing.T) {
 	cfg.AdvertisePeer = "a.peers.another-namespace.svc:2380"
 	cluster.Start(cfg)
 	s := cluster.Status("a")
-	if s.State != admin.StateCopied || !strings.Contains(s.Problem, "raftsman new-cluster") ||
-		strings.Contains(s.Problem, "--moved") {
-		t.Errorf("state %s, problem %q", s.State, s.Problem)
+	checkEqual(t, "State", s.State, admin.StateCopied)
+	checkContains(t, "Problem", s.Problem, "raftsman new-cluster")
+	if strings.Contains(s.Problem, "--moved") {
+		t.Errorf("Problem = %q, want no advice to use --moved under an operator", s.Problem)
 	}
 	if s.Last == 0 || s.LastTerm == 0 {
-		t.Errorf("the copy reports entry %d of term %d as the end of its log", s.Last, s.LastTerm)
+		t.Errorf("Last = %d and LastTerm = %d, want the end of the copy's log", s.Last, s.LastTerm)
 	}
 
 	// The volume is unchanged, so it still works at its original address.
@@ -154,7 +150,7 @@ func TestMemberMovesWithItsData(t *testing.T) {
 	nodetest.Eventually(t, "the new address in the member's own membership", func() error {
 		x, _ := cluster.Member(moved).Runner.Status().Membership.Find(cluster.Member(moved).Identity.Member)
 		if x.PeerAddress != newAddress {
-			return fmt.Errorf("the address is %s", x.PeerAddress)
+			return fmt.Errorf("PeerAddress = %s, want %s", x.PeerAddress, newAddress)
 		}
 		return nil
 	})

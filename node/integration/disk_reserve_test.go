@@ -73,7 +73,7 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 				return nil
 			}
 			if !isNoSpace(err) {
-				c.t.Fatalf("request %d: %v", i, err)
+				c.t.Fatalf("request %d: error = %v, want success or NOSPACE", i, err)
 			}
 
 			err = c.staysFull()
@@ -109,7 +109,8 @@ func (c *tenantCluster) memberStaysFull(name string) error {
 	free, size, err := vfs.OS().Free(dir)
 	unreleased := size - free - fileBytes(dir)
 	if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
-		return fmt.Errorf("%s: %d bytes are free, and the log has %d segments: %v", name, free, segments, err)
+		return fmt.Errorf("%s has %d free bytes, %d bytes in deleted files and %d log segments (error %v), "+
+			"want a full disk", name, free, unreleased, segments, err)
 	}
 	return nil
 }
@@ -173,7 +174,8 @@ func (c *tenantCluster) awaitFree(part float64) {
 		free, size, err := vfs.OS().Free(c.volumes["m0"].Dir)
 		if err != nil || float64(free) < part*float64(size) {
 			store := c.Member("m0").Disk.Store.Size()
-			return fmt.Errorf("%d of %d bytes are free, the store has %d: %v", free, size, store, err)
+			return fmt.Errorf("%d of %d bytes are free (store size %d, error %v), want a fraction of %g",
+				free, size, store, err, part)
 		}
 		return nil
 	})
@@ -197,7 +199,7 @@ func (c *tenantCluster) checkServesData(name string) {
 	c.AwaitReady(name)
 	r, err := c.KV(name).Range(c.Root, &pb.RangeRequest{Key: []byte("b/3")})
 	if err != nil || len(r.Kvs) != 1 {
-		c.t.Fatalf("read at %s: %d keys, %v", name, len(r.GetKvs()), err)
+		c.t.Fatalf("Range at %s returned %d keys and error %v, want 1 key", name, len(r.GetKvs()), err)
 	}
 
 	stream, err := pb.NewMaintenanceClient(c.Dial(name)).Snapshot(c.Root, &pb.SnapshotRequest{})
@@ -205,7 +207,7 @@ func (c *tenantCluster) checkServesData(name string) {
 		_, err = stream.Recv()
 	}
 	if !errors.Is(err, io.EOF) {
-		c.t.Fatalf("snapshot of %s: %v", name, err)
+		c.t.Fatalf("the snapshot stream of %s ended with %v, want EOF", name, err)
 	}
 }
 
@@ -242,7 +244,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 
 			kv := c.KV("m0")
 			if n, err := deleteRange(c.Root, kv, "a/", "a0"); err != nil || n < 100 {
-				t.Fatalf("root deletes %d keys: %v", n, err)
+				t.Fatalf("root deleted %d keys with error %v, want at least 100", n, err)
 			}
 			c.compact(kv)
 			c.checkAcceptsPuts(kv)
@@ -269,7 +271,7 @@ func TestRootRepairsFullDisk(t *testing.T) {
 	// Truncating the log after the restart may have freed enough space for tenants.
 	stillOut := c.Member("m0").Disk.Space.State().Out
 	if stillOut && !isNoSpace(err) {
-		t.Errorf("a deletion of the tenant: %v", err)
+		t.Errorf("the tenant's deletion on a full disk: error = %v, want NOSPACE", err)
 	}
 
 	c.volumes["m0"].Resize(66)
@@ -307,7 +309,7 @@ func TestLeasesOnFullDisk(t *testing.T) {
 	}
 	nodetest.Eventually(t, "the expiry", func() error {
 		if r, err := kv.Range(c.User, &pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count > 0 {
-			return fmt.Errorf("%v, %v", r, err)
+			return fmt.Errorf("Range = %v, %v; want no key", r, err)
 		}
 		return nil
 	})
@@ -367,7 +369,7 @@ func TestDeletionLargerThanFreeSpace(t *testing.T) {
 	_, leaseErr := leases.LeaseRevoke(c.User, &pb.LeaseRevokeRequest{ID: 1})
 	for _, err := range []error{rangeErr, leaseErr} {
 		if err == nil || !strings.Contains(err.Error(), "delete a smaller range and compact") {
-			t.Fatalf("a deletion of %d keys: %v", txns*keysPerTxn, err)
+			t.Fatalf("deleting %d keys: error = %v, want the advice to delete a smaller range", txns*keysPerTxn, err)
 		}
 	}
 

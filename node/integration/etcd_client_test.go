@@ -33,13 +33,6 @@ func dialEtcdClient(t *testing.T, config etcdclient.Config, endpoints ...string)
 	return client
 }
 
-func wantError(t *testing.T, err error, text string) {
-	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), text) {
-		t.Errorf("the error is %v, want %q", err, text)
-	}
-}
-
 // Members returns one result for each endpoint, in order. An unreachable endpoint does not hide the other results.
 func TestEtcdClientListsMembers(t *testing.T) {
 	t.Parallel()
@@ -60,17 +53,17 @@ func TestEtcdClientListsMembers(t *testing.T) {
 	})
 
 	if len(members) != len(config.Endpoints) {
-		t.Fatalf("members: %+v", members)
+		t.Fatalf("Members = %+v, want %d results", members, len(config.Endpoints))
 	}
 	for i, m := range members {
 		if m.Endpoint != config.Endpoints[i] {
-			t.Errorf("result %d comes from %s", i, m.Endpoint)
+			t.Errorf("Endpoint of result %d = %s, want %s", i, m.Endpoint, config.Endpoints[i])
 		}
 		if failed := m.Err != nil; failed != (m.Endpoint == down) {
 			t.Errorf("%s has the error %v, want one only for %s", m.Endpoint, m.Err, down)
 		}
 		if m.Leads() != (m.Endpoint == leader) {
-			t.Errorf("%s leads: %v, but the leader is %s", m.Endpoint, m.Leads(), leader)
+			t.Errorf("Leads() of %s = %t, want true only for %s", m.Endpoint, m.Leads(), leader)
 		}
 	}
 }
@@ -81,16 +74,16 @@ func TestEtcdClientWithoutAnswer(t *testing.T) {
 	endpoints := []string{"http://" + nodetest.FreeAddress(t), "http://" + nodetest.FreeAddress(t)}
 
 	_, err := etcdclient.Config{Endpoints: endpoints}.Members(t.Context())
-	wantError(t, err, "connection refused")
+	checkErrorContains(t, "Members", err, "connection refused")
 	for _, endpoint := range endpoints {
-		wantError(t, err, endpoint+": ")
+		checkErrorContains(t, "Members", err, endpoint+": ")
 	}
 }
 
 func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
 	t.Parallel()
 	_, err := etcdclient.Config{}.Dial()
-	wantError(t, err, "no endpoints")
+	checkErrorContains(t, "Dial without endpoints", err, "no endpoints")
 
 	authority := nodetest.NewAuthority(t, "clients")
 	cert, key := authority.Sign(nodetest.ClientLeaf())
@@ -105,7 +98,7 @@ func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
 		{etcdclient.Config{Cert: cert, Key: otherKey}, "certificate and its key cannot be used"},
 	} {
 		_, err := test.config.Dial("https://localhost:1")
-		wantError(t, err, test.want)
+		checkErrorContains(t, "Dial with invalid TLS settings", err, test.want)
 	}
 }
 
@@ -127,7 +120,7 @@ func TestEtcdClientWithMutualTLS(t *testing.T) {
 
 	config.CA = nodetest.NewAuthority(t, "other").Cert
 	_, err := config.Members(t.Context())
-	wantError(t, err, "unknown authority")
+	checkErrorContains(t, "Members with another CA", err, "unknown authority")
 }
 
 // Only root may request a snapshot. The snapshot arrives in several messages, and has the announced size.
@@ -137,10 +130,10 @@ func TestSnapshotAsRoot(t *testing.T) {
 	at := clientEndpoint(cluster.Cluster, "a")
 
 	_, err := etcdclient.Config{User: "root", Password: "wrong"}.Dial(at)
-	wantError(t, err, "authentication failed")
+	checkErrorContains(t, "Dial with a wrong password", err, "authentication failed")
 	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, at)
 	_, err = etcdclient.OpenSnapshot(t.Context(), user)
-	wantError(t, err, "permission denied")
+	checkErrorContains(t, "OpenSnapshot as an ordinary user", err, "permission denied")
 
 	root := dialEtcdClient(t, etcdclient.Config{User: "root", Password: nodetest.Password}, at)
 	for _, key := range []string{"a", "b", "c"} {
@@ -151,7 +144,7 @@ func TestSnapshotAsRoot(t *testing.T) {
 	content, err := io.ReadAll(snapshot)
 	nodetest.NoError(t, err)
 	if int64(len(content)) != snapshot.Bytes() {
-		t.Errorf("%d bytes have arrived, and %d were announced", len(content), snapshot.Bytes())
+		t.Errorf("received %d bytes, want the announced %d", len(content), snapshot.Bytes())
 	}
 
 	path := filepath.Join(t.TempDir(), "snapshot")
@@ -160,7 +153,7 @@ func TestSnapshotAsRoot(t *testing.T) {
 	nodetest.NoError(t, err)
 	defer file.Close()
 	if file.Keys != 3 {
-		t.Errorf("the snapshot has %d keys", file.Keys)
+		t.Errorf("the snapshot has %d keys, want 3", file.Keys)
 	}
 }
 
@@ -209,7 +202,7 @@ func TestIncompleteSnapshot(t *testing.T) {
 
 	content, err := (&scriptedSnapshot{messages: messages}).read(t)
 	if err != nil || string(content) != "abcde"+string(checksum) {
-		t.Errorf("the complete snapshot is %q: %v", content, err)
+		t.Errorf("complete snapshot = %q, %v; want abcde and the checksum", content, err)
 	}
 
 	for want, server := range map[string]*scriptedSnapshot{
@@ -218,6 +211,6 @@ func TestIncompleteSnapshot(t *testing.T) {
 		"the member stops":     {messages: messages, err: status.Error(codes.Unavailable, "the member stops")},
 	} {
 		_, err := server.read(t)
-		wantError(t, err, want)
+		checkErrorContains(t, "reading an incomplete snapshot", err, want)
 	}
 }

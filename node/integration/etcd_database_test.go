@@ -55,13 +55,13 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	path, stop := startEtcdWithOneKey(t)
 	_, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())
 	if err == nil || errors.Is(err, etcdfile.ErrInvalid) || !strings.Contains(err.Error(), "a running etcd") {
-		t.Errorf("the database of a running etcd: %v", err)
+		t.Errorf("OpenWithoutChecksum while etcd runs: error = %v, want \"a running etcd\" and not ErrInvalid", err)
 	}
 
 	stop()
 	_, err = etcdfile.Open(t.Context(), path, t.TempDir())
 	if !errors.Is(err, etcdfile.ErrNoChecksum) || errors.Is(err, etcdfile.ErrInvalid) {
-		t.Errorf("Open: %v", err)
+		t.Errorf("Open: error = %v, want ErrNoChecksum and not ErrInvalid", err)
 	}
 	wantKeyInDatabase(t, path, true)
 
@@ -104,7 +104,9 @@ func wantKeyInDatabase(t *testing.T, path string, noChecksum bool) {
 		nodetest.NoError(t, err)
 		keys = append(keys, string(v.Key)+"="+string(v.Value))
 	}
-	if !slices.Equal(keys, []string{"k=v"}) || file.Head != 3 || file.NoChecksum != noChecksum {
-		t.Errorf("the file has %q at revision %d, and NoChecksum is %v", keys, file.Head, file.NoChecksum)
+	if !slices.Equal(keys, []string{"k=v"}) {
+		t.Errorf("keys = %q, want [k=v]", keys)
 	}
+	checkEqual(t, "Head", file.Head, 3)
+	checkEqual(t, "NoChecksum", file.NoChecksum, noChecksum)
 }

@@ -25,9 +25,8 @@ func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
 
 	nodetest.NoError(t, os.Chown(identity, 65532, 65532))
 	_, err := newcluster.FromSurvivor(survivor)
-	if !strings.Contains(fmt.Sprint(err), "sudo -u '#65532'") || nodetest.DescribeDir(t, cfg.DataDir) != before {
-		t.Fatalf("the error is %v, or the directory has changed", err)
-	}
+	checkErrorContains(t, "FromSurvivor", err, "sudo -u '#65532'")
+	checkEqual(t, "data directory after the rejection", nodetest.DescribeDir(t, cfg.DataDir), before)
 
 	// If the member itself runs as root and only its store belongs to an earlier user, root may proceed.
 	nodetest.NoError(t, os.Chown(identity, 0, 0))
@@ -47,13 +46,12 @@ func TestRootImportsNothingForAnotherUser(t *testing.T) {
 	fill := func(*newcluster.Importer) error { return errBegun }
 
 	_, err := newcluster.Import(target, fill)
-	if !strings.Contains(fmt.Sprint(err), "sudo -u '#65532'") || nodetest.DescribeDir(t, target.DataDir) != before {
-		t.Fatalf("the error is %v, or the directory has changed", err)
-	}
+	checkErrorContains(t, "Import", err, "sudo -u '#65532'")
+	checkEqual(t, "data directory after the rejection", nodetest.DescribeDir(t, target.DataDir), before)
 
 	target.Closed = true
 	if _, err := newcluster.Import(target, fill); !errors.Is(err, errBegun) {
-		t.Errorf("the operator's import is refused: %v", err)
+		t.Errorf("Import for the operator: error = %v, want %v", err, errBegun)
 	}
 }
 

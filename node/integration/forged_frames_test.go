@@ -151,7 +151,7 @@ func (f forger) send(what string, data []byte, impossible bool) string {
 
 	answer, err := io.ReadAll(c)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		f.t.Fatalf("%s: the connection stays open", what)
+		f.t.Fatalf("%s: the connection is still open, want the member to close it", what)
 	}
 	return string(answer)
 }
@@ -241,7 +241,7 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 		snapshot.HeldChunks{})
 	nodetest.NoError(f.t, errors.Join(err, view.Export(w.Chunk), w.Close()))
 	if answer := f.send("a snapshot", data.Bytes(), true); !strings.Contains(answer, "another membership") {
-		f.t.Errorf("answer to a snapshot whose header contradicts its state: %q", answer)
+		f.t.Errorf("response to a snapshot whose header contradicts its state = %q, want \"another membership\"", answer)
 	}
 }
 
@@ -305,9 +305,14 @@ func TestForgedFrames(t *testing.T) {
 	for _, name := range names {
 		m := cluster.Member(name)
 		_, err := os.Stat(filepath.Join(m.Config.DataDir, "member", "store-damaged"))
-		if err == nil || len(m.Failed()) > 0 || m.Runner.Status().Term > 1000 {
-			t.Fatalf("%s: store marked %v, %d failures, term %d",
-				name, err == nil, len(m.Failed()), m.Runner.Status().Term)
+		if err == nil {
+			t.Fatalf("%s has marked its store as damaged, want no marker file", name)
+		}
+		if len(m.Failed()) > 0 {
+			t.Fatalf("%s has failed with %v, want it to keep running", name, <-m.Failed())
+		}
+		if term := m.Runner.Status().Term; term > 1000 {
+			t.Fatalf("term of %s = %d, want at most 1000", name, term)
 		}
 
 		cluster.Stop(name)
@@ -318,7 +323,7 @@ func TestForgedFrames(t *testing.T) {
 		}
 
 		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
-			t.Fatalf("%s has a new ID", name)
+			t.Fatalf("ID of %s after a restart = %v, want %v", name, again.Identity.Member, m.Identity.Member)
 		}
 
 		cluster.AwaitReady(name)
@@ -348,7 +353,7 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 
 	allowed := logging.BurstLines + int64(time.Since(began).Seconds())
 	if n := lines.Load(); n == 0 || n > allowed {
-		t.Errorf("%d lines, want 1 to %d", n, allowed)
+		t.Errorf("logged %d lines, want 1 to %d", n, allowed)
 	}
 }
 
@@ -369,7 +374,7 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	f.as.Cluster++
 	f.send("another cluster", f.handshake(1, 0), true)
 	if s := cluster.Status("c"); s.State != admin.StateUnjoined {
-		t.Fatalf("the new member is %s", s.State)
+		t.Fatalf("State of the new member = %s, want %s", s.State, admin.StateUnjoined)
 	}
 
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "c")
@@ -392,7 +397,7 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 		managed.Managed = true
 		managed.InitialCluster = nil
 		if cluster.Start(managed).Identity.Member == id {
-			t.Errorf("%s keeps its ID", name)
+			t.Errorf("%s kept the removed ID %v, want a new ID", name, id)
 		}
 
 		cluster.Stop(name)

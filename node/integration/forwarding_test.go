@@ -51,21 +51,21 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
 	if r, err := stream.Recv(); r.GetTTL() != 60 {
-		t.Errorf("LeaseKeepAlive returns %v (%v)", r, err)
+		t.Errorf("LeaseKeepAlive = %v, %v; want TTL 60", r, err)
 	}
 	if r, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1}); r.GetGrantedTTL() != 60 {
-		t.Errorf("LeaseTimeToLive returns %v (%v)", r, err)
+		t.Errorf("LeaseTimeToLive = %v, %v; want GrantedTTL 60", r, err)
 	}
 
 	_, err = pb.NewClusterClient(cluster.Dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
 	if !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
-		t.Errorf("MemberRemove returns %v", err)
+		t.Errorf("MemberRemove: error = %v, want ErrGRPCMemberNotFound", err)
 	}
 
 	peerPort := dialAsMember(t, cluster, leader, follower)
 	_, err = pb.NewLeaseClient(peerPort).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
 	if !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
-		t.Errorf("a request that is forwarded to a follower returns %v", err)
+		t.Errorf("request forwarded to a follower: error = %v, want ErrGRPCNotLeader", err)
 	}
 
 	for _, method := range []string{
@@ -73,7 +73,7 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	} {
 		err := peerPort.Invoke(ctx, method, &pb.RangeRequest{}, &pb.RangeResponse{})
 		if status.Code(err) != codes.Unimplemented {
-			t.Errorf("%s on the peer port returns %v", method, err)
+			t.Errorf("%s on the peer port: error = %v, want Unimplemented", method, err)
 		}
 	}
 }
@@ -96,10 +96,10 @@ func TestForwardedRenewalsAreSmall(t *testing.T) {
 		return r
 	}
 	if r := renew(dialAsMember(t, cluster, follower, cluster.Leader())); r.TTL != 60 || r.ID != 0 || r.Header != nil {
-		t.Errorf("a member gets %v", r)
+		t.Errorf("response to a member = %v, want only TTL 60", r)
 	}
 	if r := renew(cluster.Dial(follower)); r.TTL != 60 || r.ID != 1 || r.Header.GetRevision() == 0 {
-		t.Errorf("a client gets %v", r)
+		t.Errorf("response to a client = %v, want TTL 60, ID 1 and a header with a revision", r)
 	}
 }
 
@@ -115,6 +115,6 @@ func TestRemoveLeaderThroughFollower(t *testing.T) {
 	members := pb.NewClusterClient(cluster.Dial(follower))
 	request := &pb.MemberRemoveRequest{ID: status.Header.MemberId}
 	if r, err := members.MemberRemove(nodetest.Context(t), request); err != nil || len(r.Members) != 2 {
-		t.Errorf("remove the leader: %v, %v", r, err)
+		t.Errorf("MemberRemove of the leader = %v, %v; want 2 remaining members", r, err)
 	}
 }

@@ -71,7 +71,7 @@ func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) i
 			acked++
 			refused = 0
 		case !isNoSpace(err):
-			t.Fatalf("after %d puts: %v", acked, err)
+			t.Fatalf("after %d puts: error = %v, want success or NOSPACE", acked, err)
 		case refused == 40:
 			return acked
 		default:
@@ -117,30 +117,31 @@ func TestFullDisks(t *testing.T) {
 	acked := fillUntilNoSpace(t, cluster, kvs[cluster.Leader()])
 	t.Logf("%d puts of 64 KiB fit into 64 MiB", acked)
 	if acked < 300 {
-		t.Errorf("only %d puts of 64 KiB fit into 64 MiB", acked)
+		t.Errorf("%d puts of 64 KiB fit into 64 MiB, want at least 300", acked)
 	}
 
 	for _, name := range names {
 		if err := tryPut(kvs[name], "no"); !isNoSpace(err) {
-			t.Errorf("a put at %s: %v", name, err)
+			t.Errorf("Put at %s: error = %v, want NOSPACE", name, err)
 		}
 		if got := nodetest.Get(t, kvs[name], "small"); got != "value" {
-			t.Errorf("%s reads %q", name, got)
+			t.Errorf("Get at %s = %q, want \"value\"", name, got)
 		}
 
 		key := "fill/" + map[string]string{"a": "1", "b": "2", "c": "3"}[name]
 		nodetest.Eventually(t, "a delete at "+name, func() error { // a compaction may need the free space for a moment
 			r, err := kvs[name].DeleteRange(context.Background(), &pb.DeleteRangeRequest{Key: []byte(key)})
 			if err == nil && r.Deleted != 1 {
-				t.Errorf("a delete at %s deletes %d", name, r.Deleted)
+				t.Errorf("DeleteRange at %s deleted %d keys, want 1", name, r.Deleted)
 			}
 			return err
 		})
 
 		s := cluster.Status(name)
-		if !s.NoSpace || !s.Ready || s.Disk == nil || s.Disk.FreeBytes > s.Disk.SizeBytes || s.Disk.LowBytes <= 0 ||
-			s.Disk.LowBytes >= s.Disk.SizeBytes {
-			t.Errorf("status of %s: no space %v, ready %v, disk %+v", name, s.NoSpace, s.Ready, s.Disk)
+		checkEqual(t, "NoSpace of "+name, s.NoSpace, true)
+		checkEqual(t, "Ready of "+name, s.Ready, true)
+		if d := s.Disk; d == nil || d.FreeBytes > d.SizeBytes || d.LowBytes <= 0 || d.LowBytes >= d.SizeBytes {
+			t.Errorf("Disk of %s = %+v, want FreeBytes <= SizeBytes and 0 < LowBytes < SizeBytes", name, d)
 		}
 	}
 
@@ -168,14 +169,14 @@ func TestCompactedLogFreesDiskSpace(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
 			if s := cluster.Status(name); s.First < 500 {
-				return fmt.Errorf("the log begins at %d", s.First)
+				return fmt.Errorf("first log index = %d, want at least 500", s.First)
 			}
 			return nil
 		})
 		nodetest.Eventually(t, "the free space of "+name, func() error {
 			free, size, err := vfs.OS().Free(volumes[name].Dir)
 			if deleted := size - free - fileBytes(volumes[name].Dir); err != nil || deleted > 1<<20 {
-				return fmt.Errorf("deleted files still use %d bytes: %v", deleted, err)
+				return fmt.Errorf("deleted files still use %d bytes (error %v), want at most 1 MiB", deleted, err)
 			}
 			return nil
 		})
@@ -216,7 +217,7 @@ func TestOneFullDisk(t *testing.T) {
 
 		nodetest.Eventually(t, victim+" is out of space", func() error {
 			if s := cluster.Status(victim); !s.Disk.Out {
-				return fmt.Errorf("disk %+v", s.Disk)
+				return fmt.Errorf("Disk = %+v, want Out", s.Disk)
 			}
 			return nil
 		})
@@ -233,15 +234,15 @@ func TestOneFullDisk(t *testing.T) {
 			})
 		}
 
-		nodetest.Eventually(t, victim+" names its full disk", func() error {
+		nodetest.Eventually(t, victim+" reports its full disk", func() error {
 			if u := cluster.Status(victim).Unhealthy; u == nil || !strings.Contains(u.Message, "its disk is full") {
-				return fmt.Errorf("unhealthy: %+v", u)
+				return fmt.Errorf("Unhealthy = %+v, want \"its disk is full\"", u)
 			}
 			return nil
 		})
 
 		if victim == leader && cluster.Leader() == leader {
-			t.Errorf("%s leads with a full disk", leader)
+			t.Errorf("%s is still the leader with a full disk, want another leader", leader)
 		}
 
 		select {

@@ -51,24 +51,23 @@ func TestJSONStreams(t *testing.T) {
 	}
 
 	if !next().Result.Created {
-		t.Error("the first response does not say that the watch was created")
+		t.Error("Created of the first response = false, want true")
 	}
 
 	for _, value := range []string{"1", "2"} {
 		nodetest.Put(t, client, "k", value)
 		if e := next().Result.Events; len(e) != 1 || string(e[0].Kv.Value) != value {
-			t.Errorf("put %s: %v", value, e)
+			t.Errorf("events = %v, want one event with the value %s", e, value)
 		}
 	}
 
 	if p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/grant", `{"TTL":60,"ID":7}`); p.Code != 200 {
-		t.Errorf("grant: %d %s", p.Code, p.Text)
+		t.Errorf("lease grant: status = %d (%s), want 200", p.Code, p.Text)
 	}
 
 	p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/keepalive", `{"ID":7}`)
-	if p.Code != 200 || !strings.Contains(p.Text, `"TTL":"60"`) {
-		t.Errorf("keep-alive: %d %s", p.Code, p.Text)
-	}
+	checkEqual(t, "status of the keep-alive", p.Code, http.StatusOK)
+	checkContains(t, "keep-alive response", p.Text, `"TTL":"60"`)
 
 	began := time.Now()
 	cluster.Stop("a")
@@ -76,7 +75,7 @@ func TestJSONStreams(t *testing.T) {
 	}
 
 	if took := time.Since(began); took > nodetest.Timeout/2 {
-		t.Errorf("the member's stop took %v", took)
+		t.Errorf("stopping the member and ending the watch took %v, want at most %v", took, nodetest.Timeout/2)
 	}
 }
 
@@ -235,7 +234,7 @@ func TestWebSocketWatch(t *testing.T) {
 	cluster.Stop("a")
 	s.expect("etcdserver: server stopped")
 	if _, _, err := s.ReadMessage(); !websocket.IsCloseError(err, websocket.CloseGoingAway) {
-		t.Errorf("after the stop: %v", err)
+		t.Errorf("read after the member stopped: error = %v, want CloseGoingAway", err)
 	}
 }
 
@@ -263,7 +262,7 @@ func TestWebSocketCallers(t *testing.T) {
 	url := "ws://" + cluster.Member("a").ClientAddress() + "/v3/watch"
 	_, response, err := websocket.DefaultDialer.Dial(url, http.Header{"Origin": {"http://evil.example"}})
 	if err == nil || response.StatusCode != http.StatusForbidden {
-		t.Errorf("a page of another site: %v, %v", response, err)
+		t.Errorf("handshake from another site = %v, %v; want status 403", response, err)
 	}
 }
 
@@ -277,7 +276,7 @@ func TestWebSocketMemory(t *testing.T) {
 	awaitMemory := func(what string, accept func(bytes float64) bool) {
 		nodetest.Eventually(t, what, func() error {
 			if bytes := cluster.Metric("a", "raftsman_request_memory_bytes"); !accept(bytes) {
-				return fmt.Errorf("%v bytes are charged", bytes)
+				return fmt.Errorf("request memory = %v bytes, with messages of %d bytes", bytes, messageBytes)
 			}
 			return nil
 		})

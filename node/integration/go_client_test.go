@@ -111,7 +111,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 
 		core, err := cluster.Member(leader).Runner.CoreStatus(t.Context()) // Cluster.Status would hash all values
 		if err == nil && uint64(core.First) <= last+1 {
-			return fmt.Errorf("it begins at %d", core.First)
+			return fmt.Errorf("first log index = %d, want more than %d", core.First, last+1)
 		}
 		return err
 	})
@@ -122,7 +122,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	began := time.Now()
 
 	if page := cluster.MetricsPage(stopped, "/readyz"); !strings.Contains(page.Text, "not caught up") {
-		t.Errorf("/readyz answers %d: %s", page.Code, page.Text)
+		t.Errorf("/readyz = %d %s, want \"not caught up\"", page.Code, page.Text)
 	}
 
 	ok := nodetest.Expect(t, nil)
@@ -145,7 +145,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	}
 
 	if took := time.Since(began); took < time.Minute {
-		t.Errorf("the member has caught up after only %v", took)
+		t.Errorf("the member caught up after %v, want the transfer to take at least a minute", took)
 	}
 }
 
@@ -169,7 +169,7 @@ func repeatUntilRefused(
 		nodetest.NoError(t, err)
 
 		if cluster.Metric(member, refusals) == before {
-			return errors.New("it has refused none")
+			return errors.New("the member has not rejected any request")
 		}
 		return nil
 	})
