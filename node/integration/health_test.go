@@ -27,8 +27,8 @@ func awaitUnready(t *testing.T, cluster *nodetest.Cluster, name string) {
 	})
 }
 
-// TestUnhealthyMemberSendsClientsAway: a client with all endpoints has a watch on a follower that stops serving. The
-// watch continues elsewhere without a gap.
+// A client with all endpoints has a watch on a follower that stops serving. The watch must continue on another member
+// without a gap.
 func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*nodetest.Member){
@@ -57,7 +57,8 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 			fail(cluster.Member(sick))
 			awaitUnready(t, cluster, sick)
 
-			// Until the watch has moved, writes go to the leader: one that meets a closing connection may fail.
+			// Until the watch has moved, write directly to the leader, because a write on a closing connection may
+			// fail.
 			version := int64(0)
 			nodetest.Eventually(t, "an event from another member", func() error {
 				nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "v")
@@ -76,7 +77,7 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 	}
 }
 
-// TestClientsStayWithoutQuorum: no other member could serve them, so their watches stay open.
+// Without a quorum, no other member could serve the clients either, so the member keeps their watches open.
 func TestClientsStayWithoutQuorum(t *testing.T) { inVirtualTime(t, testClientsStayWithoutQuorum) }
 
 func testClientsStayWithoutQuorum(t *testing.T) {
@@ -97,7 +98,8 @@ func testClientsStayWithoutQuorum(t *testing.T) {
 	watch.Events(1)
 }
 
-// TestSurvivorWithLongElectionTimeout: its probe answers at every moment without a quorum, and passes afterwards.
+// Even with a long election timeout, the readiness probe responds at every moment of a quorum loss, and succeeds again
+// afterwards.
 func TestSurvivorWithLongElectionTimeout(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		longTimeout := func(cfg *node.Config) {
@@ -126,7 +128,7 @@ func TestSurvivorWithLongElectionTimeout(t *testing.T) {
 	})
 }
 
-// TestHealthPages: both the client port and the metrics port serve probes and monitoring tools, as with etcd.
+// Both the client port and the metrics port serve the health, version and metrics endpoints, as with etcd.
 func TestHealthPages(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -169,8 +171,8 @@ func TestHealthPages(t *testing.T) {
 	}
 }
 
-// TestReadMetric: the metric counts linearizable reads of clients, but neither serializable reads nor probes, which
-// wait too.
+// The metric counts the linearizable reads of clients. It counts neither serializable reads nor health probes, although
+// probes also wait for a read index.
 func TestReadMetric(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -190,7 +192,7 @@ func TestReadMetric(t *testing.T) {
 	}
 }
 
-// TestPagesWithoutQuorum: a member without a quorum still serves its own state, and reports why it is not healthy.
+// A member without a quorum still serves its local state, and reports why it is not healthy.
 func TestPagesWithoutQuorum(t *testing.T) { inVirtualTime(t, testPagesWithoutQuorum) }
 
 func testPagesWithoutQuorum(t *testing.T) {
@@ -221,7 +223,8 @@ func testPagesWithoutQuorum(t *testing.T) {
 	}
 }
 
-// TestStatusNamesDNS: the leader reports its obstacle to a stopped member, which then restarts without DNS.
+// The leader reports why it cannot connect to a stopped member. That member then restarts with failing DNS lookups, and
+// must report them as the cause of its bad health.
 func TestStatusNamesDNS(t *testing.T) { inVirtualTime(t, testStatusNamesDNS) }
 
 func testStatusNamesDNS(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// TestImportIntoASmallVolume: the import stops before the volume is full, and frees its space.
+// An import that does not fit stops before the volume is full, and frees the space that it has used.
 func TestImportIntoASmallVolume(t *testing.T) {
 	t.Parallel()
 	volume := nodetest.MountVolume(t, 128)
@@ -57,8 +57,8 @@ func TestImportIntoASmallVolume(t *testing.T) {
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 }
 
-// TestImportOfLongKeysFailsInsteadOfWaiting: with the longest keys, the store's manifest is larger than the volume's
-// reserve. The store then waits forever for the space to rewrite it.
+// With keys of the maximum length, the store's manifest is larger than the space that the import keeps free. The store
+// would wait forever for the space to rewrite the manifest, so the import must fail instead.
 func TestImportOfLongKeysFailsInsteadOfWaiting(t *testing.T) {
 	t.Parallel()
 	const volumeMiB, keys = 64, 12_000
@@ -102,7 +102,7 @@ func TestImportReplacesOneThatFilledTheVolume(t *testing.T) {
 	nodetest.NoError(t, importContents(cfg, empty))
 }
 
-// TestImportGivesUpHistory: a migration keeps its history only as long as the volume has room for it.
+// A migration keeps the revision history only as long as the volume has room for it.
 func TestImportGivesUpHistory(t *testing.T) {
 	t.Parallel()
 	const volumeMiB, valueBytes = 64, 1 << 20
@@ -130,7 +130,8 @@ func TestImportGivesUpHistory(t *testing.T) {
 	}))
 }
 
-// TestReplayOnAFullVolume: the store is as large as a member's can be, and the events replace random values.
+// The store is as large as a member's store can be on this volume, and the replayed events overwrite random keys. The
+// replay must still fit.
 func TestReplayOnAFullVolume(t *testing.T) {
 	t.Parallel()
 	const volumeMiB, storeBytes = 64, 50 << 20
@@ -139,7 +140,7 @@ func TestReplayOnAFullVolume(t *testing.T) {
 		target := newcluster.Target{DataDir: filepath.Join(volume.Dir, "data"), Name: "a", PeerAddress: "localhost:1"}
 		random := rand.NewChaCha8([32]byte{})
 
-		const rowBytes = 40 // besides the value
+		const rowBytes = 40 // the overhead of a row, without its value
 		versions := make([]int64, storeBytes/(valueBytes+rowBytes))
 		revision := kv.Revision(1)
 		put := func(key int) kv.KeyValue {

@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// saveSnapshot saves a member's snapshot and opens the file.
+// saveSnapshot saves a member's snapshot to a file and opens it. It also checks the metadata of each stream message.
 func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	t.Helper()
 	var file []byte
@@ -56,8 +56,8 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	return f
 }
 
-// TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any
-// other.
+// A follower's snapshot contains every acknowledged write. Importing it creates a cluster that can grow and restart
+// like any other.
 func TestImport(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a", "b")
@@ -85,7 +85,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// TestFailedImport: no member starts on a failed import, which can be repeated. An import replaces no member.
+// No member starts on the directory of a failed import, and the import can be repeated. An import never replaces an
+// existing member.
 func TestFailedImport(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
@@ -101,7 +102,7 @@ func TestFailedImport(t *testing.T) {
 		t.Fatalf("import with an error: %v", err)
 	}
 
-	// A crash leaves more than an error.
+	// Simulate a crash, which leaves more files behind than a clean failure.
 	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "member", "store", "gen-0000000000000002"), 0o700))
 	_, err := node.Start(cfg)
 	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
@@ -118,6 +119,7 @@ func TestFailedImport(t *testing.T) {
 	cluster.AwaitKeyCount("a", 1)
 }
 
+// importContents imports c into the data directory of cfg.
 func importContents(cfg node.Config, c kv.Contents) error {
 	_, err := newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
 		if err := in.Load(c); err != nil {
@@ -128,7 +130,7 @@ func importContents(cfg node.Config, c kv.Contents) error {
 	return err
 }
 
-// TestImportUnderAnOperator: the member discards an interrupted import, and waits for a cluster.
+// Under an operator, a member discards an interrupted import and waits to join a cluster.
 func TestImportUnderAnOperator(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -150,7 +152,8 @@ func TestImportUnderAnOperator(t *testing.T) {
 	}
 }
 
-// TestUndoUnusedImport: a changed spec replaces a finished restore, but only until its member has run.
+// When the user changes the restore in the spec, a new restore replaces the finished one, but only until the restored
+// member has run.
 func TestUndoUnusedImport(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)

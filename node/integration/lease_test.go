@@ -17,8 +17,8 @@ import (
 	"raftsman.dev/node/nodetest/memnet"
 )
 
-// keepAlive renews a lease once through a member and returns the TTL. The header of the response must name that
-// member, even if the leader has renewed the lease.
+// keepAlive renews a lease once through the named member and returns the TTL. The response header must contain that
+// member's ID, even if the leader performed the renewal.
 func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, name string, id int64) int64 {
 	t.Helper()
 	s, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
@@ -36,8 +36,8 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 	return r.TTL
 }
 
-// TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without
-// renewals it expires, its keys are deleted, and watchers receive the deletion.
+// A lease does not expire while it is renewed through any member, even if the leader changes. Without renewals it
+// expires, its keys are deleted, and watchers receive the deletion.
 func TestLeases(t *testing.T) { inVirtualTime(t, testLeases) }
 
 func testLeases(t *testing.T) {
@@ -66,6 +66,7 @@ func testLeases(t *testing.T) {
 		Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
 	})
 
+	// Renew the lease for longer than its TTL, through each member in turn, and transfer leadership meanwhile.
 	began := time.Now()
 	renewals := time.Tick(200 * time.Millisecond)
 	for i := 0; time.Since(began) < 5*time.Second; i++ {
@@ -87,6 +88,7 @@ func testLeases(t *testing.T) {
 		}
 	}
 
+	// After the last renewal, the lease expires, but not before its TTL has passed.
 	renewed := time.Now()
 	keepAlive(ctx, t, cluster, "a", granted.ID)
 	r := w.Next()
@@ -110,7 +112,7 @@ func testLeases(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestLeasesAreListedSoonestFirst: the leader lists leases in the order of their expiry, not of their IDs.
+// The leader lists leases in the order of their expiry, not of their IDs.
 func TestLeasesAreListedSoonestFirst(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -134,8 +136,9 @@ func TestLeasesAreListedSoonestFirst(t *testing.T) {
 	}
 }
 
-// TestRenewalsOfAStreamShareRounds: a client sends many requests without waiting. Each gets its own answer, in order.
-// One round for each request would need several messages of the leader for each.
+// A client sends many renewals without waiting, and each gets its own response, in order. The leader must confirm its
+// leadership for many renewals at once. With one round of messages per renewal, it would send more messages than there
+// are renewals.
 func TestRenewalsOfAStreamShareRounds(t *testing.T) {
 	// Not parallel: the renewals keep the processors busy.
 	const requests = 10_000
@@ -175,7 +178,7 @@ func TestRenewalsOfAStreamShareRounds(t *testing.T) {
 	}
 }
 
-// TestRenewalBehindSlowLink: a follower that is slow, but healthy, can open its first connection for renewals.
+// A follower on a slow but healthy link can open its first connection for forwarding renewals.
 func TestRenewalBehindSlowLink(t *testing.T) { inVirtualTime(t, testRenewalBehindSlowLink) }
 
 func testRenewalBehindSlowLink(t *testing.T) {

@@ -21,6 +21,9 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
+// The Lock and Election services keep a queue of keys under the name of the lock. Each caller puts the key NAME/LEASE,
+// and the key with the lowest create revision holds the lock. Most tests here use the name "a".
+
 func grantLeases(ctx context.Context, t *testing.T, conn *grpc.ClientConn, ids ...int64) {
 	t.Helper()
 	for _, id := range ids {
@@ -28,7 +31,7 @@ func grantLeases(ctx context.Context, t *testing.T, conn *grpc.ClientConn, ids .
 	}
 }
 
-// awaitQueue waits until the keys of the queue "a" are the given ones.
+// awaitQueue waits until the keys of the lock "a", sorted and separated by spaces, equal want.
 func awaitQueue(ctx context.Context, t *testing.T, conn *grpc.ClientConn, want string) {
 	t.Helper()
 	nodetest.Eventually(t, "the keys "+want, func() error {
@@ -49,7 +52,7 @@ type lockResult struct {
 	err error
 }
 
-// startLock asks for the lock "a" without waiting for the response.
+// startLock requests the lock "a" in the background, and returns a channel for the result.
 func startLock(ctx context.Context, conn *grpc.ClientConn, lease int64) <-chan lockResult {
 	done := make(chan lockResult, 1)
 	go func() {
@@ -59,6 +62,7 @@ func startLock(ctx context.Context, conn *grpc.ClientConn, lease int64) <-chan l
 	return done
 }
 
+// checkUnknownCodeError checks that err has the gRPC code Unknown and the message, as etcd's lock errors do.
 func checkUnknown(t *testing.T, err error, message string) {
 	t.Helper()
 	if !errors.Is(err, status.Error(codes.Unknown, message)) {
@@ -66,8 +70,8 @@ func checkUnknown(t *testing.T, err error, message string) {
 	}
 }
 
-// TestLockOrder: callers on different members get the lock in the order of their requests, not of their keys. The
-// revision of a response shows that it was not sent before the release.
+// Callers on different members get the lock in the order of their requests, not of their keys. The revision in each
+// response shows that it was not sent before the previous holder released the lock.
 func TestLockOrder(t *testing.T) { inVirtualTime(t, testLockOrder) }
 
 func testLockOrder(t *testing.T) {
@@ -100,7 +104,7 @@ func testLockOrder(t *testing.T) {
 	}
 }
 
-// TestWaitersThatLeave: a waiter that cancels or loses its lease leaves the queue, and does not pass on the lock.
+// A waiter that disconnects or loses its lease leaves the queue, and does not pass the lock to the next waiter.
 func TestWaitersThatLeave(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -129,8 +133,9 @@ func TestWaitersThatLeave(t *testing.T) {
 	}
 }
 
-// TestLockReleasedJustBeforePartition: the member learns of the release, but is cut off before the leader confirms that
-// its state is current. The call's key is already the first one, so the call must keep waiting.
+// The waiter's member learns that the lock was released, but is partitioned before the leader confirms that the
+// member's state is current. The waiter's key is already first in the queue, so the call must keep waiting rather than
+// fail and leave that key behind.
 func TestLockReleasedJustBeforePartition(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -160,8 +165,8 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 	})
 }
 
-// TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from
-// a retry with the same lease.
+// A call is canceled just as its key becomes the first in the queue. Its cleanup must not take the lock away from a
+// retry with the same lease.
 func TestFirstKeyIsNotWithdrawn(t *testing.T) { inVirtualTime(t, testFirstKeyIsNotWithdrawn) }
 
 func testFirstKeyIsNotWithdrawn(t *testing.T) {
@@ -191,6 +196,7 @@ func testFirstKeyIsNotWithdrawn(t *testing.T) {
 	}
 }
 
+// Lock fails with an unknown lease. Without a lease, it grants one with a TTL of 60 s.
 func TestLockLeases(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -210,11 +216,11 @@ func TestLockLeases(t *testing.T) {
 	}
 }
 
-// TestWaitersAreCharged: waiters and observers hold request memory until they leave.
+// Lock waiters and election observers hold request memory until they leave.
 func TestWaitersAreCharged(t *testing.T) {
 	t.Parallel()
 	const each = 20
-	const leastBytes = 30 << 10 // a request without a queue holds 14 KiB, a stream 22 KiB
+	const leastBytes = 30 << 10 // an ordinary request holds only 14 KiB, and an ordinary stream 22 KiB
 
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
@@ -273,6 +279,7 @@ func TestQueuePermissions(t *testing.T) {
 		t.Errorf("denied calls have granted leases: %v, %v", leases, err)
 	}
 
+	// A waiter that loses its permission gets an error.
 	grantLeases(cluster.User, t, conn, 1, 2)
 	nodetest.NoError(t, (<-startLock(cluster.User, conn, 1)).err)
 	waiter := startLock(cluster.User, conn, 2)

@@ -26,15 +26,15 @@ import (
 
 var keyCounts = flag.String("keys", "500000", "numbers of keys for BenchmarkManyKeys, separated by commas")
 
-// BenchmarkManyKeys shows whether the costs of a member with 512 MiB grow faster than its keys.
+// BenchmarkManyKeys shows whether the costs of a member with 512 MiB of memory grow faster than its number of keys.
 // `make bench SUITE=keys` runs it. For each number of keys it reports:
 //
-//	ready-ms        from the start of the member until it is ready
-//	first-page-ms   from then until it has answered a range of all keys, with a limit of 500 and their count
-//	*-cpu-µs/key    CPU time of a backup, for member and client together, and of its restore
-//	*-peak-MiB      the most resident memory of the process meanwhile
+//	ready-ms        the time from the start of the member until it is ready
+//	first-page-ms   the time that it then needs to return the first 500 keys and the count of all keys
+//	*-cpu-µs/key    the CPU time of a backup (member and client together), and of its restore
+//	*-peak-MiB      the peak resident memory of the process during the backup or restore
 //
-// The member has the sizes and Go's memory limit of a container with 512 MiB. The page cache is not limited.
+// The member has the buffer sizes and the Go memory limit of a container with 512 MiB. The page cache is not limited.
 func BenchmarkManyKeys(b *testing.B) {
 	memory := memorylimit.InControlGroup(512 << 20)
 	previous := debug.SetMemoryLimit(memory.GoLimit)

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// The load of TestManyWatchers. Each write concerns only a few watchers.
+// The size of the test load. Each write matches only a few watchers.
 const (
 	watchersPerStream = 200
 	watchedKeyCount   = 500
@@ -49,7 +49,7 @@ func (history *writeHistory) record(revision int64, what string) {
 	history.last = max(history.last, revision)
 }
 
-// watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new one at another
+// watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new stream at another
 // member.
 type watcherGroup struct {
 	t           *testing.T
@@ -58,12 +58,12 @@ type watcherGroup struct {
 	slow        bool
 	rng         *rand.Rand
 	keys        [][2]int // the range of keys of each watcher
-	next        []int64  // the next revision of each watcher
+	next        []int64  // the next revision that each watcher expects
 	seen        []map[int64]string
 	moved       int
 	skipped     int           // how often a watcher missed events because of a compaction
 	lastWritten *atomic.Int64 // the last written revision, 0 until all writes are done
-	skippedTo   []int64       // the revision before which each watcher may have missed compacted events
+	skippedTo   []int64       // for each watcher, events before this revision may have been compacted
 }
 
 // watchEndpoints holds the client addresses of the members, which do not change at a restart, and a connection to each
@@ -200,8 +200,8 @@ func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 	return nil
 }
 
-// skipCompacted moves all watchers to the compacted revision that were before it. Otherwise each of them would be
-// canceled on a stream of its own.
+// skipCompacted advances all watchers that are behind the compacted revision to that revision. Otherwise each of them
+// would be canceled in turn, and each cancellation would cost a new stream.
 func (g *watcherGroup) skipCompacted(compacted int64) {
 	for i := range g.next {
 		if g.next[i] < compacted {
@@ -257,13 +257,13 @@ func (g *watcherGroup) check(history *writeHistory) {
 	}
 }
 
-// TestManyWatchers: members restart, the leader changes and history is compacted while 10,000 watchers, some of them
-// slow, receive events. No event is lost, duplicated or out of order.
+// Members restart, the leader changes and history is compacted while 10,000 watchers, some of them slow, receive
+// events. No event may be lost, duplicated or out of order.
 func TestManyWatchers(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 
-	// On an idle machine it takes half of nodetest.Timeout.
+	// On an idle machine, the test takes half of nodetest.Timeout.
 	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout)
 	defer cancel()
 
@@ -325,8 +325,8 @@ func newWatcherGroup(t *testing.T, at *watchEndpoints, n int, lastWritten *atomi
 	return g
 }
 
-// writeAndDisrupt writes keys. Meanwhile it restarts members, transfers leadership and compacts. It records every
-// write with its revision. If the outcome of a write is unknown, it looks the revision up.
+// writeAndDisrupt writes keys, and records every write with its revision. Between the writes it restarts members,
+// transfers leadership and compacts. It returns a summary of these disruptions.
 func writeAndDisrupt(
 	ctx context.Context,
 	t *testing.T,
@@ -361,8 +361,8 @@ func writeAndDisrupt(
 	return fmt.Sprintf("%d restarts, %d transfers and %d compactions", restarts, transfers, compactions)
 }
 
-// writeOne puts or deletes a key exactly once. After an error it retries at the next member. A token with a unique
-// value shows whether an earlier try was applied.
+// writeOne puts or deletes a key exactly once. After an error it retries at the next member. The same transaction
+// writes a unique value to the key "token", which shows whether an earlier attempt was applied.
 func (s *watchEndpoints) writeOne(
 	ctx context.Context,
 	t *testing.T,

@@ -25,7 +25,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestWaitingIsExplained: a member without a cluster logs how to create or join one.
+// A member without a cluster logs how to create or join one.
 func TestWaitingIsExplained(t *testing.T) { inVirtualTime(t, testWaitingIsExplained) }
 
 func testWaitingIsExplained(t *testing.T) {
@@ -55,8 +55,8 @@ func testWaitingIsExplained(t *testing.T) {
 	}
 }
 
-// TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address,
-// and the others connect to it. Invalid addresses, and the addresses of other members, are rejected.
+// While a member is stopped, its peer address is updated through a follower. The member starts at the new address, and
+// the others connect to it. Invalid addresses, and the addresses of other members, are rejected.
 func TestMemberMoves(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -124,8 +124,8 @@ func TestMemberMoves(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestClientURLsArePublishedAtEveryStart: all members restart with other client addresses, and then with TLS. Every
-// member lists the new URLs, and leases can be renewed through every member, whichever of them leads.
+// All members restart with new client addresses, and then with TLS. Each time, every member must list the new URLs, and
+// leases must be renewable through every member, whichever member is the leader.
 func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -223,8 +223,8 @@ func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string,
 	}
 }
 
-// TestRemovedMemberDisconnectsClients: a member answers the request for its own removal, ends its streams and closes
-// its client port. Its admin and metrics ports stay open.
+// A member responds to the request for its own removal, ends its streams and closes its client port. Its admin and
+// metrics ports stay open.
 func TestRemovedMemberDisconnectsClients(t *testing.T) {
 	t.Parallel()
 	for role, choose := range map[string]func(*nodetest.Cluster) string{
@@ -261,14 +261,14 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 	}
 }
 
-// TestRemovalEndsWaitingRequests: no leader answers a removed member, so its requests must fail without waiting for
-// their timeout. Their clients then continue at another member.
+// No leader responds to a removed member, so the requests that wait there must fail at once, not after their timeout.
+// Their clients can then continue at another member.
 func TestRemovalEndsWaitingRequests(t *testing.T) {
 	inVirtualTime(t, testRemovalEndsWaitingRequests)
 }
 
 func testRemovalEndsWaitingRequests(t *testing.T) {
-	// The end of the drain must not be what ends the requests.
+	// Use a long drain timeout, so that it cannot be what ends the requests.
 	longDrain := func(cfg *node.Config) { cfg.DrainTimeout = time.Minute }
 	cluster := nodetest.StartCluster(t, longDrain, "a", "b", "c")
 	name := cluster.Follower()

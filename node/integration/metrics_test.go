@@ -85,7 +85,7 @@ os_fd_used gauge
 promhttp_metric_handler_requests_in_flight gauge
 promhttp_metric_handler_requests_total counter`
 
-// TestMetricsOfEtcd: a member exports etcd's metrics from its start, and they follow requests and failures.
+// A member exports etcd's metrics from its start, and their values reflect requests and failures.
 func TestMetricsOfEtcd(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -96,6 +96,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 		}
 	}
 
+	// Send some requests, one of which fails.
 	ctx := nodetest.Context(t)
 	client := cluster.KV("a")
 	ok := nodetest.Expect(t, nil)
@@ -149,6 +150,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 		`etcd_network_peer_round_trip_time_seconds_sum{To="` + peer + `"}`:    0,
 	})
 
+	// Without b, member a loses its quorum.
 	cluster.Crash("b")
 	awaitMetrics(t, a, "exactly", map[string]float64{
 		`etcd_server_has_leader`:           0,
@@ -162,7 +164,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 	})
 }
 
-// TestMetricsOfRequests: each request is counted and timed under the name that etcd gives it, and with its outcome.
+// Each request is counted and timed under etcd's name for its type, and with its outcome.
 func TestMetricsOfRequests(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -220,7 +222,7 @@ func TestMetricsOfRequests(t *testing.T) {
 	})
 }
 
-// TestClientVersionsInMetrics: calls are counted by the version of their client, which cannot invent new series.
+// Calls are counted by the client's API version. A client cannot create new series by inventing versions.
 func TestClientVersionsInMetrics(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -245,7 +247,7 @@ func TestClientVersionsInMetrics(t *testing.T) {
 	})
 }
 
-// TestMetricsOfMaintenance: hashes and snapshots are timed, and every view of the store is counted until it is closed.
+// Hashes and snapshots are timed, and every open view of the store is counted until it is closed.
 func TestMetricsOfMaintenance(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -279,7 +281,7 @@ func TestMetricsOfMaintenance(t *testing.T) {
 	awaitMetrics(t, a, "exactly", map[string]float64{`etcd_mvcc_db_open_read_transactions`: 0})
 }
 
-// TestMetricsOfTheProcess: a member reports its file descriptors and its scrapes under the names that etcd uses.
+// A member reports its file descriptors and its scrapes under the names that etcd uses.
 func TestMetricsOfTheProcess(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	if got, want := cluster.Metric("a", "os_fd_limit"), cluster.Metric("a", "process_max_fds"); got != want {
@@ -302,7 +304,7 @@ func TestMetricsOfTheProcess(t *testing.T) {
 	}
 }
 
-// TestMetricsOfNewMember: the metrics follow a member that joins by a snapshot, is promoted, and is removed.
+// The metrics reflect a member that joins through a snapshot, is promoted, and is removed.
 func TestMetricsOfNewMember(t *testing.T) { inVirtualTime(t, testMetricsOfNewMember) }
 
 func testMetricsOfNewMember(t *testing.T) {
@@ -342,7 +344,7 @@ func testMetricsOfNewMember(t *testing.T) {
 		`etcd_snap_db_fsync_duration_seconds_count`:      1,
 	})
 
-	// The removal settles another membership, which must not count the remaining voter as promoted.
+	// The removal commits another membership change, which must not count the remaining voter as promoted.
 	nodetest.Expect(t, nil)(client.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: added.Member.ID}))
 	nodetest.Eventually(t, "the end of the removed member's series", func() error {
 		if page := cluster.MetricsPage("a", "/metrics").Text; strings.Count(page, "etcd_network_known_peers{") != 1 {
@@ -353,7 +355,7 @@ func testMetricsOfNewMember(t *testing.T) {
 	awaitMetrics(t, a, "exactly", map[string]float64{promotions: 1})
 }
 
-// TestFailedReadIndexMetric: a read that gets no quorum is counted, unless its client gives up at once.
+// A read that reaches no quorum is counted as a failed read index, unless its client gives up almost at once.
 func TestFailedReadIndexMetric(t *testing.T) { inVirtualTime(t, testFailedReadIndexMetric) }
 
 func testFailedReadIndexMetric(t *testing.T) {

@@ -11,14 +11,19 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// disguiseVersion returns a proxy that makes a real etcd report another version.
+// A migration freezes its source with the CORRUPT alarm during the cut-over. With that alarm, some versions of etcd
+// stop checking permissions (the auth bypass). A migration must therefore reject a source that has authentication
+// enabled and may have a member with such a version, unless the user accepts the risk.
+
+// proxyWithVersion starts a proxy that makes a real etcd appear to have the given versions.
 func disguiseVersion(source *migrationSource, version, storageVersion string) *sourceProxy {
 	old := &sourceProxy{source: source, storageVersion: storageVersion}
 	old.version.Store(version)
 	return startSourceProxy(old)
 }
 
-// addSilentMember adds a member that never starts. A learner does not count for the quorum.
+// addUnstartedMember adds a member that never starts, so that its version is unknown. It is a learner, so that it does
+// not count towards the quorum.
 func (e *migrationSource) addSilentMember() {
 	e.t.Helper()
 	e.requireSuccess(e.client.MemberAddAsLearner(e.ctx(), []string{"http://" + nodetest.FreeAddress(e.t)}))
@@ -66,7 +71,7 @@ func TestMigratesWithoutAuthBypass(t *testing.T) {
 	}
 }
 
-// TestAuthBypassArisesDuringTheCopy: the source is not frozen.
+// If the source becomes vulnerable while its data is being copied, the migration fails without freezing it.
 func TestAuthBypassArisesDuringTheCopy(t *testing.T) {
 	t.Parallel()
 	t.Run("authentication enabled", func(t *testing.T) {
@@ -81,6 +86,8 @@ func TestAuthBypassArisesDuringTheCopy(t *testing.T) {
 	})
 }
 
+// checkNoCutOver runs a migration that calls whenReady before the cut-over, and checks that it then fails because of
+// the auth bypass, without freezing the source.
 func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 	t.Helper()
 	steps := &migrationScript{
@@ -95,7 +102,7 @@ func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 	old.source.wantAlarms()
 }
 
-// TestAcceptedAuthBypass: the user reads the refusal in the status, and accepts the risk.
+// The user reads the reason for the rejection in the status, and accepts the risk.
 func TestAcceptedAuthBypass(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")

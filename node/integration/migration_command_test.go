@@ -31,6 +31,10 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// `raftsman migrate` copies a running etcd (the source) into a new data directory. For the cut-over it freezes the
+// source, that is, it raises the CORRUPT alarm so that the source rejects writes. A guard process removes the alarm if
+// the command dies. These tests run the real binary, with the command lines from the migration guide.
+
 // The sections of the guide whose commands these tests run, and a line that `raftsman migrate` prints.
 const (
 	sectionMigrate  = "Copy and cut over"
@@ -38,6 +42,7 @@ const (
 	readyForCutOver = "ready for the cut-over"
 )
 
+// migrationGuideCommands returns the shell commands of the migration guide, by section.
 func migrationPage(t *testing.T) map[string][]string {
 	t.Helper()
 	page, err := docpage.Commands("../../docs/guides/standalone-migration.md")
@@ -45,8 +50,8 @@ func migrationPage(t *testing.T) map[string][]string {
 	return page
 }
 
-// TestMigrationPage fails if the guide has a command that no test runs. hack/e2e/suites/kubestore runs the commands of
-// the example and of the way back, and the end-to-end tests cover the operator.
+// This test fails if the guide has a command that no test runs. hack/e2e/suites/kubestore runs the commands of the
+// example and of the rollback, and the end-to-end tests cover the operator.
 func TestMigrationPage(t *testing.T) {
 	t.Parallel()
 	got := map[string]int{}
@@ -64,7 +69,7 @@ func TestMigrationPage(t *testing.T) {
 	}
 }
 
-// TestMigrationCommand runs `raftsman migrate` as a process, so that it has input, output, signals and a guard.
+// This test runs `raftsman migrate` as a process, to cover its input, output, signals and guard process.
 func TestMigrationCommand(t *testing.T) {
 	t.Parallel()
 	binary := buildRaftsman(t)
@@ -101,7 +106,7 @@ func TestMigrationCommand(t *testing.T) {
 }
 
 func buildRaftsman(t *testing.T) (binary string) {
-	// Go reuses the result of a test until a file changes that the test itself has read.
+	// Go caches a test result until a file that the test itself has read changes, so read the command's directory.
 	const dir = "../../cmd/raftsman"
 	nodetest.Expect(t, nil)(os.ReadDir(dir))
 
@@ -113,7 +118,7 @@ func buildRaftsman(t *testing.T) (binary string) {
 	return binary
 }
 
-// commandTest is a case of TestMigrationCommand. Its source has keys, and leases with and without a key.
+// commandTest is one case of TestMigrationCommand. Its source has keys, and leases with and without a key.
 type commandTest struct {
 	*testing.T
 	binary string
@@ -121,7 +126,8 @@ type commandTest struct {
 	target *migrationTarget
 }
 
-// migrateRandomWrites changes keys, leases and users until etcd is frozen. The member then takes etcd's address.
+// migrateRandomWrites changes keys, leases and users until etcd is frozen. The new member then takes over etcd's
+// address, and a watch that began on etcd must continue there.
 func migrateRandomWrites(c *commandTest) {
 	source := c.source
 	writer := newRandomWriter(source)
@@ -161,7 +167,7 @@ func migrateRandomWrites(c *commandTest) {
 	}
 }
 
-// addShop adds a user with each kind of permission, and one without a password.
+// addShop adds the user "shop" with each kind of permission, and the user "certificate" without a password.
 func addShop(source *migrationSource) {
 	ctx, client := source.ctx(), source.client
 	grant := func(key, end string, access clientv3.PermissionType) {
@@ -196,8 +202,8 @@ func eventsUpTo(t *testing.T, watch clientv3.WatchChan, last int64) (events []st
 	return events
 }
 
-// migrateWithoutLeader kills the leader of three members, then the quorum, and cuts over while one member is still
-// down.
+// migrateWithoutLeader stops the leader of a three-member etcd, and then a second member, so that the quorum is lost.
+// It cuts over while one member is still down.
 func migrateWithoutLeader(c *commandTest) {
 	source, members := startEtcdCluster(c.T)
 	writer := newRandomWriter(source)
@@ -218,8 +224,8 @@ func migrateWithoutLeader(c *commandTest) {
 	c.target.wantCopyOf(source)
 }
 
-// migrateCompacted compacts the source before its snapshot, which is harmless, and while the watch is disconnected,
-// which is not.
+// migrateCompacted compacts the source twice: while the migration's watch is disconnected, which makes the migration
+// fail, and just before the snapshot, which is harmless.
 func migrateCompacted(c *commandTest) {
 	source := c.source
 	compact := func() error {
@@ -252,7 +258,8 @@ func migrateCompacted(c *commandTest) {
 	c.target.wantCopyOf(source)
 }
 
-// migrateKilled kills the command during the copy, and together with its guard while the source is frozen.
+// migrateKilled kills the command during the copy. It then kills a second command, together with its guard process,
+// while the source is frozen.
 func migrateKilled(c *commandTest) {
 	source := c.source
 	m, resume := c.migrateUntil(func(method string) bool { return method == "Snapshot" })
@@ -271,11 +278,13 @@ func migrateKilled(c *commandTest) {
 	_, err = c.target.cluster.TryStart(c.target.config)
 	wantError(c.T, err, "has not finished")
 
+	// A migration to another directory must leave the alarm alone.
 	other := *c
 	other.target = newMigrationTarget(c.T)
 	other.migrate(source.endpoint(), "", "--cut-over").fails("another migration has frozen it", "etcdctl alarm disarm")
 	source.wantFrozen()
 
+	// A new attempt on the same directory removes the alarm, and succeeds.
 	m = c.migrate(source.endpoint(), "")
 	m.await(readyForCutOver)
 	source.wantWritable()
@@ -288,7 +297,7 @@ func migrateKilled(c *commandTest) {
 	source.wantWritable()
 }
 
-// migrateSignals ends the command in every way while the source is frozen. SIGSEGV stands for a crash.
+// migrateSignals sends the command every signal that ends it while the source is frozen. SIGSEGV simulates a crash.
 func migrateSignals(c *commandTest) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
 		m, resume := c.migrateUntilFrozen()
@@ -302,7 +311,7 @@ func migrateSignals(c *commandTest) {
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(s)
-		_ = m.wait() // it reports the signal
+		_ = m.wait() // the error only reports the signal
 		m.await("has died during the cut-over; its alarm is removed")
 		resume(nil)
 		c.source.wantWritable()
@@ -322,7 +331,8 @@ func migrateWithoutOutput(c *commandTest) {
 	c.source.wantFrozen()
 }
 
-// migrateLostConnection fails all requests from the freeze on. The command says so, and waits for the source.
+// migrateLostConnection fails all requests once the source is frozen. The command reports that, and waits until it can
+// unfreeze the source.
 func migrateLostConnection(c *commandTest) {
 	var repaired atomic.Bool
 	m := c.migrateThrough(func(string) error {
@@ -339,10 +349,10 @@ func migrateLostConnection(c *commandTest) {
 	c.source.wantWritable()
 }
 
-// migrateLateFreeze fails the request that freezes the source. It may still take effect after one that unfreezes the
-// source, so the command must repeat that one.
+// migrateLateFreeze fails the request that freezes the source. That request may still take effect after a later request
+// has unfrozen the source, so the command must repeat the unfreeze request.
 func migrateLateFreeze(c *commandTest) {
-	const activation = 3 // the checks before the copy and before the cut-over list the alarms
+	const activation = 3 // the first two Alarm requests only list the alarms, before the copy and the cut-over
 	var requests atomic.Int32
 	m := c.migrateThrough(func(method string) error {
 		if method == "Alarm" && requests.Add(1) == activation {
@@ -412,13 +422,13 @@ func migrateBadInput(c *commandTest) {
 	c.source.wantWritable()
 }
 
-// isFrozen reports whether the source has an alarm. A proxy calls it, so it must not end the test.
+// isFrozen reports whether the source has an alarm. It runs on a proxy's goroutine, so it must not call Fatal.
 func (c *commandTest) isFrozen() bool {
 	r, err := pb.NewMaintenanceClient(c.source.client.ActiveConnection()).Alarm(c.Context(), &pb.AlarmRequest{})
 	return err == nil && len(r.Alarms) > 0
 }
 
-// disarm unfreezes the source with the command of the page.
+// disarm unfreezes the source with the command from the guide.
 func (c *commandTest) disarm() {
 	c.Helper()
 	line := migrationPage(c.T)[sectionUnfreeze][0]
@@ -431,7 +441,7 @@ func (c *commandTest) disarm() {
 	}
 }
 
-// command returns the command of the page with additional flags.
+// command returns the migrate command from the guide, with additional flags.
 func (c *commandTest) command(endpoints, password string, flags ...string) *exec.Cmd {
 	adapt := strings.NewReplacer(
 		"http://ETCD-A:2379,http://ETCD-B:2379,http://ETCD-C:2379", endpoints,
@@ -461,7 +471,7 @@ func (c *commandTest) migrate(endpoints, password string, flags ...string) *migr
 	nodetest.NoError(c, m.cmd.Start())
 
 	c.Cleanup(func() {
-		_ = m.cmd.Wait() // the end of the test's context has killed it
+		_ = m.cmd.Wait() // the end of the test's context has killed the process
 		c.Logf("raftsman migrate %s:\n%s", strings.Join(flags, " "), m.output())
 	})
 	return m
@@ -474,8 +484,8 @@ func (c *commandTest) migrateThrough(before func(method string) error) *migratio
 	return c.migrate(proxy.endpoint, "", "--cut-over")
 }
 
-// migrateUntil starts the command with --cut-over, and returns when it sends the first request that meets a condition.
-// That request waits for resume, and fails with its argument unless that is nil.
+// migrateUntil starts the command with --cut-over, and returns when it sends the first request that meets condition.
+// That request is held until resume is called. It then fails with resume's argument, unless that is nil.
 func (c *commandTest) migrateUntil(condition func(method string) bool) (m *migrationProcess, resume func(error)) {
 	c.Helper()
 	var paused atomic.Bool
@@ -546,7 +556,7 @@ func (m *migrationProcess) wait() error {
 
 func (m *migrationProcess) kill() {
 	m.signal(os.Kill)
-	_ = m.wait() // it reports the signal
+	_ = m.wait() // the error only reports the signal
 }
 
 func (m *migrationProcess) succeeds() {
@@ -554,7 +564,7 @@ func (m *migrationProcess) succeeds() {
 	nodetest.NoError(m.t, m.wait())
 }
 
-// fails checks that the command exits with an error whose message contains all texts.
+// checkFails checks that the command exits with an error, and that its last output line contains all texts.
 func (m *migrationProcess) fails(texts ...string) {
 	m.t.Helper()
 	err := m.wait()

@@ -23,7 +23,11 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// startEtcd starts an empty etcd. Two with the same token have the same IDs, and pass for members of one cluster.
+// These tests migrate from a real etcd (the source). A migration copies a snapshot, follows the later writes, and
+// compares all keys. For the cut-over it freezes the source with the CORRUPT alarm, so that the source rejects writes.
+
+// startEtcd starts an empty single-member etcd. Two instances with the same token have the same IDs, so they look like
+// members of one cluster.
 func startEtcd(t *testing.T, token string) *migrationSource {
 	t.Helper()
 	const advertisedPeer = "http://127.0.0.1:1" // the IDs depend on it, and no member dials it
@@ -111,7 +115,7 @@ func (e *migrationSource) connect() {
 	e.revision()
 }
 
-// replaceData restarts etcd with the data of another one, as after a restore from a backup.
+// replaceData restarts etcd on the data directory of other, as after a restore from a backup.
 func (e *migrationSource) replaceData(other *migrationSource) {
 	e.t.Helper()
 	e.stop()
@@ -120,8 +124,8 @@ func (e *migrationSource) replaceData(other *migrationSource) {
 	e.start()
 }
 
-// TestMigrationUnderWrites changes the source all the time, and in other ways at each step. The new cluster has the
-// same keys, revisions, history, leases and users, and continues with the next revision.
+// This test writes to the source continuously, and makes further changes at each step of the migration. The new cluster
+// must have the same keys, revisions, history, leases and users, and continue with the next revision.
 func TestMigrationUnderWrites(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -177,8 +181,8 @@ func TestMigrationUnderWrites(t *testing.T) {
 	}
 }
 
-// TestMigrationOfHistoryBeyondTheLimits: a key that is too long, but deleted, costs only the history. An odd permission
-// costs nothing.
+// If a key that is too long has been deleted, the migration only drops the history. A permission of an unknown type is
+// reported as a finding, and does not stop the migration.
 func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -234,7 +238,7 @@ func TestMigrationProgressWithoutCompaction(t *testing.T) {
 	}
 }
 
-// TestMigrationSourceRestarts: the migration waits for the source, and misses none of its writes.
+// The migration waits for a source that restarts, and misses none of its writes.
 func TestMigrationSourceRestarts(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -250,8 +254,8 @@ func TestMigrationSourceRestarts(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
-// TestMigrationSourceIsReplaced: the source continues with other data than its snapshot had. The migration fails, and
-// leaves the source writable.
+// The source continues with different data than its snapshot had. The migration must fail, and leave the source
+// writable.
 func TestMigrationSourceIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -283,7 +287,8 @@ func TestMigrationSourceIsReplaced(t *testing.T) {
 	}
 }
 
-// TestUsersChangeDuringTheCutOver: the copy would lack the change, so the source is unfrozen until the next try.
+// If users change during the cut-over, the copy would miss the change. The migration therefore unfreezes the source
+// until its next attempt.
 func TestUsersChangeDuringTheCutOver(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -305,8 +310,8 @@ func TestUsersChangeDuringTheCutOver(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
-// TestTwoMigrationsCutOver: another migration freezes the source at the last moment. This one gives up and removes only
-// its own alarm, because two new clusters must not both accept writes.
+// Another migration freezes the source at the last moment. This migration must give up and remove only its own alarm,
+// because two new clusters must not both accept writes.
 func TestTwoMigrationsCutOver(t *testing.T) {
 	t.Parallel()
 	const otherMember = 0xabc
@@ -320,8 +325,8 @@ func TestTwoMigrationsCutOver(t *testing.T) {
 	source.wantAlarms(otherMember)
 }
 
-// TestRepeatedMigration: an attempt removes the alarm of an earlier one that was killed. After a success, another
-// attempt must leave the source frozen.
+// A migration removes the alarm of an earlier attempt that was killed. After a successful migration, another attempt
+// must leave the source frozen.
 func TestRepeatedMigration(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -340,8 +345,7 @@ func TestRepeatedMigration(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
-// TestMigrationReleasesItsSource: it removes the alarm of a migration that has died, and never the alarm of one that
-// has finished.
+// migrate.Release removes the alarm of a migration that has died, but never the alarm of a migration that has finished.
 func TestMigrationReleasesItsSource(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -360,7 +364,7 @@ func TestMigrationReleasesItsSource(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
-// TestMigrationWithAnEndpointDown: one member that does not answer is a finding, and does not prevent the migration.
+// One unreachable member is reported as a finding, and does not prevent the migration.
 func TestMigrationWithAnEndpointDown(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")

@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// wantMigrationRefused checks that a migration fails before it copies anything.
+// checkMigrationRejected checks that a migration fails before it copies anything, with an error that contains text.
 func wantMigrationRefused(t *testing.T, source etcdclient.Config, text string) {
 	t.Helper()
 	steps := &migrationScript{}
@@ -55,8 +55,7 @@ func TestMigrationRefusesEndpointsOfTwoClusters(t *testing.T) {
 	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "belong to different clusters")
 }
 
-// TestMigrationRefusesMembersWithDifferentData: the members agree on their cluster and their revision, but not on a
-// value.
+// The members agree on their cluster ID and their revision, but not on a value.
 func TestMigrationRefusesMembersWithDifferentData(t *testing.T) {
 	t.Parallel()
 	one := startEtcd(t, "source")
@@ -66,7 +65,7 @@ func TestMigrationRefusesMembersWithDifferentData(t *testing.T) {
 	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "different data at revision 2")
 }
 
-// TestMigrationRefusesDataBeyondTheLimits: the migration reads the snapshot, and stops before it loads a key.
+// The migration reads the snapshot, and stops before it loads any key.
 func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "a")
@@ -79,7 +78,7 @@ func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 	source.wantAlarms()
 }
 
-// TestMigrationRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
+// If the source already has the CORRUPT alarm, another cluster may have taken over from it, so the alarm must stay.
 func TestMigrationRefusesAFrozenSource(t *testing.T) {
 	t.Parallel()
 	const otherMember = 0xabc
@@ -90,7 +89,7 @@ func TestMigrationRefusesAFrozenSource(t *testing.T) {
 	source.wantAlarms(otherMember)
 }
 
-// versionServer answers only requests for its status. It stands for the versions of etcd that the tests do not have.
+// versionServer implements only Status. It simulates the versions of etcd that are not available to the tests.
 type versionServer struct {
 	pb.UnimplementedMaintenanceServer
 	version string

@@ -22,12 +22,13 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// sourceProxy is a gRPC proxy for a source.
+// sourceProxy is a gRPC proxy in front of the etcd that a test migrates. It can fail requests and fake the etcd
+// version.
 type sourceProxy struct {
 	source *migrationSource
-	// before, unless it is nil, is called with the method of each request, which fails if it returns an error.
+	// before, if not nil, is called with the method name of each request. If it returns an error, the request fails.
 	before func(method string) error
-	// version, if it holds a string, and storageVersion replace the versions in the status of the source.
+	// If version holds a string, version and storageVersion replace the versions in Status responses.
 	version        atomic.Value
 	storageVersion string
 
@@ -53,12 +54,13 @@ func startSourceProxy(p *sourceProxy) *sourceProxy {
 	return p
 }
 
-// config names the proxy, with the credentials of root. etcd's client ignores them while authentication is disabled.
+// config returns client settings for the proxy, with root's credentials. etcd's client ignores them while
+// authentication is disabled.
 func (p *sourceProxy) config() etcdclient.Config {
 	return etcdclient.Config{Endpoints: []string{p.endpoint}, User: "root", Password: nodetest.Password}
 }
 
-// forward relies on an empty message keeping the fields that it does not know.
+// forward forwards a call of any method. It decodes messages as emptypb.Empty, which preserves unknown fields.
 func (p *sourceProxy) forward(_ any, in grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(in)
 	if p.before != nil {

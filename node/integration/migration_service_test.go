@@ -14,7 +14,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// migrationService is a Service whose Run has been called.
+// migrationService is a migrate.Service that runs in the background. Under an operator, this service performs the
+// migration and receives the operator's requests.
 type migrationService struct {
 	*migrate.Service
 	t        *testing.T
@@ -63,7 +64,7 @@ func (s migrationService) awaitReturn() {
 	}
 }
 
-// TestMigrationServiceFollowsItsRequest: the user corrects a wrong endpoint, and later requests the cut-over.
+// The user corrects a wrong endpoint, and later requests the cut-over.
 func TestMigrationServiceFollowsItsRequest(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")

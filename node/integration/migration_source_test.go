@@ -17,14 +17,14 @@ import (
 // migrationSource is a cluster that a test migrates: a real etcd (see startEtcd), or Raftsman.
 type migrationSource struct {
 	t *testing.T
-	// config is how to connect to it, and client is connected that way.
+	// config holds the connection settings with which client is connected.
 	config etcdclient.Config
 	client *clientv3.Client
 
-	// The other fields are only for one member of etcd.
+	// The remaining fields are set only if the source is a single etcd member.
 	peerURL string
 	dataDir string
-	flags   []string // besides the usual ones
+	flags   []string // in addition to the flags that launch sets
 	stop    func()
 }
 
@@ -33,7 +33,7 @@ func (e *migrationSource) endpoint() string { return e.config.Endpoints[0] }
 // ctx returns the context of one request.
 func (e *migrationSource) ctx() context.Context { return nodetest.Context(e.t) }
 
-// requireSuccess takes the results of a request that must succeed.
+// requireSuccess fails the test if a request has returned an error.
 func (e *migrationSource) requireSuccess(_ any, err error) {
 	e.t.Helper()
 	nodetest.NoError(e.t, err)
@@ -94,14 +94,14 @@ func (e *migrationSource) enableAuth() {
 	e.client = dialEtcdClient(e.t, e.config, e.endpoint())
 }
 
-// freeze raises the alarm CORRUPT for a member ID, as a migration does.
+// freeze raises the CORRUPT alarm for a member ID, as a migration does to stop all writes.
 func (e *migrationSource) freeze(member uint64) {
 	e.t.Helper()
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_CORRUPT}
 	e.requireSuccess(pb.NewMaintenanceClient(e.client.ActiveConnection()).Alarm(e.ctx(), alarm))
 }
 
-// wantAlarms checks for which member IDs there are alarms.
+// checkAlarms checks that the source has alarms for exactly the given member IDs.
 func (e *migrationSource) wantAlarms(want ...uint64) {
 	e.t.Helper()
 	r, err := e.client.AlarmList(e.ctx())
@@ -129,7 +129,7 @@ func (e *migrationSource) wantWritable() {
 	e.put("writable", "v")
 }
 
-// describeKeys returns one line for each key at a revision; 0 is the current one.
+// describeKeys returns one line for each key at the revision. Revision 0 means the current revision.
 func describeKeys(t *testing.T, client *clientv3.Client, revision int64) []string {
 	t.Helper()
 	r, err := client.Get(nodetest.Context(t), "", clientv3.WithPrefix(), clientv3.WithRev(revision))
@@ -143,8 +143,7 @@ func describeKeys(t *testing.T, client *clientv3.Client, revision int64) []strin
 	return lines
 }
 
-// describeCluster returns the revision, the keys, the leases, the users and the roles that a client of any cluster
-// sees.
+// describeCluster returns lines that describe the revision, keys, leases, users and roles that client sees.
 func describeCluster(t *testing.T, client *clientv3.Client) []string {
 	t.Helper()
 	ctx := nodetest.Context(t)
@@ -191,7 +190,7 @@ func describeAuth(t *testing.T, client *clientv3.Client) []string {
 	return lines
 }
 
-// wantSameState compares two descriptions in any order, and reports the first difference.
+// checkSameState compares two descriptions, ignoring the order of their lines, and reports the first difference.
 func wantSameState(t *testing.T, copied, source []string) {
 	t.Helper()
 	copied = append(slices.Sorted(slices.Values(copied)), "nothing more")

@@ -49,7 +49,8 @@ func (m *migrationTarget) dial(user, password string) *clientv3.Client {
 	return dialEtcdClient(m.t, etcdclient.Config{Endpoints: endpoints, User: user, Password: password}, endpoints...)
 }
 
-// wantCopyOf starts the member, and checks that it has the state of the source, and that the source is frozen.
+// checkCopyOf checks that the source is frozen (rejects writes), starts the member, and checks that it has the source's
+// state.
 func (m *migrationTarget) wantCopyOf(source *migrationSource) *clientv3.Client {
 	m.t.Helper()
 	source.wantFrozen()
@@ -58,7 +59,7 @@ func (m *migrationTarget) wantCopyOf(source *migrationSource) *clientv3.Client {
 	return client
 }
 
-// wantNoMember checks that no member starts on what a failed migration has left.
+// checkNoMemberStarts checks that no member starts on the directory that a failed migration has left behind.
 func (m *migrationTarget) wantNoMember() {
 	m.t.Helper()
 	if _, err := m.cluster.TryStart(m.config); err == nil {
@@ -66,10 +67,10 @@ func (m *migrationTarget) wantNoMember() {
 	}
 }
 
-// migrationScript acts at exact points of a migration, which waits for it. Each function is called once, and may be
-// nil.
+// migrationScript runs a migration, and calls hooks at exact points of it. The migration waits for each hook to return.
+// Each hook is called at most once, and may be nil.
 type migrationScript struct {
-	// afterSnapshot is called when the source has taken its snapshot, before that is loaded.
+	// afterSnapshot is called when the source has taken its snapshot, before the snapshot is loaded.
 	afterSnapshot func()
 	// beforeComparison is called when the snapshot is loaded.
 	beforeComparison func()
@@ -81,7 +82,7 @@ type migrationScript struct {
 	onProblem func()
 
 	progress *progress.Reporter
-	// status is the newest one.
+	// status is the latest status that the migration has reported.
 	status admin.Migration
 }
 
@@ -152,8 +153,8 @@ func writeUntilRejected(ctx context.Context, client *clientv3.Client) (wait func
 	}
 }
 
-// TestMigrationFromRaftsman runs all steps of a migration without another program. The source changes at each step,
-// and the new cluster has the same keys, revisions, leases and users. migration_from_etcd_test.go has the faults.
+// This test runs all steps of a migration without an external program. The source changes at each step, and the new
+// cluster must have the same keys, revisions, leases and users. migration_from_etcd_test.go covers the failures.
 func TestMigrationFromRaftsman(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Login.BcryptCost = 4 }, "source")

@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// randomWriter changes the keys and the leases of a source.
+// randomWriter makes random changes to the keys and leases of the etcd that a test migrates.
 type randomWriter struct {
 	source *migrationSource
 	random *rand.Rand
@@ -69,7 +69,8 @@ func (w *randomWriter) write(ctx context.Context, sizes ...int) error {
 	return err
 }
 
-// writeHistory writes with large values and compactions. A lease expires meanwhile. The last revision only deletes.
+// writeHistory creates a varied history, with large values, compactions and an expired lease. Its last revision
+// contains only deletions.
 func (w *randomWriter) writeHistory() {
 	source := w.source
 	source.put("expires", "", clientv3.WithLease(source.grant(3*time.Second)))
@@ -93,7 +94,8 @@ func (w *randomWriter) writeHistory() {
 	source.requireSuccess(source.client.Delete(source.ctx(), "last/", clientv3.WithPrefix()))
 }
 
-// start writes in the background until the source is frozen. It continues after other errors.
+// start writes in the background until the migration freezes the source with the CORRUPT alarm. It ignores other
+// errors.
 func (w *randomWriter) start() {
 	t := w.source.t
 	var running sync.WaitGroup

@@ -17,20 +17,24 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
+// This file contains the clients of TestMildFaults (see mild_faults_test.go) that use etcd's Go client. A trial is one
+// run of a random scenario of faults. Times are often measured in periods: a period is the election timeout, but at
+// least one second. The clients ignore most results, because a clientChecker intercepts and checks every call.
+
 const (
-	// maxPuts is how many puts a witness sends at most while the faults last.
+	// maxPuts is the maximum number of puts that a goClient sends while the faults last.
 	maxPuts = 100
-	// txnOps is the most that a transaction may have.
+	// txnOps is the maximum number of operations in a transaction.
 	txnOps = 128
-	// largeValue is close to the limit of a request.
+	// largeValue is a value size close to the request size limit.
 	largeValue = 1_400_000
-	// shortLeases is how many leases with the shortTTL all clients hold together.
+	// shortLeases is the total number of leases with shortTTL that the clients hold.
 	shortLeases = 36
-	// returnTime is how soon a client with a single endpoint must write again after its member has become ready.
+	// maxReconnectTime is how soon a client with a single endpoint must write again after its member has become ready.
 	returnTime = 2 * time.Second
 )
 
-// witness is etcd's Go client with a watch and a renewed lease.
+// goClient is etcd's Go client, with a watch on its own key and a lease that it keeps alive.
 type witness struct {
 	*clientv3.Client
 	judge
@@ -61,12 +65,13 @@ func (x *trial) newWitness(j judge, endpoints ...string) *witness {
 	return w
 }
 
+// goClientOf returns the client that has the member as its only endpoint.
 func (x *trial) witnessOf(member string) *witness {
 	return x.witnesses[1+slices.Index(x.names, member)]
 }
 
-// renewedTTL returns a TTL that outlasts the faults. A fault may begin when a third of the TTL has passed. Renewals
-// need no disk, so only a faulty link or a stopped member requires a long TTL.
+// renewedTTL returns a TTL that outlasts the faults. A fault may begin when a third of the TTL has passed, just before
+// the next renewal. Renewals do not write to disk, so only a faulty link or a stopped member requires a long TTL.
 func (s scenario) renewedTTL() time.Duration {
 	outage := 3*s.period() + s.sharedWait()
 	if s.losesHeartbeats() {
@@ -78,15 +83,15 @@ func (s scenario) renewedTTL() time.Duration {
 	return outage*3/2 + time.Second
 }
 
-// shortTTL is the default of `etcdctl lock`, 10 s, for the default election timeout.
+// shortTTL returns the shortest TTL with which a renewed lease must survive the scenario. Normally that is ten periods,
+// which is the 10 s default of `etcdctl lock` at the default election timeout. Slow links need more in two cases:
 //
-// If a leader stops, a renewal may need 13 round trips: three each for the batch before it, for the attempt that the
-// stop interrupts and for the repetition, and four for the election. They must fit into two thirds of the TTL, which is
-// longer than the default from a round trip of 0.5 s on.
-//
-// If a member loses its links while all links are slow, the same nine round trips are needed without the election. It
-// also takes four periods to notice the fault and to open another stream. Where that exceeds the default, the lease
-// must outlast a request timeout, because the renewals of longer leases do not end early.
+//   - If a leader stops, a renewal may need 13 round trips: three each for the preceding batch, for the attempt that
+//     the stop interrupts and for the retry, and four for the election. They must fit into two thirds of the TTL, which
+//     exceeds the default once a round trip takes 0.5 s.
+//   - If a member loses its links while all links are slow, a renewal needs the same nine round trips, without the
+//     election. It also takes four periods to notice the fault and to open another stream. If that exceeds the default,
+//     the lease must outlast a request timeout, because members do not end the renewals of longer leases early.
 func (s scenario) shortTTL() time.Duration {
 	ttl := 10 * s.period()
 	if s.shared.kind != slowLink {
@@ -104,15 +109,17 @@ func (s scenario) shortTTL() time.Duration {
 	return max(ttl, (renewal * 3 / 2).Round(time.Second))
 }
 
-// keepsShortLeases reports whether a majority of the members has working links, and soon a leader.
+// keepsShortLeases reports whether leases with shortTTL must survive the scenario. That requires a majority of the
+// members to have working links, and to elect a leader soon.
 func (s scenario) keepsShortLeases() bool {
 	onMinority := s.on != onAll && s.size >= 3 && s.shared.kind != lossyLink
 	electsLate := s.on == onLeader && s.has(fullDisk) // a member without space lets the others campaign first
 	return !s.losesHeartbeats() || (onMinority && !electsLate)
 }
 
-// holdShortLeases starts a Go client with all endpoints for each member, which has its stream of renewals there. The
-// leases are granted over one interval between renewals, so a fault begins at the worst moment for one of them.
+// holdShortLeases starts one Go client for each member. The client opens its keep-alive stream at that member, and then
+// gets all endpoints. The leases are granted evenly over one renewal interval, so that a fault begins at the worst
+// moment for one of them.
 func (x *trial) holdShortLeases() {
 	var judges []judge
 	var clients []*clientv3.Client
@@ -150,15 +157,15 @@ func (w *witness) renewOnce(lease clientv3.LeaseID) {
 	}
 }
 
-// watch follows the key of the witness, and opens a new stream whenever one ends. Client.Watch does the same, but it
+// watch watches the client's key, and opens a new stream whenever a stream ends. Client.Watch does the same, but it
 // waits on a global channel, which stops virtual time.
 func (w *witness) watch() {
 	for w.trial.letTimePass(w.trial.heartbeat) {
-		_ = w.watcher.follow(w.ActiveConnection()) // the judge sees the error
+		_ = w.watcher.follow(w.ActiveConnection()) // the clientChecker checks the error
 	}
 }
 
-// repeat begins calls at a steady rate until sending ends, whether or not the earlier calls have ended.
+// repeat starts calls at a steady rate until the context sending ends, whether or not the earlier calls have returned.
 func (x *trial) repeat(sending context.Context, call func(ctx context.Context, i int)) {
 	interval := max(x.period()/2, x.duration/maxPuts)
 	x.requests.Go(func() {
@@ -191,7 +198,7 @@ func (w *witness) startRequests(sending context.Context) {
 	})
 }
 
-// send sends a request. The judge sees its result.
+// send sends a request, whose result the clientChecker checks.
 func (w *witness) send(op clientv3.Op) {
 	ctx, cancel := w.trial.requestContext()
 	defer cancel()
@@ -218,7 +225,8 @@ func (x *trial) putKeys(prefix string, count, valueBytes int, options ...clientv
 	}
 }
 
-// abandonLease grants a lease that is never renewed. Once it is overdue, a revocation by hand must not find it.
+// abandonLease grants a lease that is never renewed. Once the lease is overdue, a manual revocation must find that it
+// has already expired.
 func (x *trial) abandonLease() {
 	w := x.witnesses[0]
 	lease := w.grant(x.abandonedTTL)
@@ -232,7 +240,7 @@ func (x *trial) abandonLease() {
 			}
 		}
 
-		// Any other error means that an expiry could not work either, as on a full disk.
+		// Ignore all errors: either the lease is gone, or an expiry could not be written either, as on a full disk.
 		overdue := time.Since(granted)
 		revocation := &pb.LeaseRevokeRequest{ID: int64(lease)}
 		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseRevoke(x.t.Context(), revocation, unjudged{})
@@ -242,8 +250,8 @@ func (x *trial) abandonLease() {
 	})
 }
 
-// latestExpiry returns the bound of docs/concepts/guarantees.md for what has happened so far. A leader that cannot
-// commit counts as no leader.
+// latestExpiry returns the time by which the abandoned lease must have expired, according to
+// docs/concepts/guarantees.md and the elections so far. A leader that cannot commit counts as no leader.
 func (x *trial) latestExpiry() time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -262,8 +270,9 @@ func (w *witness) compact() {
 	}
 }
 
-// checkReturn checks that a witness with a single endpoint writes again soon after its member has recovered. gRPC's
-// backoff grows with each failed connection, so a member that only closed them would keep the client away for minutes.
+// checkReconnectsPromptly checks that a client with a single endpoint writes again soon after its member has recovered.
+// gRPC's backoff grows with each failed connection, so a member that simply closed connections would keep the client
+// away for minutes.
 func (w *witness) checkReturn(member *nodetest.Member) {
 	x := w.trial
 	ctx, cancel := x.requestContext()
@@ -288,7 +297,7 @@ func (w *witness) checkReturn(member *nodetest.Member) {
 	}
 }
 
-// checkClientsAreServed checks that each witness can write, and sees that write.
+// checkClientsAreServed checks that each goClient can write, and that its watch delivers that write.
 func (x *trial) checkClientsAreServed() {
 	ctx, cancel := context.WithTimeout(x.t.Context(), nodetest.Timeout*(x.period()/time.Second))
 	defer cancel()

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// gatewayConn sends the calls of a generated gRPC client to a member's JSON gateway, so that the same client code and
-// the same checks cover HTTP.
+// gatewayConn sends the calls of a generated gRPC client to a member's JSON gateway. TestMildFaults uses it to cover
+// HTTP with the same client code and the same checks as gRPC.
 type gatewayConn struct {
 	client  *http.Client
 	address string
@@ -32,7 +32,7 @@ func (x *trial) dialGateway(member string) grpc.ClientConnInterface {
 	return gatewayConn{client, x.cluster.Member(member).ClientAddress()}
 }
 
-// post returns a decoder for the response, whose body stays open until ctx ends.
+// post sends a call of the gRPC method, and returns a decoder for the response. The body stays open until ctx ends.
 func (c gatewayConn) post(ctx context.Context, method string, body io.Reader) (*json.Decoder, error) {
 	paths := map[string]string{
 		pb.Watch_Watch_FullMethodName:                 "/v3/watch",

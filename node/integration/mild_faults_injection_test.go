@@ -13,7 +13,10 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// apply begins a fault on some members.
+// This file injects the disk, network and backup bucket faults of TestMildFaults (see mild_faults_test.go). A trial is
+// one run of a random scenario of faults, in virtual time.
+
+// apply starts the fault f on the members.
 func (x *trial) apply(f fault, members []string) {
 	x.note("=== %v on %v", f, members)
 	if f.kind == heavyRequest {
@@ -68,7 +71,8 @@ func (x *trial) cutOutgoing(member string) {
 	}
 }
 
-// faultyDisk is the real file system with another size, on which a sync of the log takes only virtual time.
+// faultyDisk wraps the real file system. It reports a fake size and free space, and replaces each file sync with a
+// delay in virtual time.
 type faultyDisk struct {
 	vfs.FS
 	size     int64
@@ -112,7 +116,7 @@ func (f slowFile) Sync() error {
 	}
 }
 
-// slowBucket opens locations whose uploads take virtual time.
+// slowBucket opens backup locations whose uploads are delayed in virtual time.
 type slowBucket struct {
 	timePerMiB atomic.Int64 // a time.Duration
 	latency    atomic.Int64 // a time.Duration, for each upload

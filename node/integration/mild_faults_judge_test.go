@@ -21,19 +21,22 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// judge checks what happens to one client. It sees every attempt of a call, also those that etcd's Go client repeats by
-// itself, because other clients would not.
+// clientChecker checks the calls of one client during a trial of TestMildFaults (see mild_faults_test.go), and reports
+// every error or delay that the injected faults do not excuse. It uses gRPC interceptors, so it also sees the attempts
+// that etcd's Go client retries internally. These matter because other clients would not retry them.
+//
+// A scenario is mild if its faults are so short, or so evenly shared, that clients may notice nothing but a delay.
 type judge struct {
 	trial          *trial
 	name           string
-	only           string // the one member that the client knows, or "" if it has all endpoints
+	only           string // the client's only endpoint, as a member name, or "" if it has all endpoints
 	hasShortLeases bool
 }
 
-// unjudged marks a call whose caller checks the result.
+// unchecked is a call option that makes the clientChecker skip a call, because the caller checks the result itself.
 type unjudged struct{ grpc.EmptyCallOption }
 
-// attempt is a call that has just ended.
+// attempt describes one attempt of a call that has just ended.
 type attempt struct {
 	method string
 	began  time.Time
@@ -91,6 +94,7 @@ func (j judge) interceptRequest(
 	return err
 }
 
+// checkRequest reports a violation if a unary call has failed or been slow without an excuse.
 func (j judge) checkRequest(a attempt) {
 	x := j.trial
 	took := time.Since(a.began)
@@ -112,19 +116,19 @@ func (j judge) checkRequest(a attempt) {
 	}
 }
 
-// explainedWait returns how long a request may take. Without a fault of disks or links, it waits at most for the next
-// tick.
+// allowedLatency returns how long a request may take in this scenario. Without a disk or link fault, a request waits at
+// most for the next tick.
 func (s scenario) explainedWait(method string) time.Duration {
 	explained := time.Duration(s.times)*s.localWait() + s.sharedWait() + 2*s.heartbeat
 	if s.localWait() > 0 {
 		explained += 2 * s.election
 	}
 	if s.has(heavyRequest) {
-		explained += s.sharedWait() // a large entry before it may fill the window for replication
+		explained += s.sharedWait() // a preceding large entry may fill the replication window
 	}
 	if s.hasOperation() {
-		// A member is ready once it has what was committed before its start. It may still lack the last round of
-		// replication, and the writes during a long catch-up, which take less than a quarter of its link.
+		// A member is ready once it has the entries that were committed before its start. It may still lack the last
+		// round of replication, and the writes during a long catch-up, which use less than a quarter of its bandwidth.
 		explained += s.sharedWait()/2 + s.catchUpTime()/4
 	}
 
@@ -137,7 +141,7 @@ func (s scenario) explainedWait(method string) time.Duration {
 	return explained
 }
 
-// lacksItsMember reports whether the only member of the client has been out of service during a call.
+// memberWasDown reports whether the client's only member was out of service at any time during the call.
 func (j judge) lacksItsMember(a attempt) bool {
 	return slices.ContainsFunc(j.trial.outagesSince(a.began), func(o outage) bool { return o.member == j.only })
 }
@@ -156,6 +160,7 @@ func (j judge) interceptStream(
 	return open(ctx, description, conn, method, append(options, ended)...)
 }
 
+// checkStream reports a violation if a stream has ended with an error without an excuse.
 func (j judge) checkStream(ctx context.Context, a attempt) {
 	x := j.trial
 	sent, _ := metadata.FromOutgoingContext(ctx)

@@ -16,17 +16,24 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
+// This file performs the operations of TestMildFaults (see mild_faults_test.go): restarts, crashes, joins and
+// replacements of members. It records when each member was out of service, so that the checks can tell which client
+// errors are excused. A trial is one run of a random scenario, and a period is its election timeout, but at least one
+// second.
+
 const (
-	// shortestDrain is for how long a member that stops lets requests run at least: the limit for HTTP requests.
+	// shortestDrain is the minimum time for which a stopping member lets requests run. It is the limit for HTTP
+	// requests.
 	shortestDrain = time.Second
-	// promotionPeriods is for how long a new learner keeps clients out. Then it refuses their calls, as in etcd.
+	// promotionPeriods is how long a new learner keeps clients from connecting. After that it rejects their calls, as
+	// etcd does.
 	promotionPeriods = 3
 	// missedValueBytes is the size of the values that are written before a long catch-up.
 	missedValueBytes = 100_000
 )
 
-// outage is the time for which an operation takes a member out of service. For a client with all endpoints, only the
-// first part excuses anything:
+// outage is the time for which an operation takes a member out of service. For a client with all endpoints, only errors
+// during the first part are excused:
 //
 //	|- stops -|- is down -|- starts, joins, catches up -|
 //	       stopped                                    ended
@@ -63,7 +70,7 @@ func (x *trial) operate(members []string) {
 		x.awaitService(name)
 		x.endOutage(o)
 
-		if x.has(rollingRestart) { // gRPC's pause between two dials grows with the time for which a member was down
+		if x.has(rollingRestart) { // gRPC's reconnect backoff grows with the time for which a member was down
 			x.letTimePass(x.length + x.pause)
 		}
 	}
@@ -88,7 +95,7 @@ func (x *trial) stopMember(name string) *outage {
 		x.await("the removal of "+name, func(ctx context.Context) error {
 			_, err := members.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(m.Identity.Member)})
 			if errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
-				return nil // an election has interrupted the answer to the last attempt
+				return nil // an earlier attempt succeeded, but an election interrupted its response
 			}
 			return err
 		})
@@ -148,8 +155,8 @@ func (x *trial) addMember(name string) {
 	})
 }
 
-// restartWithNewID restarts a member that has stopped in order to take the ID under which it was added, as node.Run
-// does. That happens on slow links, where the member does not answer in time and is added as if it had not started.
+// restartWithNewID restarts a member that has stopped in order to adopt the ID under which it was added, as node.Run
+// does. That happens on slow links, where the member does not respond in time and is added as if it had not started.
 func (x *trial) restartWithNewID(name string) {
 	select {
 	case err := <-x.cluster.Member(name).Failed():
@@ -177,7 +184,7 @@ func (x *trial) awaitService(name string) {
 	x.mu.inService[name] = m
 }
 
-// endOutage lets the client that knows only this member return at once, instead of after gRPC's pause.
+// endOutage ends the outage, and resets the gRPC backoff of the client that has only this member as its endpoint.
 func (x *trial) endOutage(o *outage) {
 	x.witnessOf(o.member).ActiveConnection().ResetConnectBackoff()
 	x.letTimePass(x.heartbeat)
@@ -196,7 +203,7 @@ func (s scenario) startTimeout() time.Duration {
 	return 2*s.catchUpTime() + recoveryPeriods*(s.period()+s.sharedWait())
 }
 
-// await is nodetest.Eventually with the times of the scenario.
+// await is like nodetest.Eventually, but with a timeout and a retry interval that suit the scenario.
 func (x *trial) await(what string, try func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(x.t.Context(), x.startTimeout())
 	defer cancel()
@@ -209,7 +216,7 @@ func (x *trial) await(what string, try func(context.Context) error) {
 	}
 }
 
-// outagesSince returns the outages that had not ended before a time.
+// outagesSince returns the outages that were still in progress at the time since, or began later.
 func (x *trial) outagesSince(since time.Time) []outage {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -223,7 +230,7 @@ func (x *trial) outagesSince(since time.Time) []outage {
 	return outages
 }
 
-// hasBeenDown reports whether a client port has been closed at any time.
+// hasBeenDown reports whether the client port at address has been closed at any time.
 func (x *trial) hasBeenDown(address string) bool {
 	stopped := slices.ContainsFunc(x.outagesSince(time.Time{}), func(o outage) bool { return o.address == address })
 	return stopped || address == x.newcomer.ListenClient
@@ -234,9 +241,9 @@ func (x *trial) memberIsStopping() bool {
 	return slices.ContainsFunc(x.outagesSince(now), func(o outage) bool { return !o.stoppedBefore(now) })
 }
 
-// interruptedByStop reports whether a request was running on a member that has stopped, and could not finish it.
+// interruptedByStop reports whether a request failed because its member stopped before it could finish the request.
 func (x *trial) interruptedByStop(a attempt) bool {
-	mayWaitForEver := a.method == v3lockpb.Lock_Lock_FullMethodName // so it ends like a stream
+	mayWaitForEver := a.method == v3lockpb.Lock_Lock_FullMethodName // so a stopping member ends it like a stream
 	mustFinish := !x.has(crash, replacement) && !mayWaitForEver && time.Since(a.began) < shortestDrain
 	if a.err == nil || a.member == nil || mustFinish {
 		return false
@@ -247,7 +254,7 @@ func (x *trial) interruptedByStop(a attempt) bool {
 	})
 }
 
-// refusedBySlowLearner reports whether a call has reached a learner whose promotion takes long.
+// rejectedBySlowLearner reports whether a call was rejected by a learner whose promotion is overdue.
 func (x *trial) refusedBySlowLearner(a attempt) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()

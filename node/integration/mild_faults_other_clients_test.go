@@ -24,8 +24,12 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// startOtherClients sends, until sending ends, what etcd's Go client would not repeat after a refusal: the requests of
-// other clients, and calls besides Put and Get.
+// This file contains the clients of TestMildFaults (see mild_faults_test.go) that do not retry: a plain gRPC client and
+// an HTTP client. They ignore most results, because a clientChecker checks every call. A trial is one run of a random
+// scenario of faults.
+
+// startOtherClients sends requests that are not retried after a rejection, until the context sending ends. These are
+// the requests of clients other than etcd's Go client, and that client's calls other than Put and Get.
 func (x *trial) startOtherClients(sending context.Context) {
 	for client, conn := range []*grpc.ClientConn{x.dialPlainGRPC(), x.witnesses[0].ActiveConnection()} {
 		x.repeat(sending, func(ctx context.Context, i int) {
@@ -49,8 +53,8 @@ func (x *trial) startOtherClients(sending context.Context) {
 	})
 }
 
-// dialPlainGRPC returns a client that spreads its calls over all endpoints. It repeats no call, and does not wait for
-// a connection.
+// dialPlainGRPC returns a connection that balances its calls over all endpoints. It retries no call, and does not wait
+// for a connection.
 func (x *trial) dialPlainGRPC() *grpc.ClientConn {
 	var state resolver.State
 	for _, endpoint := range x.endpoints {
@@ -72,15 +76,16 @@ func (x *trial) dialPlainGRPC() *grpc.ClientConn {
 	return conn
 }
 
-// sendAnyCall sends a random call with a name that is not in use. The judge of the connection sees the result.
+// sendAnyCall sends a random call. name must be unused, and serves as the key, role or lock name.
 func (x *trial) sendAnyCall(ctx context.Context, conn *grpc.ClientConn, name string) {
 	kv := pb.NewKVClient(conn)
 	leases := pb.NewLeaseClient(conn)
 	locks := v3lockpb.NewLockClient(conn)
 	lease := int64(x.witnesses[0].lease)
 
-	// Txn and Lock return keys. Beside such writes a heavy request begins with low limits, and takes several entries of
-	// the log: see writeWithinBudget in package etcdapi.
+	// Txn and Lock return keys. While such writes are running, a heavy request starts with a low budget and takes
+	// several log entries (see writeWithinBudget in package etcdapi), which would fail the check of one entry per
+	// write.
 	calls := []string{"Put", "Range", "RoleAdd", "TimeToLive", "Grant"}
 	if !x.has(heavyRequest) {
 		calls = append(calls, "Txn", "Lock")
@@ -108,8 +113,8 @@ func (x *trial) sendAnyCall(ctx context.Context, conn *grpc.ClientConn, name str
 	}
 }
 
-// dialService connects to a random member that is ready, or to any member if none is. HTTP clients know one address,
-// so they depend on such a load balancer.
+// dialService simulates a Kubernetes Service: it connects to a random ready member, or to any member if none is ready.
+// HTTP clients know only one address, so they depend on such a load balancer.
 func (x *trial) dialService(ctx context.Context, network, _ string) (net.Conn, error) {
 	var all, ready []string
 	x.mu.Lock()
@@ -127,7 +132,7 @@ func (x *trial) dialService(ctx context.Context, network, _ string) (net.Conn, e
 	return x.cluster.Network.Host("service").Dial(ctx, network, ready[rand.N(len(ready))])
 }
 
-// postToService sends a request for one key to the JSON gateway. It returns a refusal as the gRPC status in its body.
+// postToService sends a request for one key to the JSON gateway. It converts an error response to a gRPC status.
 func postToService(ctx context.Context, transport *http.Transport, path string) error {
 	key := strings.NewReader(`{"key": "aHR0cA=="}`)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://localhost"+path, key)

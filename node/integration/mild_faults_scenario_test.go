@@ -11,23 +11,28 @@ import (
 	"raftsman.dev/node/replication/storage/ondisk"
 )
 
+// This file generates the scenarios of TestMildFaults (see mild_faults_test.go) from a seed. A scenario specifies the
+// settings of a cluster, the load, and the faults to inject. It is mild if its faults are so short, or slow all members
+// so evenly, that clients may notice nothing but a delay.
+
 const (
 	// mildElections is the length of the longest mild fault, in election timeouts.
 	mildElections = 5
-	// recoveryPeriods is the time after the last fault within which all members must be ready.
+	// recoveryPeriods is the number of periods after the last fault within which all members must be ready.
 	recoveryPeriods = 10
-	// maxHeartbeats bounds the real time of a long scenario. It counts the heartbeats of all members.
+	// maxHeartbeats limits the real time that a long scenario takes. It counts the heartbeats of all members.
 	maxHeartbeats = 20_000
-	// The keys of the abandoned lease are long, so that few of them need much disk space for their deletion.
+	// The keys of the abandoned lease are long, so that deleting even a few of them needs much disk space.
 	leasedKeyBytes = 2000
 	maxLeasedKeys  = 15_000 // on all members together
-	// catchUpRate is the bytes per second that reach a member which catches up.
+	// catchUpRate is the bandwidth of a member that is catching up, in bytes per second.
 	catchUpRate = 1_000_000
 )
 
-// scenario is the input of a trial. The shared fault affects all members from its beginning to its end. The local
-// fault comes on top of it, several times. Either may be absent. If the local fault is an operation, such as a restart,
-// its length is for how long a member is down or waits to be added.
+// scenario is the input of one trial. The shared fault affects all members for the whole duration. The local fault
+// affects the members selected by on, and is repeated the given number of times on top of the shared fault. Either
+// fault may be absent. If the local fault is an operation, such as a restart, length is how long a member is down or
+// waits to be added.
 //
 //	|------------------------- shared, for duration --------------------------|
 //	|- pause -|-- local, for length --|- pause -|-- local, for length --|
@@ -39,10 +44,10 @@ type scenario struct {
 	archive   bool
 	volume    int64 // bytes
 	free      int64
-	shortLog  bool // a member that falls behind soon needs a snapshot
+	shortLog  bool // keep few log entries, so that a member that falls behind soon needs a snapshot
 
 	putBytes     int
-	leasedKeys   int // of the abandoned lease
+	leasedKeys   int // the number of keys attached to the lease that is never renewed
 	abandonedTTL time.Duration
 
 	shared   fault
@@ -88,7 +93,7 @@ const (
 	replacement    faultKind = "replacement"
 )
 
-// The kinds of fault that a scenario draws from. A kind that is listed twice is twice as likely.
+// sharedKinds and localKinds return the kinds of fault to choose from. A kind that is listed twice is twice as likely.
 func sharedKinds() []faultKind {
 	return []faultKind{slowDisk, fullDisk, slowLink, lossyLink, slowUploads}
 }
@@ -105,12 +110,12 @@ func operationKinds() []faultKind {
 	return []faultKind{restart, crash, longCatchUp, rollingRestart, join, replacement}
 }
 
-// fault is a kind of fault with its degree.
+// fault is a kind of fault with its severity.
 type fault struct {
 	kind  faultKind
-	delay time.Duration // of a sync, of a packet, or of uploading a MiB
-	share float64       // of the packets that are lost, or of the volume that is free
-	bytes int           // that a heavy request replaces and deletes, or that a member must catch up on
+	delay time.Duration // the delay of a sync, of a packet, or of uploading one MiB
+	share float64       // the fraction of packets that are lost, or of the volume that is free
+	bytes int           // the bytes that a heavy request replaces and deletes, or that a member must catch up on
 }
 
 func (f fault) String() string {
@@ -138,8 +143,8 @@ func (s scenario) String() string {
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// spread returns a value from low to high, with equal weight for each order of magnitude. Bugs gather at the ends of a
-// range, so each end is the result in a tenth of the cases.
+// logUniform returns a random value from low to high, with equal weight for each order of magnitude. Bugs are most
+// common at the ends of a range, so each end is returned in a tenth of the cases.
 func spread[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
 	position := min(max(1.25*r.Float64()-0.125, 0), 1)
 	return min(T(float64(low)*math.Pow(float64(high)/float64(low), position)), high)
@@ -156,7 +161,7 @@ func newScenario(seed uint64) scenario {
 	}
 
 	s.putBytes = spread(r, 10, 10_000)
-	if s.has(slowUploads) { // a bucket can only fall behind many bytes
+	if s.has(slowUploads) { // uploads can only fall behind if many bytes are written
 		s.archive = true
 		s.putBytes = spread(r, 100_000, 2_000_000) / (s.size * (s.size + 1))
 	}
@@ -169,7 +174,7 @@ func newScenario(seed uint64) scenario {
 	return s
 }
 
-// drawSettings draws from all that a RaftCluster allows, and its defaults more often than the rest.
+// chooseSettings chooses among all settings that a RaftCluster allows, and prefers the defaults.
 func (s *scenario) drawSettings(r *rand.Rand) {
 	s.election = time.Second
 	s.heartbeat = 100 * time.Millisecond
@@ -211,8 +216,8 @@ func (s *scenario) drawFaults(r *rand.Rand) {
 	}
 }
 
-// drawLastingFault prolongs the local fault until members send their clients away, and up to minutes. If it affects all
-// members, it is a quorum loss.
+// chooseLastingFault prolongs the local fault until members redirect their clients, and up to several minutes. If the
+// fault affects all members, it is a quorum loss.
 func (s *scenario) drawLastingFault(r *rand.Rand) {
 	shortest := 8 * s.period()
 	longest := max(shortest, min(240*s.period(), s.affordableTime()))
@@ -225,12 +230,12 @@ func (s *scenario) drawLastingFault(r *rand.Rand) {
 	s.compacts = r.IntN(2) == 0
 }
 
-// affordableTime returns the virtual time in which the members send maxHeartbeats.
+// affordableTime returns the virtual time in which the members send maxHeartbeats heartbeats.
 func (s scenario) affordableTime() time.Duration {
 	return maxHeartbeats * s.heartbeat / time.Duration(s.size*s.size/3+1)
 }
 
-// drawOperation draws an operation on a cluster that can spare a member.
+// chooseOperation chooses an operation, and makes the cluster large enough to tolerate one stopped member.
 func (s *scenario) drawOperation(r *rand.Rand) {
 	s.size = min(max(s.size, 3), 7)
 	s.shortLog = r.IntN(2) == 0
@@ -251,13 +256,14 @@ func (s *scenario) drawOperation(r *rand.Rand) {
 	if s.has(longCatchUp) {
 		s.volume = max(s.volume, 1<<30)
 		s.free = s.volume
-	} else if r.IntN(2) == 0 { // otherwise requests take no time, and none is running when a member stops
+	} else if r.IntN(2) == 0 { // without a delay, requests take no time, so none is running at a stop
 		s.shared = s.drawDegree(r, oneOf(r, slowDisk, slowLink))
 		s.shared.delay = min(s.shared.delay, s.election/3) // an election must fit into its timeout
 	}
 }
 
-// drawDegree draws a degree with which a cluster can still work, if its election timeout suits its disks and links.
+// chooseSeverity returns a fault of the given kind that a cluster can tolerate if its election timeout suits its disks
+// and links.
 func (s *scenario) drawDegree(r *rand.Rand, kind faultKind) fault {
 	f := fault{kind: kind}
 	switch kind {
@@ -281,7 +287,7 @@ func (s *scenario) drawDegree(r *rand.Rand, kind faultKind) fault {
 	return f
 }
 
-// period is the unit of the times in a trial: the election timeout, and at least a second.
+// period returns the unit of most times in a trial: the election timeout, but at least one second.
 func (s scenario) period() time.Duration { return max(s.election, time.Second) }
 
 func (s scenario) has(kinds ...faultKind) bool {
@@ -300,22 +306,23 @@ func (s scenario) catchUpTime() time.Duration {
 	return time.Duration(s.local.bytes) * time.Second / catchUpRate
 }
 
-// sharedWait returns for how long the shared fault alone delays a request at most. A lossy link has no strict bound.
+// sharedWait returns the longest delay that the shared fault alone causes for a request. For a lossy link, this is only
+// an estimate.
 func (s scenario) sharedWait() time.Duration {
 	switch s.shared.kind {
-	case slowDisk: // a sync that has begun, and then its own, on the leader and then on a follower
+	case slowDisk: // a running sync and then the request's own sync, first on the leader and then on a follower
 		return 4 * s.shared.delay
-	case slowLink: // a round trip to the leader, the leader's round trip for the previous batch, and its own
+	case slowLink: // three round trips: to the leader, for the leader's previous batch, and for this request
 		return 6 * s.shared.delay
 	case fullDisk:
-		return ondisk.MeasureInterval // a member that notices it before the others accepts no entries meanwhile
+		return ondisk.MeasureInterval // a member that notices the fault first accepts no entries meanwhile
 	case lossyLink:
 		return 3 * time.Second
 	}
 	return 0
 }
 
-// localWait returns for how long the local fault can keep a member from working while it has clients.
+// localWait returns how long the local fault can keep a member from working while it has clients.
 func (s scenario) localWait() time.Duration {
 	switch {
 	case s.has(heavyRequest), s.hasOperation():
@@ -326,7 +333,7 @@ func (s scenario) localWait() time.Duration {
 	return s.length
 }
 
-// isMild reports whether the faults must go unnoticed, apart from the wait. A shared fault prolongs a local fault.
+// isMild reports whether clients must notice nothing but a delay. A shared fault prolongs the effect of a local fault.
 func (s scenario) isMild() bool {
 	// After a cut, TCP's next retransmission or an election can take two periods.
 	recovery := s.sharedWait()

@@ -15,6 +15,10 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
+// This file contains the long-lived calls of TestMildFaults (see mild_faults_test.go): watches, keep-alive streams, and
+// waiting Lock and Campaign calls. They start before the faults, and must survive them. A trial is one run of a random
+// scenario of faults, and goClients[0] is its etcd Go client with all endpoints.
+
 // observedElection is an election whose leader proclaims a new value after the faults.
 const observedElection = "observed"
 
@@ -56,7 +60,7 @@ func (x *trial) startOneShotClients(protocol string, dial func(member string) gr
 }
 
 // checkEnd checks the result of a stream or a waiting call that the client does not resume. However long a fault lasts,
-// such a call may fail only because its member has stopped.
+// such a call may fail only if its member has stopped.
 func (j judge) checkEnd(call string, err error) {
 	if err != nil && !j.memberHasStopped() {
 		j.trial.violate("the "+call+" of %s has ended: %v", j.name, err)
@@ -67,7 +71,7 @@ func (j judge) checkEnd(call string, err error) {
 func (j judge) memberHasStopped() bool { return j.lacksItsMember(attempt{}) }
 
 // keepAlive renews a lease on a single stream. It returns the stream's error, unless etcd would have ended the stream
-// too, which it does when a renewal has had no answer for the request timeout.
+// too, which etcd does when a renewal gets no response within the request timeout.
 func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 	x := c.trial
 	stream, err := pb.NewLeaseClient(c.conn).LeaseKeepAlive(x.t.Context())
@@ -135,8 +139,8 @@ func (x *trial) checkStreamsDeliver() {
 type watcher struct {
 	client   judge
 	key      string
-	revision atomic.Int64 // up to which all events have arrived, or have been compacted
-	version  int64        // of the key in the last event
+	revision atomic.Int64 // all events up to this revision have arrived, or have been compacted
+	version  int64        // the key's version in the last event
 	skipped  bool         // whether a compaction has removed events since then
 }
 
@@ -177,9 +181,9 @@ func (w *watcher) check(response *pb.WatchResponse) {
 	}
 }
 
-// queue is a lock or an election. The first witness holds it from the start, and one client on each member waits for
-// it. They use the leases of the witnesses, which outlast all faults, so a key that a call leaves behind blocks the
-// queue forever.
+// lockQueue is a lock or an election. goClients[0] holds it from the start, and one client on each member waits for it.
+// The waiters use the leases of the goClients, which outlast all faults. If a call leaves its key behind, it therefore
+// blocks the queue forever.
 type queue struct {
 	trial   *trial
 	name    string
@@ -216,7 +220,7 @@ func (x *trial) newQueue(name string, acquire acquireFunc) *queue {
 	return q
 }
 
-// takeTurn waits in the queue with a single call, and then makes way for the next client.
+// takeTurn waits for the lock with a single call, and then releases it for the next client.
 func (q *queue) takeTurn(j judge, conn grpc.ClientConnInterface) {
 	x := q.trial
 	lease := x.witnessOf(j.only).lease
@@ -246,7 +250,7 @@ func (q *queue) leave(lease clientv3.LeaseID) {
 	}
 }
 
-// releaseLocks lets the first witness release the locks and resign from the elections that it still holds.
+// releaseLocks makes goClients[0] release the locks, and resign from the elections, that it still holds.
 func (x *trial) releaseLocks() {
 	for _, q := range x.queues {
 		if q.held.Swap(false) {
@@ -255,7 +259,7 @@ func (x *trial) releaseLocks() {
 	}
 }
 
-// checkLocksAreFree checks that each waiting call gets its turn, and after them a new call.
+// checkLocksAreFree checks that every waiting call acquires its lock, and that a new call acquires it after them.
 func (x *trial) checkLocksAreFree() {
 	x.releaseLocks()
 	w := x.witnesses[0]

@@ -32,27 +32,32 @@ var (
 	mildOnly = flag.String("mild.only", "", "of those seeds, try only scenarios that match this regular expression")
 )
 
-// TestMildFaults searches for a defence that costs more than its fault. The simulator cannot find those, because it
-// runs neither health checks nor admission control nor clients. Here whole members serve etcd's Go client, a plain gRPC
-// client and an HTTP client in virtual time, with the settings and the faults of a scenario. The properties:
+// TestMildFaults searches for defenses that do more harm than the fault they react to, such as a health check that
+// disconnects clients during a short disk stall. The Raft simulator cannot find those, because it runs no health
+// checks, admission control or clients. Here, complete members serve etcd's Go client, a plain gRPC client and an HTTP
+// client in virtual time, with the settings and faults of a random scenario. Times are often measured in periods: a
+// period is the election timeout, but at least one second.
 //
-//   - A fault that ends within five election timeouts, or that slows all members alike, closes no connection and ends
+// The test checks these properties:
+//
+//   - A mild fault, which ends within five election timeouts or slows all members alike, closes no connection and ends
 //     no stream. It fails only requests that an election interrupts, that require a leader, or that need disk space.
-//     The exception: a fault of links may end a stream on which etcd's Go client renews short leases.
+//     The exception is that a link fault may end a stream on which etcd's Go client renews short leases.
 //   - However long a fault lasts, it ends no waiting Lock or Campaign call. It also ends no stream of a client that
-//     never reopens one, except where etcd would: when a renewal times out, or when the member stops.
+//     never reopens streams, except where etcd would: when a renewal times out, or when the member stops.
 //   - A Go client with a single endpoint writes again within 2 s after its member has recovered.
 //   - A member that starts, joins or catches up fails no request of a client with all endpoints. A member that stops
-//     finishes the requests that it has accepted. The exception: a learner that is not promoted within 3 periods.
-//   - A request waits no longer than the faults explain, and one write is one entry of the log.
-//   - A renewed lease is kept, and an abandoned lease ends in time. A client with all endpoints keeps leases of 10 s
+//     finishes the requests that it has accepted. The exception is a learner that is not promoted within 3 periods.
+//   - A request waits no longer than the faults explain, and each write takes one log entry.
+//   - A renewed lease is kept, and an abandoned lease expires in time. A client with all endpoints keeps leases of 10 s
 //     through any fault of one member.
-//   - Leadership moves only away from a fault, and no loop spins.
+//   - Leadership moves only away from a fault, and no retry loop spins.
 //   - Afterwards every member is ready, every client is served, every watch has caught up, and every lock can be
 //     acquired.
 //
-// A seed fixes the scenario, but not the order of goroutines or the loss of a packet, so a failure may need several
-// runs. `make partial-failures RUN=mild` has the faults that need real time: pauses and a shortage of CPU time.
+// A seed determines the scenario, but not the order of goroutines or which packets are lost, so reproducing a failure
+// may take several runs. `make partial-failures RUN=mild` covers the faults that need real time: process pauses and CPU
+// starvation.
 func TestMildFaults(t *testing.T) {
 	try := func(seed uint64) {
 		replay := fmt.Sprint("make sim-members SEED=", seed)
@@ -81,7 +86,8 @@ func TestMildFaults(t *testing.T) {
 	}
 }
 
-// chosenSeeds returns the seeds of every run. Their scenarios are cheap: three members, little data, a short time.
+// chosenSeeds returns the seeds that every test run uses. Their scenarios are cheap: three members, little data, and a
+// short duration.
 func chosenSeeds() []uint64 {
 	return []uint64{
 		17258,   // a rolling restart, on slow links
@@ -96,18 +102,18 @@ func chosenSeeds() []uint64 {
 		9458,    // the leader is replaced
 
 		1624558220, // the leader restarts on the slowest links, where a new connection takes 3 s
-		3092280412, // it crashes there, and is back before it has measured a round trip
+		3092280412, // the leader crashes on such links, and is back before it has measured a round trip
 		538999259,  // reads at a follower on such links
 		3675817656, // a member joins over such links
 
 		621465,  // a follower is cut off for 3 s
-		474327,  // and for 19 s, during which it misses the release of the locks and a compaction, and needs a snapshot
+		474327,  // the same for 19 s, so that it misses the lock release and a compaction, and needs a snapshot
 		106674,  // the quorum is lost for 11 s
 		1814526, // a follower's disk stalls for 127 s
 	}
 }
 
-// TestChosenSeedsCoverAllFaults fails if a change of newScenario requires other seeds.
+// This test fails if a change to newScenario makes the chosen seeds miss an important scenario.
 func TestChosenSeedsCoverAllFaults(t *testing.T) {
 	wanted := map[string]func(scenario) bool{
 		"a mild stall that makes the leader unhealthy": func(s scenario) bool {
@@ -145,8 +151,8 @@ func TestChosenSeedsCoverAllFaults(t *testing.T) {
 	}
 }
 
-// TestLargePutsStarveNoSmallPut keeps a scenario that once failed: on small members with slow disks, each of a series
-// of large puts filled the leader's limit on uncommitted bytes by itself.
+// This is a regression test. On members with little memory and slow disks, each of a series of large puts filled the
+// leader's limit on uncommitted bytes by itself, so that small puts starved.
 func TestLargePutsStarveNoSmallPut(t *testing.T) {
 	s := scenario{
 		election:  4280 * time.Millisecond,
@@ -177,16 +183,16 @@ type trial struct {
 	scenario
 	t         *testing.T
 	cluster   *nodetest.Cluster
-	names     []string    // of the first members
-	hosts     []string    // also of the member that will join
-	newcomer  node.Config // of that member
-	endpoints []string    // of all hosts
+	names     []string    // the initial members
+	hosts     []string    // the initial members and the member that will join
+	newcomer  node.Config // the settings of the member that will join
+	endpoints []string    // the client addresses of all hosts
 	disks     map[string]*faultyDisk
 	bucket    slowBucket
-	witnesses []*witness // the first one has all endpoints
+	witnesses []*witness // the first has all endpoints, and the others have one member each
 	oneShots  []*oneShotClient
 	queues    []*queue
-	writes    atomic.Int64 // that clients have sent
+	writes    atomic.Int64 // the number of writes that clients have sent
 
 	work     sync.WaitGroup // goroutines that end with the test's context
 	requests sync.WaitGroup
@@ -195,7 +201,7 @@ type trial struct {
 		sync.Mutex
 		journal    []string        // the members' logs and the faults
 		violated   map[string]bool // the properties that have been reported
-		transfers  int             // of leadership, as the members log them
+		transfers  int             // the number of leadership transfers that the members have logged
 		elections  []time.Time     // when a new leader was noticed
 		leaderless time.Duration
 		lastUnled  time.Time                   // the last moment at which some member knew no leader
@@ -273,7 +279,7 @@ func (x *trial) logger(member string) logr.Logger {
 	}, funcr.Options{})
 }
 
-// note adds a line to the journal, which is printed after a failure.
+// note adds a line to the journal, which is printed if the test fails.
 func (x *trial) note(format string, args ...any) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -282,7 +288,7 @@ func (x *trial) note(format string, args ...any) {
 	}
 }
 
-// violate fails the test. It reports only the first violation with each format.
+// violationf fails the test. It reports only the first violation with each format string.
 func (x *trial) violate(format string, args ...any) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -296,6 +302,7 @@ func (x *trial) violate(format string, args ...any) {
 func (x *trial) letTimePass(d time.Duration) bool { return wait.Sleep(x.t.Context(), d) == nil }
 
 func (x *trial) run() {
+	// Set up the data, the long-lived calls and the leases.
 	x.putKeys("large/", 100, 5000)
 	x.startWaitingClients()
 	longest := time.Duration(2*x.size) * x.duration // a rolling restart stops each member, and then waits as long again
@@ -307,6 +314,7 @@ func (x *trial) run() {
 	term := x.cluster.Member("a").Runner.Status().Term
 	x.work.Go(func() { x.observeLeadership(term) })
 
+	// Start the load.
 	before := x.count()
 	sending, stopSending := context.WithCancel(x.t.Context())
 	defer stopSending()
@@ -315,6 +323,7 @@ func (x *trial) run() {
 	}
 	x.startOtherClients(sending)
 
+	// Inject the faults.
 	x.letTimePass(x.period())
 	end := time.Now().Add(x.duration)
 	x.apply(x.shared, x.hosts)
@@ -323,6 +332,7 @@ func (x *trial) run() {
 	x.witnesses[0].renewOnce(longLease)
 	x.heal()
 
+	// Let the cluster recover, and check the outcome.
 	x.letTimePass(recoveryPeriods * x.period())
 	stopSending()
 	x.checkPages()
@@ -370,8 +380,8 @@ func (x *trial) causeLocalFaults() {
 	}
 }
 
-// letFaultLast waits for the end of the local fault. The release comes before the compaction, so that a member which
-// catches up from a snapshot never sees the deletion for which its Lock calls wait.
+// letFaultLast waits for the end of the local fault. Meanwhile it may release the locks and then compact. In this
+// order, a member that catches up from a snapshot never sees the deletion for which its Lock calls are waiting.
 func (x *trial) letFaultLast() {
 	x.letTimePass(x.length / 2)
 	if x.releases {
@@ -401,8 +411,8 @@ func (x *trial) targets() []string {
 	return x.names
 }
 
-// observeLeadership records the elections after a term, and the time without a leader. A member that starts knows no
-// leader either, but that excuses nothing.
+// observeLeadership records the elections after the given term, and the time without a leader. It ignores members that
+// are starting: they know no leader either, but that must not excuse any error.
 func (x *trial) observeLeadership(term raft.Term) {
 	for x.letTimePass(x.heartbeat) {
 		x.mu.Lock()
@@ -425,7 +435,7 @@ func (x *trial) observeLeadership(term raft.Term) {
 	}
 }
 
-// electionSince reports whether a member has lacked its leader, or has got a new leader, since a time.
+// electionSince reports whether any member has been without a leader, or has seen a new leader, since the given time.
 func (x *trial) electionSince(since time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -434,7 +444,8 @@ func (x *trial) electionSince(since time.Time) bool {
 	return x.mu.lastUnled.After(since) || slices.ContainsFunc(x.mu.elections, since.Before)
 }
 
-// checkLeadership allows one transfer for each fault of the leader. Only a faulty link may cause other elections.
+// checkLeadership allows one leadership transfer for each fault of the leader. Only a faulty link may cause other
+// elections.
 func (x *trial) checkLeadership() {
 	x.mu.Lock()
 	transfers := x.mu.transfers
@@ -449,17 +460,19 @@ func (x *trial) checkLeadership() {
 	}
 
 	allowed := 0
-	isolatesLeader := x.has(cutLink, cutOutgoing) && (x.on == onAll || x.size == 2) // it cannot know whose fault it is
+	// The leader cannot tell who is faulty.
+	isolatesLeader := x.has(cutLink, cutOutgoing) && (x.on == onAll || x.size == 2)
 	if isolatesLeader || (x.on == onLeader && x.local.kind != heavyRequest) {
 		allowed = x.times
 	}
 	if x.shared.kind == fullDisk || (x.local.kind == fullDisk && x.on == onAll) {
-		// Each member measures its disk once a second. So at either end of the fault, some have space and others not.
+		// Each member measures its disk once a second. At the start and at the end of the fault, some members therefore
+		// have space while others do not.
 		allowed += 2 * (x.size - 1) * max(x.times, 1)
 	}
 	if x.has(lossyLink) {
-		// Unlucky pings look like a fault of the leader. But leadership must not go back and forth: a member that has
-		// yielded it does not take it back for 300 election timeouts.
+		// Lost pings can look like a fault of the leader. However, leadership must not go back and forth: a member that
+		// has given it up does not take it back for 300 election timeouts.
 		allowed += (x.size - 1) * (1 + int(x.duration/(300*x.election)))
 	}
 	if transfers > allowed {
@@ -470,13 +483,13 @@ func (x *trial) checkLeadership() {
 	}
 }
 
-// workCount is what the members and the clients have done up to a time.
+// workCount holds counters of the work that the members and the clients have done up to the time at.
 type workCount struct {
 	at              time.Time
-	writes          int // that clients have sent
+	writes          int // sent by clients
 	entries         int
 	failedProposals int
-	dials           int // of members
+	dials           int // between members
 }
 
 func (x *trial) count() workCount {
@@ -502,8 +515,8 @@ func (x *trial) checkWork(before, after workCount) {
 		x.violate("members have dialed %d times in %v, more than once a second for each peer", dials, took)
 	}
 
-	// The leader's own entries are the expiry and, every five minutes, checkpoints of leases with their resets.
-	// Proposals are sent again only to a new leader or on a new connection.
+	// The leader proposes some entries itself: the lease expiry and, every five minutes, lease checkpoints and their
+	// resets. A member resends proposals only to a new leader or on a new connection.
 	own := 1 + 3*int(took/(5*time.Minute))
 	sentOnce := !x.losesHeartbeats() && !x.hasOperation() && !x.electionSince(before.at)
 	if entries := after.entries - before.entries; sentOnce && entries > writes+own {

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// maxMoveOutage is how long a move may keep a client from writing.
+	// maxMoveOutage is the longest time for which a move (a migration to a new cluster) may keep a client from writing.
 	maxMoveOutage = 15 * time.Second
-	// moveExpiries is how many leases expire in a second.
+	// moveExpiries is the number of leases that expire per second.
 	moveExpiries = 20
 )
 
-// TestMovesThereAndBack moves a cluster of three under one client, which writes, watches all keys, renews one lease and
-// abandons others. The way back is another move, to empty directories.
+// This test migrates a three-member cluster back and forth under one client, which writes, watches all keys, renews one
+// lease and abandons others. Moving back is just another migration, into empty directories.
 func TestMovesThereAndBack(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -72,7 +72,8 @@ func moveCluster(t *testing.T, source *nodetest.Cluster, load *moveLoad) *nodete
 	return to.cluster
 }
 
-// moveLoad is a client that lives through all moves. Each of its keys is written once, and each revision has one event.
+// moveLoad is a client that keeps running through all migrations. It writes each key once, and each revision has
+// exactly one event.
 type moveLoad struct {
 	t           *testing.T
 	client      *clientv3.Client
@@ -119,7 +120,8 @@ func (l *moveLoad) write(ctx context.Context) {
 	}
 }
 
-// abandonLeases does not wait for one lease before it grants the next, so that slow requests do not lower the rate.
+// abandonLeases grants leases, attaches a key to each, and never renews them. It does not wait for one grant before it
+// starts the next, so that slow requests do not lower the rate.
 func (l *moveLoad) abandonLeases(ctx context.Context) {
 	var requests sync.WaitGroup
 	ticks := time.Tick(time.Second / moveExpiries)
@@ -163,7 +165,7 @@ func (l *moveLoad) watch() {
 	}
 }
 
-// awaitWatch waits for a condition, which it calls with the lock.
+// awaitWatch waits until holds returns true. It calls holds with l.mu held.
 func (l *moveLoad) awaitWatch(what string, holds func() bool) {
 	l.t.Helper()
 	nodetest.Eventually(l.t, what, func() error {
@@ -184,7 +186,8 @@ func (l *moveLoad) awaitExpiries() {
 	l.awaitWatch("leases expire", func() bool { return l.mu.expiries >= want })
 }
 
-// stopAndCheck checks that the events contain every acknowledged put, and result in the keys of the last cluster.
+// stopAndCheck stops the load. It checks that the watch has delivered every acknowledged put, and that the events add
+// up to the keys of the last cluster.
 func (l *moveLoad) stopAndCheck() {
 	t := l.t
 	l.stopWriters()

@@ -23,8 +23,8 @@ import (
 	"raftsman.dev/node/replication/storage"
 )
 
-// TestOldDirectoryIsRefused: neither a member nor a tool changes a data directory of version 1 or takes it for damaged,
-// which would make the operator replace it. Each names the way over.
+// Neither a member nor a tool may change a data directory in format version 1, or treat it as damaged, which would make
+// the operator replace it. Each error explains how to convert the data.
 func TestOldDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	const anyPort = "127.0.0.1:0"
