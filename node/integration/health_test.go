@@ -21,7 +21,7 @@ func awaitUnready(t *testing.T, cluster *nodetest.Cluster, name string) {
 	t.Helper()
 	nodetest.Eventually(t, name+" is not ready", func() error {
 		if p := cluster.MetricsPage(name, "/readyz"); p.Code != http.StatusServiceUnavailable {
-			return fmt.Errorf("%d %s", p.Code, p.Text)
+			return fmt.Errorf("/readyz = %d %s, want 503", p.Code, p.Text)
 		}
 		return nil
 	})
@@ -66,10 +66,10 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 
 				r := <-events
 				if len(r.Events) != 1 || r.Events[0].Kv.Version != version {
-					t.Fatalf("events %v, want version %d: %v", r.Events, version, r.Err())
+					t.Fatalf("events = %v (error %v), want one event with version %d", r.Events, r.Err(), version)
 				}
 				if r.Header.MemberId == uint64(cluster.Member(sick).Identity.Member) {
-					return fmt.Errorf("version %d is from %s", version, sick)
+					return fmt.Errorf("version %d came from %s, want it from another member", version, sick)
 				}
 				return nil
 			})
@@ -89,7 +89,7 @@ func testClientsStayWithoutQuorum(t *testing.T) {
 	cluster.Crash("c")
 	awaitUnready(t, cluster, "a")
 	if u := cluster.Status("a").Unhealthy; u == nil || u.SendsClientsAway {
-		t.Fatalf("health without a quorum: %+v", u)
+		t.Fatalf("Unhealthy without a quorum = %+v, want unhealthy with SendsClientsAway false", u)
 	}
 
 	cluster.Restart("b")
@@ -118,12 +118,12 @@ func TestSurvivorWithLongElectionTimeout(t *testing.T) {
 		cluster.Crash("b")
 		cluster.Crash("c")
 		if code := probeFor(90); code != http.StatusServiceUnavailable {
-			t.Errorf("without a quorum /readyz returns %d", code)
+			t.Errorf("/readyz without a quorum = %d, want 503", code)
 		}
 
 		cluster.Restart("b")
 		if code := probeFor(60); code != http.StatusOK {
-			t.Errorf("with a quorum /readyz returns %d", code)
+			t.Errorf("/readyz with a quorum = %d, want 200", code)
 		}
 	})
 }
@@ -155,19 +155,19 @@ func TestHealthPages(t *testing.T) {
 		} {
 			p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+x.path, "")
 			if p.Code != x.code || p.Text != x.text {
-				t.Errorf("%s: %d %q, want %d %q", x.path, p.Code, p.Text, x.code, x.text)
+				t.Errorf("GET %s = %d %q, want %d %q", x.path, p.Code, p.Text, x.code, x.text)
 			}
 		}
 
 		p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", "")
 		if !strings.Contains(p.Text, "etcd_server_has_leader 1") {
-			t.Errorf("/metrics: %d", p.Code)
+			t.Errorf("/metrics (status %d) does not contain \"etcd_server_has_leader 1\"", p.Code)
 		}
 	}
 
 	p := nodetest.Fetch(t, http.DefaultClient, "http://"+m.MetricsAddress()+"/v3/kv/range", `{"key":"YQ=="}`)
 	if p.Code != http.StatusNotFound {
-		t.Errorf("the metrics port serves keys: %d %s", p.Code, p.Text)
+		t.Errorf("/v3/kv/range on the metrics port = %d %s, want 404", p.Code, p.Text)
 	}
 }
 
@@ -184,7 +184,7 @@ func TestReadMetric(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health", ""); p.Code != 200 {
-		t.Fatalf("/health: %d %s", p.Code, p.Text)
+		t.Fatalf("/health = %d %s, want 200", p.Code, p.Text)
 	}
 
 	if got := cluster.Metric("a", "raftsman_linearizable_reads_total"); got != 1 {
@@ -203,23 +203,23 @@ func testPagesWithoutQuorum(t *testing.T) {
 	nodetest.Eventually(t, "no leader", func() error {
 		p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/health", "")
 		if p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
-			return fmt.Errorf("%d %s", p.Code, p.Text)
+			return fmt.Errorf("/health = %d %s, want 503 with RAFT NO LEADER", p.Code, p.Text)
 		}
 
 		p = nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz", "")
 		if p.Code != 503 ||
 			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known") ||
 			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
-			return fmt.Errorf("%d %s", p.Code, p.Text)
+			return fmt.Errorf("/readyz = %d %s, want 503 with only linearizable_read failing", p.Code, p.Text)
 		}
 		return nil
 	})
 
 	if p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/health?serializable=true", ""); p.Code != 200 {
-		t.Errorf("/health?serializable=true: %d %s", p.Code, p.Text)
+		t.Errorf("/health?serializable=true = %d %s, want 200", p.Code, p.Text)
 	}
 	if p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz?exclude=linearizable_read", ""); p.Code != 200 {
-		t.Errorf("/readyz without linearizable_read: %d %s", p.Code, p.Text)
+		t.Errorf("/readyz without linearizable_read = %d %s, want 200", p.Code, p.Text)
 	}
 }
 
@@ -234,7 +234,7 @@ func testStatusNamesDNS(t *testing.T) {
 	nodetest.Eventually(t, "the leader's obstacle", func() error {
 		progress := cluster.Status(cluster.Leader()).Progress
 		if (progress[0].Obstacle == "") == (progress[1].Obstacle == "") {
-			return fmt.Errorf("%+v", progress)
+			return fmt.Errorf("Progress = %+v, want an Obstacle for exactly one follower", progress)
 		}
 		return nil
 	})
@@ -246,7 +246,7 @@ func testStatusNamesDNS(t *testing.T) {
 	cluster.Start(cfg)
 	nodetest.Eventually(t, "the member's cause", func() error {
 		if u := cluster.Status(follower).Unhealthy; u == nil || !strings.Contains(u.Message, "(DNS lookups fail)") {
-			return fmt.Errorf("%+v", u)
+			return fmt.Errorf("Unhealthy = %+v, want \"(DNS lookups fail)\"", u)
 		}
 		return nil
 	})

@@ -50,9 +50,12 @@ func TestImportIntoASmallVolume(t *testing.T) {
 		},
 	})
 
-	free, _, _ := vfs.OS().Free(cfg.DataDir)
-	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
-		t.Errorf("%d bytes are free after %v", free, err)
+	if !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("import: error = %v, want ENOSPC", err)
+	}
+	checkErrorContains(t, "import", err, "use a larger volume")
+	if free, _, _ := vfs.OS().Free(cfg.DataDir); free < 127<<20 {
+		t.Errorf("%d bytes are free after the failed import, want at least 127 MiB", free)
 	}
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 }
@@ -123,7 +126,7 @@ func TestImportGivesUpHistory(t *testing.T) {
 			nodetest.NoError(t, in.Commit())
 
 			if version <= volumeMiB*3/4 && in.Store.Compacted() > 1 {
-				t.Fatalf("the history is gone after %d MiB", version)
+				t.Fatalf("the history was compacted after %d MiB, want it kept up to %d MiB", version, volumeMiB*3/4)
 			}
 		}
 		return in.Finish(kv.Completion{Auth: in.Store.Auth()})
@@ -166,9 +169,9 @@ func TestReplayOnAFullVolume(t *testing.T) {
 
 		nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
 			nodetest.NoError(t, in.Load(contents))
-			const segments, segmentBytes = 16, 512 << 10
-			for range segments {
-				for range segmentBytes / valueBytes {
+			const deltas, deltaBytes = 16, 512 << 10
+			for range deltas {
+				for range deltaBytes / valueBytes {
 					nodetest.NoError(t, in.Replay(put(int(random.Uint64()%uint64(len(versions))))))
 				}
 				nodetest.NoError(t, in.Compact(revision))

@@ -81,7 +81,7 @@ func TestImport(t *testing.T) {
 		t.Error("the new member lacks the imported value")
 	}
 	if cluster.Status("a").ClusterID == old.Status("a").ClusterID {
-		t.Error("the new cluster has the ID of the old one")
+		t.Error("the new cluster has the old cluster's ID, want a new ID")
 	}
 }
 
@@ -99,21 +99,22 @@ func TestFailedImport(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	if err := importContents(cfg, failing); !errors.Is(err, failure) {
-		t.Fatalf("import with an error: %v", err)
+		t.Fatalf("import from a failing source: error = %v, want %v", err, failure)
 	}
 
 	// Simulate a crash, which leaves more files behind than a clean failure.
 	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "member", "store", "gen-0000000000000002"), 0o700))
 	_, err := node.Start(cfg)
 	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
-		t.Fatalf("start after a failed import: %v", err)
+		t.Fatalf("start after a failed import: error = %v, want the advice to run the import again", err)
 	}
 
 	nodetest.NoError(t, importContents(cfg, contents))
 	before := nodetest.DescribeDir(t, cfg.DataDir)
-	if err := importContents(cfg, contents); err == nil || nodetest.DescribeDir(t, cfg.DataDir) != before {
-		t.Errorf("import into a member's directory: %v", err)
+	if err := importContents(cfg, contents); err == nil {
+		t.Error("import into a member's directory succeeded, want an error")
 	}
+	checkEqual(t, "data directory after the rejected import", nodetest.DescribeDir(t, cfg.DataDir), before)
 
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 1)
@@ -147,9 +148,10 @@ func TestImportUnderAnOperator(t *testing.T) {
 	cfg.DataDir = crashed
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 	cfg.Managed = true
-	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 || m.Runner.Status().Term != 0 {
-		t.Errorf("member %+v has revision %d", m.Identity, m.Disk.Store.Revision())
-	}
+	m := cluster.Start(cfg)
+	checkEqual(t, "cluster ID", m.Identity.Cluster, 0)
+	checkEqual(t, "revision", m.Disk.Store.Revision(), 1)
+	checkEqual(t, "term", m.Runner.Status().Term, 0)
 }
 
 // When the user changes the restore in the spec, a new restore replaces the finished one, but only until the restored
@@ -173,7 +175,7 @@ func TestUndoUnusedImport(t *testing.T) {
 	m := cluster.Start(cfg)
 	cluster.AwaitReady("a")
 	if m.Disk.Store.Revision() != 3 {
-		t.Errorf("the member has revision %d, not the revision of the second restore", m.Disk.Store.Revision())
+		t.Errorf("revision = %d, want 3 from the second restore", m.Disk.Store.Revision())
 	}
 
 	cluster.Stop("a")

@@ -30,7 +30,7 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 	status, err := pb.NewMaintenanceClient(cluster.Dial(name)).Status(ctx, &pb.StatusRequest{})
 	nodetest.NoError(t, err)
 	if of, own := r.Header.MemberId, status.Header.MemberId; of != own {
-		t.Errorf("%s is %x, but the response to a renewal through it names %x", name, own, of)
+		t.Errorf("MemberId of a renewal through %s = %x, want %x", name, of, own)
 	}
 
 	return r.TTL
@@ -54,7 +54,7 @@ func testLeases(t *testing.T) {
 
 	_, err = leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5})
 	if !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
-		t.Errorf("granted twice: %v", err)
+		t.Errorf("granting the same ID again: error = %v, want ErrGRPCLeaseExist", err)
 	}
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("leased"), Lease: granted.ID}); err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func testLeases(t *testing.T) {
 	renewals := time.Tick(200 * time.Millisecond)
 	for i := 0; time.Since(began) < 5*time.Second; i++ {
 		if ttl := keepAlive(ctx, t, cluster, names[i%3], granted.ID); ttl != 2 {
-			t.Fatalf("after %v: renewed for %d", time.Since(began), ttl)
+			t.Fatalf("TTL of the renewal after %v = %d, want 2", time.Since(began), ttl)
 		}
 		if i == 2 {
 			_ = cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0) // it may fail
@@ -82,9 +82,13 @@ func testLeases(t *testing.T) {
 	for _, name := range names {
 		remaining, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseTimeToLive(ctx,
 			&pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
-		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 ||
-			len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
-			t.Errorf("%s reports %v (error %v), want 0 to 2 of 2 seconds, and the leased key", name, remaining, err)
+		nodetest.NoError(t, err)
+		checkEqual(t, "GrantedTTL at "+name, remaining.GrantedTTL, 2)
+		if remaining.TTL < 0 || remaining.TTL > 2 {
+			t.Errorf("TTL at %s = %d, want 0 to 2", name, remaining.TTL)
+		}
+		if len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
+			t.Errorf("Keys at %s = %q, want [leased]", name, remaining.Keys)
 		}
 	}
 
@@ -92,21 +96,24 @@ func testLeases(t *testing.T) {
 	renewed := time.Now()
 	keepAlive(ctx, t, cluster, "a", granted.ID)
 	r := w.Next()
-	if len(r.Events) != 1 || r.Events[0].Type != mvccpb.Event_DELETE || time.Since(renewed) < 2*time.Second {
-		t.Errorf("after %v: %v", time.Since(renewed), r)
+	if len(r.Events) != 1 || r.Events[0].Type != mvccpb.Event_DELETE {
+		t.Errorf("watch response = %v, want one DELETE event", r)
+	}
+	if lived := time.Since(renewed); lived < 2*time.Second {
+		t.Errorf("the lease expired %v after its renewal, want at least 2s", lived)
 	}
 	if ttl := keepAlive(ctx, t, cluster, "b", granted.ID); ttl != 0 {
-		t.Errorf("an expired lease was renewed for %d", ttl)
+		t.Errorf("TTL from renewing an expired lease = %d, want 0", ttl)
 	}
 
 	remaining, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID})
 	if err != nil || remaining.TTL != -1 {
-		t.Errorf("an expired lease: %v, %v", remaining, err)
+		t.Errorf("LeaseTimeToLive of an expired lease = %v, %v; want TTL -1", remaining, err)
 	}
 
 	_, err = leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID})
 	if !errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
-		t.Errorf("an expired lease was revoked: %v", err)
+		t.Errorf("revoking an expired lease: error = %v, want ErrGRPCLeaseNotFound", err)
 	}
 
 	cluster.AwaitEqual()
@@ -132,7 +139,7 @@ func TestLeasesAreListedSoonestFirst(t *testing.T) {
 	}
 
 	if !slices.Equal(ids, []int64{6, 7, 5}) {
-		t.Errorf("listed as %v", ids)
+		t.Errorf("lease IDs = %v, want [6 7 5]", ids)
 	}
 }
 
@@ -169,11 +176,11 @@ func TestRenewalsOfAStreamShareRounds(t *testing.T) {
 		for i := range int64(requests) {
 			r, err := stream.Recv()
 			if err != nil || r.ID != i%3 || r.TTL != ttls[i%3] {
-				t.Fatalf("response %d of %s: %v, %v", i, name, r, err)
+				t.Fatalf("response %d from %s = %v, %v; want ID %d and TTL %d", i, name, r, err, i%3, ttls[i%3])
 			}
 		}
 		if messages := sent() - before; messages == 0 || messages > requests {
-			t.Errorf("through %s, the leader sends %v messages for %d renewals", name, messages, requests)
+			t.Errorf("renewing through %s, the leader sent %v messages, want 1 to %d", name, messages, requests)
 		}
 	}
 }
@@ -198,6 +205,6 @@ func testRenewalBehindSlowLink(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}))
 	if r, err := stream.Recv(); err != nil || r.TTL != lease.TTL {
-		t.Errorf("the renewal returns %v, %v", r, err)
+		t.Errorf("renewal = %v, %v; want TTL %d", r, err, lease.TTL)
 	}
 }

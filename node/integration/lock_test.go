@@ -41,7 +41,7 @@ func awaitQueue(ctx context.Context, t *testing.T, conn *grpc.ClientConn, want s
 			keys = append(keys, string(x.GetKey()))
 		}
 		if err == nil && strings.Join(keys, " ") != want {
-			err = fmt.Errorf("the keys are %q", keys)
+			err = fmt.Errorf("keys = %q, want %s", keys, want)
 		}
 		return err
 	})
@@ -83,7 +83,7 @@ func testLockOrder(t *testing.T) {
 	first := <-startLock(ctx, a, 0x1f)
 	again := <-startLock(ctx, a, 0x1f)
 	if string(first.GetKey()) != "a/1f" || string(again.GetKey()) != "a/1f" {
-		t.Fatalf("the holder got %v, and then %v", first, again)
+		t.Fatalf("two Lock calls with one lease returned %v and %v, want the key a/1f for both", first, again)
 	}
 
 	second := startLock(ctx, cluster.Dial("b"), 3)
@@ -94,13 +94,13 @@ func testLockOrder(t *testing.T) {
 	unlocked, err := v3lockpb.NewLockClient(a).Unlock(ctx, &v3lockpb.UnlockRequest{Key: first.GetKey()})
 	nodetest.NoError(t, err)
 	if r := <-second; r.GetHeader().GetRevision() != unlocked.GetHeader().GetRevision() {
-		t.Errorf("after %v the second caller got %v", unlocked, r)
+		t.Errorf("second Lock = %v, want the revision of the unlock, %d", r, unlocked.GetHeader().GetRevision())
 	}
 
 	revoked, err := pb.NewLeaseClient(a).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 3})
 	nodetest.NoError(t, err)
 	if r := <-third; r.GetHeader().GetRevision() != revoked.GetHeader().GetRevision() {
-		t.Errorf("after %v the third caller got %v", revoked, r)
+		t.Errorf("third Lock = %v, want the revision of the revocation, %d", r, revoked.GetHeader().GetRevision())
 	}
 }
 
@@ -129,7 +129,7 @@ func TestWaitersThatLeave(t *testing.T) {
 
 	cluster.Stop("a")
 	if r := <-last; !errors.Is(r.err, rpctypes.ErrGRPCStopped) {
-		t.Errorf("when the member stopped, the last waiter got %v", r)
+		t.Errorf("result of the last waiter when the member stopped = %v, want ErrGRPCStopped", r)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 		setLinksOf(cluster, sick, memnet.Link{Cut: true})
 		<-time.After(2 * sendsClientsAwayWithin)
 		if len(waiting) > 0 {
-			t.Fatalf("the call ends during the partition, with the error %v", (<-waiting).err)
+			t.Fatalf("Lock returned during the partition with error %v, want it to keep waiting", (<-waiting).err)
 		}
 
 		setLinksOf(cluster, sick, memnet.Link{})
@@ -191,7 +191,8 @@ func testFirstKeyIsNotWithdrawn(t *testing.T) {
 		held, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/2"), PrevKv: true})
 		nodetest.NoError(t, err)
 		if held.Deleted == 0 || (then.Count == 1 && then.Kvs[0].CreateRevision != held.PrevKvs[0].CreateRevision) {
-			t.Fatalf("the first key was %v, but the retry ends with %v", then.Kvs, held.PrevKvs)
+			t.Fatalf("key after the retry = %v, want it to exist and to be %v, which was first at the release",
+				held.PrevKvs, then.Kvs)
 		}
 	}
 }
@@ -207,12 +208,12 @@ func TestLockLeases(t *testing.T) {
 	held := <-startLock(ctx, conn, 0)
 	var lease int64
 	if _, err := fmt.Sscanf(string(held.GetKey()), "a/%x", &lease); err != nil {
-		t.Fatalf("without a lease: %v", held)
+		t.Fatalf("Lock without a lease = %v, want a key of the form a/LEASE", held)
 	}
 
 	r, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease, Keys: true})
 	if err != nil || r.GetGrantedTTL() != 60 || len(r.GetKeys()) != 1 {
-		t.Errorf("the lease of %s: %v, %v", held.GetKey(), r, err)
+		t.Errorf("lease of %s = %v, %v; want GrantedTTL 60 and one key", held.GetKey(), r, err)
 	}
 }
 
@@ -276,7 +277,7 @@ func TestQueuePermissions(t *testing.T) {
 
 	leases, err := pb.NewLeaseClient(conn).LeaseLeases(cluster.Root, &pb.LeaseLeasesRequest{})
 	if err != nil || len(leases.GetLeases()) != 1 {
-		t.Errorf("denied calls have granted leases: %v, %v", leases, err)
+		t.Errorf("LeaseLeases = %v, %v; want only root's lease, and none from the denied calls", leases, err)
 	}
 
 	// A waiter that loses its permission gets an error.
@@ -334,8 +335,11 @@ func TestElectionService(t *testing.T) {
 	ok(campaign(2, "again"))
 	observe("a/2=again")
 
-	if r, err := elections.Leader(ctx, name); string(r.GetKv().GetValue()) != "again" || len(next) > 0 {
-		t.Fatalf("the leader is %v, %v; %d other campaigns have ended", r, err, len(next))
+	if r, err := elections.Leader(ctx, name); string(r.GetKv().GetValue()) != "again" {
+		t.Fatalf("Leader = %v, %v; want the value \"again\"", r, err)
+	}
+	if len(next) > 0 {
+		t.Fatalf("the second campaign returned %v, want it to wait until the leader resigns", <-next)
 	}
 
 	ok(elections.Resign(ctx, &v3electionpb.ResignRequest{Leader: won.GetLeader()}))

@@ -74,7 +74,7 @@ func measureManyKeys(b *testing.B, sizes config.Sizes, keys int) {
 		request := &pb.RangeRequest{Key: []byte("/services/"), RangeEnd: []byte("/services0"), Limit: 500}
 		page, err := cluster.KV("a").Range(b.Context(), request)
 		if err != nil || page.GetCount() != int64(keys) {
-			b.Fatalf("the first page counts %d keys: %v", page.GetCount(), err)
+			b.Fatalf("Count of the first page = %d (error %v), want %d", page.GetCount(), err, keys)
 		}
 	})
 

@@ -54,16 +54,16 @@ func (history *writeHistory) record(revision int64, what string) {
 type watcherGroup struct {
 	t           *testing.T
 	endpoints   *watchEndpoints
-	first       int
-	slow        bool
+	first       int  // the number of the group, which also selects its first member
+	slow        bool // whether the group pauses between responses
 	rng         *rand.Rand
-	keys        [][2]int // the range of keys of each watcher
-	next        []int64  // the next revision that each watcher expects
-	seen        []map[int64]string
-	moved       int
-	skipped     int           // how often a watcher missed events because of a compaction
-	lastWritten *atomic.Int64 // the last written revision, 0 until all writes are done
-	skippedTo   []int64       // for each watcher, events before this revision may have been compacted
+	keys        [][2]int           // the range of keys of each watcher
+	next        []int64            // the next revision that each watcher expects
+	seen        []map[int64]string // the events of each watcher, in the format of writeHistory
+	moved       int                // how often the group has opened a new stream
+	skipped     int                // how often a watcher missed events because of a compaction
+	lastWritten *atomic.Int64      // the last written revision, 0 until all writes are done
+	skippedTo   []int64            // for each watcher, events before this revision may have been compacted
 }
 
 // watchEndpoints holds the client addresses of the members, which do not change at a restart, and a connection to each
@@ -220,7 +220,7 @@ func (g *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
 			what = "-" + what
 		}
 		if at < g.next[i] {
-			g.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d",
+			g.t.Errorf("watcher %d of stream %d: event has revision %d, want %d or later",
 				i, g.first, at, g.next[i])
 		}
 		g.seen[i][at] = what
@@ -299,7 +299,7 @@ func TestManyWatchers(t *testing.T) {
 		"streams moved %d times, %d watchers missed compacted events",
 		streamCount*watchersPerStream, streamCount, len(history.writes), disruptions, moved, skipped)
 	if moved < streamCount/2 {
-		t.Errorf("only %d streams moved: too few disruptions", moved)
+		t.Errorf("streams moved %d times, want at least %d: the test has too few disruptions", moved, streamCount/2)
 	}
 }
 
@@ -427,7 +427,7 @@ func (s *watchEndpoints) deletedAt(ctx context.Context, t *testing.T, key string
 			return r.Count
 		}
 		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
-			t.Fatalf("revision %d is compacted already", at)
+			t.Fatalf("revision %d is already compacted, want it readable", at)
 		}
 	}
 	return 0

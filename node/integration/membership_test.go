@@ -49,7 +49,7 @@ func testWaitingIsExplained(t *testing.T) {
 			case line := <-lines:
 				found = strings.Contains(line, "no cluster yet") && strings.Contains(line, want)
 			case <-late:
-				t.Fatalf("%s does not log that it has no cluster", name)
+				t.Fatalf("%s logged no line with \"no cluster yet\" and %q", name, want)
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func TestMemberMoves(t *testing.T) {
 		{"new address", move(id, "http://"+newAddress), nil},
 	} {
 		if (x.err == nil) != (x.want == nil) || (x.err != nil && x.err.Error() != x.want.Error()) {
-			t.Errorf("%s: %v, want %v", x.what, x.err, x.want)
+			t.Errorf("MemberUpdate with %s: error = %v, want %v", x.what, x.err, x.want)
 		}
 	}
 
@@ -114,7 +114,7 @@ func TestMemberMoves(t *testing.T) {
 		nodetest.Eventually(t, "the new address in the membership of "+name, func() error {
 			for _, x := range m.Membership.Members().Members {
 				if uint64(x.ID) == id && x.PeerAddress != newAddress {
-					return fmt.Errorf("the address is %s", x.PeerAddress)
+					return fmt.Errorf("PeerAddress = %s, want %s", x.PeerAddress, newAddress)
 				}
 			}
 			return nil
@@ -181,7 +181,7 @@ func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config
 			nodetest.NoError(t, err)
 			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: granted.ID}))
 			if r, err := stream.Recv(); err != nil || r.TTL != 60 {
-				t.Errorf("renewed through %s, while %s leads: %v, %v", name, leader, r, err)
+				t.Errorf("renewal through %s with leader %s = %v, %v; want TTL 60", name, leader, r, err)
 			}
 			nodetest.Eventually(t, "all client URLs in the member list of "+name, func() error {
 				return checkClientURLs(ctx, cluster, conn)
@@ -211,16 +211,13 @@ func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string,
 	nodetest.Eventually(t, "the client port of "+name+" closed", func() error {
 		conn.Connect()
 		if state := conn.GetState(); state != connectivity.TransientFailure {
-			return fmt.Errorf("the connection is %v", state)
+			return fmt.Errorf("connection state = %v, want %v", state, connectivity.TransientFailure)
 		}
 		return nil
 	})
 
-	live := cluster.MetricsPage(name, "/livez")
-	failed := len(cluster.Member(name).Failed()) > 0
-	if failed || live.Code != http.StatusOK {
-		t.Errorf("/livez returns %d; the member has failed: %v", live.Code, failed)
-	}
+	checkEqual(t, "status of /livez", cluster.MetricsPage(name, "/livez").Code, http.StatusOK)
+	checkEqual(t, "failures of "+name, len(cluster.Member(name).Failed()), 0)
 }
 
 // A member responds to the request for its own removal, ends its streams and closes its client port. Its admin and
@@ -243,17 +240,17 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 				ID: uint64(cluster.Member(name).Identity.Member),
 			})
 			if err != nil || len(left.Members) != 2 {
-				t.Fatalf("MemberRemove returns %v, %v", left, err)
+				t.Fatalf("MemberRemove = %v, %v; want 2 remaining members", left, err)
 			}
 
 			if _, err := w.Stream.Recv(); status.Code(err) != codes.Unavailable {
-				t.Fatalf("the watch ends with %v", err)
+				t.Fatalf("the watch ended with %v, want Unavailable", err)
 			}
 
 			awaitClientPortClosed(t, cluster, name, conn)
 			nodetest.Eventually(t, "the report of the removal", func() error {
 				if state := cluster.Status(name).State; state != admin.StateRemoved {
-					return fmt.Errorf("the state is %s", state)
+					return fmt.Errorf("State = %s, want %s", state, admin.StateRemoved)
 				}
 				return nil
 			})
@@ -288,7 +285,7 @@ func testRemovalEndsWaitingRequests(t *testing.T) {
 
 			timedOut := errors.Is(err, rpctypes.ErrGRPCTimeout) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 			if timedOut || status.Code(err) != codes.Unavailable {
-				t.Errorf("the request of client %d ends with %v", i, err)
+				t.Errorf("client %d: error = %v, want Unavailable, but no timeout and not \"no leader\"", i, err)
 			}
 		})
 	}

@@ -92,12 +92,12 @@ func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 	t.Helper()
 	steps := &migrationScript{
 		whenReady:    whenReady,
-		beforeFreeze: func() { t.Error("the source is about to be frozen") },
+		beforeFreeze: func() { t.Error("the migration is about to freeze the source, want it to fail first") },
 	}
 	to := newMigrationTarget(t)
 
 	_, err := steps.run(nodetest.Context(t), old.config(), to)
-	wantError(t, err, "--accept-auth-bypass")
+	checkErrorContains(t, "migration", err, "--accept-auth-bypass")
 	to.wantNoMember()
 	old.source.wantAlarms()
 }
@@ -124,6 +124,6 @@ func TestAcceptedAuthBypass(t *testing.T) {
 
 	warns := func(finding string) bool { return strings.Contains(finding, "stop etcd right after the cut-over") }
 	if findings := service.Status().Findings; !slices.ContainsFunc(findings, warns) {
-		t.Errorf("the findings are %q", findings)
+		t.Errorf("Findings = %q, want the advice to stop etcd right after the cut-over", findings)
 	}
 }

@@ -65,7 +65,7 @@ func TestMigrationPage(t *testing.T) {
 		"Roll back to etcd":         3,
 	}
 	if !maps.Equal(got, want) {
-		t.Errorf("the page has the commands %v, but the tests run %v", got, want)
+		t.Errorf("commands per section of the guide = %v, want %v, which the tests run", got, want)
 	}
 }
 
@@ -162,7 +162,7 @@ func migrateRandomWrites(c *commandTest) {
 
 	history := eventsUpTo(c.T, watch(), last+1)
 	if resumed := eventsUpTo(c.T, oldWatcher, last+1); !slices.Equal(resumed, history) {
-		c.Errorf("the watcher that began on etcd has %d events, and they differ from the %d in Raftsman's history",
+		c.Errorf("the watcher that began on etcd got %d events, want the same %d events as in Raftsman's history",
 			len(resumed), len(history))
 	}
 }
@@ -196,7 +196,7 @@ func eventsUpTo(t *testing.T, watch clientv3.WatchChan, last int64) (events []st
 				revision = e.Kv.ModRevision
 			}
 		case <-limit:
-			t.Fatalf("the watch is at revision %d of %d", revision, last)
+			t.Fatalf("timed out with the watch at revision %d, want %d", revision, last)
 		}
 	}
 	return events
@@ -276,7 +276,7 @@ func migrateKilled(c *commandTest) {
 	resume(nil)
 	source.wantFrozen()
 	_, err = c.target.cluster.TryStart(c.target.config)
-	wantError(c.T, err, "has not finished")
+	checkErrorContains(c.T, "start on the unfinished copy", err, "has not finished")
 
 	// A migration to another directory must leave the alarm alone.
 	other := *c
@@ -363,7 +363,7 @@ func migrateLateFreeze(c *commandTest) {
 
 	m.await("the cut-over has failed and will be retried")
 	if unfreezes := requests.Load() - activation; unfreezes < 2 {
-		c.Errorf("the command has unfrozen the source %d times", unfreezes)
+		c.Errorf("the command sent %d unfreeze requests, want at least 2", unfreezes)
 	}
 	m.kill()
 	m.await("its alarm is removed")

@@ -160,12 +160,13 @@ func TestMigrationUnderWrites(t *testing.T) {
 	nodetest.NoError(t, err)
 
 	acknowledged, err := waitForWriter()
-	wantError(t, err, "corrupt")
-	if revision != source.revision() || revision < acknowledged {
-		t.Errorf("the copy has revision %d, the source %d, and a writer %d", revision, source.revision(), acknowledged)
+	checkErrorContains(t, "last write to the source", err, "corrupt")
+	checkEqual(t, "revision of the copy", revision, source.revision())
+	if revision < acknowledged {
+		t.Errorf("revision of the copy = %d, want at least the acknowledged revision %d", revision, acknowledged)
 	}
 	if steps.status.ComparedKeys < manyKeys-10 {
-		t.Errorf("only %d keys were compared", steps.status.ComparedKeys)
+		t.Errorf("ComparedKeys = %d, want at least %d", steps.status.ComparedKeys, manyKeys-10)
 	}
 
 	client := to.wantCopyOf(source)
@@ -177,7 +178,7 @@ func TestMigrationUnderWrites(t *testing.T) {
 	next, err := client.Put(nodetest.Context(t), "next", "v")
 	nodetest.NoError(t, err)
 	if next.Header.Revision != revision+1 {
-		t.Errorf("the first write after revision %d has revision %d", revision, next.Header.Revision)
+		t.Errorf("revision of the first write = %d, want %d", next.Header.Revision, revision+1)
 	}
 }
 
@@ -200,9 +201,8 @@ func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
 	wantSameState(t, describeKeys(t, to.start(source.config), 0), describeKeys(t, source.client, 0))
 
-	findings := errors.New(strings.Join(steps.status.Findings, "; "))
-	wantError(t, findings, "watchers cannot resume")
-	wantError(t, findings, `the permission of role "odd"`)
+	findings := strings.Join(steps.status.Findings, "; ")
+	checkContains(t, "Findings", findings, "watchers cannot resume", `the permission of role "odd"`)
 }
 
 func TestMigrationProgress(t *testing.T) {
@@ -280,7 +280,7 @@ func TestMigrationSourceIsReplaced(t *testing.T) {
 			steps := &migrationScript{beforeComparison: func() { source.replaceData(replacement) }}
 			to := newMigrationTarget(t)
 			_, err := steps.run(nodetest.Context(t), source.config, to)
-			wantError(t, err, test.want)
+			checkErrorContains(t, "migration", err, test.want)
 			to.wantNoMember()
 			source.wantAlarms()
 		})
@@ -297,13 +297,13 @@ func TestUsersChangeDuringTheCutOver(t *testing.T) {
 
 	steps := &migrationScript{beforeFreeze: func() { source.addUser("late") }}
 	steps.onProblem = func() {
-		wantError(t, errors.New(steps.status.Problem), "users or roles have changed")
+		checkContains(t, "Problem", steps.status.Problem, "users or roles have changed")
 		source.wantWritable()
 		interrupt()
 	}
 	to := newMigrationTarget(t)
 	_, err := steps.run(ctx, source.config, to)
-	wantError(t, err, "interrupted")
+	checkErrorContains(t, "migration", err, "interrupted")
 	to.wantNoMember()
 
 	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
@@ -320,7 +320,7 @@ func TestTwoMigrationsCutOver(t *testing.T) {
 	steps := &migrationScript{beforeFreeze: func() { source.freeze(otherMember) }}
 	to := newMigrationTarget(t)
 	_, err := steps.run(nodetest.Context(t), source.config, to)
-	wantError(t, err, "another migration has frozen it")
+	checkErrorContains(t, "migration", err, "another migration has frozen it")
 	to.wantNoMember()
 	source.wantAlarms(otherMember)
 }
@@ -379,6 +379,6 @@ func TestMigrationWithAnEndpointDown(t *testing.T) {
 
 	namesIt := func(finding string) bool { return strings.HasPrefix(finding, down+" does not answer") }
 	if !slices.ContainsFunc(steps.status.Findings, namesIt) {
-		t.Errorf("the findings are %q", steps.status.Findings)
+		t.Errorf("Findings = %q, want one that says that %s does not answer", steps.status.Findings, down)
 	}
 }

@@ -24,9 +24,9 @@ func wantMigrationRefused(t *testing.T, source etcdclient.Config, text string) {
 	to := newMigrationTarget(t)
 
 	_, err := steps.run(nodetest.Context(t), source, to)
-	wantError(t, err, text)
+	checkErrorContains(t, "migration", err, text)
 	if steps.status.Phase != admin.MigrationChecking {
-		t.Errorf("the migration has reached the phase %s", steps.status.Phase)
+		t.Errorf("Phase = %s, want %s", steps.status.Phase, admin.MigrationChecking)
 	}
 	to.wantNoMember()
 }
@@ -73,7 +73,7 @@ func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 	to := newMigrationTarget(t)
 
 	_, err := (&migrationScript{}).run(nodetest.Context(t), source.config, to)
-	wantError(t, err, "versions of keys that are too long: 1; ")
+	checkErrorContains(t, "migration", err, "versions of keys that are too long: 1; ")
 	to.wantNoMember()
 	source.wantAlarms()
 }

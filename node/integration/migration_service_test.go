@@ -40,7 +40,7 @@ func (s migrationService) awaitStatus(what string, holds func(*admin.Migration) 
 	s.t.Helper()
 	nodetest.Eventually(s.t, what, func() error {
 		if status := s.Status(); !holds(status) {
-			return fmt.Errorf("the status is %+v", status)
+			return fmt.Errorf("status = %+v, want: %s", status, what)
 		}
 		return nil
 	})
@@ -60,7 +60,7 @@ func (s migrationService) awaitReturn() {
 	select {
 	case <-s.returned:
 	case <-nodetest.Context(s.t).Done():
-		s.t.Fatalf("Run has not returned, and the status is %+v", s.Status())
+		s.t.Fatalf("Run is still running with status %+v, want it to return", s.Status())
 	}
 }
 
@@ -78,9 +78,9 @@ func TestMigrationServiceFollowsItsRequest(t *testing.T) {
 
 	corrected := &admin.Source{Endpoints: source.config.Endpoints}
 	service.Update(admin.MigrateRequest{Source: corrected})
-	if status := service.Status(); status.SourceDigest != corrected.Digest() || status.Problem != "" {
-		t.Errorf("the status still describes the wrong source: %+v", status)
-	}
+	updated := service.Status()
+	checkEqual(t, "SourceDigest after the correction", updated.SourceDigest, corrected.Digest())
+	checkEqual(t, "Problem after the correction", updated.Problem, "")
 	service.awaitFollowing(source)
 	source.put("before the request", "v")
 	service.awaitFollowing(source)

@@ -120,7 +120,7 @@ func (e *migrationSource) wantAlarms(want ...uint64) {
 func (e *migrationSource) wantFrozen() {
 	e.t.Helper()
 	_, err := e.client.Put(e.ctx(), "after the cut-over", "v")
-	wantError(e.t, err, "corrupt")
+	checkErrorContains(e.t, "Put at the frozen source", err, "corrupt")
 }
 
 // wantWritable checks that the source accepts a write.

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -63,7 +62,7 @@ func (m *migrationTarget) wantCopyOf(source *migrationSource) *clientv3.Client {
 func (m *migrationTarget) wantNoMember() {
 	m.t.Helper()
 	if _, err := m.cluster.TryStart(m.config); err == nil {
-		m.t.Error("a member starts after a failed migration")
+		m.t.Error("a member started after a failed migration, want an error")
 	}
 }
 
@@ -180,10 +179,11 @@ func TestMigrationFromRaftsman(t *testing.T) {
 	nodetest.NoError(t, err)
 
 	acknowledged, err := waitForWriter()
-	wantError(t, err, "corrupt")
-	if revision != source.revision() || revision < acknowledged {
-		t.Errorf("the copy has revision %d, the source %d, and a writer %d", revision, source.revision(), acknowledged)
+	checkErrorContains(t, "last write to the source", err, "corrupt")
+	checkEqual(t, "revision of the copy", revision, source.revision())
+	if revision < acknowledged {
+		t.Errorf("revision of the copy = %d, want at least the acknowledged revision %d", revision, acknowledged)
 	}
 	to.wantCopyOf(source)
-	wantError(t, errors.New(strings.Join(steps.status.Findings, "; ")), "the snapshot has no history")
+	checkContains(t, "Findings", strings.Join(steps.status.Findings, "; "), "the snapshot has no history")
 }

@@ -104,15 +104,19 @@ func (j judge) checkRequest(a attempt) {
 
 	switch {
 	case j.lacksItsMember(a), x.interruptedByStop(a), x.refusedBySlowLearner(a):
+		// The member was out of service.
 	case (a.err == nil || timedOut || noLeader) && x.electionSince(a.began):
+		// An election may delay a request, or make it time out.
 	case noLeader:
 		x.violate("%s of %s fails with %v, although there is a leader", a.method, j.name, a.err)
 	case !x.isMild():
+		// A longer fault may fail or delay any request.
 	case a.err != nil && strings.Contains(a.err.Error(), "database space exceeded") && x.has(fullDisk):
+		// A full disk may fail writes.
 	case a.err != nil:
 		x.violate("%s of %s fails after %v: %v", a.method, j.name, took, a.err)
 	case took > explained && !x.losesHeartbeats():
-		x.violate("%s of %s takes %v, of which the faults explain %v", a.method, j.name, took, explained)
+		x.violate("%s of %s took %v, want at most %v with these faults", a.method, j.name, took, explained)
 	}
 }
 
@@ -169,10 +173,15 @@ func (j judge) checkStream(ctx context.Context, a attempt) {
 
 	switch {
 	case a.err == nil, ctx.Err() != nil, !x.isMild(), j.lacksItsMember(a), x.refusedBySlowLearner(a):
+		// The stream ended normally, the fault is long, or the member was out of service.
 	case requiresLeader && errors.Is(a.err, rpctypes.ErrGRPCNoLeader):
+		// The client asked for the stream to end when there is no leader.
 	case mayMove && x.memberIsStopping():
-	case mayMove && j.hasShortLeases && x.losesHeartbeats(): // waiting could lose its leases
+		// The client continues at another member.
+	case mayMove && j.hasShortLeases && x.losesHeartbeats():
+		// The client could lose its short leases by waiting at this member.
 	case mayMove && j.hasShortLeases && x.has(slowLink) && x.electionSince(time.Now().Add(-x.shortTTL())):
+		// The same holds after a recent election on slow links.
 	default:
 		x.violate("the stream %s of %s has ended: %v", a.method, j.name, a.err)
 	}

@@ -39,10 +39,10 @@ const (
 //	       stopped                                    ended
 type outage struct {
 	member  string
-	address string // of its client port
-	led     bool
-	stopped time.Time // zero until then
-	ended   time.Time // the same
+	address string    // of its client port
+	led     bool      // whether the member was the leader
+	stopped time.Time // zero until the member has stopped
+	ended   time.Time // zero until the outage has ended
 }
 
 func (o outage) stoppedBefore(t time.Time) bool { return !o.stopped.IsZero() && o.stopped.Before(t) }

@@ -173,7 +173,7 @@ func (w *watcher) check(response *pb.WatchResponse) {
 
 	for _, event := range response.GetEvents() {
 		if missed := event.Kv.Version - w.version - 1; missed < 0 || (missed > 0 && !w.skipped) {
-			x.violate("%s watches version %d instead of %d", w.client.name, event.Kv.Version, w.version+1)
+			x.violate("the watch of %s delivered version %d, want %d", w.client.name, event.Kv.Version, w.version+1)
 		}
 		w.revision.Store(event.Kv.ModRevision)
 		w.version = event.Kv.Version

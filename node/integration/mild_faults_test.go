@@ -476,7 +476,7 @@ func (x *trial) checkLeadership() {
 		allowed += (x.size - 1) * (1 + int(x.duration/(300*x.election)))
 	}
 	if transfers > allowed {
-		x.violate("%d transfers of leadership, of which the faults explain %d", transfers, allowed)
+		x.violate("%d leadership transfers, want at most %d with these faults", transfers, allowed)
 	}
 	if elections > transfers && !x.losesHeartbeats() {
 		x.violate("%d elections without a transfer, although all heartbeats arrive", elections-transfers)
@@ -520,7 +520,7 @@ func (x *trial) checkWork(before, after workCount) {
 	own := 1 + 3*int(took/(5*time.Minute))
 	sentOnce := !x.losesHeartbeats() && !x.hasOperation() && !x.electionSince(before.at)
 	if entries := after.entries - before.entries; sentOnce && entries > writes+own {
-		x.violate("%d entries of the log for %d writes", entries, writes)
+		x.violate("%d log entries for %d writes, want at most %d", entries, writes, writes+own)
 	}
 }
 
@@ -528,7 +528,7 @@ func (x *trial) checkPages() {
 	for _, name := range x.hosts {
 		for _, path := range []string{"/livez", "/readyz", "/health", "/metrics"} {
 			if page := x.cluster.MetricsPage(name, path); page.Code != http.StatusOK {
-				x.violate("after the faults, %s of %s returns %d: %s", path, name, page.Code, page.Text)
+				x.violate("after the faults, %s of %s = %d %s, want 200", path, name, page.Code, page.Text)
 			}
 		}
 	}

@@ -196,7 +196,7 @@ func (l *moveLoad) stopAndCheck() {
 	nodetest.Eventually(t, "all abandoned leases expire, and the held lease stays", func() (err error) {
 		final, err = l.client.Get(nodetest.Context(t), "", clientv3.WithPrefix())
 		if err == nil && string(final.Kvs[0].Key) != "held" {
-			err = fmt.Errorf("the first key is %s", final.Kvs[0].Key)
+			err = fmt.Errorf("first key = %s, want held", final.Kvs[0].Key)
 		}
 		return err
 	})
@@ -215,7 +215,7 @@ func (l *moveLoad) stopAndCheck() {
 	for i, e := range l.mu.events[:count] {
 		key := string(e.Kv.Key)
 		if e.Kv.ModRevision != int64(i+2) {
-			t.Fatalf("the watch has received %v instead of revision %d", e, i+2)
+			t.Fatalf("event = %v, want revision %d", e, i+2)
 		}
 		if l.mu.acknowledged[key] == e.Kv.ModRevision {
 			delete(l.mu.acknowledged, key)

@@ -84,7 +84,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 		}
 
 		if strings.Contains(err.Error(), "remove") {
-			t.Errorf("%s: the error advises a removal: %v", name, err)
+			t.Errorf("%s: error = %v, want no advice to remove the directory", name, err)
 		}
 		if !maps.Equal(before, fileChecksums(t, cfg.DataDir)) {
 			t.Fatalf("%s has changed the directory", name)
