@@ -18,9 +18,13 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
+// A recovery or a restore creates a new cluster, with a new ID, from one member's data. If the members of the old
+// cluster came back and kept serving, there would be a split brain. These tests check that such members detect their
+// successor and isolate themselves (stop serving clients), and that unrelated clusters are only reported.
+
 const replacedProblem = "was replaced by a recovery or a restore"
 
-// checkIsolated returns an error unless a member has isolated itself, and gives this reason in its log and its status.
+// checkIsolated returns an error unless the named member has isolated itself, and gives reason in its log and status.
 func (g *listedGroup) checkIsolated(name, reason string) error {
 	if got := g.Status(name).Problem; !strings.Contains(got, reason) {
 		return fmt.Errorf("%s reports the problem %q, want %q", name, got, reason)
@@ -44,7 +48,8 @@ func (g *listedGroup) awaitIsolated(names, reason string) {
 	}
 }
 
-// awaitOtherCluster waits until the log and the status of a member say that another member has another cluster.
+// awaitOtherCluster waits until the log and the status of the named member report that other belongs to another
+// cluster.
 func (g *listedGroup) awaitOtherCluster(name, other string) {
 	g.t.Helper()
 	want := fmt.Sprintf("%s at %s belongs to another cluster, %v",
@@ -57,7 +62,8 @@ func (g *listedGroup) awaitOtherCluster(name, other string) {
 	})
 }
 
-// checkKeepServing gives members the time for many checks, and then writes through each. It needs virtual time.
+// checkKeepServing waits long enough for many periodic checks, and then writes through each member. It needs virtual
+// time.
 func (g *listedGroup) checkKeepServing(names string) {
 	g.t.Helper()
 	<-time.After(10 * time.Second)
@@ -77,7 +83,8 @@ func (g *listedGroup) setCut(cut bool) {
 	}
 }
 
-// newRecoveredGroup returns a group in which a serves a new cluster, while b and c are down with the old one.
+// newRecoveredCluster returns a cluster in which a has been recovered as a new cluster, while b and c are down and
+// still belong to the old cluster.
 func newRecoveredGroup(t *testing.T) *listedGroup {
 	g, _ := newCrashedGroup(t)
 	g.makeOnlyMember("a")
@@ -100,7 +107,8 @@ func testReplacedMembersNeverServe(t *testing.T) {
 	g.checkKeepServing("a")
 	g.awaitIsolated("bc", "etcdctl member add")
 
-	// b follows the advice, and then a leaves. The cluster is still found, at the address of b.
+	// Member b follows the advice and joins the new cluster, and then a stops. Member c still finds the new cluster, at
+	// the address of b.
 	g.wipe("b")
 	g.start("b")
 	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
@@ -158,7 +166,8 @@ func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	})
 }
 
-// A backup is restored on a. That replaces a cluster which is down, but never one that serves clients.
+// A backup is restored on member a. The restored cluster may replace a cluster that is down, but never a cluster that
+// serves clients.
 func TestRestoreAtTheAddressOfAVoter(t *testing.T) {
 	t.Parallel()
 	g := newListedGroup(t)
@@ -183,7 +192,8 @@ func TestRestoreAtTheAddressOfAVoter(t *testing.T) {
 	g.AwaitReady("a")
 }
 
-// A slow member of the list keeps a in the checks of its first start, during which it answers b and c.
+// An unreachable member in the list prolongs the checks of a's first start, during which a already responds to b and c.
+// Since that start is rejected, b and c must not consider their cluster replaced.
 func TestRefusedMemberReplacesNoCluster(t *testing.T) {
 	inVirtualTime(t, testRefusedMemberReplacesNoCluster)
 }
@@ -233,7 +243,7 @@ func testUnrelatedClusterIsOnlyReported(t *testing.T) {
 	g.setList("a", config.Alone("a"))
 	g.start("a")
 	g.Stop("a")
-	g.setForce("a", true) // it has an ancestor now, but another one
+	g.setForce("a", true) // now a's cluster has an ancestor, but not the cluster of b and c
 	g.start("abc")
 
 	g.awaitOtherCluster("b", "a")
@@ -248,7 +258,8 @@ func testUnrelatedClusterIsOnlyReported(t *testing.T) {
 	})
 }
 
-// The operator may undo a restore, so the members of the earlier cluster must serve beside a member of the later one.
+// The operator may undo a restore, so under an operator the members of the earlier cluster must keep serving next to a
+// member of the later cluster.
 func TestManagedMembersAreNotReplaced(t *testing.T) {
 	inVirtualTime(t, testManagedMembersAreNotReplaced)
 }
@@ -265,7 +276,8 @@ func testManagedMembersAreNotReplaced(t *testing.T) {
 	g.checkKeepServing("bc")
 }
 
-// newImportedGroup returns stopped members with kubeadm's lists, on each of which the same snapshot was imported.
+// newImportedCluster returns three stopped members, on each of which the same snapshot was imported. As with kubeadm,
+// each member's --initial-cluster lists only itself and the earlier members.
 func newImportedGroup(t *testing.T) *listedGroup {
 	source := nodetest.StartCluster(t, nil, "source")
 	nodetest.Put(t, source.KV("source"), "k", "v")
@@ -312,7 +324,8 @@ func TestImportOnEveryMemberOfKubeadm(t *testing.T) {
 	})
 }
 
-// The members have different revisions, but the same ancestor.
+// Two members were each turned into a new cluster. They have different revisions but the same ancestor cluster, so the
+// second must not start.
 func TestNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
 	inVirtualTime(t, testNewClusterOnEveryMemberOfKubeadm)
 }

@@ -18,11 +18,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// envPanic tells a child process of TestPanicEndsProcess that it is the child.
+// envPanic is the environment variable that identifies a child process of TestPanicEndsProcess.
 const envPanic = "RAFTSMAN_TEST_PANIC"
 
-// brokenMetric panics in every scrape: in Collect, which Prometheus' registry guards, or else in Write, which runs on
-// the goroutine of the HTTP handler.
+// brokenMetric panics in every scrape: either in Collect, where Prometheus' registry recovers panics, or in Write,
+// which runs on the HTTP handler's goroutine.
 type brokenMetric struct {
 	prometheus.Gauge
 	inCollect bool
@@ -38,7 +38,7 @@ func (m brokenMetric) Collect(out chan<- prometheus.Metric) {
 
 func (m brokenMetric) Write(*dto.Metric) error { panic(m.value) }
 
-// startWithHTTP2 starts the member "a" with TLS, which HTTP/2 needs, and returns clients by their protocols.
+// startWithHTTP2 starts member a with TLS, which HTTP/2 needs, and returns an HTTP client for each protocol version.
 func startWithHTTP2(t *testing.T) (*nodetest.Cluster, map[string]*http.Client) {
 	cluster := nodetest.NewCluster(t)
 	ca := nodetest.NewAuthority(t, "ca")
@@ -55,7 +55,8 @@ func startWithHTTP2(t *testing.T) (*nodetest.Cluster, map[string]*http.Client) {
 	return cluster, clients
 }
 
-// TestPanicEndsProcess: no library hides a panic. The admin port has the same server as the metrics port.
+// A panic must end the process, although net/http and Prometheus recover panics by default. The admin port needs no
+// case of its own, because it uses the same kind of server as the metrics port.
 func TestPanicEndsProcess(t *testing.T) {
 	t.Parallel()
 	clientPort, metricsPort := (*nodetest.Member).ClientAddress, (*nodetest.Member).MetricsAddress
@@ -94,7 +95,8 @@ func TestPanicEndsProcess(t *testing.T) {
 	}
 }
 
-// checkExitOfChild runs the test t in a child process. If that fails, it must print the trace of a brokenMetric.
+// checkExitOfChild runs the test t in a child process, and checks its exit code. If want is not 0, the child must print
+// the stack trace of a brokenMetric.
 func checkExitOfChild(t *testing.T, want int) {
 	child := exec.CommandContext(nodetest.Context(t), os.Args[0], "-test.run=^"+t.Name()+"$")
 	child.Env = append(os.Environ(), envPanic+"=1", "TMPDIR="+t.TempDir())
@@ -106,7 +108,7 @@ func checkExitOfChild(t *testing.T, want int) {
 	}
 }
 
-// The parts of the requests of TestOddHTTPRequests, separated by white space.
+// The building blocks of malformed requests, separated by white space.
 const (
 	oddPaths = `/metrics /health /readyz /livez/serializable_read /version /v3/ /v3/: /v3/kv/:put /v3/kv%2Fput
 		/v3beta/ /v3beta/watch /v3beta/kv/%70ut /v3/kv/put /v3/kv/range /v3/kv/txn /v3/watch /v3/watch: /v3/%77atch
@@ -127,11 +129,11 @@ const (
 	oddValues = `null "" "YQ==" -1 1 1e99 {} [] [null] [{}] [""] [{"name":"u","permissions":[null]}] }{ "`
 )
 
-// TestOddHTTPRequests: no request reaches a panic, which would end this process.
+// No HTTP request may cause a panic, which would end the test process.
 func TestOddHTTPRequests(t *testing.T) {
 	t.Parallel()
 	cluster, clients := startWithHTTP2(t)
-	cluster.Manage("a") // for all routes of the admin port
+	cluster.Manage("a") // enables all routes of the admin port
 	member := cluster.Member("a")
 	clusterID := cluster.Status("a").ClusterID
 
@@ -146,7 +148,7 @@ func TestOddHTTPRequests(t *testing.T) {
 		port := ports[seed%len(ports)]
 		request := oddRequest(t, rand.New(rand.NewPCG(uint64(seed), 0)), port.url, port.paths, clusterID)
 
-		// Any response will do, and so will none: some requests wait for an event.
+		// Any response is fine, and so is no response, because some requests wait for an event.
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		if response, err := clients[port.protocol].Do(request.WithContext(ctx)); err == nil {
 			response.Body.Close()
@@ -165,7 +167,7 @@ func oddRequest(t *testing.T, random *rand.Rand, url, paths, clusterID string) *
 
 	body := fmt.Sprintf(`{"clusterID":%q,%q:%s}`, clusterID, pick(oddFields), pick(oddValues))
 	if random.IntN(4) == 0 {
-		body = pick(oddValues + " \x00\x00\x00\x00\x00 \x01\xff\xff\xff\xff") // with two prefixes of gRPC messages
+		body = pick(oddValues + " \x00\x00\x00\x00\x00 \x01\xff\xff\xff\xff") // adds two gRPC message prefixes
 	}
 
 	method := pick("POST POST POST POST GET GET HEAD OPTIONS")

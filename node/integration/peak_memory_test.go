@@ -26,8 +26,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestLargePages: a member serves several pages at once that each take a third of its memory, like a page of 8,900
-// Pods of 10 KB with 256 MiB. It stays within its memory, and serves small requests on the same connection meanwhile.
+// These tests run a member as a separate process with a memory limit, and check that its peak resident memory stays
+// within that limit, whatever its clients do.
+
+// A member concurrently serves several range pages that each take a third of its memory, such as a page of 8,900 Pods
+// of 10 KB with 256 MiB. It must stay within its memory, and serve small requests on the same connection meanwhile.
 func TestLargePages(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -61,8 +64,8 @@ func TestLargePages(t *testing.T) {
 	p.CheckPeakMemory()
 }
 
-// TestKeptValuesAreBounded: a transaction that keeps many large values is rejected, because every member would copy
-// them at once.
+// A transaction with many ignore_value puts on large values is rejected, because every member would have to copy all
+// these values at once.
 func TestKeptValuesAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -87,7 +90,7 @@ func TestKeptValuesAreBounded(t *testing.T) {
 	p.CheckPeakMemory()
 }
 
-// TestCompressedFlood: requests of 1.4 KB that expand to 1.4 MB, and wait for the log, stay within the member's memory.
+// Many requests of 1.4 KB expand to 1.4 MB each, and then wait for the log. They must stay within the member's memory.
 func TestCompressedFlood(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	member := nodetest.StartProcess(t)
@@ -113,8 +116,8 @@ func TestCompressedFlood(t *testing.T) {
 	member.CheckPeakMemory()
 }
 
-// TestUnreadAnswers: responses that clients do not read use no more than the request memory, for every kind of
-// request. Other clients are served meanwhile.
+// Responses that clients do not read use no more than the request memory, for every kind of request. Other clients are
+// served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -190,8 +193,7 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 	nodetest.NoError(t, err)
 }
 
-// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more than the request memory
-// either.
+// Unread responses and unfinished requests of the JSON gateway also use no more than the request memory.
 func TestClientMemoryOverJSON(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -240,8 +242,7 @@ func postWithoutReading(t *testing.T, p *nodetest.Process, connections int, path
 	all.Wait()
 }
 
-// TestUnreadAnswersThatGrew: responses stay within the request memory even if they are larger than when their memory
-// was reserved.
+// Responses stay within the request memory even if the value has grown since the memory for the response was reserved.
 func TestUnreadAnswersThatGrew(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -269,8 +270,7 @@ func TestUnreadAnswersThatGrew(t *testing.T) {
 	p.CheckPeakMemory()
 }
 
-// TestUnfinishedRequests: one connection begins gRPC requests that together exceed the member's memory, and completes
-// none.
+// One connection starts gRPC requests that together exceed the member's memory, and completes none of them.
 func TestUnfinishedRequests(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -314,9 +314,8 @@ func TestUnfinishedRequests(t *testing.T) {
 	p.CheckPeakMemory()
 }
 
-// TestWatchALargeDeletion: one request deletes more data than fits into the member's memory limit. A watcher with
-// previous values receives all of them in fragments. A watcher that does not accept fragments is canceled with a
-// reason.
+// One request deletes more data than fits into the member's memory. A watcher with PrevKv receives all previous values
+// in fragments. A watcher that does not accept fragments is canceled with a reason.
 func TestWatchALargeDeletion(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 

@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// localReads returns all requests that read a member's own state without a request to the leader. Each returns the
-// revision of the response.
+// localReads returns all requests that read a member's own state without contacting the leader. Each function returns
+// the revision in the response header.
 func localReads(c *grpc.ClientConn) map[string]func(context.Context) (int64, error) {
 	revision := func(h interface{ GetRevision() int64 }, err error) (int64, error) { return h.GetRevision(), err }
 	return map[string]func(context.Context) (int64, error){
@@ -63,8 +63,8 @@ func localReads(c *grpc.ClientConn) map[string]func(context.Context) (int64, err
 	}
 }
 
-// TestNothingIsOlderAfterRestart: after a crash the store lacks the writes that it had not flushed. No request
-// returns a state older than the writes that were acknowledged before the crash.
+// After a crash, the store lacks the writes that it had not flushed. Still, no request may return a state older than
+// the writes that were acknowledged before the crash.
 func TestNothingIsOlderAfterRestart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -99,8 +99,8 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 	}
 }
 
-// TestAloneAfterRestart: after a restart a member without a quorum does not know which entries are committed. Until
-// it has a quorum, it serves no reads and reports to probes that it is not ready.
+// After a restart, a member without a quorum does not know which entries are committed. Until it has a quorum, it
+// serves no reads and fails its readiness probe.
 func TestAloneAfterRestart(t *testing.T) { inVirtualTime(t, testAloneAfterRestart) }
 
 func testAloneAfterRestart(t *testing.T) {
@@ -153,8 +153,8 @@ func testAloneAfterRestart(t *testing.T) {
 	}
 }
 
-// TestOnlyVoterStartsAtOnce: the only voter of a cluster becomes the leader and serves clients without waiting for an
-// election timeout. As soon as /readyz reports it as ready, gRPC's health service does so too.
+// The only voter of a cluster becomes the leader and serves clients without waiting for an election timeout. As soon as
+// /readyz reports it as ready, so does the gRPC health service.
 func TestOnlyVoterStartsAtOnce(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -201,7 +201,7 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 	}
 }
 
-// TestEmptyStoreHasSizeAndHash: JSON omits a field that is 0, and clients of etcd expect these fields.
+// These fields must not be 0 even for an empty store, because JSON omits zero fields and etcd's clients expect them.
 func TestEmptyStoreHasSizeAndHash(t *testing.T) {
 	t.Parallel()
 	ctx := nodetest.Context(t)

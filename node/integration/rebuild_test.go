@@ -18,13 +18,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// hasQuarantinedStore reports whether a member's data directory holds a quarantined store.
+// hasQuarantinedStore reports whether a member's data directory holds a damaged store that was moved aside.
 func hasQuarantinedStore(cluster *nodetest.Cluster, name string) bool {
 	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "member", "aside-store"))
 	return err == nil
 }
 
-// awaitRebuilt waits until members have rebuilt their stores and deleted the quarantined ones.
+// awaitRebuilt waits until the named members have rebuilt their stores and deleted the quarantined stores.
 func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -39,8 +39,8 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	cluster.AwaitEqual()
 }
 
-// TestStoresAreRebuilt: the stores of two of three members are damaged. The members quarantine them and are not
-// ready. Once the third member starts, they get its state.
+// The stores of two of three members are damaged. These members quarantine their stores and are not ready. Once the
+// third member starts, they receive its state as a snapshot.
 func TestStoresAreRebuilt(t *testing.T) { inVirtualTime(t, testStoresAreRebuilt) }
 
 func testStoresAreRebuilt(t *testing.T) {
@@ -91,8 +91,8 @@ func testStoresAreRebuilt(t *testing.T) {
 	}
 }
 
-// TestDamageFoundWhileRunning: if damage keeps a member from applying an entry, it marks the store as damaged and
-// stops with an error. The next start rebuilds the store, here from the member's own log.
+// If damage keeps a member from applying an entry, the member marks its store as damaged and stops with an error. The
+// next start rebuilds the store, here from the member's own log.
 func TestDamageFoundWhileRunning(t *testing.T) { inVirtualTime(t, testDamageFoundWhileRunning) }
 
 func testDamageFoundWhileRunning(t *testing.T) {
@@ -113,9 +113,8 @@ func testDamageFoundWhileRunning(t *testing.T) {
 	}
 }
 
-// TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not
-// hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
-// not be recovered.
+// Two of three members have lost different log entries, which their stores do not hold either. They fetch these entries
+// from the logs of other members. A damaged entry that the store has already applied need not be fetched.
 func TestLostEntriesAreRepaired(t *testing.T) { inVirtualTime(t, testLostEntriesAreRepaired) }
 
 func testLostEntriesAreRepaired(t *testing.T) {
@@ -126,8 +125,8 @@ func testLostEntriesAreRepaired(t *testing.T) {
 	}
 	cluster.AwaitEqual()
 
-	// An election during the stop might be won by a member whose log begins after its damage, while others lack
-	// earlier entries.
+	// Avoid an election during the stop. It might be won by a member whose log begins after its damaged entry, while
+	// other members lack earlier entries.
 	cluster.StopLeaderLast()
 	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {
 		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.LogFiles, key)
@@ -138,7 +137,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 	}
 
 	cluster.Restart("a")
-	lost := cluster.Status("a").Lost // no peer can have repaired one yet
+	lost := cluster.Status("a").Lost // no peer is running yet, so none is repaired
 	cluster.Restart("b")
 	cluster.Restart("c")
 	awaitRebuilt(t, cluster, "a", "b", "c")
@@ -190,9 +189,9 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	nodetest.NoError(t, s.Close())
 }
 
-// TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. Without any further write
-// the state hashes show it. The leader reports the member, which stops serving clients. The others continue. After a
-// restart the member has their state.
+// The store of one of three members differs from the others. The state hashes reveal that without any further write.
+// The leader reports the member, which stops serving clients, while the others continue. After a restart, the member
+// has the same state as the others.
 func TestDivergedStoreIsRebuilt(t *testing.T) { inVirtualTime(t, testDivergedStoreIsRebuilt) }
 
 func testDivergedStoreIsRebuilt(t *testing.T) {
@@ -222,6 +221,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 		return fmt.Errorf("%s does not report %s: %+v", l.Name, victim, l.Progress)
 	})
 
+	// The diverged member serves nothing, and marks its store as damaged once a quorum has confirmed the divergence.
 	at := cluster.KV(victim)
 	ctx := nodetest.Context(t)
 	_, read := at.Range(ctx, &pb.RangeRequest{Key: []byte("key1"), Serializable: true})

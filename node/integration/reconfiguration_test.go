@@ -15,14 +15,14 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// removeMember requests the removal of a member from the leader.
+// removeMember sends a MemberRemove request to the leader.
 func removeMember(t *testing.T, cluster *nodetest.Cluster, id raft.MemberID) (*pb.MemberRemoveResponse, error) {
 	leader := pb.NewClusterClient(cluster.Dial(cluster.Leader()))
 	return leader.MemberRemove(nodetest.Context(t), &pb.MemberRemoveRequest{ID: uint64(id)})
 }
 
-// awaitDisconnected waits until all running members have noticed the end of a member's process. It takes far less than
-// an election timeout.
+// awaitDisconnected waits until all running members have noticed that the member's process has ended. That takes far
+// less than an election timeout.
 func awaitDisconnected(t *testing.T, cluster *nodetest.Cluster, id raft.MemberID) {
 	t.Helper()
 	nodetest.Eventually(t, "the end of the connections", func() error {
@@ -37,7 +37,8 @@ func awaitDisconnected(t *testing.T, cluster *nodetest.Cluster, id raft.MemberID
 	})
 }
 
-// One of three members has just died. No live member can be removed, but the dead member can.
+// One of three members has just died. Removing a live member would lose the quorum and is rejected, but the dead member
+// can be removed.
 func TestRemovalKeepsTheQuorum(t *testing.T) {
 	t.Parallel()
 	for role, choose := range map[string]func(*nodetest.Cluster) string{
@@ -63,7 +64,8 @@ func TestRemovalKeepsTheQuorum(t *testing.T) {
 	}
 }
 
-// A learner lacks only ten entries, but they take ten seconds on its link. As a voter it would stop all writes.
+// A learner lacks only ten entries, but they take ten seconds on its link. If it were promoted now, it would block all
+// writes for that long.
 func TestLearnerFarBehindInBytesIsNotPromoted(t *testing.T) {
 	inVirtualTime(t, testLearnerFarBehindInBytesIsNotPromoted)
 }

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// awaitName waits until the member list of every running member has a name for the member that runs under it.
+// awaitName waits until every running member lists the member that was started with name under that name.
 func awaitName(t *testing.T, cluster *nodetest.Cluster, name string) {
 	t.Helper()
 	id := uint64(cluster.Member(name).Identity.Member)
@@ -29,7 +29,7 @@ func awaitName(t *testing.T, cluster *nodetest.Cluster, name string) {
 	}
 }
 
-// The settings keep the --initial-cluster with the old name.
+// A member is restarted with a new name, while its --initial-cluster still contains the old name.
 func TestRename(t *testing.T) { inVirtualTime(t, testRename) }
 
 func testRename(t *testing.T) {
@@ -62,7 +62,7 @@ func testRenameOnlyMember(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("a")
 
-	// The peer URL contains the host name too.
+	// The peer URL changes too, because it usually contains the host name.
 	cfg := cluster.NewConfig("new")
 	cfg.DataDir = cluster.Config("a").DataDir
 	cluster.Start(cfg)
@@ -70,6 +70,7 @@ func testRenameOnlyMember(t *testing.T) {
 	cluster.AwaitKeyCount("new", 1)
 }
 
+// A member that is started on another member's data directory by mistake must fail, rather than rename that member.
 func TestWrongDataDirectoryIsNoRename(t *testing.T) {
 	inVirtualTime(t, testWrongDataDirectoryIsNoRename)
 }

@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// startOnFullVolumes starts three members. The stores of the named ones take more than half of their volumes.
+// startOnFullVolumes starts three members. The named members run on small volumes, more than half of which their stores
+// use.
 func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {
 	t.Helper()
 	const (
@@ -42,7 +43,7 @@ func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {
 	return cluster
 }
 
-// TestRepairOnAFullVolume: the damaged store must go first.
+// The volume has no room for two stores, so the member must delete its damaged store before it receives a new one.
 func TestRepairOnAFullVolume(t *testing.T) {
 	t.Parallel()
 	cluster := startOnFullVolumes(t, "c")
@@ -56,7 +57,7 @@ func TestRepairOnAFullVolume(t *testing.T) {
 	}
 }
 
-// TestTwoRepairsOnFullVolumes: only one member of three is intact, and the others have no room for two stores.
+// Only one member of three is intact, and the other two have no room for a second store.
 func TestTwoRepairsOnFullVolumes(t *testing.T) {
 	t.Parallel()
 	cluster := startOnFullVolumes(t, "b", "c")

@@ -21,20 +21,24 @@ import (
 	"raftsman.dev/node/replication/repair"
 )
 
-// repairValue returns a value that fills a block of a table, and begins with a text that occurs nowhere else.
+// A member that finds damage in its store keeps serving the rest, and asks its peers about their stores. It restarts to
+// replace its store only if the data can be rebuilt, from a peer or from its own log, and only one member does so at a
+// time.
+
+// repairValue returns a value that fills a whole table block, and that begins with a unique text.
 func repairValue(key string) string {
 	incompressible := make([]byte, 5000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(incompressible)
 	return "value of " + key + string(incompressible)
 }
 
-// startRepairCluster starts members that have the keys "a", "b", "c" and "intact" in their tables. Unless wholeLog is
-// set, only the stores have them.
+// startRepairCluster starts members whose store tables contain the keys "a", "b", "c" and "intact". Unless wholeLog is
+// set, the logs are compacted, so that only the stores contain these keys.
 func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration, names ...string) *nodetest.Cluster {
 	t.Helper()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.StoreCheckInterval = checkInterval
-		if len(names) == 1 { // it cannot lose an election
+		if len(names) == 1 { // a single member cannot lose an election
 			cfg.ElectionTimeout = 3 * cfg.HeartbeatInterval
 		}
 		if !wholeLog {
@@ -59,8 +63,8 @@ func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration
 	return cluster
 }
 
-// damageStore stops all members, so that no cache hides the damage. In the named ones it flips a bit in the value of
-// the key that has the member's name.
+// damageStore stops all members, so that no cache hides the damage. In the store of each named member, it flips a bit
+// in the value of the key with that member's name.
 func damageStore(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	t.Helper()
 	cluster.StopLeaderLast()
@@ -76,7 +80,7 @@ func restartAll(cluster *nodetest.Cluster, names ...string) {
 	cluster.AwaitReady(names...)
 }
 
-// wantListFails checks that a list of all keys fails, with a code that makes clients try another member.
+// checkListFails checks that a range over all keys fails, with a code that makes clients try another member.
 func wantListFails(t *testing.T, client pb.KVClient) {
 	t.Helper()
 	_, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
@@ -85,7 +89,7 @@ func wantListFails(t *testing.T, client pb.KVClient) {
 	}
 }
 
-// awaitPolls waits for more election timeouts than a member needs to decide.
+// awaitRepairDecisionTime waits for five election timeouts, which is more than m needs to decide on a repair.
 func awaitPolls(t *testing.T, m *nodetest.Member) {
 	t.Helper()
 	until := m.Runner.Status().Ticks + uint64(5*m.Config.Ticks(m.Config.ElectionTimeout))
@@ -112,8 +116,8 @@ func hasFile(cluster *nodetest.Cluster, name, file string) bool {
 	return err == nil
 }
 
-// TestLastCopyServesTheRest: the only member has one bad value. Requests for it fail, also as part of a write, and all
-// others are served, before and after a restart.
+// The only member of a cluster has one damaged value. Requests that read this value fail, even as part of a write. All
+// other requests are served, before and after a restart.
 func TestLastCopyServesTheRest(t *testing.T) { inVirtualTime(t, testLastCopyServesTheRest) }
 
 func testLastCopyServesTheRest(t *testing.T) {
@@ -148,7 +152,7 @@ func testLastCopyServesTheRest(t *testing.T) {
 	}
 }
 
-// TestDamagedHistoryOnlyCostsSpace: the purge after a compaction meets damage.
+// The purge after a compaction runs into a damaged history table. The member records the damage, and keeps running.
 func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 	t.Parallel()
 	cluster := startRepairCluster(t, false, 0, "a")
@@ -168,7 +172,7 @@ func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 	}
 }
 
-// TestUnusableLastCopyStays: the only member cannot start. It leaves its store in place, and names the remedy.
+// The only member of a cluster cannot start. It leaves its store in place, and tells the user how to salvage it.
 func TestUnusableLastCopyStays(t *testing.T) {
 	t.Parallel()
 	damages := map[string]func(t *testing.T, cluster *nodetest.Cluster, dir string){
@@ -221,8 +225,8 @@ func TestUnusableLastCopyStays(t *testing.T) {
 	}
 }
 
-// TestNoIntactStore: three members have one bad value each, and only one of them knows. The others find theirs when it
-// asks. None gives up its store, and each value can be read somewhere.
+// Each of three members has a different damaged value, and only one member knows about its damage. The others find
+// theirs when that member asks them. No member gives up its store, so each value can still be read somewhere.
 func TestNoIntactStore(t *testing.T) { inVirtualTime(t, testNoIntactStore) }
 
 func testNoIntactStore(t *testing.T) {
@@ -253,8 +257,8 @@ func testNoIntactStore(t *testing.T) {
 	}
 }
 
-// TestRepairOneAtATime: the periodic check finds damage that no client reads. The members replace their stores one
-// after the other: from the third member, or from their own logs if all three are damaged.
+// The periodic check finds damage that no client reads. The members replace their stores one after the other: from the
+// intact member, or from their own logs if all three are damaged.
 func TestRepairOneAtATime(t *testing.T) {
 	t.Parallel()
 	for _, damaged := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
@@ -285,7 +289,7 @@ func TestRepairOneAtATime(t *testing.T) {
 	}
 }
 
-// awaitDecision returns a member that has decided to restart.
+// awaitMemberStoppingForRepair waits until a member has decided to restart to replace its store, and returns its name.
 func awaitDecision(t *testing.T, cluster *nodetest.Cluster) (name string) {
 	t.Helper()
 	nodetest.Eventually(t, "a member that replaces its store", func() error {
@@ -299,7 +303,7 @@ func awaitDecision(t *testing.T, cluster *nodetest.Cluster) (name string) {
 	return name
 }
 
-// TestRunRestartsByItself: the process of the only member rebuilds the store from its log, without a supervisor.
+// Under node.Run, the only member restarts itself and rebuilds the store from its log, without a supervisor.
 func TestRunRestartsByItself(t *testing.T) {
 	t.Parallel()
 	cluster := startRepairCluster(t, true, 0, "a")

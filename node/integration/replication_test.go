@@ -31,8 +31,8 @@ func TestWriteSurvivesItsLeader(t *testing.T) {
 	cluster.AwaitKeyCount(leader, 1)
 }
 
-// TestFollowersNeedNoHeartbeat: a follower applies an entry as soon as the leader has committed it. Clients that write,
-// read or watch through the follower do not wait for the next heartbeat.
+// A follower applies an entry as soon as the leader has committed it. Clients that write, read or watch through the
+// follower do not wait for the next heartbeat.
 func TestFollowersNeedNoHeartbeat(t *testing.T) { inVirtualTime(t, testFollowersNeedNoHeartbeat) }
 
 func testFollowersNeedNoHeartbeat(t *testing.T) {
@@ -103,13 +103,15 @@ func awaitApplied(t *testing.T, client pb.KVClient, key string) {
 	})
 }
 
-// withoutElectionTimeout makes the election timeout, and that for a retry, longer than a request of a test may take.
+// withoutElectionTimeout makes the election timeout, and thereby the retry timeout, longer than a test request may
+// take.
 func withoutElectionTimeout(cfg *node.Config) {
 	cfg.ElectionTimeout = time.Minute
-	cfg.DrainTimeout = 100 * time.Millisecond // at the end a leader without a quorum would wait for all of it
+	cfg.DrainTimeout = 100 * time.Millisecond // otherwise the last leader would wait long at cleanup
 }
 
-// TestFailoverNeedsNoTimeout: the leader is killed while clients of both followers write and read. No request fails.
+// The leader is killed while clients write and read through both followers. No request fails, and the failover does not
+// wait for an election timeout.
 func TestFailoverNeedsNoTimeout(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withoutElectionTimeout, "a", "b", "c")
@@ -151,7 +153,7 @@ func TestFailoverNeedsNoTimeout(t *testing.T) {
 	cluster.CheckWrites("after")
 }
 
-// TestLostConnectionsCauseNoElection: both followers lose their connections from a leader that runs.
+// Both followers lose their connections to a leader that is still running. That must not cause an election.
 func TestLostConnectionsCauseNoElection(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withoutElectionTimeout, "a", "b", "c")
@@ -170,8 +172,8 @@ func TestLostConnectionsCauseNoElection(t *testing.T) {
 	}
 }
 
-// TestIsolatedLeaderStepsDown: a leader that cannot reach the other members acknowledges no write, serves no
-// linearizable read, steps down, and reports the reason.
+// A leader that cannot reach the other members acknowledges no write, serves no linearizable read, steps down, and
+// reports the reason.
 func TestIsolatedLeaderStepsDown(t *testing.T) { inVirtualTime(t, testIsolatedLeaderStepsDown) }
 
 func testIsolatedLeaderStepsDown(t *testing.T) {
@@ -205,8 +207,8 @@ func testIsolatedLeaderStepsDown(t *testing.T) {
 	}
 }
 
-// TestStaleAddresses: all members restart at other addresses, so that those in the membership are outdated. The
-// members find each other only through the name in Config.Discover, as with a headless Service.
+// All members restart at new addresses, so the addresses in the membership are outdated. The members can find each
+// other only through the DNS name in Config.Discover, as with a headless Service.
 func TestStaleAddresses(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -256,8 +258,8 @@ func TestStaleAddresses(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestReadSurvivesLostAnswer: only the leader's connection to the follower is replaced, with the answer on its way. The
-// read does not wait for its retry after two election timeouts.
+// The leader's connection to a follower is replaced while a read index response is in flight on it. The read must not
+// wait for its retry, which comes only after two election timeouts.
 func TestReadSurvivesLostAnswer(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const delay = 10 * time.Millisecond

@@ -21,6 +21,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// Request memory is the budget from which a member pays for its clients' connections, requests, responses and watchers.
+// When it is used up, requests wait or are rejected.
+
 func withMemory(bytes int64) func(*node.Config) {
 	return func(cfg *node.Config) { cfg.Sizes = config.SizesFor(bytes) }
 }
@@ -41,8 +44,8 @@ func startWatch(ctx context.Context, conn *grpc.ClientConn) error {
 	return err
 }
 
-// TestConnectionsOfAnAPIServer: with the least memory, a member serves the 160 connections and watches of a
-// kube-apiserver with 100 CRDs, and still has room for a large request.
+// With the minimum memory, a member serves the 160 connections and watches of a kube-apiserver with 100 CRDs, and still
+// has room for a large request.
 func TestConnectionsOfAnAPIServer(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withMemory(config.MinMemory), "a")
@@ -54,7 +57,7 @@ func TestConnectionsOfAnAPIServer(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "large", strings.Repeat("x", 1<<20))
 }
 
-// TestLargeWritesWait: writes that fit in the request memory, but not in the log's queue together, all succeed.
+// These writes fit into the request memory together, but not into the log's queue. They wait, and all succeed.
 func TestLargeWritesWait(t *testing.T) {
 	t.Parallel()
 	kv := nodetest.StartCluster(t, withMemory(config.MinMemory), "a").KV("a")
@@ -71,7 +74,7 @@ func TestLargeWritesWait(t *testing.T) {
 	all.Wait()
 }
 
-// TestNoRoomForJSON: a body that finds no room gets the error after which clients retry.
+// A JSON request for which there is no memory gets the error after which clients retry.
 func TestNoRoomForJSON(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
@@ -111,8 +114,8 @@ func grantLargeLease(ctx context.Context, t *testing.T, conn *grpc.ClientConn) {
 	}
 }
 
-// TestKeysOfLeaseAtFollower: a follower returns all keys of a lease. It charges them to its own client, instead of
-// receiving them from the leader without a reservation.
+// A follower reads the keys of a lease from its own store, and charges them to its client. If it received them from the
+// leader, it could not reserve memory for them in advance.
 func TestKeysOfLeaseAtFollower(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -129,8 +132,8 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 	}
 }
 
-// TestPermissionComesFirst: a refused request does not allocate its response. It measures
-// the whole process, so no other test may run meanwhile.
+// The permission check comes before the response is built. This test measures the allocations of the whole process, so
+// no other test may run at the same time.
 func TestPermissionComesFirst(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -151,8 +154,8 @@ func TestPermissionComesFirst(t *testing.T) {
 	}
 }
 
-// TestRequestBeyondMemory: a put within --max-request-bytes is served if the member has the memory for it. Otherwise
-// the error names that limit, and the connection remains usable.
+// A put within --max-request-bytes is served if the member has the memory for it. Otherwise the error states the memory
+// limit, and the connection remains usable.
 func TestRequestBeyondMemory(t *testing.T) {
 	t.Parallel()
 	kv := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -167,8 +170,8 @@ func TestRequestBeyondMemory(t *testing.T) {
 	nodetest.Put(t, kv, "k", strings.Repeat("x", 5_000_000))
 }
 
-// TestFloodOfConnections: while a certificate without a user, or a user, opens more connections than a member has room
-// for, root connects with a certificate or a password, and another user keeps its connection.
+// One client opens more connections than the member has room for, either as a user or with a certificate that belongs
+// to no user. Root can still connect, with a certificate or a password, and another user keeps its connection.
 func TestFloodOfConnections(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, withRequestMemory(2<<20), "a")
@@ -228,8 +231,8 @@ func withRequestMemory(bytes int64) func(*node.Config) {
 	}
 }
 
-// TestWatchedKeys: the keys of a watcher count towards the request memory until the watcher is canceled or its stream
-// ends. A watcher whose keys exceed the request memory is rejected.
+// The keys of a watcher count towards the request memory until the watcher is canceled or its stream ends. A watcher
+// whose keys do not fit is rejected.
 func TestWatchedKeys(t *testing.T) {
 	t.Parallel()
 	const memoryBytes = 16 << 20

@@ -22,8 +22,7 @@ import (
 	"raftsman.dev/node/server/clientport"
 )
 
-// TestBadRequests: errors for invalid requests have etcd's codes and exactly etcd's texts, because clients compare
-// them.
+// Errors for invalid requests have etcd's codes and exactly etcd's messages, because clients compare them.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -122,7 +121,6 @@ func sameStatus(a, b error) bool {
 	return status.Code(a) == status.Code(b) && status.Convert(a).Message() == status.Convert(b).Message()
 }
 
-// TestUnimplemented: calls that are not implemented yet return the code Unimplemented.
 func TestUnimplemented(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -134,7 +132,7 @@ func TestUnimplemented(t *testing.T) {
 	}
 }
 
-// TestRevisions: headers, revisions and metadata of keys are the same as in etcd.
+// Response headers, revisions and key metadata are the same as in etcd.
 func TestRevisions(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -155,11 +153,13 @@ func TestRevisions(t *testing.T) {
 		}
 	}
 
+	// A deletion that finds no key creates no revision.
 	missing, err := client.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("x")})
 	if err != nil || missing.Deleted != 0 || missing.Header.Revision != 4 {
 		t.Fatalf("a delete of a missing key: %v, %v", missing, err)
 	}
 
+	// A transaction reads its own write.
 	txn, err := client.Txn(ctx, &pb.TxnRequest{
 		Compare: []*pb.Compare{
 			{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 4}},
@@ -182,8 +182,8 @@ func TestRevisions(t *testing.T) {
 	}
 }
 
-// TestRangeStream: the chunks of a streamed range add up to the response of the same range without streaming, also at
-// an earlier revision.
+// The chunks of a streamed range add up to the response of the same range without streaming, even at an earlier
+// revision.
 func TestRangeStream(t *testing.T) { inVirtualTime(t, testRangeStream) }
 
 func testRangeStream(t *testing.T) {
@@ -232,7 +232,7 @@ func testRangeStream(t *testing.T) {
 	}
 }
 
-// TestManagedMembership: under an operator the client API rejects membership changes and says what to do instead.
+// Under an operator, the client API rejects membership changes and explains what to do instead.
 func TestManagedMembership(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -249,8 +249,8 @@ func TestManagedMembership(t *testing.T) {
 	}
 }
 
-// TestStreamsEnd: if a member has no leader, streams of clients that require one end, and new ones are rejected. When
-// a member stops, all its streams end, so that clients connect to other members.
+// If a member has no leader, it ends the streams that require a leader, and rejects new ones. When a member stops, it
+// ends all its streams, so that clients connect to other members.
 func TestStreamsEnd(t *testing.T) { inVirtualTime(t, testStreamsEnd) }
 
 func testStreamsEnd(t *testing.T) {
@@ -288,8 +288,7 @@ func testStreamsEnd(t *testing.T) {
 	}
 }
 
-// TestWatchersOutliveRequests: watchers still receive events after the client has closed its side of the stream, as
-// with etcd.
+// Watchers still receive events after the client has closed its side of the stream, as with etcd.
 func TestWatchersOutliveRequests(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

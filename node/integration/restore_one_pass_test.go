@@ -25,8 +25,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// backedUpCluster returns a repository with one backup, and the state in it. The backup has several megabytes, so a
-// restore has committed many of its keys when it reaches the checksum.
+// A restore loads the keys while it downloads the snapshot, so it learns only at the end whether the checksum matches.
+// These tests check that nothing of a forged or damaged snapshot survives.
+
+// createLargeBackup returns a repository with one backup, and the state in that backup. The backup has several
+// megabytes, so a restore has already committed many keys when it reaches the checksum.
 func backedUpCluster(t *testing.T) (r nodetest.Repository, m format.Manifest, state string) {
 	t.Helper()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -52,7 +55,7 @@ func snapshotOfBackup(t *testing.T, r nodetest.Repository, m format.Manifest) (s
 	return snapshot
 }
 
-// forgeBackup returns an object with a valid snapshot that has the revision of a backup, but other keys.
+// forgeBackup returns an object with a valid snapshot that has the revision of the backup m, but different keys.
 func forgeBackup(t *testing.T, r nodetest.Repository, m format.Manifest) []byte {
 	t.Helper()
 	snapshot := snapshotOfBackup(t, r, m)
@@ -123,8 +126,8 @@ func TestRestoreDiscardsTheKeysOfAForgedBackup(t *testing.T) {
 	r.CheckRestore(restore.Request{}, state)
 }
 
-// TestManifestBoundsTheMemoryForASnapshot: otherwise a forged object could have the restore killed for its memory,
-// before the restore has turned to an intact backup.
+// The manifest limits the memory that reading a snapshot may use. Otherwise a forged object could get the restore
+// OOM-killed before it falls back to an intact backup.
 func TestManifestBoundsTheMemoryForASnapshot(t *testing.T) {
 	t.Parallel()
 	for name, grow := range map[string]func(*nodetest.Cluster){

@@ -22,7 +22,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// rollback gives the stopped member of a configuration a saved state, as a new cluster.
+// A restore or a recovery rolls a cluster back to an earlier state, so clients may believe that they hold locks which
+// the restored state does not show. To end their sessions, a rollback that raises the revision (the bump) makes all
+// restored leases non-renewable: they keep their keys until they expire, but no keep-alive extends them.
+
+// rollback replaces the data of the stopped member that cfg describes with a saved state, as a new cluster.
 type rollback func(cfg *node.Config, bump newcluster.Bump)
 
 // rollbacks are the ways to save the state of member a, and to return to it.
@@ -73,8 +77,8 @@ func saveAsSurvivor(t *testing.T, cluster *nodetest.Cluster) rollback {
 	}
 }
 
-// TestLocksAfterARollback: a client has released lock x and acquired lock y after the restore point. If its session
-// survived, x would stay locked forever, and y could have two holders.
+// After the restore point, a client has released lock x and acquired lock y. If its session survived the rollback, x
+// would stay locked forever, and y could have two holders.
 func TestLocksAfterARollback(t *testing.T) {
 	t.Parallel()
 	const ttlSeconds = 10 // outlasts the outage
@@ -138,8 +142,9 @@ func grantChosenID(t *testing.T, cluster *nodetest.Cluster) (*pb.LeaseGrantRespo
 	return pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t), request)
 }
 
-// TestChosenLeaseIDAfterARollback: if the client could grant its ID again while the restored key job/4d exists, Lock
-// would return that key. The key would then expire although all renewals succeed, and the lock would have two holders.
+// A client that chooses its own lease ID must not be able to grant that ID again while the restored key job/4d exists.
+// Otherwise Lock would return that key, the key would expire although all renewals succeed, and the lock would have two
+// holders.
 func TestChosenLeaseIDAfterARollback(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -168,8 +173,8 @@ func TestChosenLeaseIDAfterARollback(t *testing.T) {
 	nodetest.Expect(t, nil)(lock("job", chosenID))
 }
 
-// TestChosenSessionAfterARollback is TestChosenLeaseIDAfterARollback for etcd's concurrency package. Here the client
-// revokes the restored lease instead of waiting for its expiry.
+// This is TestChosenLeaseIDAfterARollback for etcd's concurrency package. Here the client revokes the restored lease
+// instead of waiting for its expiry.
 func TestChosenSessionAfterARollback(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -205,8 +210,8 @@ func TestChosenSessionAfterARollback(t *testing.T) {
 	nodetest.Expect(t, concurrency.ErrLocked)(nil, concurrency.NewMutex(rival, "job").TryLock(ctx))
 }
 
-// TestLeasesAfterRepeatedRollbacks: only a raised revision makes leases non-renewable. A later rollback that keeps the
-// revision changes nothing, neither for these leases nor for newer ones.
+// Only a rollback that raises the revision makes leases non-renewable. A later rollback that keeps the revision changes
+// nothing, neither for these leases nor for newer ones.
 func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 	t.Parallel()
 	for name, save := range rollbacks {
@@ -231,8 +236,8 @@ func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 	}
 }
 
-// TestNonRenewableLeaseOnANewLeader: a member that has received the restored state as a snapshot does not renew the
-// lease either, also after a restart. It still reports the lease, so that an administrator can see what holds a lock.
+// A member that has received the restored state as a snapshot does not renew the lease either, even after a restart. It
+// still reports the lease, so that an administrator can see what holds a lock.
 func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -287,8 +292,8 @@ func startWithRestoredLeases(t *testing.T) (cluster *nodetest.Cluster, regrant f
 	}
 }
 
-// TestMigrationOfNonRenewableLeases: a lease stays non-renewable in the new cluster. However, a lease that has reused
-// its ID since the source's snapshot is renewable.
+// A lease stays non-renewable after a migration. However, a new lease that has reused such an ID since the source's
+// snapshot is renewable.
 func TestMigrationOfNonRenewableLeases(t *testing.T) {
 	t.Parallel()
 	source, regrant := startWithRestoredLeases(t)
@@ -303,8 +308,7 @@ func TestMigrationOfNonRenewableLeases(t *testing.T) {
 	checkRenewable(t, to.cluster, "a", 8, true)
 }
 
-// TestArchiveOfNonRenewableLeases is TestMigrationOfNonRenewableLeases for a restore that replays the archive, and
-// keeps the revision.
+// This is TestMigrationOfNonRenewableLeases for a restore that replays the archive and keeps the revision.
 func TestArchiveOfNonRenewableLeases(t *testing.T) {
 	t.Parallel()
 	cluster, regrant := startWithRestoredLeases(t)

@@ -19,10 +19,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A salvage reads whatever is still readable in a damaged data directory, as a last resort. It must return a state that
+// the cluster really had or report the result as Inconsistent, and it must report every loss.
+
 const salvageKeys = 600
 
-// crashedMember is the data directory of a cluster's only member. Its tables have old versions of keys that later
-// tables replace or delete, and the last writes are only in its log.
+// crashedMember is the data directory of a single-member cluster, together with a model of its keys. Its tables contain
+// old versions of keys that later tables replace or delete, and the last writes are only in its log.
 type crashedMember struct {
 	t    *testing.T
 	dir  string
@@ -31,7 +34,7 @@ type crashedMember struct {
 	states map[kv.Revision]map[string]string
 }
 
-// recordMember returns the model of a cluster's only member, which is called a and has no keys yet.
+// recordMember returns the model of a single-member cluster whose member is called a and has no keys yet.
 func recordMember(t *testing.T, cluster *nodetest.Cluster) *crashedMember {
 	m := &crashedMember{
 		t:      t,
@@ -48,18 +51,18 @@ func (m *crashedMember) record(cluster *nodetest.Cluster) {
 	m.states[cluster.Member("a").Disk.Store.Revision()] = maps.Clone(m.want)
 }
 
-// newCrashedMember writes the directory. If purge is set, its history lacks the first writes.
+// newCrashedMember creates the data directory. If purge is set, the first writes are compacted out of its history.
 func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := recordMember(t, cluster)
 
-	// A new cluster has a new log, which cannot rebuild the store.
+	// Recover into a new cluster, which starts a new log, so that the store cannot be rebuilt from the log alone.
 	cluster.Stop("a")
 	survivor := newcluster.Survivor{DataDir: m.dir, PeerAddress: cluster.Config("a").ListenPeer}
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
 	cluster.Restart("a")
 
-	// write changes every n-th key. Every tenth value is large.
+	// write puts every n-th key, or deletes it if value is empty. Every tenth key gets a large value.
 	write := func(n int, value string) {
 		var ops []*pb.RequestOp
 		for i := 0; i < salvageKeys; i += n {
@@ -117,8 +120,8 @@ type salvageResult struct {
 	missing int
 }
 
-// salvage checks that the result is a state that existed or says that it is not, and that it reports every difference
-// from the last state.
+// salvage salvages the directory. It checks that the result is a state that existed or is reported as Inconsistent, and
+// that every difference from the last state is reported. what describes the damage.
 func (m *crashedMember) salvage(what string) (r salvageResult) {
 	m.t.Helper()
 	scratch := m.t.TempDir()
@@ -166,7 +169,7 @@ func (m *crashedMember) salvage(what string) (r salvageResult) {
 	return r
 }
 
-// explainsLoss reports whether a loss permits that a key is absent, or is present with another value.
+// explainsLoss reports whether the reported loss l accounts for key being absent or, if present is true, outdated.
 func explainsLoss(l kv.Loss, key []byte, present bool) bool {
 	switch l.Kind {
 	case kv.LostValue:
@@ -188,7 +191,7 @@ func whileMissing(t *testing.T, path string, f func()) {
 	nodetest.NoError(t, os.Rename(moved, path))
 }
 
-// TestSalvageOfEveryTable damages each table in a block of data and in its footer, and removes it.
+// This test damages each table in three ways: in a data block, in its footer, and by removing it.
 func TestSalvageOfEveryTable(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -224,7 +227,7 @@ func TestSalvageOfEveryTable(t *testing.T) {
 	}
 }
 
-// TestSalvageOfEveryBlock: whichever block of keys is damaged, no older version takes the place of one in it.
+// Whichever block of keys is damaged, no older version of a key may take the place of a version in that block.
 func TestSalvageOfEveryBlock(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -246,7 +249,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 	}
 }
 
-// TestSalvageLosesNothingNeedlessly: other parts of the directory have what the damaged one had.
+// Nothing is lost if other parts of the directory contain the same information as the damaged part.
 func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -280,7 +283,7 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.NoError(t, os.Remove(markers[0]))
 	wantAll("no marker of the manifest")
 
-	// The start of a member leaves the earlier manifest beside an equal new one.
+	// When a member starts, it leaves the earlier manifest next to a new manifest with the same contents.
 	newer := slices.Max(manifests) + "0"
 	nodetest.WriteFile(t, newer, nil)
 	wantAll("an empty manifest after a readable one")
@@ -299,7 +302,8 @@ func TestSalvageOfTheLog(t *testing.T) {
 	}
 
 	whileMissing(t, filepath.Join(m.dir, "member", "log"), func() { wantReport("no log", "lost: the log") })
-	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() { // it holds the salt of the log
+	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() {
+		// The identity file holds the log's checksum salt.
 		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
 			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
@@ -309,7 +313,7 @@ func TestSalvageOfTheLog(t *testing.T) {
 	wantReport("a lost entry", "lost: entries")
 }
 
-// TestSalvageOfEveryLogBlock: the writes before a damaged block are kept, even if the store has never been flushed.
+// The writes before a damaged log block are kept, even if the store has never been flushed.
 func TestSalvageOfEveryLogBlock(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -353,7 +357,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	}
 	check("truncated", intact[:end/2], end/2, "lost: any entries after")
 
-	// Garbage over the last writes cannot be told from an interrupted write, so it is only a warning.
+	// Garbage over the last writes is indistinguishable from an interrupted write, so it only causes a warning.
 	for _, zeroedBytes := range []int{0, blockBytes} {
 		garbled := bytes.Clone(intact)
 		copy(garbled[end:], bytes.Repeat([]byte{0xff}, blockBytes))
@@ -372,7 +376,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	}
 }
 
-// TestStoreWithoutItsLog: a backup and a new cluster have the state of the store, and warn.
+// If the log is missing, both a backup and a new cluster use the state of the store, with a warning.
 func TestStoreWithoutItsLog(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -398,7 +402,7 @@ func TestStoreWithoutItsLog(t *testing.T) {
 	}
 }
 
-// TestNewClusterRefusesADamagedStore: it could never add a member.
+// A cluster with a damaged store could never send a snapshot, and thus never add a member.
 func TestNewClusterRefusesADamagedStore(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, true)
@@ -410,8 +414,8 @@ func TestNewClusterRefusesADamagedStore(t *testing.T) {
 	}
 }
 
-// TestSalvagePrefersANewerStore zeroes the end of a log that has every entry since the first one. The log then looks
-// whole, but the store has the later writes.
+// This test zeroes the end of a log that starts at the first entry. The log then looks complete, but the store has
+// later writes, so the salvage must use the store.
 func TestSalvagePrefersANewerStore(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

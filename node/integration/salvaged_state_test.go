@@ -26,8 +26,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// bank transfers amounts between accounts. Each transfer compares revisions, as the API server and etcd's STM do, so it
-// has another outcome if an earlier write or one of its accounts is missing.
+// A salvage reads whatever is still readable in a damaged data directory. These tests check that it never applies a log
+// entry to a state from which earlier writes are missing, because the entry could then have a different outcome.
+
+// bank transfers amounts between accounts. Each transfer compares revisions, as the API server and etcd's STM do, so
+// its outcome changes if an earlier write or one of its accounts is missing.
 type bank struct {
 	*crashedMember
 	cluster   *nodetest.Cluster
@@ -112,7 +115,8 @@ func zeroLogBlock(t *testing.T, dataDir, text string) {
 	nodetest.WriteFile(t, segments[0], log)
 }
 
-// backUpSalvaged salvages a data directory into the backup "salvaged". It returns its state as DescribeStore does.
+// backUpSalvaged salvages a data directory into the backup "salvaged". It also returns the salvaged state, in the
+// format of DescribeStore.
 func backUpSalvaged(t *testing.T, r nodetest.Repository, dataDir string) (format.Manifest, string) {
 	member, err := newcluster.Salvage(dataDir, t.TempDir(), func(kv.Loss) {})
 	nodetest.NoError(t, err)
@@ -140,7 +144,7 @@ func wantContains(t *testing.T, what, got string, parts ...string) {
 	}
 }
 
-// TestSalvageStopsAtAGapInTheLog zeroes one block in the middle of the transfers.
+// This test zeroes one log block in the middle of the transfers.
 func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
@@ -166,7 +170,7 @@ func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	wantContains(t, "the report", fmt.Sprint(result.losses),
 		"lost: entries", `uncertain: key "transfer-119"`, `uncertain: key "leased"`)
 
-	// The salvaged backup is the newest one, but must not take the place of the backup that has more.
+	// The salvaged backup is the newest, but a restore must not silently prefer it to the backup with more writes.
 	m, state := backUpSalvaged(t, r, b.dir)
 	r.CheckRestoreFails(restore.Request{}, "salvaged with an earlier state that existed")
 
@@ -182,12 +186,12 @@ func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	}
 }
 
-// TestSalvageAppliesNothingToLostKeys: the transfers in the log compare accounts that the damaged store lacks.
+// The transfers in the log compare accounts that the damaged store has lost, so they must not be applied.
 func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
 
-	// A new cluster has a new log, which cannot rebuild the store. Neither can a compacted history.
+	// The store cannot be rebuilt from the log, because a new cluster starts a new log, nor from the compacted history.
 	b.cluster.Stop("a")
 	survivor := newcluster.Survivor{DataDir: b.dir, PeerAddress: b.cluster.Config("a").ListenPeer}
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
@@ -212,7 +216,7 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	wantContains(t, "Salvage", done.Salvage, "may never have existed", "lost key ranges", "log entries")
 }
 
-// TestSalvageStopsAtALostValue: the outcome of a comparison with that value is unknown.
+// The salvage stops at a transaction that compares a lost value, because the outcome of that comparison is unknown.
 func TestSalvageStopsAtALostValue(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
@@ -245,7 +249,8 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	}
 }
 
-// TestSalvageOfARestoredStore: its history lacks the restored keys, although nothing has been purged yet.
+// The history of a restored store lacks the restored keys, although nothing has been compacted away. The salvage must
+// not assume that the history is complete.
 func TestSalvageOfARestoredStore(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
@@ -264,7 +269,7 @@ func TestSalvageOfARestoredStore(t *testing.T) {
 	}
 }
 
-// TestSalvageOfADivergedStore: everything is readable, but the cluster did not have that state.
+// Everything in a diverged store is readable, but the cluster never had that state.
 func TestSalvageOfADivergedStore(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, false)

@@ -22,13 +22,14 @@ import (
 type slowClient struct {
 	name   string
 	method string
-	// request is sent that many times, each time on a new stream.
+	// request is sent the given number of times, each time on a new stream.
 	request proto.Message
 	times   int
 }
 
-// TestUnreadFragments: a watcher does not read a deletion with too many events for its queue. Besides two messages, its
-// stream holds a fragment and the next event, each with a large previous value.
+// A client does not read the events of a deletion that is too large for its watcher's queue. Besides two queued
+// messages, its stream then holds a fragment and the next event, each with a large previous value. All four must count
+// as request memory.
 func TestUnreadFragments(t *testing.T) {
 	t.Parallel()
 	const valueBytes = 1400_000
@@ -71,7 +72,7 @@ func TestUnreadFragments(t *testing.T) {
 	awaitCharge(t, cluster, 0, valueBytes)
 }
 
-// TestUnfinishedHeaders: short fields of an HTTP header take about 100 bytes each before any handler sees them.
+// Each short HTTP header field takes about 100 bytes of memory, even before any handler sees the request.
 func TestUnfinishedHeaders(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
@@ -93,7 +94,7 @@ func TestUnfinishedHeaders(t *testing.T) {
 	awaitCharge(t, cluster, 0, 50*fields)
 }
 
-// awaitCharge waits until the clients of member a are charged between least and most bytes.
+// awaitRequestMemory waits until the request memory in use at member a is between least and most bytes.
 func awaitCharge(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
 	t.Helper()
 	nodetest.Eventually(t, fmt.Sprintf("a charge of %.0f to %.0f bytes", least, most), func() error {

@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/node/nodetest/memnet"
 )
 
-// countSnapshotWarnings returns a change of a member's settings that counts its warnings about outdated snapshots.
+// countSnapshotWarnings returns a configuration change that counts a member's warnings about possibly outdated
+// snapshots.
 func countSnapshotWarnings(count *atomic.Int32) func(*node.Config) {
 	return func(cfg *node.Config) {
 		cfg.Log = funcr.New(func(_, line string) {
@@ -102,7 +103,7 @@ func TestSnapshotSaveWithoutQuorum(t *testing.T) {
 	}
 }
 
-// cutOffForLong isolates the member a, and waits until it has sent its clients away and accepts connections again.
+// cutOffForLong partitions member a, and waits until it has redirected its clients and accepts connections again.
 func cutOffForLong(t *testing.T, c *nodetest.Cluster) {
 	setLinksOf(c, "a", memnet.Link{Cut: true})
 	nodetest.Eventually(t, "a member that is cut off", func() error {

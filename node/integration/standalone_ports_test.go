@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestAdminPortWithoutOperator: the port lacks the operator's routes, and is no way around the client port's checks.
+// Without an operator, the admin port lacks the operator's routes, and does not bypass the credentials that the client
+// port requires.
 func TestAdminPortWithoutOperator(t *testing.T) {
 	t.Parallel()
 	withCertificates := nodetest.StartCluster(t, nil, "a")
@@ -52,8 +53,8 @@ func TestAdminPortWithoutOperator(t *testing.T) {
 	}
 }
 
-// TestMetricsPortRejectsForeignHosts: a web page that has made its own name resolve to loopback gets neither the status
-// nor a profile. Metrics and probes are served under any name, as proxies need it.
+// A web page that makes its own host name resolve to loopback (DNS rebinding) gets neither the status nor a profile.
+// Metrics and probes are served under any host name, because proxies need that.
 func TestMetricsPortRejectsForeignHosts(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Pprof = true }, "a")
@@ -75,7 +76,7 @@ func TestMetricsPortRejectsForeignHosts(t *testing.T) {
 	}
 }
 
-// TestDiagnosticsFollowTheClientPort: the status and profiles are no way around the credentials that clients need.
+// The status and the profiles require the same credentials as the client port.
 func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Pprof = true }, "a")
@@ -98,7 +99,8 @@ func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 	wantCode(certified, profile, http.StatusOK)
 }
 
-// TestPublicMetricsPortAsEtcd: without --insecure, other machines get only the pages that etcd serves there.
+// When a member runs as etcd without --insecure, a metrics port that other machines can reach serves only what etcd
+// serves there.
 func TestPublicMetricsPortAsEtcd(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -121,7 +123,7 @@ func TestPublicMetricsPortAsEtcd(t *testing.T) {
 	}
 }
 
-// TestKeepaliveMinTime: a client that watches, and pings every two seconds, stays connected only if that is allowed.
+// A watching client that pings every two seconds stays connected only if Keepalive.MinTime allows that rate.
 func TestKeepaliveMinTime(t *testing.T) {
 	t.Parallel()
 	for minTime, stays := range map[time.Duration]bool{0: false, time.Second: true} {
@@ -131,7 +133,7 @@ func TestKeepaliveMinTime(t *testing.T) {
 			nodetest.NoError(t, err)
 			defer conn.Close()
 
-			// gRPC for Go pings every ten seconds at most, so the test writes the frames of other libraries itself.
+			// gRPC for Go pings at most every ten seconds, so write raw frames to imitate other libraries.
 			frames := beginRawWatch(t, conn)
 			for i := 0; i < 8 && err == nil; i++ {
 				<-time.After(2 * time.Second)
@@ -145,6 +147,7 @@ func TestKeepaliveMinTime(t *testing.T) {
 	}
 }
 
+// beginRawWatch writes the HTTP/2 frames that open a Watch stream on conn.
 func beginRawWatch(t *testing.T, conn net.Conn) *http2.Framer {
 	t.Helper()
 	var block strings.Builder

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
-// TestGroupOfThree: a cluster is created with the client API alone. Every member accepts writes and linearizable reads.
-// All data is there after a restart of all members.
+// A cluster is created with the client API alone. Every member accepts writes and linearizable reads, and all data
+// survives a restart of all members.
 func TestGroupOfThree(t *testing.T) {
 	t.Parallel()
 	names := []string{"a", "b", "c"}
@@ -52,8 +52,8 @@ func TestGroupOfThree(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestInvalidStart: a start with invalid settings fails with an error that names the setting and the remedy. The disk
-// is unchanged.
+// A start with invalid settings fails with an error that mentions the setting and how to fix it. The data directory is
+// unchanged.
 func TestInvalidStart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -163,8 +163,8 @@ func TestInvalidStart(t *testing.T) {
 	}
 }
 
-// TestDamagedLog: if the log is damaged, a member without an operator does not start and changes neither log nor
-// identity. Under an operator it serves only its admin and metrics ports, and reports there what is damaged.
+// If the log is damaged, a member without an operator does not start, and changes neither its log nor its identity.
+// Under an operator, it serves only its admin and metrics ports, and reports the damage there.
 func TestDamagedLog(t *testing.T) { inVirtualTime(t, testDamagedLog) }
 
 func testDamagedLog(t *testing.T) {
@@ -178,7 +178,7 @@ func testDamagedLog(t *testing.T) {
 	cfg = cluster.Config("a")
 	damageLog(t, cfg.DataDir)
 
-	// The log may lack entries that the store holds.
+	// Remove the store, because the member could do without the damaged entries that its store has applied.
 	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "member", "store")))
 
 	// The store opens before the log, so the start may create a new store.
@@ -206,7 +206,7 @@ func testDamagedLog(t *testing.T) {
 	}
 }
 
-// damageLog overwrites the first half of what the log's first segment holds with zeros, except for its header.
+// damageLog zeroes the first half of the data in the first log segment, except for the segment header.
 func damageLog(t *testing.T, dir string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "member", "log", "*.log"))
@@ -220,8 +220,8 @@ func damageLog(t *testing.T, dir string) {
 	nodetest.WriteFile(t, names[0], content)
 }
 
-// TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report
-// without it, and would never replace the member.
+// A member that cannot read its identity still reports its name. The operator ignores a status without a name, and
+// would never replace the member.
 func TestDamagedIdentity(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -231,8 +231,8 @@ func TestDamagedIdentity(t *testing.T) {
 	cluster.CheckReportsCorrupt("a", "identity")
 }
 
-// TestRestartWithoutDNS: a member that has joined starts although the names of a peer and of its own client URL do not
-// resolve, or DNS does not respond.
+// A member that has already joined starts even if the names of a peer and of its own client URL do not resolve, or if
+// DNS does not respond.
 func TestRestartWithoutDNS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -10,8 +10,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes
-// afterwards.
+// A leader that stops transfers its leadership first, and the cluster accepts writes afterwards.
 func TestStopTransfersLeadership(t *testing.T) { inVirtualTime(t, testStopTransfersLeadership) }
 
 func testStopTransfersLeadership(t *testing.T) {
@@ -28,8 +27,7 @@ func testStopTransfersLeadership(t *testing.T) {
 	nodetest.Put(t, cluster.KV(next), "k", "v")
 }
 
-// TestStoreFailureStopsMember: if the store's disk fails, the member stops and reports the reason. The stop does not
-// hang.
+// If the store's disk fails, the member stops and reports the reason. Stopping must not hang.
 func TestStoreFailureStopsMember(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)

@@ -16,7 +16,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// readStopped returns the closed result of OpenStopped and its state. It checks that no file has changed or remains.
+// newcluster.OpenStopped reads the state in the data directory of a stopped member, for example for a backup without a
+// quorum. It must not change the directory.
+
+// readStopped opens and closes a stopped member's directory, and returns the result and a description of its state. It
+// checks that no file has changed, and that no scratch file remains.
 func readStopped(t *testing.T, dataDir string) (*newcluster.Stopped, string) {
 	t.Helper()
 	before := nodetest.DescribeDir(t, dataDir)
@@ -41,7 +45,7 @@ func wantNoFiles(t *testing.T, dir string) {
 	}
 }
 
-// TestStoppedAfterACrash: a part of the state is in the tables of the store, and the rest only in the log.
+// Part of the state is in the store's tables, and the rest is only in the log.
 func TestStoppedAfterACrash(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -65,6 +69,7 @@ func TestStoppedAfterACrash(t *testing.T) {
 		t.Errorf("the last write was after %v, not at %v", earliest, stopped.LastWrite)
 	}
 
+	// A copy without the lock file is readable too. In a single-member cluster, every log entry counts as committed.
 	copied := nodetest.CopyDir(t, dataDir)
 	nodetest.NoError(t, os.Remove(filepath.Join(copied, "member", "lock")))
 	appendUncommitted(t, copied, "tail")
@@ -91,7 +96,7 @@ func TestStoppedWithUncommittedEntries(t *testing.T) {
 	}
 }
 
-// TestStoppedAfterASnapshot: the store has switched to a snapshot that replaces the entries in the log.
+// The store has switched to a snapshot, which supersedes the entries that are still in the log.
 func TestStoppedAfterASnapshot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

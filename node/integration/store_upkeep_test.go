@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestSlowEntriesAreFlushed sends entries that take long and write nothing. They must become durable in the store, or
-// every start would apply them again.
+// This test sends entries that take long to apply and write nothing. The store must still flush them, or every start
+// would apply them again.
 func TestSlowEntriesAreFlushed(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)

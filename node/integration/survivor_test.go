@@ -22,7 +22,11 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.
+// After a quorum loss, newcluster.FromSurvivor (the command `raftsman new-cluster`) turns the data directory of one
+// surviving member into a new single-member cluster. Bump is the amount by which it raises the revision.
+
+// appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first
+// entry.
 func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Position {
 	t.Helper()
 	salt, err := datadir.PeekLogSalt(vfs.OS(), dataDir)
@@ -52,7 +56,8 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 	return entries[0].Position()
 }
 
-// TestLostQuorum: a survivor keeps its whole log. Old members cannot join or vote, unless they abandon their data.
+// The survivor keeps its whole log, including uncommitted entries. Members of the old cluster can neither join nor vote
+// unless they abandon their data.
 func TestLostQuorum(t *testing.T) { inVirtualTime(t, testLostQuorum) }
 
 func testLostQuorum(t *testing.T) {
@@ -73,6 +78,7 @@ func testLostQuorum(t *testing.T) {
 		Cluster:     9,
 		Bump:        1000,
 	}
+	// The recovery rejects the wrong member ID, and reuse of the old cluster ID.
 	for want, wrong := range map[string]newcluster.Survivor{
 		"the right volume": {Member: old + 1},
 		"the old cluster":  {Member: old, Cluster: oldCluster},
@@ -84,6 +90,7 @@ func testLostQuorum(t *testing.T) {
 		}
 	}
 
+	// The recovery is idempotent.
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
@@ -91,7 +98,7 @@ func testLostQuorum(t *testing.T) {
 	cluster.AwaitKeyCount("a", 2)
 	cluster.CheckCompactedAt("a", 1003)
 
-	// With the survivor's vote the old member would have a quorum.
+	// An old member comes back. With the survivor's vote it would have a quorum, so the two must ignore each other.
 	term := cluster.Member("a").Runner.Status().Term
 	stale := cluster.Restart("b")
 	nodetest.Eventually(t, "a campaign of the old member", func() error {
@@ -109,6 +116,7 @@ func testLostQuorum(t *testing.T) {
 	}
 	cluster.Stop("b")
 
+	// When told that its cluster is abandoned, the old member moves its data aside and can join the new cluster.
 	cfg = cluster.Config("b")
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
 	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 {
@@ -125,8 +133,8 @@ func testLostQuorum(t *testing.T) {
 	}
 }
 
-// TestInterruptedNewCluster builds the data directory as it is after each step, from the parts that the step has
-// changed.
+// This test simulates a crash after each step of a recovery, by combining parts of the data directory from before and
+// after a complete recovery. The member must not start until the recovery has been repeated.
 func TestInterruptedNewCluster(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
@@ -180,8 +188,8 @@ func TestInterruptedNewCluster(t *testing.T) {
 	}
 }
 
-// TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was
-// restarted. The log is shorter than the snapshot, or has entries that another leader has replaced.
+// The member stopped after its store had switched to a snapshot, but before its log was reset. The log is shorter than
+// the snapshot, or has entries that another leader has replaced.
 func TestNewClusterAfterASnapshot(t *testing.T) { inVirtualTime(t, testNewClusterAfterASnapshot) }
 
 func testNewClusterAfterASnapshot(t *testing.T) {
@@ -210,8 +218,8 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 	}
 }
 
-// TestNewClusterOfACopy: a copy becomes a separate cluster with all data, new IDs and new members, while the original
-// runs.
+// A copy of a member becomes a separate cluster with all data, new IDs and new members, while the original cluster
+// keeps running.
 func TestNewClusterOfACopy(t *testing.T) {
 	t.Parallel()
 	names := []string{"a", "b", "c"}
@@ -251,6 +259,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 		t.Error("the new cluster has a write of the old one")
 	}
 
+	// A running member, a missing peer address and an empty directory are rejected.
 	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
 	if err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a running member: %v", err)
@@ -268,8 +277,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 	}
 }
 
-// TestNewClusterOfANewMember: in a copy of a new member all entries are in the log, and the store has not flushed any
-// of them.
+// In a copy of a new member, all entries are only in the log, because the store has not flushed any of them.
 func TestNewClusterOfANewMember(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -293,7 +301,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	}
 }
 
-// TestSurvivorOfLaterRelease: only the log shows that the upgrade is finalized. The member must stay what it was.
+// Only the log shows that the member belongs to a later release. The recovery must fail and leave the member usable.
 func TestSurvivorOfLaterRelease(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nodetest.Release(version.Highest+1), "a")

@@ -34,7 +34,7 @@ func peerChecksum(parts ...[]byte) []byte {
 		crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// helloOf returns a hello in the name of a member (see package transport).
+// helloOf returns the first handshake message of the peer protocol, as m would send it (see package transport).
 func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
 	for _, v := range []uint64{
@@ -47,14 +47,15 @@ func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	return append(b, peerChecksum(b)...)
 }
 
-// peerRecordOf returns the peer record of a member that has seen nothing of the receiver.
+// peerRecordOf returns the second handshake message, as m would send it if it had never seen the receiver.
 func peerRecordOf(m *nodetest.Member) []byte {
 	b := make([]byte, 49)
 	binary.LittleEndian.PutUint64(b, m.PeerIdentity().RunID)
 	return append(b, peerChecksum(b)...)
 }
 
-// sendToPeerPort reports whether the member answers with any data. Otherwise it has closed the connection.
+// sendToPeerPort sends data to the peer port of m, and reports whether m responds. Otherwise m has closed the
+// connection.
 func sendToPeerPort(t *testing.T, m *nodetest.Member, config *tls.Config, data []byte) bool {
 	t.Helper()
 	c := nodetest.DialFrom(t, "127.0.0.1", m.PeerAddress())
@@ -71,7 +72,8 @@ func sendToPeerPort(t *testing.T, m *nodetest.Member, config *tls.Config, data [
 	return err == nil
 }
 
-// wantPorts checks which ports of member a serve a caller.
+// checkOnlyPortsServe checks that member a serves a caller with the TLS settings on exactly the ports in want. who
+// describes the caller.
 func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *tls.Config, want ...string) {
 	t.Helper()
 	m := cluster.Member("a")
@@ -92,7 +94,7 @@ func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *t
 	}
 }
 
-// TestEachPortAcceptsOnlyItsIdentity tries every kind of certificate on every port.
+// This test tries every kind of certificate on every port.
 func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -125,7 +127,8 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
-// TestOrdinaryPeerCertificates: members with certificates as for etcd form a cluster, and accept only their like.
+// Members with ordinary certificates, as used for etcd, form a cluster. They accept only peers with the right CA, key
+// usage, common name and host.
 func TestOrdinaryPeerCertificates(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -168,8 +171,8 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	}
 }
 
-// TestPeerMustBeTheHostOfItsCertificate: both the member that dials and the member that accepts compare the other
-// side's certificate with its address, by etcd's rules.
+// Both the dialing member and the accepting member compare the other side's certificate with its address, by etcd's
+// rules.
 func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -221,7 +224,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 	}
 }
 
-// dialHolder lets a member dial a server at 127.0.0.1 that presents a certificate.
+// dialPeerWithCertificate makes m dial a server at 127.0.0.1 that presents a certificate for leaf.
 func dialHolder(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf pki.Leaf) error {
 	t.Helper()
 	pair, err := tls.X509KeyPair(ca.Sign(leaf))
@@ -240,7 +243,7 @@ func dialHolder(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf p
 	return conn.Close()
 }
 
-// TestCertificateNamesNoUserByDefault: without --client-cert-auth, a certificate only admits the connection.
+// Without --client-cert-auth, a certificate only admits the connection, and does not identify a user.
 func TestCertificateNamesNoUserByDefault(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -253,7 +256,8 @@ func TestCertificateNamesNoUserByDefault(t *testing.T) {
 	nodetest.Expect(t, nil)(cluster.KV("a").Put(cluster.Root, put))
 }
 
-// TestOperatorRequiresIdentities: a member with an identity accepts an ordinary peer only without the operator.
+// A member whose own certificate carries a Raftsman identity accepts a peer with an ordinary certificate only if it
+// does not run under the operator.
 func TestOperatorRequiresIdentities(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -269,8 +273,8 @@ func TestOperatorRequiresIdentities(t *testing.T) {
 	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
 }
 
-// TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect.
-// The same bytes with a member's certificate show that they are well-formed.
+// A forged heartbeat with a higher term has no effect without a member certificate. Sending the same bytes with a
+// member certificate proves that they are well-formed.
 func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -280,7 +284,8 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	before := cluster.Status("a")
 
 	const forgedTerm = 100
-	// In msgpack: [term, incarnation, any incarnation of the receiver], and [] for a heartbeat whose fields are all zero.
+	// The body is msgpack: [term, sender incarnation, receiver incarnation (0 matches any)], followed by [] for a
+	// heartbeat whose fields are all zero.
 	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Incarnation))
 	body = append(body, 0, 0x90)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
@@ -313,7 +318,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	})
 }
 
-// TestPeersNeedNoDNSNames: members accept each other although no name resolves, and their certificates name no host
+// Members accept each other although no DNS name resolves and their certificates contain no host name
 // (etcd-io/etcd#8268).
 func TestPeersNeedNoDNSNames(t *testing.T) {
 	t.Parallel()
@@ -338,8 +343,7 @@ func TestPeerURLsShowTLS(t *testing.T) {
 	}
 }
 
-// TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for
-// servers (etcd-io/etcd#9785).
+// The JSON gateway and request forwarding work with a certificate that is valid only for servers (etcd-io/etcd#9785).
 func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -357,7 +361,7 @@ func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 	}
 }
 
-// wantProbe requests a page of member a's metrics port as the kubelet does.
+// checkProbe requests a path from member a's metrics port without a certificate, as the kubelet does.
 func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int, text string) {
 	t.Helper()
 	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}),
@@ -367,7 +371,7 @@ func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int
 	}
 }
 
-// TestProbesNeedNoCertificate: the kubelet gets the verdict and nothing else, also from a member that cannot use its
+// Without a certificate, the kubelet gets the probe result and nothing else, even from a member that cannot use its
 // data directory (etcd-io/etcd#18477).
 func TestProbesNeedNoCertificate(t *testing.T) {
 	t.Parallel()
@@ -398,8 +402,8 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 	}
 }
 
-// TestTLSNeverFallsBackToPlainText: without its files a member does not start. If they vanish later, it still requires
-// TLS (etcd-io/etcd-operator#372).
+// A member does not start without its TLS files. If they vanish while it runs, it still requires TLS
+// (etcd-io/etcd-operator#372).
 func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -421,8 +425,8 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	}
 }
 
-// TestPortsServeDuringFlood: all ports serve their users while unauthenticated clients hold more connections than the
-// ports have slots.
+// All ports serve their legitimate users while unauthenticated clients hold more connections than the ports have
+// connection slots.
 func TestPortsServeDuringFlood(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)

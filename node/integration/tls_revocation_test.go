@@ -23,7 +23,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// revocationList returns a list in DER that revokes the certificates of clients.
+// revocationList returns a DER-encoded CRL that revokes the certificates of the clients.
 func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config) []byte {
 	t.Helper()
 	ca, err := tls.X509KeyPair(a.Cert, a.Key)
@@ -60,8 +60,8 @@ func clientWithGrant(t *testing.T, a *nodetest.Authority, grant string) *tls.Con
 	return client
 }
 
-// TestRevocation: a member rejects revoked certificates. A new list also closes their open connections, and an invalid
-// one changes nothing.
+// A member rejects revoked certificates. A new CRL also closes their open connections, and an invalid CRL changes
+// nothing.
 func TestRevocation(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -81,6 +81,7 @@ func TestRevocation(t *testing.T) {
 	nodetest.Eventually(t, "a valid certificate", func() error { return cluster.TryRead("a", good) })
 	checkHandshakeRejected(t, cluster, "a revoked certificate", "a", stolen)
 
+	// Open a watch for two clients, and then revoke one of them.
 	watches := map[*tls.Config]pb.Watch_WatchClient{}
 	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
 	useWatch := func(client *tls.Config) error {
@@ -120,8 +121,8 @@ func TestRevocation(t *testing.T) {
 	}
 }
 
-// TestRevocationInDirectory: a list in the TLS directory takes effect without a restart. It stays in force if its file
-// is emptied or deleted, and ends only if the file says so.
+// A CRL in the TLS directory takes effect without a restart. It stays in force if its file is emptied or deleted, and
+// ends only when the file contains pki.NoRevocationList.
 func TestRevocationInDirectory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -153,8 +154,9 @@ func TestRevocationInDirectory(t *testing.T) {
 	})
 }
 
-// TestGrantsInCertificates: the end of a grant and the withdrawal of a CA reject new connections and close open ones.
-// Other certificates of the same user keep working.
+// The operator writes a numbered grant into each client certificate that it issues, and lists the current grants in a
+// file. Removing a grant from that file, or withdrawing a CA, rejects new connections and closes open ones. Other
+// certificates of the same user keep working.
 func TestGrantsInCertificates(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)

@@ -19,7 +19,7 @@ import (
 )
 
 // startTLSLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries.
-// The result waits until each member has completed two more rounds.
+// The returned function waits until each member has completed two more rounds.
 func startTLSLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()) {
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
@@ -104,8 +104,8 @@ func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientCon
 	}
 }
 
-// TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all client modes
-// without a failed request (gardener/etcd-druid#886).
+// A plaintext cluster restarts with TLS directories, and then passes through all client TLS modes (Disable, Allow and
+// Require) without a failed request (gardener/etcd-druid#886).
 func TestMoveToTLSUnderLoad(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -154,7 +154,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	wantScheme(t, cluster, encrypted, "http")
 }
 
-// TestNewCAsNeedNoRestart: the operator replaces both CAs without a failed request (etcd-io/etcd#11555).
+// The operator replaces both CAs without a restart and without a failed request (etcd-io/etcd#11555).
 func TestNewCAsNeedNoRestart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -164,6 +164,7 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
 	progress := startTLSLoad(t, cluster)
 
+	// Trust both the old and the new CAs, switch to new certificates, and then drop the old CAs.
 	cluster.RollOut(map[string][]byte{
 		pki.FileMemberCA: slices.Concat(cluster.MemberCA.Cert, members.Cert),
 		pki.FileClientCA: slices.Concat(cluster.ClientCA.Cert, clients.Cert),
@@ -182,8 +183,8 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 		clients.IssueTime.Add(time.Hour).Unix())
 }
 
-// TestReplacingCAsDisconnectsThief follows "Replace the CAs" in docs/guides/standalone.md. A connection with an old
-// certificate works until the last step, and clients with a new certificate notice nothing of that step.
+// This test follows "Replace the CAs" in docs/guides/standalone.md. A connection with an old, stolen certificate works
+// until the last step. Clients with a new certificate are not affected by that step.
 func TestReplacingCAsDisconnectsThief(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -215,7 +216,7 @@ func TestReplacingCAsDisconnectsThief(t *testing.T) {
 	}
 }
 
-// TestStartWithExpiredCertificates: the members stay alive, and recover by themselves once their files are renewed.
+// Members that start with expired certificates stay alive, and recover by themselves once their files are renewed.
 func TestStartWithExpiredCertificates(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -238,7 +239,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 	cluster.AwaitKeyCount("a", 1)
 }
 
-// TestSnapshotOverTLS: a new member catches up from a snapshot that spans many TLS records.
+// A new member catches up from a snapshot that spans many TLS records.
 func TestSnapshotOverTLS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)

@@ -28,7 +28,7 @@ func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name 
 	}
 }
 
-// TestTLS: with a certificate the client port accepts only TLS connections. Clients need no certificate.
+// With a server certificate, the client port accepts only TLS connections. Clients need no certificate of their own.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -46,8 +46,8 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA
-// file, the certificate and the key when they change. It does not load a certificate without its matching key.
+// With a CA file, clients need a certificate from that CA. The running member reloads the CA file, the certificate and
+// the key when they change. It does not load a certificate without its matching key.
 func TestTLSOfClients(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -66,6 +66,7 @@ func TestTLSOfClients(t *testing.T) {
 	nodetest.Eventually(t, "clients of the new authority", func() error { return cluster.TryRead("a", ofTwo) })
 	checkHandshakeRejected(t, cluster, "a certificate of the previous authority", "a", ofOne)
 
+	// With a new certificate but the old key, the member keeps all its previous files and reports the problem.
 	cert, key = two.SignLoopback("a")
 	nodetest.WriteFile(t, files.Cert, cert)
 	nodetest.WriteFile(t, files.CA, one.Cert)
@@ -81,8 +82,8 @@ func TestTLSOfClients(t *testing.T) {
 		"a client that trusts only the authority of the previous server certificate", "a", ofOne)
 }
 
-// TestTLSBetweenMembers: with TLS, followers forward membership changes to the leader, also after a change of the
-// leader. This works with mutual TLS, and with one certificate that all members share.
+// With TLS, followers forward membership changes to the leader, even after a leader change. This works with mutual TLS,
+// and with one certificate that all members share.
 func TestTLSBetweenMembers(t *testing.T) {
 	t.Parallel()
 	for _, shared := range []bool{false, true} {
@@ -150,8 +151,8 @@ func checkMembersOverTLS(
 	})
 }
 
-// TestInvalidTLSFlags: invalid TLS settings are rejected before the data directory is created. The error names the
-// flag, the file and the remedy.
+// Invalid TLS settings are rejected before the data directory is created. The error mentions the flag, the file and how
+// to fix the problem.
 func TestInvalidTLSFlags(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -200,7 +201,7 @@ func TestVersionsAndCiphers(t *testing.T) {
 	cert, key := one.SignLoopback("a")
 	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
 
-	// HTTP/1.1, because a client of HTTP/2 would itself refuse CBC.
+	// Do not offer HTTP/2, because an HTTP/2 client would itself reject CBC ciphers.
 	handshake := func(version uint16, suites ...uint16) error {
 		client := one.Client(nil)
 		client.MinVersion = version
@@ -236,8 +237,9 @@ func TestVersionsAndCiphers(t *testing.T) {
 	}
 }
 
-// TestOfferedProtocols: whatever a client offers besides h2, it can open more streams than the HTTP server allows, and
-// its certificate identifies it. So does the certificate of an HTTP/2 client of the JSON gateway.
+// Whichever ALPN protocols a gRPC client offers besides h2, it can open more streams than the HTTP server allows, and
+// its certificate identifies its user. The certificate of an HTTP/2 client of the JSON gateway also identifies its
+// user.
 func TestOfferedProtocols(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -270,8 +272,8 @@ func TestOfferedProtocols(t *testing.T) {
 	}
 }
 
-// TestPagesOverTLS: with TLS the client port also serves HTTP/1.1 and HTTP/2, with the same rules for certificates.
-// gRPC works for clients that offer HTTP/1.1 too, as proxies do.
+// With TLS, the client port also serves HTTP/1.1 and HTTP/2, with the same rules for certificates. gRPC works for
+// clients that offer HTTP/1.1 too, as proxies do.
 func TestPagesOverTLS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)

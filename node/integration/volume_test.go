@@ -15,7 +15,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestUnreadWatchersDoNotDelayOthers: 20,000 watchers that are not read receive a revision of 20,000 events.
+// These tests need a large volume of data or requests, so they have the integration build tag and do not run in
+// parallel.
+
+// One revision with 20,000 events matches 20,000 watchers whose client does not read. Another client's watcher must
+// still get its event promptly.
 func TestUnreadWatchersDoNotDelayOthers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	const batches, perBatch = 200, 100
@@ -48,8 +52,7 @@ func TestUnreadWatchersDoNotDelayOthers(t *testing.T) {
 	}
 }
 
-// TestWatchersAreCharged: a watcher counts towards the request memory even with a short key, until it ends for whatever
-// reason.
+// A watcher counts towards the request memory even with a short key, until it ends for whatever reason.
 func TestWatchersAreCharged(t *testing.T) {
 	const memoryBytes = 8 << 20
 	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
@@ -65,7 +68,7 @@ func TestWatchersAreCharged(t *testing.T) {
 	w, err := pb.NewWatchClient(cluster.Dial("a")).Watch(ctx)
 	nodetest.NoError(t, err)
 
-	// create creates a watcher and returns the last of its first responses.
+	// create creates a watcher, receives up to the given number of responses, and returns the last one.
 	create := func(r *pb.WatchCreateRequest, responses int) (last *pb.WatchResponse) {
 		t.Helper()
 		err := w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}})
@@ -76,13 +79,13 @@ func TestWatchersAreCharged(t *testing.T) {
 		return last
 	}
 
-	for i := range 20 { // the member cancels these itself
+	for i := range 20 { // the member cancels these watchers itself, and must release their memory
 		if r := create(&pb.WatchCreateRequest{Key: make([]byte, 1<<20), StartRevision: 1}, 2); r.CompactRevision != 2 {
 			t.Fatalf("watcher %d at a compacted revision: %q", i, r.CancelReason)
 		}
 	}
 
-	const measuredBytes = 400 // of one watcher
+	const measuredBytes = 400 // the measured memory use of one watcher
 	for n := 0; !create(&pb.WatchCreateRequest{Key: []byte("k")}, 1).Canceled; n++ {
 		if n*measuredBytes > memoryBytes {
 			t.Fatalf("%d watchers were created", n)
@@ -90,8 +93,8 @@ func TestWatchersAreCharged(t *testing.T) {
 	}
 }
 
-// TestIdleKeepAlivesDoNotBlockOthers: clients of a follower keep more streams open than the leader allows on the one
-// connection between them.
+// The clients of a follower keep more keep-alive streams open than the leader allows on its single connection from that
+// follower. All renewals must still succeed.
 func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -113,8 +116,7 @@ func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {
 	}
 }
 
-// TestUnusedSpaceIsFreed: after a deletion and a compaction the store shrinks, although no further write follows and
-// the disk has room.
+// After a deletion and a compaction the store shrinks, even if no further write follows and the disk has room.
 func TestUnusedSpaceIsFreed(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	kv := cluster.KV("a")
@@ -133,7 +135,8 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.Expect(t, nil)(kv.Compact(ctx, &pb.CompactionRequest{Revision: deleted.Header.Revision}))
 
-	// If Pebble's own compactions free most of the space first, up to 128 MiB are not worth a rewrite, and stay.
+	// If Pebble's own compactions free most of the space first, up to 128 MiB may remain, because that is not worth a
+	// rewrite.
 	nodetest.Eventually(t, "the store has shrunk", func() error {
 		if size := store.Size(); size > 129<<20 {
 			return fmt.Errorf("it takes %d bytes", size)

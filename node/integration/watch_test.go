@@ -19,7 +19,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestWatchHistory: old revisions can be read, watched and compacted through every member.
+// Old revisions can be read, watched and compacted through every member.
 func TestWatchHistory(t *testing.T) { inVirtualTime(t, testWatchHistory) }
 
 func testWatchHistory(t *testing.T) {
@@ -77,8 +77,7 @@ func testWatchHistory(t *testing.T) {
 	cluster.AwaitEqual()
 }
 
-// TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured
-// interval.
+// An idle watcher that has requested progress notifications gets one after each configured interval.
 func TestWatchProgressInterval(t *testing.T) { inVirtualTime(t, testWatchProgressInterval) }
 
 func testWatchProgressInterval(t *testing.T) {
@@ -101,8 +100,8 @@ func testWatchProgressInterval(t *testing.T) {
 	}
 }
 
-// TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
-// one response or in fragments, or is canceled if its one response would be too large.
+// A member with the minimum memory deletes many keys in one revision. A watcher receives the events in one response or
+// in fragments. It is canceled if it does not accept fragments and its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
 	t.Parallel()
 	const keys, perTxn = 25_600, 128
@@ -166,8 +165,8 @@ func TestWatchManyDeletions(t *testing.T) {
 	}
 }
 
-// TestBacklogComesInLargeMessages: a watcher that is behind gets messages of up to 3 MiB. That includes the previous
-// versions, which here are many times larger than they are in the store.
+// A watcher that is behind gets messages of up to 3 MiB. That size includes the previous values, which here are many
+// times larger than they are in the compressed store.
 func TestBacklogComesInLargeMessages(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const keys = 400
@@ -203,14 +202,14 @@ func TestBacklogComesInLargeMessages(t *testing.T) {
 	})
 }
 
-// TestCompactionAfterLargeDeletion: the watchers of a stream receive a deletion with its previous versions, although
-// the store has purged it before their client reads.
+// All watchers of a stream receive a deletion with its previous values, although it is compacted before their client
+// reads it.
 func TestCompactionAfterLargeDeletion(t *testing.T) {
 	t.Parallel()
 	const keys, perTxn = 600, 100
 	watchers := 40
 	if nodetest.RaceDetector {
-		watchers = 8 // more may not be served in the 10 s for which the history is kept
+		watchers = 8 // more might not be served within the 10 s for which the history is kept
 	}
 
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -20,8 +20,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// TestScansAreBounded: a writing transaction that would scan the same keys again and again is rejected, because no
-// other write is applied meanwhile.
+// A write transaction that would scan the same keys again and again is rejected, because no other write can be applied
+// meanwhile.
 func TestScansAreBounded(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -64,8 +64,8 @@ func TestScansAreBounded(t *testing.T) {
 	}
 }
 
-// TestRangesAreBounded: a range that needs more than the request memory is rejected, and its memory is released.
-// The same range succeeds as a stream.
+// A range that needs more than the request memory is rejected, and its memory is released. The same range succeeds as a
+// stream.
 func TestRangesAreBounded(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
@@ -105,8 +105,8 @@ func TestRangesAreBounded(t *testing.T) {
 	}
 }
 
-// largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
-// says.
+// largeResponseTxn returns a transaction of a few hundred bytes that puts one key, and then reads all keys the given
+// number of times.
 func largeResponseTxn(reads int) command.Txn {
 	t := command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
 	for range reads {
@@ -115,8 +115,7 @@ func largeResponseTxn(reads int) command.Txn {
 	return t
 }
 
-// TestOnlyProposerBuildsResponse: a transaction with a response of 80 MiB allocates that memory on one of three
-// members, not on all of them.
+// A transaction with a response of 80 MiB allocates that memory only on the member that proposed it, not on all three.
 func TestOnlyProposerBuildsResponse(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -139,8 +138,8 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	}
 }
 
-// TestReplayBuildsNoResponses: after a crash a member applies the transactions again that its store had not flushed.
-// It does not build their responses again.
+// After a crash, a member reapplies the transactions that its store had not flushed. It does not build their responses
+// again.
 func TestReplayBuildsNoResponses(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -174,7 +173,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	}
 }
 
-// putBytes puts 64 keys, whose values have that many bytes together.
+// putBytes puts 64 keys whose values together have the given number of bytes.
 func putBytes(t *testing.T, m *nodetest.Member, bytes int) {
 	t.Helper()
 	for i := range 64 {
@@ -197,8 +196,9 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 	})
 }
 
-// TestLimitsOfWritesGrow: a write is executed once, however many attempts its response and its work need. Beyond the
-// largest response it is refused, and changes nothing. The branch that is not taken does not count.
+// A write that exceeds its initial limits on response size and work is proposed again with larger limits, but is
+// executed only once. If it exceeds the largest allowed response, it is rejected and changes nothing. The branch that
+// is not taken does not count.
 func TestLimitsOfWritesGrow(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Sizes = config.SizesFor(128 << 20) }, "a")
@@ -231,7 +231,7 @@ func TestLimitsOfWritesGrow(t *testing.T) {
 	}
 }
 
-// TestOneWriteIsOneEntry: on an idle member, a write takes one log entry unless it needs more than half of a queue.
+// On an idle member, a write takes one log entry, unless it needs more than half of a queue.
 func TestOneWriteIsOneEntry(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -280,8 +280,8 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 	wantOneEntry("a deletion of 40,000 keys", txnOf(nodetest.OpDelete("k", "l")))
 }
 
-// TestConcurrentWritesWithLargeResponses: among many writes, a write begins with small limits. It takes up to three
-// entries, and is executed once.
+// Among many concurrent writes, each write starts with small limits on its response, and is proposed again with larger
+// limits. It takes up to three log entries, and is executed once.
 func TestConcurrentWritesWithLargeResponses(t *testing.T) {
 	t.Parallel()
 	const writers, valueBytes = 40, 200_000
