@@ -182,7 +182,7 @@ func TestRestoreAtTheAddressOfAVoter(t *testing.T) {
 	g.Leader()
 	g.AwaitReady("b", "c")
 	if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-		t.Fatalf("the start of a returned %v, want a refusal", err)
+		t.Fatalf("start of a: error = %v, want \"on one member only\"", err)
 	}
 	g.CheckWrites("refused")
 
@@ -207,7 +207,7 @@ func testRefusedMemberReplacesNoCluster(t *testing.T) {
 	g.Network.SetLink("a", "c", memnet.Link{Cut: true})
 	for range 3 { // a supervisor restarts it
 		if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-			t.Fatalf("the start of a returned %v, want a refusal", err)
+			t.Fatalf("start of a: error = %v, want \"on one member only\"", err)
 		}
 	}
 	g.checkKeepServing("bc")
@@ -344,6 +344,6 @@ func testNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
 	g.start("a")
 
 	if _, err := g.TryStart(g.configs["b"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-		t.Errorf("the start of b returned %v, want a refusal", err)
+		t.Errorf("start of b: error = %v, want \"on one member only\"", err)
 	}
 }

@@ -86,10 +86,10 @@ func TestPanicEndsProcess(t *testing.T) {
 
 			url := "https://" + test.address(cluster.Member("a"))
 			if page := nodetest.Fetch(t, clients[test.protocol], url+"/livez", ""); page.Proto != test.protocol {
-				t.Fatalf("the member speaks %s", page.Proto)
+				t.Fatalf("protocol = %s, want %s", page.Proto, test.protocol)
 			}
 			if _, err := clients[test.protocol].Get(url + "/metrics"); err == nil {
-				t.Error("the scrape got a response")
+				t.Error("the scrape got a response, want an error")
 			}
 		})
 	}

@@ -52,7 +52,7 @@ func TestLargePages(t *testing.T) {
 			page := &pb.RangeRequest{Key: []byte("pods/"), RangeEnd: []byte("pods0"), Limit: keys}
 			r, err := kv.Range(t.Context(), page, grpc.MaxCallRecvMsgSize(1<<30))
 			if err != nil || len(r.Kvs) != keys || string(r.Kvs[keys-1].Value) != value {
-				t.Errorf("a page has %d keys: %v", len(r.GetKvs()), err)
+				t.Errorf("Range returned %d keys and error %v, want %d complete keys", len(r.GetKvs()), err, keys)
 			}
 		})
 	}
@@ -81,10 +81,10 @@ func TestKeptValuesAreBounded(t *testing.T) {
 
 	_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep})
 	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "ignore_value") {
-		t.Errorf("keep 100 values: %v", err)
+		t.Errorf("keeping 100 values: error = %v, want InvalidArgument that mentions ignore_value", err)
 	}
 	if _, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep[:4]}); err != nil {
-		t.Errorf("keep 4 values: %v", err)
+		t.Errorf("keeping 4 values: error = %v, want nil", err)
 	}
 
 	p.CheckPeakMemory()
@@ -106,7 +106,7 @@ func TestCompressedFlood(t *testing.T) {
 			_, err := keys.Put(ctx, small)
 			noRoom := status.Code(err) == codes.ResourceExhausted
 			if err != nil && !noRoom {
-				t.Error(err)
+				t.Errorf("Put: error = %v, want nil or ResourceExhausted", err)
 			}
 		})
 	}
@@ -170,7 +170,7 @@ func TestUnreadAnswers(t *testing.T) {
 				key := fmt.Sprintf("small/%d", i)
 				nodetest.Put(t, kv, key, "value")
 				if got := nodetest.Get(t, kv, key); got != "value" {
-					t.Fatalf("%s is %q", key, got)
+					t.Fatalf("Get(%s) = %q, want \"value\"", key, got)
 				}
 			}
 
@@ -307,7 +307,7 @@ func TestUnfinishedRequests(t *testing.T) {
 	}
 
 	if sent*size < nodetest.ProcessMemory/2 {
-		t.Fatalf("after %d requests: %v", sent, err)
+		t.Fatalf("sent only %d requests before the error %v, want enough for half of the member's memory", sent, err)
 	}
 
 	nodetest.Put(t, pb.NewKVClient(p.Dial()), "small", "value")
@@ -350,23 +350,22 @@ func TestWatchALargeDeletion(t *testing.T) {
 		for _, e := range r.GetEvents() {
 			key := fmt.Sprintf("large/%03d", got)
 			if string(e.GetKv().GetKey()) != key || len(e.GetPrevKv().GetValue()) != size {
-				t.Fatalf("event %d: %s with a previous value of %d bytes",
-					got, e.GetKv().GetKey(), len(e.GetPrevKv().GetValue()))
+				t.Fatalf("event %d has the key %s and %d bytes of previous value, want %s and %d",
+					got, e.GetKv().GetKey(), len(e.GetPrevKv().GetValue()), key, size)
 			}
 			got++
 		}
 
 		more = r.GetFragment()
 		if !more && got != values {
-			t.Fatalf("the last fragment ends at event %d", got)
+			t.Fatalf("the last fragment ends after %d events, want %d", got, values)
 		}
 	}
 
 	r := unfragmented.Next()
-	if !r.GetCanceled() || !strings.Contains(r.GetCancelReason(), "fragment") || len(r.GetEvents()) > 0 {
-		t.Errorf("without fragments: canceled %v, reason %q, %d events",
-			r.GetCanceled(), r.GetCancelReason(), len(r.GetEvents()))
-	}
+	checkEqual(t, "Canceled of the watcher without fragments", r.GetCanceled(), true)
+	checkContains(t, "CancelReason", r.GetCancelReason(), "fragment")
+	checkEqual(t, "number of events", len(r.GetEvents()), 0)
 
 	p.CheckPeakMemory()
 }

@@ -93,8 +93,8 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 
 	for range all {
 		if got := <-answers; got.err != nil || got.revision < before {
-			t.Errorf("%s returns revision %d after a restart, but %d was acknowledged before: %v",
-				got.what, got.revision, before, got.err)
+			t.Errorf("%s after a restart: revision = %d, error = %v; want at least the acknowledged revision %d",
+				got.what, got.revision, got.err, before)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func testAloneAfterRestart(t *testing.T) {
 		go func() {
 			revision, err := read(short)
 			if err == nil {
-				results <- fmt.Errorf("%s succeeds without a quorum, at revision %d", what, revision)
+				results <- fmt.Errorf("%s without a quorum returned revision %d, want an error", what, revision)
 				return
 			}
 			results <- nil
@@ -137,9 +137,7 @@ func testAloneAfterRestart(t *testing.T) {
 
 	for _, path := range []string{"/readyz", "/v1/status"} {
 		page := nodetest.Fetch(t, cluster.HTTPClient(nil), "http://"+m.ClientAddress()+path, "")
-		if !strings.Contains(page.Text, "has not applied all entries") {
-			t.Errorf("without a quorum, %s does not say why the member is not ready: %s", path, page.Text)
-		}
+		checkContains(t, path+" without a quorum", page.Text, "has not applied all entries")
 	}
 
 	cluster.Restart("b")
@@ -147,8 +145,8 @@ func testAloneAfterRestart(t *testing.T) {
 	began := time.Now()
 	for what, read := range localReads(conn) {
 		if revision, err := read(ctx); err != nil || revision < before {
-			t.Errorf("%s with a quorum: revision %d after %v, %d before: %v",
-				what, revision, time.Since(began), before, err)
+			t.Errorf("%s with a quorum: revision = %d, error = %v after %v; want at least revision %d",
+				what, revision, err, time.Since(began), before)
 		}
 	}
 }
@@ -173,27 +171,26 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 
 	nodetest.Eventually(t, "the member is ready", func() error {
 		if p := cluster.MetricsPage("a", "/readyz"); p.Code != http.StatusOK {
-			return fmt.Errorf("/readyz returns %d: %s", p.Code, p.Text)
+			return fmt.Errorf("/readyz = %d %s, want 200", p.Code, p.Text)
 		}
 		return nil
 	})
 
 	response, err := health.Check(ctx, &healthpb.HealthCheckRequest{})
 	if err != nil || response.Status != healthpb.HealthCheckResponse_SERVING {
-		t.Errorf("/readyz returns 200, but the health service %v, %v", response, err)
+		t.Errorf("health check after /readyz succeeded = %v, %v; want SERVING", response, err)
 	}
 	if got := nodetest.Get(t, cluster.KV("a"), "k"); got != "v" {
-		t.Errorf("k is %q after a restart", got)
+		t.Errorf("k after a restart = %q, want v", got)
 	}
 	if took := time.Since(began); took > cfg.ElectionTimeout/2 {
-		t.Errorf("the only voter serves clients %v after its start, with an election timeout of %v",
-			took, cfg.ElectionTimeout)
+		t.Errorf("the only voter served clients after %v, want at most %v", took, cfg.ElectionTimeout/2)
 	}
 
 	for {
 		response, err := healthWatch.Recv()
 		if err != nil {
-			t.Fatal("watchers of the health service are not notified:", err)
+			t.Fatalf("the health watch ended with %v, want a SERVING notification", err)
 		}
 		if response.Status == healthpb.HealthCheckResponse_SERVING {
 			return
@@ -208,12 +205,12 @@ func TestEmptyStoreHasSizeAndHash(t *testing.T) {
 	client := pb.NewMaintenanceClient(nodetest.StartCluster(t, nil, "a").Dial("a"))
 
 	if r, err := client.Status(ctx, &pb.StatusRequest{}); r.GetDbSizeInUse() == 0 {
-		t.Errorf("Status has no dbSizeInUse: %v, %v", r, err)
+		t.Errorf("Status = %v, %v; want a non-zero dbSizeInUse", r, err)
 	}
 	if r, err := client.Hash(ctx, &pb.HashRequest{}); r.GetHash() == 0 {
-		t.Errorf("Hash has no hash: %v, %v", r, err)
+		t.Errorf("Hash = %v, %v; want a non-zero hash", r, err)
 	}
 	if r, err := client.HashKV(ctx, &pb.HashKVRequest{}); r.GetHash() == 0 {
-		t.Errorf("HashKV has no hash: %v, %v", r, err)
+		t.Errorf("HashKV = %v, %v; want a non-zero hash", r, err)
 	}
 }

@@ -30,7 +30,7 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	for _, name := range names {
 		nodetest.Eventually(t, "a new store of "+name, func() error {
 			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(cluster, name) {
-				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v",
+				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v; want only ready",
 					s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(cluster, name))
 			}
 			return nil
@@ -74,7 +74,7 @@ func testStoresAreRebuilt(t *testing.T) {
 		}
 		ready := cluster.MetricsPage(name, "/readyz")
 		if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "rebuilt") {
-			t.Errorf("/readyz of %s: %d, %s", name, ready.Code, ready.Text)
+			t.Errorf("/readyz of %s = %d %s, want 503 with \"rebuilt\"", name, ready.Code, ready.Text)
 		}
 	}
 
@@ -82,12 +82,12 @@ func testStoresAreRebuilt(t *testing.T) {
 	awaitRebuilt(t, cluster, "b", "c")
 	for _, name := range []string{"b", "c"} {
 		if s := cluster.Status(name); s.Snapshots == 0 {
-			t.Errorf("%s has rebuilt its store without a snapshot", name)
+			t.Errorf("Snapshots of %s = 0, want the store to be rebuilt from a snapshot", name)
 		}
 	}
 
 	if got := nodetest.Get(t, cluster.KV("b"), "k7"); got != "v" {
-		t.Errorf("k7 is %q on a member whose store was rebuilt", got)
+		t.Errorf("k7 in the rebuilt store = %q, want v", got)
 	}
 }
 
@@ -102,14 +102,12 @@ func testDamageFoundWhileRunning(t *testing.T) {
 	m := cluster.Member("b")
 	m.Reports.StorageFailed(fmt.Errorf("table 7: %w", kv.ErrCorrupt))
 	err := nodetest.AwaitFailure(t, m)
-	if !strings.Contains(err.Error(), "table 7") || !strings.Contains(err.Error(), "next start") {
-		t.Errorf("the error does not say what is damaged and what the next start does: %v", err)
-	}
+	checkErrorContains(t, "member with a damaged store", err, "table 7", "next start")
 
 	cluster.Restart("b")
 	awaitRebuilt(t, cluster, "b")
 	if got := nodetest.Get(t, cluster.KV("b"), "k"); got != "v" {
-		t.Errorf("k is %q on a member whose store was rebuilt", got)
+		t.Errorf("k in the rebuilt store = %q, want v", got)
 	}
 }
 
@@ -142,16 +140,17 @@ func testLostEntriesAreRepaired(t *testing.T) {
 	cluster.Restart("c")
 	awaitRebuilt(t, cluster, "a", "b", "c")
 	if repaired := cluster.Status("a").Repaired; repaired != uint64(lost) {
-		t.Errorf("a has lost %d entries and repaired %d", lost, repaired)
+		t.Errorf("a repaired %d entries, want the %d that it lost", repaired, lost)
 	}
 
 	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
 		s := cluster.Status(name)
 		// All entries of a damaged write are lost, so the number varies.
-		if (s.Repaired > 0) != wantRepaired || s.Lost != 0 || s.Snapshots != 0 {
-			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v",
-				name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
+		if (s.Repaired > 0) != wantRepaired {
+			t.Errorf("Repaired of %s = %d, want some repaired entries: %t", name, s.Repaired, wantRepaired)
 		}
+		checkEqual(t, "Lost of "+name, s.Lost, 0)
+		checkEqual(t, "Snapshots of "+name, s.Snapshots, 0)
 		line := fmt.Sprintf("\nraftsman_repaired_entries_total %d\n", s.Repaired)
 		if !strings.Contains(cluster.MetricsPage(name, "/metrics").Text, line) {
 			t.Errorf("%s: the metrics do not contain %q", name, line)
@@ -160,7 +159,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 
 	for _, key := range []string{"key-010", "key-020", "key-030"} {
 		if got := nodetest.Get(t, cluster.KV("b"), key); got != "v" {
-			t.Errorf("%s is %q after the repair", key, got)
+			t.Errorf("%s after the repair = %q, want v", key, got)
 		}
 	}
 }
@@ -211,7 +210,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 		s := cluster.Status(victim)
 		l := cluster.Status(cluster.Leader())
 		if s.Diverged == nil || s.Ready || s.Diverged.Sum == s.Diverged.Majority {
-			return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
+			return fmt.Errorf("%s: Diverged = %+v, Ready = %t; want diverged and not ready", victim, s.Diverged, s.Ready)
 		}
 		for _, p := range l.Progress {
 			if p.ID == s.MemberID && p.Diverged != nil && l.Attested >= s.Diverged.Index {
@@ -226,9 +225,8 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	ctx := nodetest.Context(t)
 	_, read := at.Range(ctx, &pb.RangeRequest{Key: []byte("key1"), Serializable: true})
 	_, write := at.Put(ctx, &pb.PutRequest{Key: []byte("key1")})
-	if status.Code(read) != codes.Unavailable || status.Code(write) != codes.Unavailable {
-		t.Errorf("a read at %s: %v; a write: %v", victim, read, write)
-	}
+	checkEqual(t, "code of a read at "+victim, status.Code(read), codes.Unavailable)
+	checkEqual(t, "code of a write at "+victim, status.Code(write), codes.Unavailable)
 
 	nodetest.Eventually(t, "confirmation by a quorum", func() error {
 		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "member", "store-damaged"))
@@ -239,7 +237,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		if name != victim {
 			if s := cluster.Status(name); s.Diverged != nil || !s.Ready {
-				t.Errorf("%s: diverged %+v, ready %v", name, s.Diverged, s.Ready)
+				t.Errorf("%s: Diverged = %+v, Ready = %t; want nil and true", name, s.Diverged, s.Ready)
 			}
 		}
 	}
@@ -247,7 +245,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	cluster.Restart(victim)
 	nodetest.Eventually(t, "the rebuilt store", func() error {
 		if s := cluster.Status(victim); s.Diverged != nil || !s.Ready {
-			return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
+			return fmt.Errorf("%s: Diverged = %+v, Ready = %t; want nil and true", victim, s.Diverged, s.Ready)
 		}
 		return nil
 	})

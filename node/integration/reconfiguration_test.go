@@ -115,10 +115,10 @@ func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 			began := time.Now()
 			cluster.Member(leader).Membership.GiveUpLeadership(t.Context(), nodetest.Timeout)
 			if took := time.Since(began); took > cluster.Config(leader).ElectionTimeout/2 {
-				t.Errorf("the leader has waited for %v", took)
+				t.Errorf("GiveUpLeadership took %v, want at most half an election timeout", took)
 			}
 			if len(cluster.Members()) > 1 && cluster.Leader() == leader {
-				t.Error("the leader has not handed over")
+				t.Errorf("%s is still the leader, want another member", leader)
 			}
 		})
 	}
@@ -147,6 +147,6 @@ func testStoppingLeaderOutlivesItsSuccessor(t *testing.T) {
 	cluster.Crash("b")
 
 	if waited := <-took; waited > a.Config.ElectionTimeout {
-		t.Errorf("the leader has waited for %v", waited)
+		t.Errorf("GiveUpLeadership took %v, want at most %v", waited, a.Config.ElectionTimeout)
 	}
 }

@@ -53,7 +53,7 @@ func TestRepairOnAFullVolume(t *testing.T) {
 	wantListFails(t, cluster.KV("c"))
 	restartAll(cluster, awaitDecision(t, cluster))
 	if nodetest.Get(t, cluster.KV("c"), "c") != repairValue("c") {
-		t.Error("c has another value")
+		t.Error("the value of c after the repair differs from the value that was written")
 	}
 }
 
@@ -72,7 +72,7 @@ func TestTwoRepairsOnFullVolumes(t *testing.T) {
 
 	for _, name := range []string{"b", "c"} {
 		if nodetest.Get(t, cluster.KV(name), name) != repairValue(name) {
-			t.Errorf("%s has another value", name)
+			t.Errorf("the value of %s after the repair differs from the value that was written", name)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration
 				return nil
 			}
 			nodetest.PutMany(t, client, 20)
-			return errors.New("it has all entries")
+			return errors.New("the log still has all entries")
 		})
 	}
 	cluster.AwaitEqual()
@@ -85,7 +85,7 @@ func wantListFails(t *testing.T, client pb.KVClient) {
 	t.Helper()
 	_, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "damaged") {
-		t.Fatalf("a list of a damaged store: %v", err)
+		t.Fatalf("Range over a damaged store: error = %v, want Unavailable with \"damaged\"", err)
 	}
 }
 
@@ -128,28 +128,26 @@ func testLastCopyServesTheRest(t *testing.T) {
 
 	wantListFails(t, client)
 	_, err := client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), nodetest.OpGet("a")}})
-	if !strings.Contains(fmt.Sprint(err), "was applied") || nodetest.Get(t, client, "k") != "v" {
-		t.Errorf("a transaction that writes, and reads the bad value: %v", err)
-	}
+	checkErrorContains(t, "Txn that writes k and reads the damaged value", err, "was applied")
+	checkEqual(t, "k after the Txn", nodetest.Get(t, client, "k"), "v")
 
 	awaitPolls(t, cluster.Member("a"))
-	if names := stoppingMembers(cluster); len(names) > 0 || cluster.Metric("a", "raftsman_store_damaged") != 1 {
-		t.Fatalf("%v stop, or the metric shows no damage", names)
+	if names := stoppingMembers(cluster); len(names) > 0 {
+		t.Fatalf("stopping members = %v, want none", names)
 	}
-	if page := cluster.MetricsPage("a", "/v1/status"); !strings.Contains(page.Text, "--salvage") {
-		t.Errorf("the status has no remedy: %s", page.Text)
-	}
+	checkEqual(t, "raftsman_store_damaged", cluster.Metric("a", "raftsman_store_damaged"), 1)
+	checkContains(t, "/v1/status", cluster.MetricsPage("a", "/v1/status").Text, "--salvage")
 
 	restartAll(cluster, "a")
 	client = cluster.KV("a")
-	if nodetest.Get(t, client, "intact") != repairValue("intact") || hasFile(cluster, "a", "aside-store") {
-		t.Error("the store was set aside")
+	if nodetest.Get(t, client, "intact") != repairValue("intact") {
+		t.Error("the intact key has lost its value after a restart")
 	}
+	checkEqual(t, "store moved aside", hasFile(cluster, "a", "aside-store"), false)
 
 	_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: []byte("new"), PrevKv: true})
-	if !strings.Contains(fmt.Sprint(err), "was applied") || nodetest.Get(t, client, "a") != "new" {
-		t.Errorf("a put that returns the bad value: %v", err)
-	}
+	checkErrorContains(t, "Put that returns the damaged value", err, "was applied")
+	checkEqual(t, "a after the Put", nodetest.Get(t, client, "a"), "new")
 }
 
 // The purge after a compaction runs into a damaged history table. The member records the damage, and keeps running.
@@ -167,8 +165,11 @@ func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 	compaction := &pb.CompactionRequest{Revision: revision, Physical: true}
 	nodetest.Expect(t, nil)(client.Compact(nodetest.Context(t), compaction))
 	nodetest.Put(t, client, "k", "v")
-	if names := stoppingMembers(cluster); len(names) > 0 || cluster.Member("a").Disk.Store.Damage() == nil {
-		t.Errorf("%v stop, or no damage is known", names)
+	if names := stoppingMembers(cluster); len(names) > 0 {
+		t.Errorf("stopping members = %v, want none", names)
+	}
+	if cluster.Member("a").Disk.Store.Damage() == nil {
+		t.Error("Damage() = nil, want the damaged history table")
 	}
 }
 
@@ -204,7 +205,7 @@ func TestUnusableLastCopyStays(t *testing.T) {
 			err := nodetest.AwaitFailure(t, cluster.Member("a"))
 			cancel()
 			if text := err.Error(); !strings.Contains(text, "--salvage") || strings.Contains(text, "is lost") {
-				t.Errorf("the member stops with: %v", err)
+				t.Errorf("the member stopped with %v, want \"--salvage\" and not \"is lost\"", err)
 			}
 			cluster.Stop("a")
 		},
@@ -219,7 +220,7 @@ func TestUnusableLastCopyStays(t *testing.T) {
 
 			cluster.CheckReportsCorrupt("a", "--salvage")
 			if hasFile(cluster, "a", "aside-store") {
-				t.Error("the store was set aside")
+				t.Error("the store was moved aside, want it left in place")
 			}
 		})
 	}
@@ -238,7 +239,7 @@ func testNoIntactStore(t *testing.T) {
 	wantListFails(t, cluster.KV("a"))
 	nodetest.Eventually(t, "the checks of b and c", func() error {
 		if cluster.Metric("b", "raftsman_store_damaged")+cluster.Metric("c", "raftsman_store_damaged") < 2 {
-			return errors.New("they know of no damage")
+			return errors.New("b and c have not both found their damage")
 		}
 		return nil
 	})
@@ -249,11 +250,11 @@ func testNoIntactStore(t *testing.T) {
 		wantListFails(t, client)
 		nodetest.Put(t, client, "k", "v")
 		if nodetest.Get(t, client, key) != repairValue(key) {
-			t.Errorf("%s has another value of %s", name, key)
+			t.Errorf("the value of %s at %s differs from the value that was written", key, name)
 		}
 	}
 	if names := stoppingMembers(cluster); len(names) > 0 {
-		t.Errorf("%v stop", names)
+		t.Errorf("stopping members = %v, want none", names)
 	}
 }
 
@@ -273,15 +274,15 @@ func TestRepairOneAtATime(t *testing.T) {
 					awaitPolls(t, cluster.Member(name))
 				}
 				if names := stoppingMembers(cluster); len(names) > 1 || !slices.Contains(damaged, name) {
-					t.Fatalf("%v stop", names)
+					t.Fatalf("stopping members = %v, want only one of %v", names, damaged)
 				}
 				if err := nodetest.AwaitFailure(t, cluster.Member(name)); !errors.Is(err, repair.ErrRestart) {
-					t.Fatal(err)
+					t.Fatalf("%s stopped with %v, want ErrRestart", name, err)
 				}
 
 				restartAll(cluster, name)
 				if nodetest.Get(t, cluster.KV(name), name) != repairValue(name) {
-					t.Errorf("%s has another value", name)
+					t.Errorf("the value of %s after the repair differs from the value that was written", name)
 				}
 			}
 			cluster.AwaitEqual()
@@ -295,7 +296,7 @@ func awaitDecision(t *testing.T, cluster *nodetest.Cluster) (name string) {
 	nodetest.Eventually(t, "a member that replaces its store", func() error {
 		names := stoppingMembers(cluster)
 		if len(names) == 0 {
-			return errors.New("none does")
+			return errors.New("no member is stopping")
 		}
 		name = names[0]
 		return nil

@@ -57,14 +57,14 @@ func testFollowersNeedNoHeartbeat(t *testing.T) {
 			step(fmt.Sprint("k", keys))
 		}
 		if n := ticks() - began; n >= steps/2 {
-			t.Errorf("%d times: %s: took %d heartbeats", steps, what, n)
+			t.Errorf("%s: %d repetitions took %d heartbeats, want fewer than %d", what, steps, n, steps/2)
 		}
 	}
 
 	withoutHeartbeat("a get through a follower after a put at the leader", func(key string) {
 		nodetest.Put(t, atLeader, key, key)
 		if got := nodetest.Get(t, atFollower, key); got != key {
-			t.Fatalf("%s is %q", key, got)
+			t.Fatalf("Get(%s) = %q, want %q", key, got, key)
 		}
 	})
 	withoutHeartbeat("a put through a follower", func(key string) {
@@ -80,13 +80,13 @@ func testFollowersNeedNoHeartbeat(t *testing.T) {
 	awaitApplied(t, atFollower, "k")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial(follower))
 	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l")}); !r.Created {
-		t.Fatalf("create a watcher: %v", r)
+		t.Fatalf("watch response = %v, want Created", r)
 	}
 
 	withoutHeartbeat("a watcher at a follower receives a put at the leader", func(key string) {
 		nodetest.Put(t, atLeader, key, "v")
 		if r := w.Next(); len(r.Events) != 1 || string(r.Events[0].Kv.Key) != key {
-			t.Fatalf("after a put of %s: %v", key, r)
+			t.Fatalf("watch response = %v, want one event for %s", r, key)
 		}
 	})
 }
@@ -97,7 +97,7 @@ func awaitApplied(t *testing.T, client pb.KVClient, key string) {
 	nodetest.Eventually(t, "a serializable read of "+key, func() error {
 		r, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte(key), Serializable: true})
 		if err != nil || len(r.Kvs) == 0 {
-			return fmt.Errorf("%v, %v", r, err)
+			return fmt.Errorf("Range = %v, %v; want the key", r, err)
 		}
 		return nil
 	})
@@ -168,7 +168,7 @@ func TestLostConnectionsCauseNoElection(t *testing.T) {
 
 	cluster.CheckWrites("after")
 	if now := leader.Runner.Status(); now.Term != term || !now.Leads() {
-		t.Errorf("the leader of term %d is %v in term %d", term, now.Role, now.Term)
+		t.Errorf("the former leader is %v in term %d, want it to still lead in term %d", now.Role, now.Term, term)
 	}
 }
 
@@ -197,7 +197,8 @@ func testIsolatedLeaderStepsDown(t *testing.T) {
 
 	nodetest.Eventually(t, "the step-down", func() error {
 		if s := cluster.Status(leader); s.Role == admin.RoleLeader || s.StepDowns == 0 || s.LastStepDown == "" {
-			return fmt.Errorf("role %s, %d step-downs, last %q", s.Role, s.StepDowns, s.LastStepDown)
+			return fmt.Errorf("Role = %s, StepDowns = %d, LastStepDown = %q; want a step-down with a reason",
+				s.Role, s.StepDowns, s.LastStepDown)
 		}
 		return nil
 	})
@@ -273,7 +274,7 @@ func TestReadSurvivesLostAnswer(t *testing.T) {
 		began := time.Now()
 		nodetest.Get(t, cluster.KV(follower.Config.Name), "k")
 		if took := time.Since(began); took <= delay || took > follower.Config.ElectionTimeout {
-			t.Errorf("the read took %v", took)
+			t.Errorf("the read took %v, want more than %v and at most an election timeout", took, delay)
 		}
 	})
 }

@@ -81,9 +81,7 @@ func TestNoRoomForJSON(t *testing.T) {
 	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
 
 	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, `{"compare":[`+strings.Repeat(`{},`, 20_000)+`{}]}`)
-	if !strings.Contains(page.Text, "too many requests") {
-		t.Errorf("got %+v", page)
-	}
+	checkContains(t, "response", page.Text, "too many requests")
 }
 
 // allocated returns how many bytes the process allocates while f runs.
@@ -125,10 +123,10 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 	r, err := pb.NewLeaseClient(cluster.Dial(follower)).LeaseTimeToLive(nodetest.Context(t),
 		&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, grpc.MaxCallRecvMsgSize(1<<30))
 	if err != nil || len(r.Keys) != leasedKeys {
-		t.Errorf("%d keys, want %d: %v", len(r.GetKeys()), leasedKeys, err)
+		t.Errorf("LeaseTimeToLive returned %d keys and error %v, want %d keys", len(r.GetKeys()), err, leasedKeys)
 	}
 	if sent := cluster.Metric(leader, "etcd_network_client_grpc_sent_bytes_total"); sent > 1<<20 {
-		t.Errorf("the leader has sent %v bytes", sent)
+		t.Errorf("the leader sent %v bytes, want at most 1 MiB", sent)
 	}
 }
 
@@ -150,7 +148,7 @@ func TestPermissionComesFirst(t *testing.T) {
 		}
 	})
 	if took/calls > 2<<20 {
-		t.Errorf("each refusal has allocated %d KiB", took/calls>>10)
+		t.Errorf("each denied request allocated %d KiB, want at most 2 MiB", took/calls>>10)
 	}
 }
 
@@ -164,9 +162,7 @@ func TestRequestBeyondMemory(t *testing.T) {
 	}, "a").KV("a")
 
 	_, err := kv.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 15_000_000)})
-	if !strings.Contains(fmt.Sprint(err), "MiB of memory that this member allows") {
-		t.Errorf("a put of 15 MB: %v", err)
-	}
+	checkErrorContains(t, "Put of 15 MB", err, "MiB of memory that this member allows")
 	nodetest.Put(t, kv, "k", strings.Repeat("x", 5_000_000))
 }
 
@@ -261,26 +257,29 @@ func TestWatchedKeys(t *testing.T) {
 	for ; !answer.Canceled; answer = send(create) {
 		created++
 		if created<<20 > memoryBytes {
-			t.Fatalf("%d watchers with keys of 1 MiB were created", created)
+			t.Fatalf("created %d watchers with keys of 1 MiB, want at most %d", created, memoryBytes>>20)
 		}
 	}
 
-	if full := used(); created == 0 || full < created<<20 || answer.CancelReason != "etcdserver: too many requests" {
-		t.Errorf("%d watchers were created, %d bytes are used, the next one is rejected with %q",
-			created, full, answer.CancelReason)
+	if created == 0 {
+		t.Error("the first watcher was rejected, want it created")
 	}
+	if full := used(); full < created<<20 {
+		t.Errorf("request memory = %d bytes, want at least 1 MiB for each of %d watchers", full, created)
+	}
+	checkEqual(t, "CancelReason", answer.CancelReason, "etcdserver: too many requests")
 
 	send(&pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}},
 	})
 	if answer := send(create); answer.Canceled {
-		t.Errorf("after another watcher was canceled: %q", answer.CancelReason)
+		t.Errorf("a watcher was rejected with %q after another was canceled, want it created", answer.CancelReason)
 	}
 
 	cancel()
 	nodetest.Eventually(t, "the release of the memory", func() error {
 		if left := used(); left > 1<<20 {
-			return fmt.Errorf("%d bytes are used", left)
+			return fmt.Errorf("request memory = %d bytes, want at most 1 MiB", left)
 		}
 		return nil
 	})

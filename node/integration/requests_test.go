@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -107,12 +106,12 @@ func TestBadRequests(t *testing.T) {
 		{"transfer to an unknown member", badTarget, rpctypes.ErrGRPCBadLeaderTransferee},
 	} {
 		if !sameStatus(x.got, x.want) {
-			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
+			t.Errorf("%s: error = %v, want %v as on etcd", x.name, x.got, x.want)
 		}
 	}
 
 	if r, err := client.Range(ctx, &pb.RangeRequest{Key: k}); err != nil || r.Count != 0 {
-		t.Errorf("a rejected write has changed the store: %v, %v", r, err)
+		t.Errorf("Range after the rejected writes = %v, %v; want no key", r, err)
 	}
 }
 
@@ -128,7 +127,7 @@ func TestUnimplemented(t *testing.T) {
 	conn := cluster.Dial("a")
 	_, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
 	if status.Code(err) != codes.Unimplemented {
-		t.Errorf("Downgrade: %v", err)
+		t.Errorf("Downgrade: error = %v, want Unimplemented", err)
 	}
 }
 
@@ -141,23 +140,24 @@ func TestRevisions(t *testing.T) {
 	ctx := nodetest.Context(t)
 
 	empty, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-	if err != nil || empty.Header.Revision != 1 || empty.Header.ClusterId == 0 || empty.Header.MemberId == 0 ||
-		empty.Header.RaftTerm < 2 {
-		t.Fatalf("an empty store: %v, %v", empty, err)
+	nodetest.NoError(t, err)
+	checkEqual(t, "revision of an empty store", empty.Header.Revision, 1)
+	if h := empty.Header; h.ClusterId == 0 || h.MemberId == 0 || h.RaftTerm < 2 {
+		t.Errorf("header = %v, want a cluster ID, a member ID and a term of at least 2", h)
 	}
 
 	for want := int64(2); want < 5; want++ {
 		r, err := client.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("v"), PrevKv: true})
-		if err != nil || r.Header.Revision != want || (r.PrevKv != nil) != (want > 2) {
-			t.Fatalf("put to revision %d: %v, %v", want, r, err)
-		}
+		nodetest.NoError(t, err)
+		checkEqual(t, "revision of a put", r.Header.Revision, want)
+		checkEqual(t, "put returns a previous value", r.PrevKv != nil, want > 2)
 	}
 
 	// A deletion that finds no key creates no revision.
 	missing, err := client.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("x")})
-	if err != nil || missing.Deleted != 0 || missing.Header.Revision != 4 {
-		t.Fatalf("a delete of a missing key: %v, %v", missing, err)
-	}
+	nodetest.NoError(t, err)
+	checkEqual(t, "Deleted", missing.Deleted, 0)
+	checkEqual(t, "revision after deleting a missing key", missing.Header.Revision, 4)
 
 	// A transaction reads its own write.
 	txn, err := client.Txn(ctx, &pb.TxnRequest{
@@ -166,19 +166,26 @@ func TestRevisions(t *testing.T) {
 		},
 		Success: []*pb.RequestOp{nodetest.OpPut("k", "w"), nodetest.OpGet("k")},
 	})
-	if err != nil || !txn.Succeeded || txn.Header.Revision != 5 {
-		t.Fatalf("transaction: %v, %v", txn, err)
+	if err != nil || !txn.Succeeded {
+		t.Fatalf("Txn = %v, %v; want Succeeded", txn, err)
 	}
+	checkEqual(t, "revision of the transaction", txn.Header.Revision, 5)
 
 	own := txn.Responses[1].GetResponseRange().GetKvs()
-	if len(own) != 1 || !bytes.Equal(own[0].Value, []byte("w")) || own[0].ModRevision != 5 ||
-		own[0].CreateRevision != 2 || own[0].Version != 4 {
-		t.Errorf("a transaction reads %v after its own write", own)
+	if len(own) != 1 {
+		t.Fatalf("the transaction read %v, want one key", own)
 	}
+	checkEqual(t, "Value", string(own[0].Value), "w")
+	checkEqual(t, "ModRevision", own[0].ModRevision, 5)
+	checkEqual(t, "CreateRevision", own[0].CreateRevision, 2)
+	checkEqual(t, "Version", own[0].Version, 4)
 
 	st, err := maintenance.Status(ctx, &pb.StatusRequest{})
-	if err != nil || st.Leader != st.Header.MemberId || st.Version != clientport.Versions().Server || st.DbSize == 0 {
-		t.Errorf("status: %v, %v", st, err)
+	nodetest.NoError(t, err)
+	checkEqual(t, "Status.Leader", st.Leader, st.Header.MemberId)
+	checkEqual(t, "Status.Version", st.Version, clientport.Versions().Server)
+	if st.DbSize == 0 {
+		t.Error("Status.DbSize = 0, want a positive size")
 	}
 }
 
@@ -224,10 +231,10 @@ func testRangeStream(t *testing.T) {
 		}
 
 		if got.String() != want.String() {
-			t.Errorf("%v:\n have %v\n want %v", q, got, want)
+			t.Errorf("RangeStream(%v):\n got  %v\n want %v", q, got, want)
 		}
 		if len(want.Kvs) > 50 && !q.KeysOnly && chunks < 3 {
-			t.Errorf("%v: %d chunks", q, chunks)
+			t.Errorf("RangeStream(%v) sent %d chunks, want at least 3", q, chunks)
 		}
 	}
 }
@@ -245,7 +252,7 @@ func TestManagedMembership(t *testing.T) {
 	ctx := nodetest.Context(t)
 	_, err := pb.NewClusterClient(cluster.Dial("a")).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
 	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "spec.replicas") {
-		t.Errorf("the error is %v", err)
+		t.Errorf("MemberRemove: error = %v, want FailedPrecondition that mentions spec.replicas", err)
 	}
 }
 
@@ -274,17 +281,17 @@ func testStreamsEnd(t *testing.T) {
 		return checkServingStatus(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING)
 	})
 	if _, err := w.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
-		t.Errorf("without a leader: %v", err)
+		t.Errorf("stream that requires a leader: error = %v, want ErrGRPCNoLeader", err)
 	}
 
 	late := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a"))
 	if _, err := late.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
-		t.Errorf("opened without a leader: %v", err)
+		t.Errorf("stream opened without a leader: error = %v, want ErrGRPCNoLeader", err)
 	}
 
 	cluster.Stop("a")
 	if _, err := other.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCStopped) {
-		t.Errorf("on a member that has stopped: %v", err)
+		t.Errorf("stream at a stopped member: error = %v, want ErrGRPCStopped", err)
 	}
 }
 
@@ -301,7 +308,7 @@ func TestWatchersOutliveRequests(t *testing.T) {
 	}
 
 	if got, want := w.Events(2), []string{"PUT k=1@2", "PUT k=2@3"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("events = %q, want %q", got, want)
 	}
 }
 
@@ -310,7 +317,7 @@ func checkServingStatus(
 ) error {
 	r, err := c.Check(ctx, &healthpb.HealthCheckRequest{})
 	if err == nil && r.Status != want {
-		err = fmt.Errorf("the status is %v", r.Status)
+		err = fmt.Errorf("serving status = %v, want %v", r.Status, want)
 	}
 	return err
 }

@@ -113,7 +113,7 @@ func TestLocksAfterARollback(t *testing.T) {
 			nodetest.NoError(t, concurrency.NewMutex(other, "y").TryLock(ctx))
 			nodetest.NoError(t, concurrency.NewMutex(other, "x").Lock(ctx))
 			if waited := time.Since(stopped); waited < ttlSeconds*time.Second {
-				t.Errorf("x was free after %v, when a holder could still have been using it", waited)
+				t.Errorf("x was free after %v, want at least the TTL of %d s", waited, ttlSeconds)
 			}
 		})
 	}

@@ -222,8 +222,11 @@ func TestSalvageOfEveryTable(t *testing.T) {
 		}
 	}
 
-	if len(tables['k']) < 2 || nodetest.DescribeDir(t, m.dir) != before {
-		t.Errorf("the keys are in the tables %v, or the directory has changed", tables['k'])
+	if len(tables['k']) < 2 {
+		t.Errorf("key tables = %v, want at least 2", tables['k'])
+	}
+	if nodetest.DescribeDir(t, m.dir) != before {
+		t.Error("the data directory has changed, want a salvage to leave it unchanged")
 	}
 }
 
@@ -245,7 +248,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 		}
 	}
 	if reported == 0 {
-		t.Error("nothing was lost")
+		t.Error("no salvage reported a loss, want the damage to hit some keys")
 	}
 }
 
@@ -274,7 +277,7 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.FlipBit(t, slices.Max(manifests), -1)
 	if _, err := kv.Open(filepath.Join(m.dir, "member", "store"), kv.Options{}); !errors.Is(err, kv.ErrCorrupt) {
-		t.Fatalf("a store with a damaged manifest: %v", err)
+		t.Fatalf("Open with a damaged manifest: error = %v, want ErrCorrupt", err)
 	}
 	wantAll("manifest")
 
@@ -367,7 +370,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 		stopped, err := newcluster.Salvage(m.dir, t.TempDir(), func(kv.Loss) {})
 		nodetest.NoError(t, err)
 		if !strings.Contains(fmt.Sprint(stopped.Warnings), "unreadable bytes") {
-			t.Errorf("with %d zeroed bytes, no warning names the end of the log: %q", zeroedBytes, stopped.Warnings)
+			t.Errorf("with %d zeroed bytes, Warnings = %q, want \"unreadable bytes\"", zeroedBytes, stopped.Warnings)
 		}
 		if lacks := stopped.Salvage.Lacks; !strings.Contains(fmt.Sprint(lacks), "unreadable bytes") {
 			t.Errorf("with %d zeroed bytes, Lacks = %q, want the end of the log", zeroedBytes, lacks)
@@ -388,8 +391,10 @@ func TestStoreWithoutItsLog(t *testing.T) {
 	cluster.CheckReportsCorrupt("a", "new-cluster")
 
 	stopped, state := readStopped(t, cfg.DataDir)
-	if state != want || len(stopped.Warnings) != 1 || stopped.LastWrite.IsZero() {
-		t.Errorf("%+v has the state\n     %s\nwant %s", stopped, state, want)
+	checkEqual(t, "state of the stopped member", state, want)
+	checkEqual(t, "number of warnings", len(stopped.Warnings), 1)
+	if stopped.LastWrite.IsZero() {
+		t.Error("LastWrite is zero, want the time of the last write")
 	}
 
 	var warning string
@@ -397,9 +402,8 @@ func TestStoreWithoutItsLog(t *testing.T) {
 	survivor.Warn = func(text string) { warning = text }
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
 	cluster.Restart("a")
-	if got := cluster.LeaderState(); got != want || !strings.Contains(warning, "after a crash") {
-		t.Errorf("the warning is %q, and the state\n     %s\nwant %s", warning, got, want)
-	}
+	checkEqual(t, "state of the new cluster", cluster.LeaderState(), want)
+	checkContains(t, "warning", warning, "after a crash")
 }
 
 // A cluster with a damaged store could never send a snapshot, and thus never add a member.
@@ -410,7 +414,7 @@ func TestNewClusterRefusesADamagedStore(t *testing.T) {
 
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: m.dir, PeerAddress: "h:1"})
 	if !errors.Is(err, kv.ErrCorrupt) || !strings.Contains(err.Error(), "--salvage") {
-		t.Error(err)
+		t.Errorf("FromSurvivor: error = %v, want ErrCorrupt with the advice to use --salvage", err)
 	}
 }
 

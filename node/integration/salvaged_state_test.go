@@ -135,15 +135,6 @@ func backUpSalvaged(t *testing.T, r nodetest.Repository, dataDir string) (format
 	return m, nodetest.DescribeStore(t, member.Store)
 }
 
-func wantContains(t *testing.T, what, got string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(got, part) {
-			t.Errorf("%s is %q, want it to contain %q", what, got, part)
-		}
-	}
-}
-
 // This test zeroes one log block in the middle of the transfers.
 func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	t.Parallel()

@@ -99,7 +99,7 @@ func awaitCharge(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
 	t.Helper()
 	nodetest.Eventually(t, fmt.Sprintf("a charge of %.0f to %.0f bytes", least, most), func() error {
 		if charged := cluster.Metric("a", "raftsman_request_memory_bytes"); charged < least || charged > most {
-			return fmt.Errorf("it is %.0f", charged)
+			return fmt.Errorf("request memory = %.0f bytes", charged)
 		}
 		return nil
 	})

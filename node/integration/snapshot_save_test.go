@@ -96,7 +96,7 @@ func TestSnapshotSaveWithoutQuorum(t *testing.T) {
 					t.Errorf("revision %d with %d warnings, want 2 with 1", file.Contents.Revision, warnings.Load())
 				}
 				if requestBackup(t, c, "a") == nil {
-					t.Error("a backup has received a state that no quorum has confirmed")
+					t.Error("a backup without a quorum succeeded, want an error")
 				}
 			})
 		})
@@ -108,7 +108,7 @@ func cutOffForLong(t *testing.T, c *nodetest.Cluster) {
 	setLinksOf(c, "a", memnet.Link{Cut: true})
 	nodetest.Eventually(t, "a member that is cut off", func() error {
 		if !c.Member("a").Readiness.Verdict().SendsClientsAway() {
-			return errors.New("it still keeps its clients")
+			return errors.New("the member has not redirected its clients yet")
 		}
 		return c.TryRead("a", nil)
 	})
@@ -122,7 +122,7 @@ func TestSnapshotSaveWithoutQuorumNeedsRoot(t *testing.T) {
 		nodetest.NoError(t, requestSnapshot(c.Root, c.Dial("a")))
 		for caller, ctx := range map[string]context.Context{"a user": c.User, "an anonymous caller": t.Context()} {
 			if requestSnapshot(ctx, c.Dial("a")) == nil {
-				t.Errorf("%s has received a snapshot", caller)
+				t.Errorf("%s received a snapshot, want an error", caller)
 			}
 		}
 
@@ -130,7 +130,7 @@ func TestSnapshotSaveWithoutQuorumNeedsRoot(t *testing.T) {
 		c.Crash("a")
 		c.Restart("a")
 		if requestSnapshot(nodetest.Context(t), c.Dial("a")) == nil {
-			t.Error("an anonymous caller has received a snapshot after a restart")
+			t.Error("an anonymous caller received a snapshot after a restart, want an error")
 		}
 	})
 }

@@ -39,16 +39,16 @@ func TestAdminPortWithoutOperator(t *testing.T) {
 
 		for _, route := range []string{"access", "form", "open", "finalize", "migrate"} {
 			if code := call(route, body); code != http.StatusNotFound {
-				t.Errorf("clients need %s, and the route %s answers with %d", name, route, code)
+				t.Errorf("clients need %s: status of %s = %d, want 404", name, route, code)
 			}
 		}
 		for _, route := range []string{"change", "transfer"} {
 			if code := call(route, body); (code == http.StatusForbidden) == isOpen {
-				t.Errorf("clients need %s, and the route %s answers with %d", name, route, code)
+				t.Errorf("clients need %s: status of %s = %d, want 403: %t", name, route, code, !isOpen)
 			}
 		}
 		if code := call("status?hash=1", ""); (code == http.StatusOK) != isOpen {
-			t.Errorf("clients need %s, and the request for a hash gets %d", name, code)
+			t.Errorf("clients need %s: status of the hash request = %d, want 200: %t", name, code, isOpen)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestMetricsPortRejectsForeignHosts(t *testing.T) {
 		for host, isOwn := range map[string]bool{"localhost:1": true, "[::1]": true, "a": true, "page.example": false} {
 			code := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, "", "Host", host).Code
 			if (code == http.StatusOK) != (isPublic || isOwn) {
-				t.Errorf("%s for the host %s: status %d", path, host, code)
+				t.Errorf("status of %s for the host %s = %d, want 200: %t", path, host, code, isPublic || isOwn)
 			}
 		}
 	}
@@ -87,7 +87,7 @@ func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 		t.Helper()
 		url := nodetest.BaseURL(config, page)
 		if code := nodetest.Fetch(t, nodetest.HTTPClient(config), url, "").Code; code != want {
-			t.Errorf("%s answers with %d, want %d", url, code, want)
+			t.Errorf("status of %s = %d, want %d", url, code, want)
 		}
 	}
 
@@ -118,7 +118,7 @@ func TestPublicMetricsPortAsEtcd(t *testing.T) {
 		"/debug/pprof/heap": http.StatusForbidden,
 	} {
 		if code := cluster.MetricsPage("a", path).Code; code != want {
-			t.Errorf("%s answers with %d, want %d", path, code, want)
+			t.Errorf("status of %s = %d, want %d", path, code, want)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func TestKeepaliveMinTime(t *testing.T) {
 			}
 
 			if (err == nil) != stays {
-				t.Errorf("with a minimum of %v, the pings end with: %v", minTime, err)
+				t.Errorf("MinTime %v: ping error = %v, want the connection to stay open: %t", minTime, err, stays)
 			}
 		})
 	}

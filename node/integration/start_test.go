@@ -29,7 +29,7 @@ func TestGroupOfThree(t *testing.T) {
 		for j := range 20 {
 			nodetest.Put(t, kv, fmt.Sprintf("%s/%d", name, j), fmt.Sprint(i, j))
 			if got := nodetest.Get(t, kv, fmt.Sprintf("%s/%d", name, j)); got != fmt.Sprint(i, j) {
-				t.Fatalf("%s reads %q after its own write", name, got)
+				t.Fatalf("read at %s after its own write = %q, want %q", name, got, fmt.Sprint(i, j))
 			}
 		}
 	}
@@ -37,8 +37,10 @@ func TestGroupOfThree(t *testing.T) {
 	leader := cluster.Leader()
 	for _, name := range names {
 		s := cluster.Status(name)
-		if (name == leader && s.Role != admin.RoleLeader) || (name != leader && s.Forwarded < 20) {
-			t.Errorf("%s: role %s, forwarded %d; the leader is %s", name, s.Role, s.Forwarded, leader)
+		if name == leader {
+			checkEqual(t, "Role of "+name, s.Role, admin.RoleLeader)
+		} else if s.Forwarded < 20 {
+			t.Errorf("Forwarded of the follower %s = %d, want at least 20", name, s.Forwarded)
 		}
 	}
 
@@ -147,17 +149,13 @@ func TestInvalidStart(t *testing.T) {
 			before := nodetest.DescribeDir(t, cfg.DataDir)
 			m, err := node.Start(cfg)
 			if err == nil {
-				t.Error("started", m.Stop(context.Background()))
+				t.Errorf("Start succeeded, want an error (Stop returned %v)", m.Stop(context.Background()))
 			}
 
-			for _, word := range c.want {
-				if !strings.Contains(fmt.Sprint(err), word) {
-					t.Errorf("the error does not say %q: %v", word, err)
-				}
-			}
+			checkErrorContains(t, "Start", err, c.want...)
 
 			if after := nodetest.DescribeDir(t, cfg.DataDir); after != before {
-				t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
+				t.Errorf("data directory:\n%s\nwant it unchanged:\n%s", after, before)
 			}
 		})
 	}
@@ -188,21 +186,21 @@ func testDamagedLog(t *testing.T) {
 	}
 	before := kept()
 	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "log") {
-		t.Fatalf("a damaged log was accepted: %v", err)
+		t.Fatalf("Start with a damaged log: error = %v, want an error about the log", err)
 	}
 	if after := kept(); after != before {
-		t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
+		t.Errorf("log and identity:\n%s\nwant them unchanged:\n%s", after, before)
 	}
 
 	cfg.Managed = true
 	cluster.Start(cfg)
 	if s := cluster.Status("a"); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, "log") {
-		t.Errorf("state %s, problem %q", s.State, s.Problem)
+		t.Errorf("State = %s, Problem = %q; want corrupt with a problem about the log", s.State, s.Problem)
 	}
 
 	ready := cluster.MetricsPage("a", "/readyz")
 	if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "log") {
-		t.Errorf("/readyz: %d %s", ready.Code, ready.Text)
+		t.Errorf("/readyz = %d %s, want 503 with a reason about the log", ready.Code, ready.Text)
 	}
 }
 

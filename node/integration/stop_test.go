@@ -3,7 +3,6 @@ package integration
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"raftsman.dev/node/config"
@@ -21,7 +20,7 @@ func testStopTransfersLeadership(t *testing.T) {
 	cluster.Stop(old)
 	next := cluster.Leader()
 	if got := cluster.Status(next).Term; got != term+1 {
-		t.Errorf("term %d follows %d: there was more than one election, so leadership was not transferred", got, term)
+		t.Errorf("term of the next leader = %d, want %d after a single transfer", got, term+1)
 	}
 
 	nodetest.Put(t, cluster.KV(next), "k", "v")
@@ -39,7 +38,5 @@ func TestStoreFailureStopsMember(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	go func() { _ = m.Disk.Store.Flush() }() // it may never return: Pebble retries forever
 	err := nodetest.AwaitFailure(t, m)
-	if !strings.Contains(err.Error(), "store") {
-		t.Errorf("the reason does not name the store: %v", err)
-	}
+	checkErrorContains(t, "member with a failed disk", err, "store")
 }

@@ -32,7 +32,6 @@ func TestStoppedInAReadOnlyDirectory(t *testing.T) {
 	defer chmodTree(t, dataDir, 0o700)
 	filemodes.Obey(t)
 
-	if _, state := readStopped(t, dataDir); state != want {
-		t.Errorf("\n have %s\n want %s", state, want)
-	}
+	_, state := readStopped(t, dataDir)
+	checkEqual(t, "state of the stopped member", state, want)
 }

@@ -32,7 +32,7 @@ func readStopped(t *testing.T, dataDir string) (*newcluster.Stopped, string) {
 	nodetest.NoError(t, stopped.Close())
 
 	if after := nodetest.DescribeDir(t, dataDir); after != before {
-		t.Errorf("the data directory has changed from\n%sto\n%s", before, after)
+		t.Errorf("data directory:\n%swant it unchanged:\n%s", after, before)
 	}
 	wantNoFiles(t, scratch)
 	return stopped, state
@@ -41,7 +41,7 @@ func readStopped(t *testing.T, dataDir string) (*newcluster.Stopped, string) {
 func wantNoFiles(t *testing.T, dir string) {
 	t.Helper()
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("%s still has %v: %v", dir, left, err)
+		t.Errorf("entries of %s = %v (error %v), want none", dir, left, err)
 	}
 }
 
@@ -62,20 +62,20 @@ func TestStoppedAfterACrash(t *testing.T) {
 
 	dataDir := cluster.Config("a").DataDir
 	stopped, state := readStopped(t, dataDir)
-	if state != want || stopped.Identity != identity || stopped.Uncommitted != 0 {
-		t.Errorf("%+v has the state\n     %s\nwant %s", stopped, state, want)
-	}
+	checkEqual(t, "state", state, want)
+	checkEqual(t, "Identity", stopped.Identity, identity)
+	checkEqual(t, "Uncommitted", stopped.Uncommitted, 0)
 	if stopped.LastWrite.Before(earliest) || stopped.LastWrite.After(time.Now()) {
-		t.Errorf("the last write was after %v, not at %v", earliest, stopped.LastWrite)
+		t.Errorf("LastWrite = %v, want a time between %v and now", stopped.LastWrite, earliest)
 	}
 
 	// A copy without the lock file is readable too. In a single-member cluster, every log entry counts as committed.
 	copied := nodetest.CopyDir(t, dataDir)
 	nodetest.NoError(t, os.Remove(filepath.Join(copied, "member", "lock")))
 	appendUncommitted(t, copied, "tail")
-	if stopped, state := readStopped(t, copied); !strings.Contains(state, "tail=") || stopped.Uncommitted != 0 {
-		t.Errorf("the copy %+v has the state %s", stopped, state)
-	}
+	stopped, state = readStopped(t, copied)
+	checkContains(t, "state of the copy", state, "tail=")
+	checkEqual(t, "Uncommitted of the copy", stopped.Uncommitted, 0)
 
 	cluster.Restart("a")
 	cluster.AwaitKeyCount("a", 2)
@@ -91,9 +91,8 @@ func TestStoppedWithUncommittedEntries(t *testing.T) {
 	appendUncommitted(t, dataDir, "first", "second")
 
 	stopped, state := readStopped(t, dataDir)
-	if stopped.Uncommitted != 2 || !strings.Contains(state, "k=v") || !strings.Contains(state, "second=") {
-		t.Errorf("%d commands are uncommitted in the state %s", stopped.Uncommitted, state)
-	}
+	checkEqual(t, "Uncommitted", stopped.Uncommitted, 2)
+	checkContains(t, "state", state, "k=v", "second=")
 }
 
 // The store has switched to a snapshot, which supersedes the entries that are still in the log.
@@ -113,9 +112,8 @@ func TestStoppedAfterASnapshot(t *testing.T) {
 	at.Term = uint64(first.Term) + 1
 	nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
 
-	if _, state := readStopped(t, dataDir); state != want {
-		t.Errorf("\n have %s\n want %s", state, want)
-	}
+	_, state := readStopped(t, dataDir)
+	checkEqual(t, "state", state, want)
 }
 
 func TestOpenStoppedRefuses(t *testing.T) {
@@ -162,7 +160,7 @@ func TestOpenStoppedRefuses(t *testing.T) {
 		_, err := newcluster.OpenStopped(test.dataDir, scratch)
 		matches := test.err == nil || errors.Is(err, test.err)
 		if err == nil || !matches || !strings.Contains(err.Error(), test.remedy) {
-			t.Errorf("%s: %v, want %v and %q", name, err, test.err, test.remedy)
+			t.Errorf("%s: error = %v, want %v with %q", name, err, test.err, test.remedy)
 		}
 		wantNoFiles(t, scratch)
 	}

@@ -45,5 +45,5 @@ func TestSlowEntriesAreFlushed(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("none of %d entries is durable", entries)
+	t.Errorf("none of %d slow entries is durable in the store, want a flush", entries)
 }

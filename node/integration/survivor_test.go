@@ -85,9 +85,8 @@ func testLostQuorum(t *testing.T) {
 	} {
 		wrong.DataDir = s.DataDir
 		wrong.PeerAddress = s.PeerAddress
-		if _, err := newcluster.FromSurvivor(wrong); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %q", err, want)
-		}
+		_, err := newcluster.FromSurvivor(wrong)
+		checkErrorContains(t, "FromSurvivor with a wrong ID", err, want)
 	}
 
 	// The recovery is idempotent.
@@ -103,34 +102,32 @@ func testLostQuorum(t *testing.T) {
 	stale := cluster.Restart("b")
 	nodetest.Eventually(t, "a campaign of the old member", func() error {
 		if role := cluster.Status("b").Role; !strings.Contains(strings.ToLower(string(role)), "candidate") {
-			return fmt.Errorf("its role is %s", role)
+			return fmt.Errorf("Role = %s, want a candidate", role)
 		}
 		return nil
 	})
 
 	nodetest.Put(t, cluster.KV("a"), "new", "v")
 	now := cluster.Member("a").Runner.Status()
-	if now.Term != term || len(now.Membership.Members) != 1 || stale.Runner.Status().Leader != 0 ||
-		stale.Disk.Store.Revision() != 2 {
-		t.Errorf("the survivor has %+v, and the old member %+v", now, stale.Runner.Status())
-	}
+	checkEqual(t, "term of the survivor", now.Term, term)
+	checkEqual(t, "number of members in the new cluster", len(now.Membership.Members), 1)
+	checkEqual(t, "leader of the old member", stale.Runner.Status().Leader, 0)
+	checkEqual(t, "revision of the old member", stale.Disk.Store.Revision(), 2)
 	cluster.Stop("b")
 
 	// When told that its cluster is abandoned, the old member moves its data aside and can join the new cluster.
 	cfg = cluster.Config("b")
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
-	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 {
-		t.Errorf("member %+v has kept its data", m.Identity)
-	}
+	emptied := cluster.Start(cfg)
+	checkEqual(t, "cluster ID after abandoning the data", emptied.Identity.Cluster, 0)
+	checkEqual(t, "revision after abandoning the data", emptied.Disk.Store.Revision(), 1)
 	aside := filepath.Join(cfg.DataDir, "member", "aside-"+stale.Identity.Member.String())
 	nodetest.Expect(t, nil)(os.Stat(filepath.Join(aside, "store")))
 
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
 	cluster.AwaitSnapshots("b", 1)
 	cluster.CheckWrites("joined")
-	if got, want := nodetest.DescribeStore(t, cluster.Member("b").Disk.Store), cluster.LeaderState(); got != want {
-		t.Errorf("\n have %s\n want %s", got, want)
-	}
+	checkEqual(t, "state of b", nodetest.DescribeStore(t, cluster.Member("b").Disk.Store), cluster.LeaderState())
 }
 
 // This test simulates a crash after each step of a recovery, by combining parts of the data directory from before and
@@ -167,7 +164,7 @@ func TestInterruptedNewCluster(t *testing.T) {
 		}
 
 		if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
-			t.Fatalf("start after %v: %v", changed, err)
+			t.Fatalf("Start after a change of %v: error = %v, want \"run it again\"", changed, err)
 		}
 
 		ok(newcluster.FromSurvivor(newcluster.Survivor{
@@ -181,7 +178,8 @@ func TestInterruptedNewCluster(t *testing.T) {
 		store := cluster.Start(cfg).Disk.Store
 		cluster.AwaitKeyCount("a", 1)
 		if store.Revision() < 1002 || store.Compacted() != store.Revision() {
-			t.Errorf("after %v: revision %d, compacted at %d", changed, store.Revision(), store.Compacted())
+			t.Errorf("after a change of %v: revision %d, compacted at %d; want both equal and at least 1002",
+				changed, store.Revision(), store.Compacted())
 		}
 
 		cluster.Stop("a")
@@ -211,7 +209,7 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 
 		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
 		if now := cluster.Start(cfg).Disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {
-			t.Errorf("the store has moved from %+v to %+v", at, now)
+			t.Errorf("applied position = %+v, want a higher index and term than %+v", now, at)
 		}
 
 		cluster.AwaitKeyCount("a", 1)
@@ -236,7 +234,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 
 	original := cluster.Member("b").Identity
 	if id.Member == original.Member || id.Cluster == original.Cluster || id.Cluster == 0 {
-		t.Errorf("the copy is member %v of cluster %v, and the original %v of %v",
+		t.Errorf("the copy is member %v of cluster %v, want new IDs instead of %v and %v",
 			id.Member, id.Cluster, original.Member, original.Cluster)
 	}
 
@@ -244,7 +242,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 	other.Start(cfg)
 	other.AwaitReady("b")
 	if got := nodetest.Get(t, other.KV("b"), "before"); got != "v" {
-		t.Errorf("the copy has %q", got)
+		t.Errorf("value in the copy = %q, want v", got)
 	}
 
 	members := pb.NewClusterClient(other.Dial("b"))
@@ -256,14 +254,12 @@ func TestNewClusterOfACopy(t *testing.T) {
 	cluster.CheckWrites("original")
 	other.CheckWrites("copy")
 	if got := nodetest.Get(t, other.KV("x"), "original/a"); got != "" {
-		t.Error("the new cluster has a write of the old one")
+		t.Errorf("the new cluster has the original's later write %q, want no such key", got)
 	}
 
 	// A running member, a missing peer address and an empty directory are rejected.
 	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
-	if err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("a running member: %v", err)
-	}
+	checkErrorContains(t, "FromSurvivor on a running member", err, "in use")
 
 	for address, want := range map[string]string{
 		"":      "--initial-advertise-peer-urls",
@@ -271,9 +267,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 		"h:1":   "holds no member",
 	} {
 		_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000})
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("address %q: %v, want %q", address, err, want)
-		}
+		checkErrorContains(t, fmt.Sprintf("FromSurvivor with the address %q", address), err, want)
 	}
 }
 
@@ -297,7 +291,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	other.Start(cfg)
 	other.AwaitReady("a")
 	if got := nodetest.Get(t, other.KV("a"), "k"); got != "v" {
-		t.Errorf("the copy has %q", got)
+		t.Errorf("value in the copy = %q, want v", got)
 	}
 }
 
@@ -310,7 +304,7 @@ func TestSurvivorOfLaterRelease(t *testing.T) {
 	cfg := cluster.Config("a")
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
 	if !version.IsUnsupported(err) || !strings.Contains(err.Error(), "of the log") {
-		t.Fatal(err)
+		t.Fatalf("FromSurvivor: error = %v, want an unsupported version of the log", err)
 	}
 
 	cluster.Restart("a")

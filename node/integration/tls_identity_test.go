@@ -88,8 +88,8 @@ func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *t
 		"client":  cluster.TryRead("a", config) == nil || serves(m.ClientAddress(), "/version"),
 		"metrics": serves(m.MetricsAddress(), "/metrics"),
 	} {
-		if served != slices.Contains(want, port) {
-			t.Errorf("%s: served on the %s port: %v", who, port, served)
+		if wantServed := slices.Contains(want, port); served != wantServed {
+			t.Errorf("%s: served on the %s port = %t, want %t", who, port, served, wantServed)
 		}
 	}
 }
@@ -166,9 +166,8 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not identify a member") {
-		t.Errorf("a start under the operator: %v", err)
-	}
+	_, err := node.Start(cfg)
+	checkErrorContains(t, "Start under the operator", err, "does not identify a member")
 }
 
 // Both the dialing member and the accepting member compare the other side's certificate with its address, by etcd's
@@ -212,13 +211,13 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 			leaf := pki.Leaf{CommonName: "b", Hosts: strings.Fields(hosts), Server: true, Client: true}
 
 			accepts := sendToPeerPort(t, m, ca.Presenting(leaf), helloOf(m, m, 3))
-			if accepts != (isHere || skip || hosts == "") {
-				t.Errorf("a caller with a certificate for %q, check skipped: %v, is accepted: %v", hosts, skip, accepts)
+			if want := isHere || skip || hosts == ""; accepts != want {
+				t.Errorf("certificate for %q, check skipped %t: accepted = %t, want %t", hosts, skip, accepts, want)
 			}
 
 			mayDial := hosts == "127.0.0.1" || (isHere && m.Config.Discover != "")
 			if err := dialHolder(t, m, ca, leaf); (err == nil) != mayDial {
-				t.Errorf("dial a peer with a certificate for %q: %v", hosts, err)
+				t.Errorf("dialing a peer with a certificate for %q: error = %v, want success: %t", hosts, err, mayDial)
 			}
 		}
 	}
@@ -299,20 +298,23 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 		"operator":       cluster.OperatorTLS,
 	} {
 		if sendToPeerPort(t, target, config, forged) {
-			t.Errorf("%s: the peer port answers", who)
+			t.Errorf("%s: the peer port responded, want it to close the connection", who)
 		}
 	}
 
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	s := cluster.Status("a")
-	if s.Term >= forgedTerm || s.State != before.State || len(s.Membership.Members) != 2 || len(target.Failed()) > 0 {
-		t.Fatalf("the status was %+v and is %+v", before, s)
+	if s.Term >= forgedTerm {
+		t.Fatalf("Term = %d, want less than the forged term %d", s.Term, forgedTerm)
 	}
+	checkEqual(t, "State", s.State, before.State)
+	checkEqual(t, "number of members", len(s.Membership.Members), 2)
+	checkEqual(t, "failures of a", len(target.Failed()), 0)
 
 	nodetest.Eventually(t, "the effect of the frame with a member's certificate", func() error {
 		sendToPeerPort(t, target, cluster.MemberCA.Presenting(nodetest.MemberLeaf()), forged)
 		if term := cluster.Status("a").Term; term < forgedTerm {
-			return fmt.Errorf("term %d", term)
+			return fmt.Errorf("Term = %d, want at least %d", term, forgedTerm)
 		}
 		return nil
 	})
@@ -339,7 +341,7 @@ func TestPeerURLsShowTLS(t *testing.T) {
 	list, err := pb.NewClusterClient(cluster.Dial("a")).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
 	nodetest.NoError(t, err)
 	if got := list.GetMembers()[0].GetPeerURLs()[0]; !strings.HasPrefix(got, "https://") {
-		t.Errorf("the peer URL is %s", got)
+		t.Errorf("peer URL = %s, want the scheme https", got)
 	}
 }
 
@@ -367,7 +369,7 @@ func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int
 	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}),
 		"https://"+cluster.Member("a").MetricsAddress()+path, "")
 	if p.Code != code || p.Text != text+"\n" {
-		t.Errorf("%s: %d %q, want %d %q", path, p.Code, p.Text, code, text)
+		t.Errorf("GET %s = %d %q, want %d %q", path, p.Code, p.Text, code, text)
 	}
 }
 
@@ -397,9 +399,9 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 	cluster.Start(cfg)
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz?exclude=data_corruption", 503, "failed")
-	if s := cluster.Status("a"); s.State != admin.StateCorrupt || s.TLS.Digest != pki.Digest(cluster.Files) {
-		t.Errorf("state %s, TLS %+v", s.State, s.TLS)
-	}
+	s := cluster.Status("a")
+	checkEqual(t, "State", s.State, admin.StateCorrupt)
+	checkEqual(t, "TLS.Digest", s.TLS.Digest, pki.Digest(cluster.Files))
 }
 
 // A member does not start without its TLS files. If they vanish while it runs, it still requires TLS
@@ -421,7 +423,7 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	cfg.Managed = true
 	cfg.Insecure = true
 	if _, err := node.Start(cfg); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "--tls-dir") {
-		t.Errorf("a start without files: %v", err)
+		t.Errorf("Start without TLS files: error = %v, want ErrNotExist that mentions --tls-dir", err)
 	}
 }
 

@@ -104,7 +104,7 @@ func TestRevocation(t *testing.T) {
 
 	nodetest.NoError(t, useWatch(good))
 	if err := useWatch(stolenLater); status.Code(err) != codes.Unavailable {
-		t.Errorf("the open connection of a revoked certificate: %v", err)
+		t.Errorf("open watch of a revoked certificate: error = %v, want Unavailable", err)
 	}
 
 	for name, invalid := range map[string][]byte{
@@ -115,9 +115,7 @@ func TestRevocation(t *testing.T) {
 		member.Certs.Reload(t.Context())
 
 		checkHandshakeRejected(t, cluster, "after "+name, "a", stolenLater)
-		if problem := member.Certs.Status().Problem; !strings.Contains(problem, "--client-crl-file") {
-			t.Errorf("after %s, the reported problem is %q", name, problem)
-		}
+		checkContains(t, "Problem after "+name, member.Certs.Status().Problem, "--client-crl-file")
 	}
 }
 
@@ -203,7 +201,7 @@ func TestGrantsInCertificates(t *testing.T) {
 		revoked := name == "removed" || name == "withdrawn"
 		open, dialed := useWatch(name), cluster.TryRead("a", client)
 		if (open != nil) != revoked || (dialed != nil) != revoked {
-			t.Errorf("%s: the open watch returns %v, a new connection %v", name, open, dialed)
+			t.Errorf("%s: open watch error = %v, new connection error = %v; want errors: %t", name, open, dialed, revoked)
 		}
 	}
 }
@@ -212,7 +210,6 @@ func TestRevocationNeedsCAs(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.ClientCRL = "clients.crl"
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--trusted-ca-file") {
-		t.Errorf("a list without CAs: %v", err)
-	}
+	_, err := node.Start(cfg)
+	checkErrorContains(t, "Start with a CRL but no CA", err, "--trusted-ca-file")
 }

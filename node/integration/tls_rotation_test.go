@@ -48,7 +48,7 @@ func startTLSLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress fun
 			want := done.Load() + 2
 			nodetest.Eventually(t, "requests through "+name, func() error {
 				if done.Load() < want {
-					return fmt.Errorf("%d rounds", done.Load())
+					return fmt.Errorf("%d rounds completed, want %d", done.Load(), want)
 				}
 				return nil
 			})
@@ -131,7 +131,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 		wantScheme(t, cluster, plain, "http")
 	})
 	if listed := cluster.Status("a").TLS.PlainClients; len(listed) != 1 || listed[0].Address != "127.0.0.1" {
-		t.Errorf("the plain-text clients are %+v", listed)
+		t.Errorf("PlainClients = %+v, want only 127.0.0.1", listed)
 	}
 
 	cluster.ClientTLS = secure
@@ -208,11 +208,11 @@ func TestReplacingCAsDisconnectsThief(t *testing.T) {
 	cluster.RollOut(map[string][]byte{pki.FileClientCA: clients.Cert}, startTLSLoad(t, cluster))
 
 	if useStream() == nil {
-		t.Error("the thief's stream continues")
+		t.Error("the stream with the old certificate still works, want it closed")
 	}
 	put := &pb.PutRequest{Key: []byte("k")}
 	if _, err := pb.NewKVClient(thief).Put(nodetest.Context(t), put, grpc.WaitForReady(false)); err == nil {
-		t.Error("the thief can write")
+		t.Error("Put with the old certificate succeeded, want an error")
 	}
 }
 
@@ -252,7 +252,7 @@ func TestSnapshotOverTLS(t *testing.T) {
 	nodetest.Eventually(t, "a compacted log", func() error {
 		nodetest.Put(t, pb.NewKVClient(conn), "k", strings.Repeat("v", 32<<10))
 		if first := cluster.Status("a").First; first <= 1 {
-			return fmt.Errorf("it begins at %d", first)
+			return fmt.Errorf("first log index = %d, want more than 1", first)
 		}
 		return nil
 	})

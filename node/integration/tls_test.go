@@ -24,7 +24,7 @@ import (
 func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, client *tls.Config) {
 	t.Helper()
 	if err := cluster.TryRead(name, client); status.Code(err) != codes.Unavailable {
-		t.Fatalf("%s: not rejected: %v", what, err)
+		t.Fatalf("%s: error = %v, want Unavailable from a rejected handshake", what, err)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestTLS(t *testing.T) {
 
 	urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs
 	if len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
-		t.Fatalf("the client URLs are %q", urls)
+		t.Fatalf("ClientURLs = %q, want only https://%s", urls, cluster.Member("a").ClientAddress())
 	}
 }
 
@@ -71,10 +71,8 @@ func TestTLSOfClients(t *testing.T) {
 	nodetest.WriteFile(t, files.Cert, cert)
 	nodetest.WriteFile(t, files.CA, one.Cert)
 	cluster.Member("a").Certs.Reload(t.Context())
-	err, problem := cluster.TryRead("a", ofTwo), cluster.Status("a").TLS.Problem
-	if err != nil || !strings.Contains(problem, files.Key) {
-		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
-	}
+	nodetest.NoError(t, cluster.TryRead("a", ofTwo))
+	checkContains(t, "TLS.Problem", cluster.Status("a").TLS.Problem, files.Key)
 
 	nodetest.WriteFile(t, files.Key, key)
 	nodetest.Eventually(t, "the new certificate", func() error { return cluster.TryRead("a", two.Client(one)) })
@@ -179,17 +177,13 @@ func TestInvalidTLSFlags(t *testing.T) {
 		cfg.AdvertiseClient = config.SplitList(c.advertise)
 		m, err := node.Start(cfg)
 		if err == nil {
-			t.Error("started", m.Stop(context.Background()))
+			t.Errorf("Start succeeded, want an error (Stop returned %v)", m.Stop(context.Background()))
 		}
 
-		for _, word := range c.want {
-			if !strings.Contains(fmt.Sprint(err), word) {
-				t.Errorf("the error does not say %q: %v", word, err)
-			}
-		}
+		checkErrorContains(t, "Start", err, c.want...)
 
 		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, os.ErrNotExist) {
-			t.Error("the data directory was touched:", err)
+			t.Errorf("Stat of the data directory: error = %v, want ErrNotExist", err)
 		}
 	}
 }
@@ -217,7 +211,7 @@ func TestVersionsAndCiphers(t *testing.T) {
 
 	nodetest.NoError(t, handshake(tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256))
 	if handshake(tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA) == nil {
-		t.Error("a CBC cipher was accepted")
+		t.Error("a handshake with a CBC cipher succeeded, want an error")
 	}
 
 	cluster.Stop("a")
@@ -227,14 +221,13 @@ func TestVersionsAndCiphers(t *testing.T) {
 
 	nodetest.NoError(t, handshake(tls.VersionTLS13))
 	if handshake(tls.VersionTLS12) == nil {
-		t.Error("TLS 1.2 was accepted")
+		t.Error("a handshake with TLS 1.2 succeeded, want an error")
 	}
 
 	cfg = cluster.NewConfig("b")
 	cfg.TLSMinVersion = "TLS1.1"
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--tls-min-version") {
-		t.Errorf("an unknown version: %v", err)
-	}
+	_, err := node.Start(cfg)
+	checkErrorContains(t, "Start with an unsupported TLS version", err, "--tls-min-version")
 }
 
 // Whichever ALPN protocols a gRPC client offers besides h2, it can open more streams than the HTTP server allows, and
@@ -297,13 +290,13 @@ func TestPagesOverTLS(t *testing.T) {
 	plain := &http.Client{Transport: &http.Transport{}}
 	p := nodetest.Fetch(t, plain, "http://"+address+"/health", "")
 	if p.Code != 400 || !strings.Contains(p.Text, "https://") {
-		t.Errorf("plain text: %d %s", p.Code, p.Text)
+		t.Errorf("plaintext request = %d %s, want 400 with the advice to use https://", p.Code, p.Text)
 	}
 
 	withoutCert := &http.Client{Transport: &http.Transport{TLSClientConfig: one.Client(nil)}}
 	if resp, err := withoutCert.Get("https://" + address + "/health"); err == nil {
 		resp.Body.Close()
-		t.Errorf("a client without a certificate is accepted: %d", resp.StatusCode)
+		t.Errorf("a client without a certificate got status %d, want a failed handshake", resp.StatusCode)
 	}
 
 	proxied := one.Client(one)

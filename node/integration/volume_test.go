@@ -48,7 +48,7 @@ func TestUnreadWatchersDoNotDelayOthers(t *testing.T) {
 	took := time.Since(began)
 	t.Logf("the event took %v", took)
 	if took > 3*time.Second {
-		t.Error("want at most 3 s")
+		t.Errorf("the event took %v, want at most 3s", took)
 	}
 }
 
@@ -81,14 +81,14 @@ func TestWatchersAreCharged(t *testing.T) {
 
 	for i := range 20 { // the member cancels these watchers itself, and must release their memory
 		if r := create(&pb.WatchCreateRequest{Key: make([]byte, 1<<20), StartRevision: 1}, 2); r.CompactRevision != 2 {
-			t.Fatalf("watcher %d at a compacted revision: %q", i, r.CancelReason)
+			t.Fatalf("watcher %d: CompactRevision = %d (reason %q), want 2", i, r.CompactRevision, r.CancelReason)
 		}
 	}
 
 	const measuredBytes = 400 // the measured memory use of one watcher
 	for n := 0; !create(&pb.WatchCreateRequest{Key: []byte("k")}, 1).Canceled; n++ {
 		if n*measuredBytes > memoryBytes {
-			t.Fatalf("%d watchers were created", n)
+			t.Fatalf("created %d watchers, want a rejection after at most %d", n, memoryBytes/measuredBytes)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 		nodetest.Put(t, kv, fmt.Sprint(i), value)
 	}
 	if used := store.UsedBytes(); used < 400<<20 {
-		t.Fatalf("%d bytes are in use", used)
+		t.Fatalf("UsedBytes = %d, want at least 400 MiB", used)
 	}
 
 	ctx := nodetest.Context(t)
@@ -139,7 +139,7 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 	// rewrite.
 	nodetest.Eventually(t, "the store has shrunk", func() error {
 		if size := store.Size(); size > 129<<20 {
-			return fmt.Errorf("it takes %d bytes", size)
+			return fmt.Errorf("store size = %d, want at most 129 MiB", size)
 		}
 		return nil
 	})

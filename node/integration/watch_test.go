@@ -39,15 +39,15 @@ func testWatchHistory(t *testing.T) {
 		w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
 		created := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true})
 		if !created.Created || created.Canceled {
-			t.Fatalf("%s: created %v", name, created)
+			t.Fatalf("%s: watch response = %v, want Created and not Canceled", name, created)
 		}
 		if got := w.Events(4); !slices.Equal(got, want) {
-			t.Errorf("%s: %q, want %q", name, got, want)
+			t.Errorf("%s: events = %q, want %q", name, got, want)
 		}
 
 		r, err := cluster.KV(name).Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "2" || r.Header.Revision != 5 {
-			t.Errorf("%s: at revision 3: %v, %v", name, r, err)
+			t.Errorf("%s: Range at revision 3 = %v, %v; want the value 2 and header revision 5", name, r, err)
 		}
 	}
 
@@ -57,21 +57,21 @@ func testWatchHistory(t *testing.T) {
 
 	_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
 	if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
-		t.Errorf("read of a compacted revision: %v", err)
+		t.Errorf("Range at a compacted revision: error = %v, want ErrGRPCCompacted", err)
 	}
 
 	w := nodetest.OpenWatch(ctx, t, cluster.Dial("b"))
 	nodetest.Eventually(t, "the compaction at b", func() error {
 		r, err := pb.NewMaintenanceClient(cluster.Dial("b")).HashKV(ctx, &pb.HashKVRequest{})
 		if err != nil || r.CompactRevision != 4 {
-			return fmt.Errorf("%v, %v", r, err)
+			return fmt.Errorf("HashKV = %v, %v; want CompactRevision 4", r, err)
 		}
 		return nil
 	})
 
 	w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 3})
 	if r := w.Next(); !r.Canceled || r.CompactRevision != 4 {
-		t.Errorf("a watch from a compacted revision: %v", r)
+		t.Errorf("watch from a compacted revision: response = %v, want Canceled with CompactRevision 4", r)
 	}
 
 	cluster.AwaitEqual()
@@ -95,7 +95,7 @@ func testWatchProgressInterval(t *testing.T) {
 			}
 		}
 		if r.Created != (i == 0) || r.Canceled || len(r.Events) != 0 || r.Header.GetRevision() != 1 {
-			t.Errorf("response %d: %v", i, r)
+			t.Errorf("response %d = %v, want revision 1 without events or cancellation, and Created: %t", i, r, i == 0)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestWatchManyDeletions(t *testing.T) {
 
 	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
 	if err != nil || deleted.Deleted != keys {
-		t.Fatalf("deleted %d keys: %v", deleted.GetDeleted(), err)
+		t.Fatalf("DeleteRange deleted %d keys with error %v, want %d", deleted.GetDeleted(), err, keys)
 	}
 
 	receive := func(w *nodetest.Watch) (messages int) {
@@ -146,7 +146,7 @@ func TestWatchManyDeletions(t *testing.T) {
 			r := w.Next()
 			for _, e := range r.Events {
 				if string(e.Kv.Key) != fmt.Sprintf("k%05d", next) || e.Kv.ModRevision != deleted.Header.Revision {
-					t.Fatalf("event %d is %v", next, e)
+					t.Fatalf("event %d = %v, want key k%05d at revision %d", next, e, next, deleted.Header.Revision)
 				}
 				next++
 			}
@@ -157,12 +157,14 @@ func TestWatchManyDeletions(t *testing.T) {
 		}
 		return messages
 	}
-	if one, several := receive(whole), receive(fragments); one != 1 || several < 2 {
-		t.Errorf("%d messages without fragments, and %d with them", one, several)
+	checkEqual(t, "number of messages without fragments", receive(whole), 1)
+	if messages := receive(fragments); messages < 2 {
+		t.Errorf("number of messages with fragments = %d, want at least 2", messages)
 	}
-	if r := tooLarge.Next(); !r.Canceled || !strings.Contains(r.CancelReason, "fragment") {
-		t.Errorf("canceled is %v, with the reason %q and %d events", r.Canceled, r.CancelReason, len(r.Events))
-	}
+
+	r := tooLarge.Next()
+	checkEqual(t, "Canceled of the watcher whose response is too large", r.Canceled, true)
+	checkContains(t, "CancelReason", r.CancelReason, "fragment")
 }
 
 // A watcher that is behind gets messages of up to 3 MiB. That size includes the previous values, which here are many

@@ -52,7 +52,7 @@ func TestScansAreBounded(t *testing.T) {
 	write := nodetest.OpPut("a", "1")
 	_, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: append(nested, write)})
 	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "key visits") {
-		t.Errorf("3600 scans: %v", err)
+		t.Errorf("Txn with 3600 scans: error = %v, want InvalidArgument with \"key visits\"", err)
 	}
 
 	_, err = client.Txn(nodetest.Context(t), &pb.TxnRequest{
@@ -60,7 +60,7 @@ func TestScansAreBounded(t *testing.T) {
 		Success: []*pb.RequestOp{write},
 	})
 	if err != nil {
-		t.Errorf("2 scans: %v", err)
+		t.Errorf("Txn with 2 scans: error = %v, want nil", err)
 	}
 }
 
@@ -80,11 +80,11 @@ func TestRangesAreBounded(t *testing.T) {
 		const want = "needs more than the 1.8 MiB of memory that this member allows for one: read fewer keys"
 		_, err := kv.Range(ctx, all)
 		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), want) {
-			t.Errorf("a range of 2 MB: %v", err)
+			t.Errorf("Range of 2 MB: error = %v, want ResourceExhausted with %q", err, want)
 		}
 		r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 30})
 		if err != nil || len(r.Kvs) != 30 || r.Count != 100 {
-			t.Errorf("a range of 600 kB: %v", err)
+			t.Errorf("Range of 600 kB: %d keys, Count %d, error %v; want 30 of 100", len(r.GetKvs()), r.GetCount(), err)
 		}
 	}
 
@@ -101,7 +101,7 @@ func TestRangesAreBounded(t *testing.T) {
 	}
 
 	if keys != 100 {
-		t.Errorf("%d keys were streamed", keys)
+		t.Errorf("RangeStream returned %d keys, want 100", keys)
 	}
 }
 
@@ -127,14 +127,14 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	took := allocated(func() {
 		res, err := follower.Runner.Propose(t.Context(), command.Command{Txn: largeResponseTxn(reads)})
 		if err != nil || len(res.Responses) != reads+1 {
-			t.Fatalf("%d responses, %v", len(res.Responses), err)
+			t.Fatalf("Propose returned %d responses and error %v, want %d", len(res.Responses), err, reads+1)
 		}
 		awaitRevision(t, cluster, res.Revision)
 	})
 
 	t.Logf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
 	if took > reads*data*3/2 {
-		t.Errorf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
+		t.Errorf("three members allocated %d MiB, want at most %d MiB", took>>20, reads*data*3/2>>20)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	revision := m.Disk.Store.Revision()
 	last := m.Disk.Store.Applied().Index
 	if durable, err := m.Disk.Store.DurableIndex(); err != nil || durable >= last {
-		t.Fatalf("entry %d of %d is flushed, so nothing is replayed: %v", durable, last, err)
+		t.Fatalf("DurableIndex = %d, %v; want less than %d, so that an entry is replayed", durable, err, last)
 	}
 
 	crashed := nodetest.CopyDir(t, cluster.Config("a").DataDir)
@@ -168,7 +168,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 
 	t.Logf("the member has allocated %d MiB for its restart", took>>20)
 	if took >= reads*data {
-		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB",
+		t.Errorf("the replay allocated %d MiB, want less than the response size of %d MiB",
 			took>>20, reads*data>>20)
 	}
 }
@@ -224,9 +224,11 @@ func TestLimitsOfWritesGrow(t *testing.T) {
 		_, err := cluster.KV("a").Txn(nodetest.Context(t), test.txn, grpc.MaxCallRecvMsgSize(1<<30))
 		writes := m.Disk.Store.Revision() - before
 
-		namesLimit := strings.Contains(fmt.Sprint(err), "44.8 MiB of memory")
-		if writes != test.writes || (writes == 0 && !namesLimit) || (writes > 0 && err != nil) {
-			t.Errorf("%s: %d writes, %v", name, writes, err)
+		checkEqual(t, name+": number of writes", writes, test.writes)
+		if test.writes == 0 {
+			checkErrorContains(t, name, err, "44.8 MiB of memory")
+		} else if err != nil {
+			t.Errorf("%s: error = %v, want nil", name, err)
 		}
 	}
 }
@@ -255,7 +257,7 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 		before := m.Disk.Store.Applied().Index
 		_, err := client.Txn(nodetest.Context(t), txn, grpc.MaxCallRecvMsgSize(1<<30))
 		if got := m.Disk.Store.Applied().Index - before; err != nil || got != 1 {
-			t.Errorf("%s: %d entries: %v", name, got, err)
+			t.Errorf("%s took %d log entries with error %v, want 1", name, got, err)
 		}
 	}
 	txnOf := func(ops ...*pb.RequestOp) *pb.TxnRequest { return &pb.TxnRequest{Success: ops} }
@@ -299,13 +301,13 @@ func TestConcurrentWritesWithLargeResponses(t *testing.T) {
 		all.Go(func() {
 			r, err := client.Put(nodetest.Context(t), &pb.PutRequest{Key: fmt.Append(nil, i), PrevKv: true})
 			if got := len(r.GetPrevKv().GetValue()); got != valueBytes {
-				t.Errorf("the old value has %d bytes: %v", got, err)
+				t.Errorf("the previous value has %d bytes (error %v), want %d", got, err, valueBytes)
 			}
 		})
 	}
 	all.Wait()
 
 	if entries := store.Applied().Index - before; entries > 3*writers {
-		t.Errorf("%d writes took %d entries", writers, entries)
+		t.Errorf("%d writes took %d log entries, want at most %d", writers, entries, 3*writers)
 	}
 }
