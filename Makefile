@@ -72,8 +72,9 @@ SHORT_OPERATOR := $(SHORT_OPERATOR)|TestLostDisks|TestQuorumLostAndBack|TestReco
 SHORT_OPERATOR := $(SHORT_OPERATOR)|TestAccessWithSecrets|TestClientModes|TestNetworkPolicy|TestTemplates
 SHORT_OPERATOR := $(SHORT_OPERATOR)|TestVolumeExpansion|TestDrainOfOneMember|TestStaleStepsAreRejected
 SHORT_OPERATOR := $(SHORT_OPERATOR)|TestOnlyTheRaftClusterDeletesData|TestDeployRefusesHelmRelease|TestVolumeAttributesClass
-SHORT_RACE := TestGroupOfThree|TestWriteSurvivesItsLeader|TestStopTransfersLeadership|TestCatchUp|TestLeases
-SHORT_RACE := $(SHORT_RACE)|TestWatchHistory|TestLockOrder|TestAuthOnEveryMember|TestJSONStreams|TestTLS
+SHORT_RACE := TestThreeMembersServeAndRestart|TestWriteSurvivesItsLeader|TestStopTransfersLeadership
+SHORT_RACE := $(SHORT_RACE)|TestWatchHistory|TestLockOrder|TestAuthOnEveryMember|TestJSONStreams
+SHORT_RACE := $(SHORT_RACE)|TestCatchUp|TestLeases|TestClientPortRequiresTLS
 SHORT_RACE := $(SHORT_RACE)|TestBackupAndRestore|TestArchiveAtStop|TestLearnerAddedBeforeItsStart
 SHORT_RACE := $(SHORT_RACE)|TestUnhealthyMemberSendsClientsAway|TestDamageFoundWhileRunning
 

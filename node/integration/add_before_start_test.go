@@ -50,7 +50,7 @@ func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
 
 // runUntilIDAssigned runs an empty member until it is assigned the ID that MemberAdd returned. The member then stops
 // with ErrNewID, and the caller must restart it.
-func (c growingCluster) takeID(cfg node.Config) {
+func (c growingCluster) runUntilIDAssigned(cfg node.Config) {
 	c.t.Helper()
 	if err := nodetest.AwaitFailure(c.t, c.Start(cfg)); !errors.Is(err, membership.ErrNewID) {
 		c.t.Fatalf("%s stopped with error %v, want ErrNewID", cfg.Name, err)
@@ -78,7 +78,7 @@ func (c growingCluster) awaitListedVoter(id raft.MemberID) {
 
 // awaitConnectionProblem waits until the leader's status reports want as the reason why it cannot connect to the
 // member.
-func (c growingCluster) awaitObstacle(id raft.MemberID, want string) {
+func (c growingCluster) awaitConnectionProblem(id raft.MemberID, want string) {
 	c.t.Helper()
 	nodetest.Eventually(c.t, "the cause "+want, func() error {
 		status := c.Status(c.Leader())
@@ -127,7 +127,7 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 	promotion := &pb.MemberPromoteRequest{ID: uint64(id)}
 	nodetest.Expect(t, rpctypes.ErrGRPCLearnerNotReady)(c.client().MemberPromote(t.Context(), promotion))
 
-	c.takeID(cfg)
+	c.runUntilIDAssigned(cfg)
 	c.Restart("b")
 
 	// A learner responds only after the time in which a voter would have been promoted.
@@ -143,11 +143,11 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 
 // A leader with a compacted log sends a snapshot to a new member, whose log stays empty during the transfer. The member
 // must not mistake that for a leader that has not connected.
-func TestSlowFirstSnapshotIsNoObstacle(t *testing.T) {
-	inVirtualTime(t, testSlowFirstSnapshotIsNoObstacle)
+func TestSlowFirstSnapshotCausesNoWarning(t *testing.T) {
+	inVirtualTime(t, testSlowFirstSnapshotCausesNoWarning)
 }
 
-func testSlowFirstSnapshotIsNoObstacle(t *testing.T) {
+func testSlowFirstSnapshotCausesNoWarning(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a"), t}
 	client := c.KV("a")
 	nodetest.Eventually(t, "a compacted log", func() error {
@@ -174,7 +174,7 @@ func testSlowFirstSnapshotIsNoObstacle(t *testing.T) {
 
 	c.Network.SetLink("a", "b", memnet.Link{BytesPerSecond: 4000})
 	id := c.add(cfg.ListenPeer, false)
-	c.takeID(cfg)
+	c.runUntilIDAssigned(cfg)
 	c.Restart("b")
 	c.awaitListedVoter(id)
 	c.AwaitSnapshots("b", 1)
@@ -188,7 +188,7 @@ func TestMistypedPeerURLCanBeCorrected(t *testing.T) {
 func testMistypedPeerURLCanBeCorrected(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	id := c.add(c.NewAddress(), false)
-	c.awaitObstacle(id, "connection refused")
+	c.awaitConnectionProblem(id, "connection refused")
 	c.CheckWrites("mistyped")
 
 	cfg := c.NewConfig("b")
@@ -196,7 +196,7 @@ func testMistypedPeerURLCanBeCorrected(t *testing.T) {
 	_, err := c.client().MemberUpdate(t.Context(), update)
 	nodetest.NoError(t, err)
 
-	c.takeID(cfg)
+	c.runUntilIDAssigned(cfg)
 	c.Restart("b")
 	c.awaitListedVoter(id)
 }
@@ -209,7 +209,7 @@ func testSilentAddressDelaysNoOtherMember(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	silent := c.Start(c.NewConfig("silent"))
 	c.Network.SetLink("a", "silent", memnet.Link{Cut: true})
-	c.awaitObstacle(c.add(silent.PeerAddress(), false), "no answer")
+	c.awaitConnectionProblem(c.add(silent.PeerAddress(), false), "no answer")
 
 	for _, name := range []string{"b", "c"} {
 		m := c.Start(c.NewConfig(name))
@@ -231,12 +231,12 @@ func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	cfg := c.NewConfig("b")
 	lost := c.add(cfg.ListenPeer, false)
-	c.takeID(cfg)
+	c.runUntilIDAssigned(cfg)
 
 	nodetest.NoError(t, os.RemoveAll(cfg.DataDir))
-	c.awaitObstacle(lost, "connection refused")
+	c.awaitConnectionProblem(lost, "connection refused")
 	c.Start(cfg)
-	c.awaitObstacle(lost, "an empty member with another ID")
+	c.awaitConnectionProblem(lost, "an empty member with another ID")
 
 	id := c.add(cfg.ListenPeer, false)
 	c.awaitListedVoter(id)
@@ -259,7 +259,7 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	if id == removed {
 		t.Fatalf("MemberAdd returned the removed ID %v, want a new ID", id)
 	}
-	c.awaitObstacle(id, "a member with other data")
+	c.awaitConnectionProblem(id, "a member with other data")
 
 	nodetest.Eventually(t, "the report of the removal", func() error {
 		if state := c.Status("b").State; state != admin.StateRemoved {
@@ -276,7 +276,7 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	}
 
 	nodetest.NoError(t, os.RemoveAll(c.Config("b").DataDir))
-	c.takeID(c.Config("b"))
+	c.runUntilIDAssigned(c.Config("b"))
 	c.Restart("b")
 	c.AwaitEqual()
 }
@@ -288,7 +288,7 @@ func TestAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 }
 
 func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	joining := g.configs["b"]
 	g.setList("a", config.Alone("a"))
 	g.setList("b", config.Alone("b"))
@@ -311,17 +311,17 @@ func TestJoiningMemberExplainsWhyItWaits(t *testing.T) {
 }
 
 func testJoiningMemberExplainsWhyItWaits(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	joining := g.configs["b"]
 	joining.JoinOnly = true
 	g.configs["b"] = joining
 	g.start("b")
-	g.awaitWaiting("b", "cannot reach any member.*connection refused")
+	g.awaitWaitingLog("b", "cannot reach any member.*connection refused")
 
 	g.setList("a", config.Alone("a"))
 	g.start("a")
 	mistyped := growingCluster{g.Cluster, t}.add(g.NewAddress(), false)
-	g.awaitWaiting("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
+	g.awaitWaitingLog("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
 }
 
 // A forgotten or mistyped MemberAdd request must not capture a process that is meant to bootstrap its own cluster.
@@ -330,7 +330,7 @@ func TestNewClusterIsNotCapturedByAnother(t *testing.T) {
 }
 
 func testNewClusterIsNotCapturedByAnother(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	c := growingCluster{g.Cluster, t}
 	g.setList("a", config.Alone("a"))
 	g.start("a")
@@ -341,12 +341,12 @@ func testNewClusterIsNotCapturedByAnother(t *testing.T) {
 	cfg.BootstrapDelay = 2 * time.Second
 	g.configs["b"] = cfg
 	g.start("b")
-	g.awaitWaiting("b", "member remove "+id.String())
+	g.awaitWaitingLog("b", "member remove "+id.String())
 	g.Stop("b")
 
 	// If the user only forgot the flag for joining, the same data directory can still join.
 	cfg.JoinOnly = true
-	c.takeID(cfg)
+	c.runUntilIDAssigned(cfg)
 	c.Start(cfg)
 	c.awaitListedVoter(id)
 }

@@ -28,7 +28,7 @@ func serviceAccount(name string, prefixes ...string) admin.User {
 	return u
 }
 
-func TestSetAccess(t *testing.T) {
+func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
@@ -139,7 +139,7 @@ func TestPasswordsOfManagedUsers(t *testing.T) {
 	login("second", rpctypes.ErrGRPCAuthFailed)
 }
 
-func TestEnablingDrawsATokenKey(t *testing.T) {
+func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	cluster.Manage("a")

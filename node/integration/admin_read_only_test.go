@@ -25,7 +25,7 @@ func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Acti
 }
 
 // The activity shows a write without revealing its key or value, and an election together with its cause.
-func TestActivity(t *testing.T) {
+func TestActivityReportsWritesAndElections(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 
@@ -106,7 +106,7 @@ func (failingMigration) Status(context.Context, admin.StatusOptions) (admin.Stat
 	return admin.Status{Migration: &admin.Migration{Problem: `key "secret" differs`}}, nil
 }
 
-func TestReadOnlyWithholdsKeysOfAMigration(t *testing.T) {
+func TestReadOnlyPortHidesKeysInMigrationErrors(t *testing.T) {
 	t.Parallel()
 	activity, err := adminport.ReadOnly{Node: failingMigration{}}.Activity(t.Context(), admin.ActivityOptions{})
 	nodetest.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 )
 
 // An alarm affects all members, and survives a restart, until it is deactivated.
-func TestActivatedAlarms(t *testing.T) {
+func TestAlarmsAffectAllMembersUntilDeactivated(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
@@ -158,7 +158,7 @@ func setFreeze(t *testing.T, cluster *nodetest.Cluster, action pb.AlarmRequest_A
 	nodetest.Expect(t, nil)(pb.NewMaintenanceClient(cluster.Dial("a")).Alarm(nodetest.Context(t), request))
 }
 
-func TestAlarmLimits(t *testing.T) {
+func TestAlarmRejectsUnknownTypeAndTooManyAlarms(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	maintenance := pb.NewMaintenanceClient(cluster.Dial("a"))

@@ -144,7 +144,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 
 // Changes to users and roles do not increase the revision. Restoring the newest state must still include the latest
 // changes, whether they are in the archive or in a backup.
-func TestArchiveOfUsers(t *testing.T) {
+func TestArchiveIncludesUserChanges(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartAuthCluster(t, archiveTo(r), "a")
@@ -167,7 +167,7 @@ func TestArchiveOfUsers(t *testing.T) {
 }
 
 // startArchivedMember starts a single-member cluster, and waits until it has taken a backup and archived revision 2.
-func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repository) {
+func startArchivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repository) {
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartCluster(t, archiveTo(r), "a")
 	client := cluster.KV("a")
@@ -177,9 +177,9 @@ func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repo
 	return cluster, client, r
 }
 
-func TestDamagedDelta(t *testing.T) {
+func TestRestoreFailsOnDamagedDelta(t *testing.T) {
 	t.Parallel()
-	cluster, client, r := archivedMember(t)
+	cluster, client, r := startArchivedMember(t)
 	nodetest.Put(t, client, "k", "later")
 	awaitArchived(t, cluster)
 	cluster.Stop("a")
@@ -197,9 +197,9 @@ func TestDamagedDelta(t *testing.T) {
 }
 
 // If the newest backup is damaged, the restore replays the archive on top of an older backup, and warns about it.
-func TestDamagedNewestBackup(t *testing.T) {
+func TestRestoreFallsBackToOlderBackup(t *testing.T) {
 	t.Parallel()
-	cluster, client, r := archivedMember(t)
+	cluster, client, r := startArchivedMember(t)
 	newest := r.MustCreate(cluster.BackupRequest("newest"))
 	nodetest.Put(t, client, "k", "later")
 	want := cluster.LeaderState()
@@ -238,9 +238,9 @@ func TestDamagedNewestBackup(t *testing.T) {
 }
 
 // The leader takes a new backup by itself when the archive has a gap, and when the encryption recipients change.
-func TestArchiveTakesBackups(t *testing.T) {
+func TestArchiveTakesBackupAfterGapOrKeyChange(t *testing.T) {
 	t.Parallel()
-	cluster, _, r := archivedMember(t)
+	cluster, _, r := startArchivedMember(t)
 	before := cluster.LeaderState()
 	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 	client := cluster.KV("a")
@@ -266,9 +266,9 @@ func TestArchiveTakesBackups(t *testing.T) {
 
 // A compaction at the current revision leaves no gap in the archive, because the compacted history is purged only after
 // it has been archived.
-func TestCompactionAtTheCurrentRevision(t *testing.T) {
+func TestCompactionAtCurrentRevisionLeavesNoArchiveGap(t *testing.T) {
 	t.Parallel()
-	cluster, client, r := archivedMember(t)
+	cluster, client, r := startArchivedMember(t)
 	nodetest.Put(t, client, "k", "compacted")
 	compacted := cluster.LeaderState()
 	nodetest.Put(t, client, "k", "current")
@@ -288,9 +288,9 @@ func TestCompactionAtTheCurrentRevision(t *testing.T) {
 
 // After its volume is rolled back, a member starts a new branch (a separate history) with a new backup. No restore
 // mixes the two histories.
-func TestArchiveOfARolledBackVolume(t *testing.T) {
+func TestArchiveStartsNewBranchAfterVolumeRollback(t *testing.T) {
 	t.Parallel()
-	cluster, _, r := archivedMember(t)
+	cluster, _, r := startArchivedMember(t)
 	write := func(prefix string, count int) string {
 		for i := range count {
 			nodetest.Put(t, cluster.KV("a"), fmt.Sprint(prefix, i), "v")
@@ -323,7 +323,7 @@ func TestArchiveOfARolledBackVolume(t *testing.T) {
 
 // The member, restarted without its signing key, plays an attacker who can write to the backup location but cannot sign
 // objects.
-func TestForgedBackupObjects(t *testing.T) {
+func TestRestoreWithPublicKeyIgnoresForgedObjects(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
 	signingKey, public := nodetest.NewSigningKey(t)
@@ -358,9 +358,9 @@ func TestForgedBackupObjects(t *testing.T) {
 
 // The backup location first becomes unwritable, then is empty, and finally gets its old contents back. No write may be
 // missing afterwards.
-func TestArchiveLocationVanishes(t *testing.T) {
+func TestArchiveRecoversFromVanishedLocation(t *testing.T) {
 	t.Parallel()
-	cluster, client, r := archivedMember(t)
+	cluster, client, r := startArchivedMember(t)
 
 	away := r.Dir + "-away"
 	nodetest.NoError(t, os.Rename(r.Dir, away))
@@ -382,7 +382,7 @@ func TestArchiveLocationVanishes(t *testing.T) {
 
 // A backup records the clusters that its own cluster has replaced (AbandonedClusters), so that a restore ignores them.
 // This holds both for the leader's own backups and for backups that a client takes.
-func TestBackupsNameAbandonedClusters(t *testing.T) {
+func TestBackupsSupersedeAbandonedClusters(t *testing.T) {
 	t.Parallel()
 	archived, manual := nodetest.NewRepository(t), nodetest.NewRepository(t)
 	old := nodetest.StartCluster(t, nil, "a")
@@ -455,7 +455,7 @@ func TestArchiveAtStop(t *testing.T) {
 // stop signals at the same time or slightly apart. Every acknowledged write must be in the archive.
 func TestArchiveAtStopUnderLoad(t *testing.T) {
 	t.Parallel()
-	for _, c := range []stopCase{
+	for _, c := range []shutdownCase{
 		{members: 3},
 		{members: 3, skew: 20 * time.Millisecond},
 		{members: 3, skew: 300 * time.Millisecond},
@@ -468,14 +468,14 @@ func TestArchiveAtStopUnderLoad(t *testing.T) {
 	}
 }
 
-type stopCase struct {
+type shutdownCase struct {
 	members int
 	// skew is how much later than the leader the followers are stopped.
 	skew       time.Duration
 	uploadTime time.Duration
 }
 
-func (c stopCase) check(t *testing.T) {
+func (c shutdownCase) check(t *testing.T) {
 	var bucket slowBucket
 	r := nodetest.NewRepository(t)
 	names := []string{"a", "b", "c"}[:c.members]

@@ -135,7 +135,7 @@ func deletedAt(keys int, revision int64) string {
 	return fmt.Sprintf(`"deleted"=%d "revision"=%d`, keys, revision)
 }
 
-func TestAuditOfDeletions(t *testing.T) {
+func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 	t.Parallel()
 	c := startAuditedCluster(t, false, "a")
 	ctx := nodetest.Context(t)
@@ -191,7 +191,7 @@ func TestAuditOfDeletions(t *testing.T) {
 }
 
 // The client gives up while the cluster has no quorum. The entry may still be committed later, so it must be logged.
-func TestAuditOfAbandonedDeletion(t *testing.T) {
+func TestAuditLogsDeletionWithUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	c := startAuditedCluster(t, false, "a", "b")
 	c.fill("a/", 3)
@@ -228,7 +228,7 @@ func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 	c.requireLine(`delete "large/" to "large0"`, deletedAt(1000, revision))
 }
 
-func TestAuditOfAllWrites(t *testing.T) {
+func TestAuditWritesLogsEveryWrite(t *testing.T) {
 	t.Parallel()
 	c := startAuditedCluster(t, true, "a")
 

@@ -29,7 +29,7 @@ import (
 
 // While authentication is disabled, the Auth service responds as etcd does. Clients with a configured user depend on
 // that, because they always authenticate first.
-func TestAuthIsOff(t *testing.T) {
+func TestAuthServiceMatchesEtcdWhileDisabled(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
@@ -93,9 +93,11 @@ func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 
 // This test calls every method of etcd's API without a user, with an invalid token, and as a user without the root
 // role.
-func TestWhoMayCallWhat(t *testing.T) { inVirtualTime(t, testWhoMayCallWhat) }
+func TestEveryMethodRequiresAuthorization(t *testing.T) {
+	inVirtualTime(t, testEveryMethodRequiresAuthorization)
+}
 
-func testWhoMayCallWhat(t *testing.T) {
+func testEveryMethodRequiresAuthorization(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	conn := cluster.Dial("a")
 	ok := nodetest.Expect(t, nil)
@@ -362,7 +364,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	}
 }
 
-func TestAuditOfClientCalls(t *testing.T) {
+func TestAuditLogsCallsWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var log string
@@ -416,7 +418,7 @@ func TestChangePasswordByHash(t *testing.T) {
 
 // All clients connect from one IP address. A correct login must complete before most of the password guesses that were
 // queued earlier.
-func TestGuessesDelayNoOtherLogin(t *testing.T) {
+func TestPasswordGuessesDoNotDelayOtherLogins(t *testing.T) {
 	t.Parallel()
 	const guesses = 200
 	for name, c := range map[string]struct {

@@ -203,7 +203,7 @@ func TestRecoveryOnAFullVolume(t *testing.T) {
 
 // The member uploads before the archive interval has passed, because a small volume could not retain all the writes of
 // one interval.
-func TestArchiveDoesNotWaitForItsInterval(t *testing.T) {
+func TestArchiveUploadsEarlyOnSmallVolume(t *testing.T) {
 	t.Parallel()
 	m := startSmallMember(t, time.Hour)
 	for range 3 {

@@ -161,7 +161,7 @@ func TestRestoredClusterContinuesTheLineage(t *testing.T) {
 }
 
 // Restoring an old backup skips the writes in newer backups. A later restore must still report those writes as unused.
-func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
+func TestRestoreReportsSkippedWrites(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
 	old := nodetest.StartCluster(t, nil, "a")
@@ -181,7 +181,7 @@ func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
 	checkContains(t, "Unused", unused, "has writes up to revision 2", "began from revision 1 ")
 }
 
-func TestEncryptedBackup(t *testing.T) {
+func TestEncryptedBackupNeedsItsPrivateKey(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
@@ -203,7 +203,7 @@ func TestEncryptedBackup(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "set the private key")
 }
 
-func TestDamagedBackup(t *testing.T) {
+func TestRestoreAndVerifyDetectDamagedBackup(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -254,7 +254,7 @@ func (s interceptedStore) Put(ctx context.Context, name string, content io.Reade
 
 // A failed attempt leaves no objects behind. A backup name belongs to one request ID: repeating that request returns
 // the same backup, and other requests are rejected.
-func TestRepeatedBackup(t *testing.T) {
+func TestBackupRetriesAreIdempotent(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -309,7 +309,7 @@ func (s swappedSource) Open(ctx context.Context, earlier []int64) (*backup.Snaps
 }
 
 // The endpoint leads to a different cluster by the time the snapshot is requested.
-func TestSnapshotOfAnotherCluster(t *testing.T) {
+func TestBackupRejectsSnapshotOfAnotherCluster(t *testing.T) {
 	t.Parallel()
 	r := nodetest.NewRepository(t)
 	source := swappedSource{
@@ -386,7 +386,7 @@ func TestNewSigningKeyAfterARollback(t *testing.T) {
 }
 
 // If a snapshot is replaced by any other object, the restore reports damage, rather than a wrong key or a full disk.
-func TestReplacedSnapshot(t *testing.T) {
+func TestReplacedSnapshotIsReportedAsDamaged(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	other := nodetest.NewRepository(t)
@@ -421,7 +421,7 @@ func backUpStopped(t *testing.T, r nodetest.Repository, name, dataDir string) {
 }
 
 // A backup of a volume from before a rollback must not count as the newest state just because its revision is higher.
-func TestBackupOfAnAbandonedVolume(t *testing.T) {
+func TestBackupOfAbandonedVolumeDoesNotBecomeNewest(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
@@ -445,7 +445,7 @@ func TestBackupOfAnAbandonedVolume(t *testing.T) {
 
 // A stopped member can be backed up without a quorum. If the member has missed writes, its backup must not be mistaken
 // for a rollback.
-func TestBackupOfAStoppedMember(t *testing.T) {
+func TestBackupOfStoppedMemberNeedsNoQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	r := nodetest.NewRepository(t)
@@ -496,7 +496,7 @@ func (s laterSource) Open(ctx context.Context, earlier []int64) (*backup.Snapsho
 }
 
 // This binary does not know the snapshot layout of a later release, so it cannot describe that layout in a manifest.
-func TestBackupOfALaterRelease(t *testing.T) {
+func TestBackupRejectsClusterOfLaterRelease(t *testing.T) {
 	t.Parallel()
 	repository := nodetest.NewRepository(t)
 	source := laterSource{nodetest.StartCluster(t, nil, "a").BackupSource()}

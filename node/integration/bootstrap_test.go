@@ -30,7 +30,7 @@ import (
 // cluster, and then adds the other two.
 //
 // Methods with a names parameter take one letter per member, as in "ab".
-type listedGroup struct {
+type staticCluster struct {
 	*nodetest.Cluster
 	t       *testing.T
 	configs map[string]node.Config
@@ -39,8 +39,8 @@ type listedGroup struct {
 	onLine func(string)
 }
 
-func newListedGroup(t *testing.T) *listedGroup {
-	g := &listedGroup{
+func newStaticCluster(t *testing.T) *staticCluster {
+	g := &staticCluster{
 		Cluster: nodetest.NewCluster(t),
 		t:       t,
 		configs: map[string]node.Config{},
@@ -63,13 +63,13 @@ func newListedGroup(t *testing.T) *listedGroup {
 }
 
 // setList sets the --initial-cluster list for the next start of the named member.
-func (g *listedGroup) setList(name string, list membership.InitialCluster) {
+func (g *staticCluster) setList(name string, list membership.InitialCluster) {
 	cfg := g.configs[name]
 	cfg.InitialCluster = list
 	g.configs[name] = cfg
 }
 
-func (g *listedGroup) start(names string) {
+func (g *staticCluster) start(names string) {
 	for name := range strings.SplitSeq(names, "") {
 		lines := &sync.Map{}
 		g.logs[name] = lines
@@ -86,7 +86,7 @@ func (g *listedGroup) start(names string) {
 }
 
 // startUntil starts all members, and pauses the founder when it logs a line that contains step.
-func (g *listedGroup) startUntil(step string) (resume func()) {
+func (g *staticCluster) startUntil(step string) (resume func()) {
 	g.t.Helper()
 	reached := make(chan struct{})
 	resumed := make(chan struct{})
@@ -113,7 +113,7 @@ func (g *listedGroup) startUntil(step string) (resume func()) {
 }
 
 // wipe stops the members and deletes their data directories.
-func (g *listedGroup) wipe(names string) {
+func (g *staticCluster) wipe(names string) {
 	for name := range strings.SplitSeq(names, "") {
 		g.Stop(name)
 		nodetest.NoError(g.t, os.RemoveAll(g.configs[name].DataDir))
@@ -122,7 +122,7 @@ func (g *listedGroup) wipe(names string) {
 
 // awaitWaitingLog waits until a member that has not joined a cluster logs a line that matches pattern, and returns the
 // submatches. The test fails if the member joins a cluster in the meantime.
-func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
+func (g *staticCluster) awaitWaitingLog(name, pattern string) (match []string) {
 	g.t.Helper()
 	expression := regexp.MustCompile(pattern)
 	nodetest.Eventually(g.t, name+" to log "+pattern, func() error {
@@ -143,7 +143,7 @@ func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
 }
 
 // awaitComplete waits until a, b and c are the voters of one cluster without other members, and returns its ID.
-func (g *listedGroup) awaitComplete() raft.ClusterID {
+func (g *staticCluster) awaitComplete() raft.ClusterID {
 	g.t.Helper()
 	nodetest.Eventually(g.t, "three voters", func() error {
 		for _, m := range g.Members() {
@@ -161,9 +161,9 @@ func (g *listedGroup) awaitComplete() raft.ClusterID {
 }
 
 // replace runs the `etcdctl member add` command that the named empty member suggests in its log.
-func (g *listedGroup) replace(name string) {
+func (g *staticCluster) replace(name string) {
 	g.t.Helper()
-	match := g.awaitWaiting(name,
+	match := g.awaitWaitingLog(name,
 		`"ETCDCTL_ENDPOINTS=http://([^, ]+)\S* etcdctl member add `+name+` --peer-urls=(\S+)"`)
 	for through, m := range g.Members() {
 		if m.ClientAddress() != match[1] {
@@ -191,10 +191,10 @@ func TestBootstrapInEveryOrder(t *testing.T) {
 	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
-			g := newListedGroup(t)
+			g := newStaticCluster(t)
 			g.start(order[:2])
-			g.awaitWaiting(order[:1], order[2:]+` at \S+ does not answer`)
-			g.awaitWaiting(order[1:2], order[2:]+` at \S+ does not answer`)
+			g.awaitWaitingLog(order[:1], order[2:]+` at \S+ does not answer`)
+			g.awaitWaitingLog(order[1:2], order[2:]+` at \S+ does not answer`)
 
 			g.start(order[2:])
 			g.awaitComplete()
@@ -204,11 +204,11 @@ func TestBootstrapInEveryOrder(t *testing.T) {
 
 func TestBootstrapNeedsEqualLists(t *testing.T) {
 	t.Parallel()
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	list := g.configs["c"].InitialCluster
 	g.setList("c", append(membership.InitialCluster{{Name: "d", Address: nodetest.FreeAddress(t)}}, list...))
 	g.start("abc")
-	g.awaitWaiting("a", "give all members the same --initial-cluster")
+	g.awaitWaitingLog("a", "give all members the same --initial-cluster")
 
 	g.Stop("c")
 	g.setList("c", list)
@@ -221,7 +221,7 @@ func TestBootstrapContinuesAfterACrash(t *testing.T) {
 	for _, step := range []string{"joined a cluster", "bootstrapped", "adding members", "promoting", "is complete"} {
 		for _, victim := range []string{"a", "b", "c"} {
 			runInVirtualTime(t, step+"/"+victim, func(t *testing.T) {
-				g := newListedGroup(t)
+				g := newStaticCluster(t)
 				resume := g.startUntil(step)
 
 				// A crash waits for the member's goroutines, so the founder cannot crash while it is paused.
@@ -245,7 +245,7 @@ func TestFounderContinuesWithAnEmptyLog(t *testing.T) {
 }
 
 func testFounderContinuesWithAnEmptyLog(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	g.start("a")
 	founder := g.Member("a").Membership
 	recorded := membership.ClusterFoundedBy(founder.Self.ID)
@@ -259,12 +259,12 @@ func testFounderContinuesWithAnEmptyLog(t *testing.T) {
 }
 
 // No client has written yet, so the founder replaces the member without a `member add` command.
-func TestDiskLostDuringTheBootstrap(t *testing.T) {
+func TestDiskLostDuringBootstrapIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"bootstrapped", "adding members"} {
 		t.Run(step, func(t *testing.T) {
 			t.Parallel()
-			g := newListedGroup(t)
+			g := newStaticCluster(t)
 			resume := g.startUntil(step)
 			g.Crash("b")
 			g.wipe("b")
@@ -281,7 +281,7 @@ func TestListDoesNotAddARemovedMember(t *testing.T) {
 }
 
 func testListDoesNotAddARemovedMember(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 
@@ -293,7 +293,7 @@ func testListDoesNotAddARemovedMember(t *testing.T) {
 	g.wipe("c")
 	g.start("abc")
 	g.AwaitReady("a", "b")
-	g.awaitWaiting("c", "to add it, run the command.* member add c ")
+	g.awaitWaitingLog("c", "to add it, run the command.* member add c ")
 	if members := g.Member("a").Runner.Status().Membership.Members; len(members) != 2 {
 		t.Errorf("members after a restart = %v, want only a and b", members)
 	}
@@ -303,7 +303,7 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 	t.Parallel()
 	for lost, others := range map[string]string{"a": "bc", "c": "ab"} {
 		runInVirtualTime(t, lost, func(t *testing.T) {
-			g := newListedGroup(t)
+			g := newStaticCluster(t)
 			g.start("abc")
 			before := g.awaitComplete()
 			nodetest.Put(t, g.KV("a"), "k", "v")
@@ -311,7 +311,7 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 			g.Stop("a", "b", "c")
 			g.wipe(lost)
 			g.start(lost)
-			g.awaitWaiting(lost, "does not answer")
+			g.awaitWaitingLog(lost, "does not answer")
 
 			g.start(others)
 			g.replace(lost)
@@ -324,7 +324,7 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 func TestTwoLostDisksNeedARecovery(t *testing.T) { inVirtualTime(t, testTwoLostDisksNeedARecovery) }
 
 func testTwoLostDisksNeedARecovery(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 	nodetest.Put(t, g.KV("c"), "k", "v")
@@ -332,18 +332,18 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 	g.Stop("c")
 	g.wipe("ab")
 	g.start("ab")
-	g.awaitWaiting("a", `c at \S+ does not answer`)
+	g.awaitWaitingLog("a", `c at \S+ does not answer`)
 
 	// Once c is back, member a logs the command that recovers the cluster from c. Run that command.
 	g.start("c")
-	match := g.awaitWaiting("a", `new-cluster --data-dir=(\S+) --initial-advertise-peer-urls=http://(\S+)"`)
+	match := g.awaitWaitingLog("a", `new-cluster --data-dir=(\S+) --initial-advertise-peer-urls=http://(\S+)"`)
 	g.Stop("a", "b", "c")
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: strings.Trim(match[1], "'"), PeerAddress: match[2]})
 	nodetest.NoError(t, err)
 
 	g.start("abc")
 	for _, name := range []string{"a", "b"} {
-		g.awaitWaiting(name, "to add it, run the command.* member add "+name)
+		g.awaitWaitingLog(name, "to add it, run the command.* member add "+name)
 		g.Join(pb.NewClusterClient(g.Dial("c")), name)
 	}
 	g.awaitComplete()
@@ -353,19 +353,19 @@ func testTwoLostDisksNeedARecovery(t *testing.T) {
 }
 
 // makeOnlyMember turns the data directory of a stopped member into a new single-member cluster, as a restore does.
-func (g *listedGroup) makeOnlyMember(name string) {
+func (g *staticCluster) makeOnlyMember(name string) {
 	g.t.Helper()
 	cfg := g.configs[name]
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
 	nodetest.NoError(g.t, err)
 }
 
-func TestRestoreGivesNoSecondCluster(t *testing.T) {
-	inVirtualTime(t, testRestoreGivesNoSecondCluster)
+func TestRestoredMemberDoesNotStartSecondCluster(t *testing.T) {
+	inVirtualTime(t, testRestoredMemberDoesNotStartSecondCluster)
 }
 
-func testRestoreGivesNoSecondCluster(t *testing.T) {
-	g := newListedGroup(t)
+func testRestoredMemberDoesNotStartSecondCluster(t *testing.T) {
+	g := newStaticCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 	checkRefused := func(name string) {
@@ -401,8 +401,8 @@ func testRestoreGivesNoSecondCluster(t *testing.T) {
 }
 
 // newGrownCluster returns a cluster that member a founded alone and that b and c joined later, as with kubeadm.
-func newGrownGroup(t *testing.T) *listedGroup {
-	g := newListedGroup(t)
+func newGrownCluster(t *testing.T) *staticCluster {
+	g := newStaticCluster(t)
 	g.setList("a", config.Alone("a"))
 	g.start("abc")
 	g.AwaitReady("a")
@@ -414,12 +414,12 @@ func newGrownGroup(t *testing.T) *listedGroup {
 
 // The list of member a contains neither b nor c. After losing its disk, it learns of them because they dial its
 // address.
-func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
-	inVirtualTime(t, testGrownClusterOfOneLosesItsFounder)
+func TestWipedFounderRejoinsGrownCluster(t *testing.T) {
+	inVirtualTime(t, testWipedFounderRejoinsGrownCluster)
 }
 
-func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
-	g := newGrownGroup(t)
+func testWipedFounderRejoinsGrownCluster(t *testing.T) {
+	g := newGrownCluster(t)
 	g.wipe("a")
 	cfg := g.configs["a"]
 	cfg.BootstrapDelay = 2 * time.Second
@@ -430,9 +430,11 @@ func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
 }
 
 // A user who notices a wrong flag and presses Ctrl-C must not be left with a second cluster.
-func TestStopDuringBootstrapDelay(t *testing.T) { inVirtualTime(t, testStopDuringBootstrapDelay) }
+func TestStopDuringBootstrapDelayFoundsNoCluster(t *testing.T) {
+	inVirtualTime(t, testStopDuringBootstrapDelayFoundsNoCluster)
+}
 
-func testStopDuringBootstrapDelay(t *testing.T) {
+func testStopDuringBootstrapDelayFoundsNoCluster(t *testing.T) {
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.InitialCluster = config.Alone("a")
 	cfg.BootstrapDelay = 12 * time.Second
@@ -458,7 +460,7 @@ func TestSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
 }
 
 func testSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
-	g := newGrownGroup(t)
+	g := newGrownCluster(t)
 	g.wipe("a")
 	g.Network.SetLink("b", "a", memnet.Link{Cut: true})
 	g.Network.SetLink("c", "a", memnet.Link{Cut: true})

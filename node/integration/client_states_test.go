@@ -60,7 +60,7 @@ func setLinksOf(cluster *nodetest.Cluster, member string, link memnet.Link) {
 }
 
 // clientRedirectDelay is the longest time from the start of a fault until the member has redirected its clients.
-const sendsClientsAwayWithin = 10 * time.Second
+const clientRedirectDelay = 10 * time.Second
 
 // If a client gives up while a member is starting, the member neither keeps the connection nor executes the request
 // later. A client that keeps waiting is served, as the user in its certificate.
@@ -99,22 +99,22 @@ func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 		plain := pb.NewKVClient(dialRoundRobin(t, cluster))
 		nodetest.Put(t, plain, "k", "v")
 
-		sick := cluster.Member(cluster.Follower())
-		sick.Runner.RejectRequests()
-		<-time.After(sendsClientsAwayWithin)
+		unhealthy := cluster.Member(cluster.Follower())
+		unhealthy.Runner.RejectRequests()
+		<-time.After(clientRedirectDelay)
 
 		for range 100 {
 			nodetest.Expect(t, nil)(plain.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
 			<-time.After(200 * time.Millisecond)
 		}
 
-		requireSentAwayOverHTTP(t, cluster, sick, "kv/put", `{"key":"aw=="}`)
+		checkGatewayRejectsAndCloses(t, cluster, unhealthy, "kv/put", `{"key":"aw=="}`)
 	})
 }
 
 // checkGatewayRejectsAndCloses checks that the JSON gateway of m rejects a request that requires a leader within 4 s,
 // and closes the connection.
-func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, path, body string) {
+func checkGatewayRejectsAndCloses(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, path, body string) {
 	t.Helper()
 	client := cluster.HTTPClient(nil)
 	client.Timeout = 4 * time.Second
@@ -138,14 +138,14 @@ func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetes
 func TestCutOffMemberFailsNoWrite(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
+		unhealthy := cluster.Follower()
 		client := dialAll(t, cluster)
 		ok := nodetest.Expect(t, nil)
 
-		setLinksOf(cluster, sick, memnet.Link{Cut: true})
-		<-time.After(sendsClientsAwayWithin)
+		setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
+		<-time.After(clientRedirectDelay)
 
-		conn := cluster.Dial(sick)
+		conn := cluster.Dial(unhealthy)
 		for i := range 100 {
 			ctx := nodetest.Context(t)
 			ok(client.Put(clientv3.WithRequireLeader(ctx), "k", "v"))
@@ -156,11 +156,12 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 			<-time.After(200 * time.Millisecond)
 		}
 
-		if cluster.Metric(sick, `raftsman_rejected_requests_total{reason="unhealthy"}`) == 0 {
+		if cluster.Metric(unhealthy, `raftsman_rejected_requests_total{reason="unhealthy"}`) == 0 {
 			t.Error("the partitioned member rejected no request, want some of the writes to reach it")
 		}
 		_, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
-		checkErrorContains(t, "linearizable read", err, sick+" is unhealthy: no leader is known", ": use another member")
+		checkErrorContains(t, "linearizable read", err, unhealthy+" is unhealthy: no leader is known",
+			": use another member")
 	})
 }
 
@@ -169,10 +170,10 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
+		unhealthy := cluster.Follower()
 
 		var backend atomic.Pointer[nodetest.Member]
-		backend.Store(cluster.Member(sick))
+		backend.Store(cluster.Member(unhealthy))
 		conn, err := grpc.NewClient("passthrough:///balancer", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 				return cluster.Network.Host("client").Dial(ctx, "tcp", backend.Load().ClientAddress())
@@ -180,8 +181,8 @@ func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 		nodetest.NoError(t, err)
 		defer conn.Close()
 
-		setLinksOf(cluster, sick, memnet.Link{Cut: true})
-		<-time.After(2 * sendsClientsAwayWithin)
+		setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
+		<-time.After(2 * clientRedirectDelay)
 		nodetest.Expect(t, nil)(localReads(conn)["Status"](t.Context()))
 
 		backend.Store(cluster.Member(cluster.Leader()))
@@ -218,11 +219,11 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	} {
 		nodetest.InVirtualTime(t, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-			sick := cluster.Follower()
-			leases := pb.NewLeaseClient(cluster.Dial(sick))
+			unhealthy := cluster.Follower()
+			leases := pb.NewLeaseClient(cluster.Dial(unhealthy))
 			nodetest.Expect(t, nil)(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: c.ttl}))
 
-			c.fault(cluster, sick)
+			c.fault(cluster, unhealthy)
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
 			if c.resumes {
@@ -236,7 +237,7 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 				t.Errorf("%s: the renewal ends with %v, want %v", name, err, c.want)
 			}
 			if c.want == codes.Unavailable {
-				requireSentAwayOverHTTP(t, cluster, cluster.Member(sick), "lease/keepalive", `{"ID":1}`)
+				checkGatewayRejectsAndCloses(t, cluster, cluster.Member(unhealthy), "lease/keepalive", `{"ID":1}`)
 			}
 		})
 	}
@@ -247,21 +248,21 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 func TestUnansweredRenewalEndsAsOnEtcd(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
-		conn := cluster.Dial(sick)
+		unhealthy := cluster.Follower()
+		conn := cluster.Dial(unhealthy)
 		grantLeases(t.Context(), t, conn, 1)
 
 		renew := openRenewals(t.Context(), t, conn)
 		nodetest.Expect(t, nil)(renew())
 
 		for other := range cluster.Members() {
-			cluster.Network.SetLink(sick, other, memnet.Link{CutDialed: true})
+			cluster.Network.SetLink(unhealthy, other, memnet.Link{CutDialed: true})
 		}
 
 		// The member starts to redirect its clients while this renewal is waiting.
 		<-time.After(3 * time.Second)
 		waited, err := renew()
-		timeout := cluster.Member(sick).Config.RequestTimeout()
+		timeout := cluster.Member(unhealthy).Config.RequestTimeout()
 		if status.Code(err) != codes.Unavailable || (waited-timeout).Abs() > 200*time.Millisecond {
 			t.Errorf("the renewal ends after %v with %v, want Unavailable after %v", waited, err, timeout)
 		}
@@ -287,13 +288,13 @@ func openRenewals(ctx context.Context, t *testing.T, conn *grpc.ClientConn) func
 func TestReopenedRenewalDoesNotWaitAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
-		conn := cluster.Dial(sick)
+		unhealthy := cluster.Follower()
+		conn := cluster.Dial(unhealthy)
 		grantLeases(t.Context(), t, conn, 1)
-		timeout := cluster.Member(sick).Config.RequestTimeout()
+		timeout := cluster.Member(unhealthy).Config.RequestTimeout()
 
 		renewOnOldStream := openRenewals(t.Context(), t, conn)
-		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
 
 		if waited, err := openRenewals(t.Context(), t, conn)(); waited < timeout || err == nil {
 			t.Fatalf("the first renewal ends after %v with %v, want an error after %v", waited, err, timeout)
@@ -312,21 +313,21 @@ func TestReopenedRenewalDoesNotWaitAgain(t *testing.T) {
 func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
-		conn := cluster.Dial(sick)
+		unhealthy := cluster.Follower()
+		conn := cluster.Dial(unhealthy)
 		nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 60}))
 
 		ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataClientAPIVersionKey, "3.7")
 		renew := openRenewals(ctx, t, conn)
 		nodetest.Expect(t, nil)(renew())
 
-		setLinksOf(cluster, sick, memnet.Link{Delay: 900 * time.Millisecond})
+		setLinksOf(cluster, unhealthy, memnet.Link{Delay: 900 * time.Millisecond})
 		for range 20 {
 			nodetest.Expect(t, nil)(renew())
 		}
-		requireSentAwayOverHTTP(t, cluster, cluster.Member(sick), "kv/range", `{"key":"YQ=="}`)
+		checkGatewayRejectsAndCloses(t, cluster, cluster.Member(unhealthy), "kv/range", `{"key":"YQ=="}`)
 
-		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
 		if waited, err := renew(); status.Code(err) != codes.Unavailable || waited > 3*time.Second {
 			t.Errorf("the late renewal ends after %v with %v, want Unavailable after 2 s", waited, err)
 		}
@@ -338,15 +339,15 @@ func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
 func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Member(cluster.Follower())
-		sick.Runner.RejectRequests()
-		<-time.After(sendsClientsAwayWithin)
+		unhealthy := cluster.Member(cluster.Follower())
+		unhealthy.Runner.RejectRequests()
+		<-time.After(clientRedirectDelay)
 
 		var attempts atomic.Int64
 		conn, err := grpc.NewClient("passthrough:///member", grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 				attempts.Add(1)
-				return cluster.Network.Host("client").Dial(ctx, "tcp", sick.ClientAddress())
+				return cluster.Network.Host("client").Dial(ctx, "tcp", unhealthy.ClientAddress())
 			}))
 		nodetest.NoError(t, err)
 		defer conn.Close()
@@ -368,16 +369,17 @@ func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 func TestOpenWatchesKeepFewGoroutines(t *testing.T) {
 	nodetest.InVirtualTime(t, func(t *testing.T) { // not in parallel, because it counts all goroutines
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-		sick := cluster.Follower()
+		unhealthy := cluster.Follower()
 
 		const faults = 5
 		goroutinesAfterFaults := func() int {
 			for range faults {
-				nodetest.OpenWatch(t.Context(), t, cluster.Dial(sick)).Create(&pb.WatchCreateRequest{Key: []byte("k")})
-				setLinksOf(cluster, sick, memnet.Link{Cut: true})
-				<-time.After(sendsClientsAwayWithin)
-				setLinksOf(cluster, sick, memnet.Link{})
-				cluster.AwaitReady(sick)
+				nodetest.OpenWatch(t.Context(), t,
+					cluster.Dial(unhealthy)).Create(&pb.WatchCreateRequest{Key: []byte("k")})
+				setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
+				<-time.After(clientRedirectDelay)
+				setLinksOf(cluster, unhealthy, memnet.Link{})
+				cluster.AwaitReady(unhealthy)
 			}
 			return runtime.NumGoroutine()
 		}

@@ -51,7 +51,7 @@ func (c compressor) Do(w io.Writer, request []byte) error {
 
 func fixedCompressor(compressed []byte) compressor { return func([]byte) []byte { return compressed } }
 
-func TestCompressedRequests(t *testing.T) {
+func TestCompressedRequestsAreServed(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	conn := dialCompressing(t, cluster.Member("a").ClientAddress(), compressor(gzipBytes))
@@ -74,7 +74,7 @@ func TestCompressedRequests(t *testing.T) {
 	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(alarms.Alarm(cluster.User, disarm))
 }
 
-func TestInvalidCompression(t *testing.T) {
+func TestInvalidCompressionIsRejected(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	put := &pb.PutRequest{Key: []byte("a")}

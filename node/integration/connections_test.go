@@ -33,7 +33,7 @@ func getPage(c net.Conn, path string) error {
 }
 
 // Clients that keep connections to the metrics port or the admin port open do not delay a probe.
-func TestProbesOnBusyPort(t *testing.T) {
+func TestIdleConnectionsDoNotDelayProbes(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
@@ -49,7 +49,7 @@ func TestProbesOnBusyPort(t *testing.T) {
 }
 
 // The member's memory budget limits the number of client connections, even if the file descriptor limit allows more.
-func TestConnectionsFollowFromMemory(t *testing.T) {
+func TestMemoryLimitsClientConnections(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.Sizes = config.SizesFor(1 << 30)
@@ -77,7 +77,7 @@ func TestConnectionsFollowFromMemory(t *testing.T) {
 
 // Clients open more idle connections on every port than the process has file descriptors. The member must still be able
 // to open the files that it needs for writes and reads.
-func TestIdleConnectionsLeaveFiles(t *testing.T) {
+func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
 

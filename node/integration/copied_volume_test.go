@@ -89,7 +89,7 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 
 // Under an operator, a member whose volume was copied from another namespace serves only its admin and metrics ports.
 // It must not report the volume as damaged, because the operator deletes damaged volumes.
-func TestCopyUnderAnOperator(t *testing.T) {
+func TestCopiedVolumeIsReportedToOperator(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
 

@@ -76,7 +76,7 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 				c.t.Fatalf("request %d: error = %v, want success or NOSPACE", i, err)
 			}
 
-			err = c.staysFull()
+			err = c.checkClusterStaysFull()
 			full = err == nil
 			return err
 		})
@@ -87,14 +87,14 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 
 // checkClusterStaysFull returns nil if the cluster will stay low on space, because either the leader m0 or all other
 // members will. Equal volumes do not fill up in step, because each store flushes and compacts at its own times.
-func (c *tenantCluster) staysFull() error {
-	leader := c.memberStaysFull("m0")
+func (c *tenantCluster) checkClusterStaysFull() error {
+	leader := c.checkMemberStaysFull("m0")
 	if leader == nil || len(c.names) == 1 {
 		return leader
 	}
 
 	for _, name := range c.names[1:] {
-		if err := c.memberStaysFull(name); err != nil {
+		if err := c.checkMemberStaysFull(name); err != nil {
 			return errors.Join(leader, err)
 		}
 	}
@@ -102,7 +102,7 @@ func (c *tenantCluster) staysFull() error {
 }
 
 // checkMemberStaysFull returns an error if the named member has free space, or can still free some by itself.
-func (c *tenantCluster) memberStaysFull(name string) error {
+func (c *tenantCluster) checkMemberStaysFull(name string) error {
 	disk := c.Member(name).Disk
 	segments := disk.Log.Stats().Segments
 	dir := c.volumes[name].Dir
@@ -284,7 +284,7 @@ func TestRootRepairsFullDisk(t *testing.T) {
 }
 
 // On a full disk, a lease that has a checkpoint can be renewed, and an abandoned lease expires together with its key.
-func TestLeasesOnFullDisk(t *testing.T) {
+func TestLeasesRenewAndExpireOnFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)
 	ok := nodetest.Expect(t, nil)

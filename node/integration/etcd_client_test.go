@@ -69,7 +69,7 @@ func TestEtcdClientListsMembers(t *testing.T) {
 }
 
 // If no endpoint responds, the error contains the actual cause for each endpoint, rather than a timeout.
-func TestEtcdClientWithoutAnswer(t *testing.T) {
+func TestEtcdClientReportsErrorOfEachEndpoint(t *testing.T) {
 	t.Parallel()
 	endpoints := []string{"http://" + nodetest.FreeAddress(t), "http://" + nodetest.FreeAddress(t)}
 
@@ -124,7 +124,7 @@ func TestEtcdClientWithMutualTLS(t *testing.T) {
 }
 
 // Only root may request a snapshot. The snapshot arrives in several messages, and has the announced size.
-func TestSnapshotAsRoot(t *testing.T) {
+func TestSnapshotRequiresRootAndArrivesComplete(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	at := clientEndpoint(cluster.Cluster, "a")
@@ -190,7 +190,7 @@ func (s *scriptedSnapshot) read(t *testing.T) ([]byte, error) {
 }
 
 // A snapshot stream that ends early is an error, even if gRPC reports success.
-func TestIncompleteSnapshot(t *testing.T) {
+func TestIncompleteSnapshotIsAnError(t *testing.T) {
 	t.Parallel()
 	checksum := bytes.Repeat([]byte("s"), 32)
 	messages := []*pb.SnapshotResponse{

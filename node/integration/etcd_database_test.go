@@ -63,7 +63,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	if !errors.Is(err, etcdfile.ErrNoChecksum) || errors.Is(err, etcdfile.ErrInvalid) {
 		t.Errorf("Open: error = %v, want ErrNoChecksum and not ErrInvalid", err)
 	}
-	wantKeyInDatabase(t, path, true)
+	checkDatabaseContents(t, path, true)
 
 	// With a checksum appended, the file is an ordinary snapshot.
 	database, err := os.ReadFile(path)
@@ -71,7 +71,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	sum := sha256.Sum256(database)
 	other := filepath.Join(t.TempDir(), "db")
 	nodetest.WriteFile(t, other, slices.Concat(database, sum[:]))
-	wantKeyInDatabase(t, other, false)
+	checkDatabaseContents(t, other, false)
 
 	for name, content := range map[string][]byte{
 		"wrong checksum":    slices.Concat(database, make([]byte, sha256.Size)),
@@ -93,7 +93,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 }
 
 // checkDatabaseContents checks that the file at path contains what startEtcdWithOneKey wrote.
-func wantKeyInDatabase(t *testing.T, path string, noChecksum bool) {
+func checkDatabaseContents(t *testing.T, path string, noChecksum bool) {
 	t.Helper()
 	file, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())
 	nodetest.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
+func TestRootDoesNotChangeDataOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")

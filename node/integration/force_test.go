@@ -17,7 +17,7 @@ import (
 )
 
 // edit changes the settings for the next start of the members in names, which has one letter per member.
-func (g *listedGroup) edit(names string, change func(*node.Config)) {
+func (g *staticCluster) edit(names string, change func(*node.Config)) {
 	for name := range strings.SplitSeq(names, "") {
 		cfg := g.configs[name]
 		change(&cfg)
@@ -25,16 +25,16 @@ func (g *listedGroup) edit(names string, change func(*node.Config)) {
 	}
 }
 
-func (g *listedGroup) setForce(names string, force bool) {
+func (g *staticCluster) setForce(names string, force bool) {
 	g.edit(names, func(cfg *node.Config) { cfg.ForceNewCluster = force })
 }
 
-func (g *listedGroup) clusterOf(name string) raft.ClusterID {
+func (g *staticCluster) clusterOf(name string) raft.ClusterID {
 	return g.Member(name).Membership.Local.Cluster()
 }
 
 // hasLogged reports whether a member has logged a text since its last start.
-func (g *listedGroup) hasLogged(name, text string) bool {
+func (g *staticCluster) hasLogged(name, text string) bool {
 	for line := range g.logs[name].Range {
 		if strings.Contains(line.(string), text) {
 			return true
@@ -44,8 +44,8 @@ func (g *listedGroup) hasLogged(name, text string) bool {
 }
 
 // newCrashedCluster starts three members, writes the key k, and crashes all members. It also returns the cluster ID.
-func newCrashedGroup(t *testing.T) (*listedGroup, raft.ClusterID) {
-	g := newListedGroup(t)
+func newCrashedCluster(t *testing.T) (*staticCluster, raft.ClusterID) {
+	g := newStaticCluster(t)
 	g.start("abc")
 	id := g.awaitComplete()
 	nodetest.Put(t, g.KV("a"), "k", "v")
@@ -59,7 +59,7 @@ func newCrashedGroup(t *testing.T) (*listedGroup, raft.ClusterID) {
 
 // checkRecovered checks that the named member is the only member of a new cluster, whose ID differs from old, and that
 // it still has the key k.
-func (g *listedGroup) checkRecovered(name string, old raft.ClusterID) {
+func (g *staticCluster) checkRecovered(name string, old raft.ClusterID) {
 	g.t.Helper()
 	g.AwaitReady(name)
 	if got := g.clusterOf(name); got == old {
@@ -76,7 +76,7 @@ func (g *listedGroup) checkRecovered(name string, old raft.ClusterID) {
 func TestForceNewClusterActsOnce(t *testing.T) { inVirtualTime(t, testForceNewClusterActsOnce) }
 
 func testForceNewClusterActsOnce(t *testing.T) {
-	g, old := newCrashedGroup(t)
+	g, old := newCrashedCluster(t)
 	g.setForce("a", true)
 	g.start("a")
 	g.checkRecovered("a", old)
@@ -116,7 +116,7 @@ func TestForceNewClusterOnEmptyMembers(t *testing.T) {
 }
 
 func testForceNewClusterOnEmptyMembers(t *testing.T) {
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	g.setForce("abc", true)
 	g.start("abc")
 	want := g.awaitComplete()
@@ -130,17 +130,17 @@ func testForceNewClusterOnEmptyMembers(t *testing.T) {
 
 func TestForceNewClusterContinuesAfterACrash(t *testing.T) {
 	t.Parallel()
-	for step, interrupt := range map[string]func(*testing.T, *listedGroup){
-		"new identity": func(t *testing.T, g *listedGroup) {
+	for step, interrupt := range map[string]func(*testing.T, *staticCluster){
+		"new identity": func(t *testing.T, g *staticCluster) {
 			dir, err := datadir.OpenStopped(vfs.OS(), g.configs["a"].DataDir)
 			nodetest.NoError(t, err)
 			nodetest.NoError(t, dir.BeginNewCluster(8, 9))
 			nodetest.NoError(t, dir.Close())
 		},
-		"new cluster": func(_ *testing.T, g *listedGroup) { g.makeOnlyMember("a") },
+		"new cluster": func(_ *testing.T, g *staticCluster) { g.makeOnlyMember("a") },
 	} {
 		runInVirtualTime(t, step, func(t *testing.T) {
-			g, old := newCrashedGroup(t)
+			g, old := newCrashedCluster(t)
 			interrupt(t, g)
 
 			g.setForce("a", true)
@@ -151,12 +151,12 @@ func TestForceNewClusterContinuesAfterACrash(t *testing.T) {
 }
 
 // A failed attempt must not count as the one time that the flag takes effect.
-func TestForceNewClusterAfterAFailure(t *testing.T) {
-	inVirtualTime(t, testForceNewClusterAfterAFailure)
+func TestForceNewClusterIsRetriedAfterFailure(t *testing.T) {
+	inVirtualTime(t, testForceNewClusterIsRetriedAfterFailure)
 }
 
-func testForceNewClusterAfterAFailure(t *testing.T) {
-	g, old := newCrashedGroup(t)
+func testForceNewClusterIsRetriedAfterFailure(t *testing.T) {
+	g, old := newCrashedCluster(t)
 	g.setForce("a", true)
 
 	dir, err := datadir.OpenStopped(vfs.OS(), g.configs["a"].DataDir)
@@ -177,7 +177,7 @@ func TestForceNewClusterOnARemovedMember(t *testing.T) {
 }
 
 func testForceNewClusterOnARemovedMember(t *testing.T) {
-	g, old := newCrashedGroup(t)
+	g, old := newCrashedCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 
@@ -201,7 +201,7 @@ func testForceNewClusterOnARemovedMember(t *testing.T) {
 	g.checkKeepServing("ab")
 }
 
-func TestForceNewClusterUnderAnOperator(t *testing.T) {
+func TestForceNewClusterIsRejectedWhenManaged(t *testing.T) {
 	t.Parallel()
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.Managed = true

@@ -136,7 +136,7 @@ func (f forger) frame(x forgedFrame) []byte {
 
 // send sends data on a new connection, and returns the response once the member has closed the connection. If mustClose
 // is true, the member must close the connection on its own. Otherwise send closes its write side first.
-func (f forger) send(what string, data []byte, impossible bool) string {
+func (f forger) send(what string, data []byte, mustClose bool) string {
 	f.t.Helper()
 	c, err := net.Dial("tcp", f.to.Config.AdvertisePeer)
 	nodetest.NoError(f.t, err)
@@ -145,7 +145,7 @@ func (f forger) send(what string, data []byte, impossible bool) string {
 	nodetest.NoError(f.t, c.SetDeadline(time.Now().Add(nodetest.Timeout)))
 
 	_, _ = c.Write(data) // the member may close the connection at any time
-	if !impossible {
+	if !mustClose {
 		_ = c.(*net.TCPConn).CloseWrite()
 	}
 
@@ -163,12 +163,13 @@ func encodedEntry(index, term uint64, kind raft.EntryKind, payload []byte) []byt
 }
 
 // sendInvalidInputs sends inputs that no correct member could send. The member must close each connection.
-func (f forger) sendImpossible() {
+func (f forger) sendInvalidInputs() {
 	s := f.to.Runner.Status()
 	term := uint64(s.Term)
 	last := uint64(s.Last)
 	garbage := []byte("garbage")
-	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Incarnation: math.MaxUint64, Seq: 1}, Open: true}
+	futureID := command.ID{Origin: uint64(f.as.Member), Incarnation: math.MaxUint64, Seq: 1}
+	future := command.Command{ID: futureID, Open: true}
 	ref := uint64(1)
 
 	frames := map[string]forgedFrame{
@@ -241,13 +242,14 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 		snapshot.HeldChunks{})
 	nodetest.NoError(f.t, errors.Join(err, view.Export(w.Chunk), w.Close()))
 	if answer := f.send("a snapshot", data.Bytes(), true); !strings.Contains(answer, "another membership") {
-		f.t.Errorf("response to a snapshot whose header contradicts its state = %q, want \"another membership\"", answer)
+		f.t.Errorf("response to a snapshot whose header contradicts its state = %q, want \"another membership\"",
+			answer)
 	}
 }
 
 // An attacker without any secret impersonates members of a cluster without TLS, and sends frames of every kind. No
 // member may stop or persist anything that outlasts a restart, and the cluster must serve requests afterwards.
-func TestForgedFrames(t *testing.T) {
+func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	names := []string{"a", "b", "c"}
@@ -266,7 +268,7 @@ func TestForgedFrames(t *testing.T) {
 	// Send invalid input, and frames with huge indexes and counters, to every member.
 	for i, name := range names {
 		f := as(names[(i+1)%3], name)
-		f.sendImpossible()
+		f.sendInvalidInputs()
 		for kind := byte(1); kind <= 16; kind++ {
 			f.send("large values", f.frame(forgedFrame{
 				kind:   kind,

@@ -102,7 +102,7 @@ func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 // Puts fill the small volumes of three members until they fail with NOSPACE, and with no other error. Reads and deletes
 // still work at every member, and the status reports the disk space. When the volumes grow, puts work again without any
 // intervention. No acknowledged write is lost.
-func TestFullDisks(t *testing.T) {
+func TestFullDisksRejectPutsUntilVolumesGrow(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
 

@@ -115,7 +115,7 @@ func TestWatchWithInvalidRequestEnds(t *testing.T) {
 
 // Requests from web pages of other sites are rejected, even if the host name of such a page resolves to the member (DNS
 // rebinding). Requests from programs other than browsers are accepted under any host name.
-func TestWebPages(t *testing.T) {
+func TestGatewayRejectsCrossSiteRequests(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.AdvertiseClient = []string{"http://store.example:2379"}
@@ -151,7 +151,7 @@ func TestWebPages(t *testing.T) {
 
 // The caller is the user of the token or, without a token, the user of the certificate. Other headers cannot override
 // it.
-func TestGatewayCaller(t *testing.T) {
+func TestGatewayIdentifiesCallerByTokenOrCertificate(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	login, err := cluster.Auth.Authenticate(cluster.User, &pb.AuthenticateRequest{
@@ -238,7 +238,7 @@ func TestWebSocketWatch(t *testing.T) {
 	}
 }
 
-func TestWebSocketCallers(t *testing.T) {
+func TestWebSocketAuthenticatesCallers(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	credentials := &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password}
@@ -268,7 +268,7 @@ func TestWebSocketCallers(t *testing.T) {
 
 // A WebSocket message counts against the request memory only while it is arriving. All messages of a connection
 // together may therefore exceed the size limit of a single message.
-func TestWebSocketMemory(t *testing.T) {
+func TestWebSocketChargesOnlyUnfinishedMessages(t *testing.T) {
 	t.Parallel()
 	const messageBytes = 1 << 20
 

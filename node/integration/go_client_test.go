@@ -22,7 +22,7 @@ import (
 // This test uses a cluster through etcd's Go client while the leader crashes. The client's watch must deliver every
 // write once and in order, and its session must keep a lock. hack/e2e/suites/clients tests more of this client, also
 // against etcd.
-func TestGoClient(t *testing.T) {
+func TestGoClientSurvivesLeaderCrash(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	client := dialAll(t, cluster)
@@ -82,7 +82,7 @@ func testWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	_, err := members.MemberAdd(ctx, request)
 	nodetest.NoError(t, err)
 	cluster.AwaitEqual()
-	repeatUntilRefused(ctx, t, cluster, "b", client, put)
+	repeatUntilRejected(ctx, t, cluster, "b", client, put)
 }
 
 // While a restarted member receives a snapshot for a minute, no request of a client with all endpoints fails or waits,
@@ -151,7 +151,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 
 // repeatUntilRejected repeats op until the given member has rejected it at least once. The client must retry elsewhere,
 // and never return an error.
-func repeatUntilRefused(
+func repeatUntilRejected(
 	ctx context.Context,
 	t *testing.T,
 	cluster *nodetest.Cluster,

@@ -38,8 +38,8 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-			sick := cluster.Follower()
-			address := cluster.Member(sick).ClientAddress()
+			unhealthy := cluster.Follower()
+			address := cluster.Member(unhealthy).ClientAddress()
 			ctx := nodetest.Context(t)
 
 			client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()})
@@ -54,8 +54,8 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 			}
 			client.SetEndpoints(all...)
 
-			fail(cluster.Member(sick))
-			awaitUnready(t, cluster, sick)
+			fail(cluster.Member(unhealthy))
+			awaitUnready(t, cluster, unhealthy)
 
 			// Until the watch has moved, write directly to the leader, because a write on a closing connection may
 			// fail.
@@ -68,8 +68,8 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 				if len(r.Events) != 1 || r.Events[0].Kv.Version != version {
 					t.Fatalf("events = %v (error %v), want one event with version %d", r.Events, r.Err(), version)
 				}
-				if r.Header.MemberId == uint64(cluster.Member(sick).Identity.Member) {
-					return fmt.Errorf("version %d came from %s, want it from another member", version, sick)
+				if r.Header.MemberId == uint64(cluster.Member(unhealthy).Identity.Member) {
+					return fmt.Errorf("version %d came from %s, want it from another member", version, unhealthy)
 				}
 				return nil
 			})
@@ -100,7 +100,7 @@ func testClientsStayWithoutQuorum(t *testing.T) {
 
 // Even with a long election timeout, the readiness probe responds at every moment of a quorum loss, and succeeds again
 // afterwards.
-func TestSurvivorWithLongElectionTimeout(t *testing.T) {
+func TestReadinessProbeRespondsWithLongElectionTimeout(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		longTimeout := func(cfg *node.Config) {
 			cfg.ElectionTimeout = 10 * time.Second
@@ -129,7 +129,7 @@ func TestSurvivorWithLongElectionTimeout(t *testing.T) {
 }
 
 // Both the client port and the metrics port serve the health, version and metrics endpoints, as with etcd.
-func TestHealthPages(t *testing.T) {
+func TestHealthEndpointsMatchEtcd(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
@@ -193,7 +193,9 @@ func TestReadMetric(t *testing.T) {
 }
 
 // A member without a quorum still serves its local state, and reports why it is not healthy.
-func TestPagesWithoutQuorum(t *testing.T) { inVirtualTime(t, testPagesWithoutQuorum) }
+func TestPagesWithoutQuorum(t *testing.T) {
+	inVirtualTime(t, testPagesWithoutQuorum)
+}
 
 func testPagesWithoutQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -225,9 +227,9 @@ func testPagesWithoutQuorum(t *testing.T) {
 
 // The leader reports why it cannot connect to a stopped member. That member then restarts with failing DNS lookups, and
 // must report them as the cause of its bad health.
-func TestStatusNamesDNS(t *testing.T) { inVirtualTime(t, testStatusNamesDNS) }
+func TestStatusReportsDNSFailure(t *testing.T) { inVirtualTime(t, testStatusReportsDNSFailure) }
 
-func testStatusNamesDNS(t *testing.T) {
+func testStatusReportsDNSFailure(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	follower := cluster.Follower()
 	cluster.Stop(follower)

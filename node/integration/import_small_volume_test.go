@@ -22,7 +22,7 @@ import (
 )
 
 // An import that does not fit stops before the volume is full, and frees the space that it has used.
-func TestImportIntoASmallVolume(t *testing.T) {
+func TestImportStopsBeforeVolumeIsFull(t *testing.T) {
 	t.Parallel()
 	volume := nodetest.MountVolume(t, 128)
 	cfg := nodetest.NewCluster(t).NewConfig("a")
@@ -86,7 +86,7 @@ func TestImportOfLongKeysFailsInsteadOfWaiting(t *testing.T) {
 	}
 }
 
-func TestImportReplacesOneThatFilledTheVolume(t *testing.T) {
+func TestImportReplacesFailedImportThatFilledTheVolume(t *testing.T) {
 	t.Parallel()
 	volume := nodetest.MountVolume(t, 64)
 	cfg := nodetest.NewCluster(t).NewConfig("a")
@@ -106,7 +106,7 @@ func TestImportReplacesOneThatFilledTheVolume(t *testing.T) {
 }
 
 // A migration keeps the revision history only as long as the volume has room for it.
-func TestImportGivesUpHistory(t *testing.T) {
+func TestImportDropsHistoryOnlyWhenSpaceRunsOut(t *testing.T) {
 	t.Parallel()
 	const volumeMiB, valueBytes = 64, 1 << 20
 	volume := nodetest.MountVolume(t, volumeMiB)

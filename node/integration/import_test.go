@@ -58,7 +58,7 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 
 // A follower's snapshot contains every acknowledged write. Importing it creates a cluster that can grow and restart
 // like any other.
-func TestImport(t *testing.T) {
+func TestImportedSnapshotBecomesWorkingCluster(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a", "b")
 	large := strings.Repeat("x", 1<<20)
@@ -87,7 +87,7 @@ func TestImport(t *testing.T) {
 
 // No member starts on the directory of a failed import, and the import can be repeated. An import never replaces an
 // existing member.
-func TestFailedImport(t *testing.T) {
+func TestFailedImportCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, old.KV("a"), "k", "v")
@@ -132,7 +132,7 @@ func importContents(cfg node.Config, c kv.Contents) error {
 }
 
 // Under an operator, a member discards an interrupted import and waits to join a cluster.
-func TestImportUnderAnOperator(t *testing.T) {
+func TestManagedMemberDiscardsInterruptedImport(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")

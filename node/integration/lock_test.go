@@ -63,7 +63,7 @@ func startLock(ctx context.Context, conn *grpc.ClientConn, lease int64) <-chan l
 }
 
 // checkUnknownCodeError checks that err has the gRPC code Unknown and the message, as etcd's lock errors do.
-func checkUnknown(t *testing.T, err error, message string) {
+func checkUnknownCodeError(t *testing.T, err error, message string) {
 	t.Helper()
 	if !errors.Is(err, status.Error(codes.Unknown, message)) {
 		t.Errorf("got %v, want Unknown: %s", err, message)
@@ -105,7 +105,7 @@ func testLockOrder(t *testing.T) {
 }
 
 // A waiter that disconnects or loses its lease leaves the queue, and does not pass the lock to the next waiter.
-func TestWaitersThatLeave(t *testing.T) {
+func TestLockWaitersLeaveTheQueue(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
@@ -122,7 +122,7 @@ func TestWaitersThatLeave(t *testing.T) {
 	awaitQueue(ctx, t, conn, "a/1 a/2 a/3 a/4")
 
 	nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 3}))
-	checkUnknown(t, (<-expiring).err, "mutex: session is expired")
+	checkUnknownCodeError(t, (<-expiring).err, "mutex: session is expired")
 
 	nodetest.NoError(t, impatient.Close())
 	awaitQueue(ctx, t, conn, "a/1 a/4")
@@ -140,27 +140,27 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 		ctx := t.Context()
-		sick := cluster.Follower()
+		unhealthy := cluster.Follower()
 		leader := cluster.Dial(cluster.Leader())
 		grantLeases(ctx, t, leader, 1, 2)
 
 		nodetest.NoError(t, (<-startLock(ctx, leader, 1)).err)
-		waiting := startLock(ctx, cluster.Dial(sick), 2)
-		awaitQueue(ctx, t, cluster.Dial(sick), "a/1 a/2")
+		waiting := startLock(ctx, cluster.Dial(unhealthy), 2)
+		awaitQueue(ctx, t, cluster.Dial(unhealthy), "a/1 a/2")
 
-		release := nodetest.OpenWatch(ctx, t, cluster.Dial(sick))
+		release := nodetest.OpenWatch(ctx, t, cluster.Dial(unhealthy))
 		release.Create(&pb.WatchCreateRequest{Key: []byte("a/1")})
-		setLinksOf(cluster, sick, memnet.Link{Delay: 100 * time.Millisecond})
+		setLinksOf(cluster, unhealthy, memnet.Link{Delay: 100 * time.Millisecond})
 		nodetest.Expect(t, nil)(v3lockpb.NewLockClient(leader).Unlock(ctx, &v3lockpb.UnlockRequest{Key: []byte("a/1")}))
 		release.Events(1)
 
-		setLinksOf(cluster, sick, memnet.Link{Cut: true})
-		<-time.After(2 * sendsClientsAwayWithin)
+		setLinksOf(cluster, unhealthy, memnet.Link{Cut: true})
+		<-time.After(2 * clientRedirectDelay)
 		if len(waiting) > 0 {
 			t.Fatalf("Lock returned during the partition with error %v, want it to keep waiting", (<-waiting).err)
 		}
 
-		setLinksOf(cluster, sick, memnet.Link{})
+		setLinksOf(cluster, unhealthy, memnet.Link{})
 		nodetest.NoError(t, (<-waiting).err)
 	})
 }
@@ -198,12 +198,12 @@ func testFirstKeyIsNotWithdrawn(t *testing.T) {
 }
 
 // Lock fails with an unknown lease. Without a lease, it grants one with a TTL of 60 s.
-func TestLockLeases(t *testing.T) {
+func TestLockRequiresOrGrantsALease(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
 	conn := cluster.Dial("a")
-	checkUnknown(t, (<-startLock(ctx, conn, 7)).err, "etcdserver: requested lease not found")
+	checkUnknownCodeError(t, (<-startLock(ctx, conn, 7)).err, "etcdserver: requested lease not found")
 
 	held := <-startLock(ctx, conn, 0)
 	var lease int64
@@ -218,7 +218,7 @@ func TestLockLeases(t *testing.T) {
 }
 
 // Lock waiters and election observers hold request memory until they leave.
-func TestWaitersAreCharged(t *testing.T) {
+func TestLockWaitersHoldRequestMemory(t *testing.T) {
 	t.Parallel()
 	const each = 20
 	const leastBytes = 30 << 10 // an ordinary request holds only 14 KiB, and an ordinary stream 22 KiB
@@ -252,7 +252,7 @@ func TestWaitersAreCharged(t *testing.T) {
 	awaitGrowth("their release", func(bytes float64) bool { return bytes < 4*leastBytes })
 }
 
-func TestQueuePermissions(t *testing.T) {
+func TestLocksAndElectionsCheckPermissions(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	conn := cluster.Dial("a")
@@ -302,7 +302,7 @@ func TestElectionService(t *testing.T) {
 
 	name := &v3electionpb.LeaderRequest{Name: []byte("a")}
 	_, err := elections.Leader(ctx, name)
-	checkUnknown(t, err, "election: no leader")
+	checkUnknownCodeError(t, err, "election: no leader")
 
 	observer, err := elections.Observe(ctx, name)
 	nodetest.NoError(t, err)
@@ -347,10 +347,10 @@ func TestElectionService(t *testing.T) {
 	observe("a/1=next")
 
 	_, err = elections.Proclaim(ctx, proclamation)
-	checkUnknown(t, err, "election: not leader")
+	checkUnknownCodeError(t, err, "election: not leader")
 }
 
-func TestQueuesOverHTTP(t *testing.T) {
+func TestLocksAndElectionsOverHTTP(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	grantLeases(nodetest.Context(t), t, cluster.Dial("a"), 1)

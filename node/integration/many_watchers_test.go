@@ -259,7 +259,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 
 // Members restart, the leader changes and history is compacted while 10,000 watchers, some of them slow, receive
 // events. No event may be lost, duplicated or out of order.
-func TestManyWatchers(t *testing.T) {
+func TestManyWatchersMissNoEvents(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 

@@ -26,9 +26,11 @@ import (
 )
 
 // A member without a cluster logs how to create or join one.
-func TestWaitingIsExplained(t *testing.T) { inVirtualTime(t, testWaitingIsExplained) }
+func TestMemberWithoutClusterLogsHowToJoin(t *testing.T) {
+	inVirtualTime(t, testMemberWithoutClusterLogsHowToJoin)
+}
 
-func testWaitingIsExplained(t *testing.T) {
+func testMemberWithoutClusterLogsHowToJoin(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	for name, want := range map[string]string{"a": "--initial-cluster", "b": "operator"} {
 		lines := make(chan string, 100)
@@ -57,7 +59,7 @@ func testWaitingIsExplained(t *testing.T) {
 
 // While a member is stopped, its peer address is updated through a follower. The member starts at the new address, and
 // the others connect to it. Invalid addresses, and the addresses of other members, are rejected.
-func TestMemberMoves(t *testing.T) {
+func TestMemberMovesToNewPeerAddress(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")

@@ -86,7 +86,7 @@ promhttp_metric_handler_requests_in_flight gauge
 promhttp_metric_handler_requests_total counter`
 
 // A member exports etcd's metrics from its start, and their values reflect requests and failures.
-func TestMetricsOfEtcd(t *testing.T) {
+func TestMemberExportsEtcdMetrics(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	page := cluster.MetricsPage("a", "/metrics").Text
@@ -165,7 +165,7 @@ func TestMetricsOfEtcd(t *testing.T) {
 }
 
 // Each request is counted and timed under etcd's name for its type, and with its outcome.
-func TestMetricsOfRequests(t *testing.T) {
+func TestMetricsCountRequestsByTypeAndOutcome(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -248,7 +248,7 @@ func TestClientVersionsInMetrics(t *testing.T) {
 }
 
 // Hashes and snapshots are timed, and every open view of the store is counted until it is closed.
-func TestMetricsOfMaintenance(t *testing.T) {
+func TestMetricsCountHashesSnapshotsAndViews(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	a := cluster.Member("a")
@@ -282,7 +282,7 @@ func TestMetricsOfMaintenance(t *testing.T) {
 }
 
 // A member reports its file descriptors and its scrapes under the names that etcd uses.
-func TestMetricsOfTheProcess(t *testing.T) {
+func TestMetricsCountFileDescriptorsAndScrapes(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	if got, want := cluster.Metric("a", "os_fd_limit"), cluster.Metric("a", "process_max_fds"); got != want {
 		t.Errorf("os_fd_limit = %g, want %g", got, want)
@@ -305,9 +305,11 @@ func TestMetricsOfTheProcess(t *testing.T) {
 }
 
 // The metrics reflect a member that joins through a snapshot, is promoted, and is removed.
-func TestMetricsOfNewMember(t *testing.T) { inVirtualTime(t, testMetricsOfNewMember) }
+func TestMetricsFollowJoinPromotionAndRemoval(t *testing.T) {
+	inVirtualTime(t, testMetricsFollowJoinPromotionAndRemoval)
+}
 
-func testMetricsOfNewMember(t *testing.T) {
+func testMetricsFollowJoinPromotionAndRemoval(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a")
 	fillForSnapshot(t, cluster, "a", 1)
 	a := cluster.Member("a")

@@ -16,7 +16,7 @@ import (
 // enabled and may have a member with such a version, unless the user accepts the risk.
 
 // proxyWithVersion starts a proxy that makes a real etcd appear to have the given versions.
-func disguiseVersion(source *migrationSource, version, storageVersion string) *sourceProxy {
+func proxyWithVersion(source *migrationSource, version, storageVersion string) *sourceProxy {
 	old := &sourceProxy{source: source, storageVersion: storageVersion}
 	old.version.Store(version)
 	return startSourceProxy(old)
@@ -24,7 +24,7 @@ func disguiseVersion(source *migrationSource, version, storageVersion string) *s
 
 // addUnstartedMember adds a member that never starts, so that its version is unknown. It is a learner, so that it does
 // not count towards the quorum.
-func (e *migrationSource) addSilentMember() {
+func (e *migrationSource) addUnstartedMember() {
 	e.t.Helper()
 	e.requireSuccess(e.client.MemberAddAsLearner(e.ctx(), []string{"http://" + nodetest.FreeAddress(e.t)}))
 }
@@ -35,37 +35,37 @@ func TestMigrationRefusesAuthBypass(t *testing.T) {
 	source.enableAuth()
 
 	for _, version := range []string{"3.5.9", "3.5.35", "3.5"} {
-		old := disguiseVersion(source, version, "")
-		wantMigrationRefused(t, old.config(), "runs etcd "+version+": once the cut-over")
+		old := proxyWithVersion(source, version, "")
+		checkMigrationRejected(t, old.config(), "runs etcd "+version+": once the cut-over")
 	}
-	source.addSilentMember()
+	source.addUnstartedMember()
 	for _, version := range []string{"3.5.36", "3.6.0"} {
-		wantMigrationRefused(t, disguiseVersion(source, version, "").config(), "is unknown: once the cut-over")
+		checkMigrationRejected(t, proxyWithVersion(source, version, "").config(), "is unknown: once the cut-over")
 	}
-	source.wantAlarms()
+	source.checkAlarms()
 }
 
 func TestMigratesWithoutAuthBypass(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		version, storageVersion string
-		noAuth, silentMember    bool
+		noAuth, unstartedMember bool
 	}{
 		"fixed":                    {version: "3.5.36"},
 		"no authentication":        {version: "3.5.9", noAuth: true},
-		"all members upgraded":     {version: "3.6.0", storageVersion: "3.6.0", silentMember: true},
-		"two minor versions later": {version: "3.7.0", silentMember: true},
+		"all members upgraded":     {version: "3.6.0", storageVersion: "3.6.0", unstartedMember: true},
+		"two minor versions later": {version: "3.7.0", unstartedMember: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := startEtcd(t, "source")
 			if !test.noAuth {
 				source.enableAuth()
 			}
-			if test.silentMember {
-				source.addSilentMember()
+			if test.unstartedMember {
+				source.addUnstartedMember()
 			}
 
-			config := disguiseVersion(source, test.version, test.storageVersion).config()
+			config := proxyWithVersion(source, test.version, test.storageVersion).config()
 			nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), config, newMigrationTarget(t)))
 		})
 	}
@@ -76,19 +76,19 @@ func TestAuthBypassArisesDuringTheCopy(t *testing.T) {
 	t.Parallel()
 	t.Run("authentication enabled", func(t *testing.T) {
 		source := startEtcd(t, "source")
-		wantNoCutOver(t, disguiseVersion(source, "3.5.9", ""), source.enableAuth)
+		checkNoCutOver(t, proxyWithVersion(source, "3.5.9", ""), source.enableAuth)
 	})
 	t.Run("member downgraded", func(t *testing.T) {
 		source := startEtcd(t, "source")
 		source.enableAuth()
-		old := disguiseVersion(source, "3.5.36", "")
-		wantNoCutOver(t, old, func() { old.version.Store("3.5.9") })
+		old := proxyWithVersion(source, "3.5.36", "")
+		checkNoCutOver(t, old, func() { old.version.Store("3.5.9") })
 	})
 }
 
 // checkNoCutOver runs a migration that calls whenReady before the cut-over, and checks that it then fails because of
 // the auth bypass, without freezing the source.
-func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
+func checkNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 	t.Helper()
 	steps := &migrationScript{
 		whenReady:    whenReady,
@@ -98,16 +98,16 @@ func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 
 	_, err := steps.run(nodetest.Context(t), old.config(), to)
 	checkErrorContains(t, "migration", err, "--accept-auth-bypass")
-	to.wantNoMember()
-	old.source.wantAlarms()
+	to.checkNoMemberStarts()
+	old.source.checkAlarms()
 }
 
 // The user reads the reason for the rejection in the status, and accepts the risk.
-func TestAcceptedAuthBypass(t *testing.T) {
+func TestMigrationProceedsOnceAuthBypassIsAccepted(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
 	source.enableAuth()
-	config := disguiseVersion(source, "3.5.9", "").config()
+	config := proxyWithVersion(source, "3.5.9", "").config()
 	to := newMigrationTarget(t)
 
 	refused := admin.Source{Endpoints: config.Endpoints, User: config.User, Password: config.Password}
@@ -120,7 +120,7 @@ func TestAcceptedAuthBypass(t *testing.T) {
 	accepted.AcceptAuthBypass = true
 	service.Update(admin.MigrateRequest{Source: &accepted, CutOver: true})
 	service.awaitReturn()
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 
 	warns := func(finding string) bool { return strings.Contains(finding, "stop etcd right after the cut-over") }
 	if findings := service.Status().Findings; !slices.ContainsFunc(findings, warns) {

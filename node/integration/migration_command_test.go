@@ -43,7 +43,7 @@ const (
 )
 
 // migrationGuideCommands returns the shell commands of the migration guide, by section.
-func migrationPage(t *testing.T) map[string][]string {
+func migrationGuideCommands(t *testing.T) map[string][]string {
 	t.Helper()
 	page, err := docpage.Commands("../../docs/guides/standalone-migration.md")
 	nodetest.NoError(t, err)
@@ -52,10 +52,10 @@ func migrationPage(t *testing.T) map[string][]string {
 
 // This test fails if the guide has a command that no test runs. hack/e2e/suites/kubestore runs the commands of the
 // example and of the rollback, and the end-to-end tests cover the operator.
-func TestMigrationPage(t *testing.T) {
+func TestMigrationGuideCommandsAreTested(t *testing.T) {
 	t.Parallel()
 	got := map[string]int{}
-	for section, commands := range migrationPage(t) {
+	for section, commands := range migrationGuideCommands(t) {
 		got[section] = len(commands)
 	}
 	want := map[string]int{
@@ -150,14 +150,14 @@ func migrateRandomWrites(c *commandTest) {
 	source.requireSuccess(source.client.UserDelete(source.ctx(), "certificate"))
 	writer.await(100)
 	m.cutOver()
-	m.succeeds()
+	m.checkSucceeds()
 	writer.awaitRejection()
 
 	want := describeCluster(c.T, source.client)
 	last := source.revision()
 	source.stop()
 	c.target.config.ListenClient = strings.TrimPrefix(source.endpoint(), "http://")
-	wantSameState(c.T, describeCluster(c.T, c.target.start(source.config)), want)
+	checkSameState(c.T, describeCluster(c.T, c.target.start(source.config)), want)
 	nodetest.Expect(c, nil)(c.target.dial("shop", "changed").Put(nodetest.Context(c), "a/new", ""))
 
 	history := eventsUpTo(c.T, watch(), last+1)
@@ -219,9 +219,9 @@ func migrateWithoutLeader(c *commandTest) {
 	writer.await(50)
 
 	m.cutOver()
-	m.succeeds()
+	m.checkSucceeds()
 	writer.awaitRejection()
-	c.target.wantCopyOf(source)
+	c.target.checkCopyOf(source)
 }
 
 // migrateCompacted compacts the source twice: while the migration's watch is disconnected, which makes the migration
@@ -247,15 +247,15 @@ func migrateCompacted(c *commandTest) {
 	source.start()
 	nodetest.NoError(c, compact())
 	m.signal(syscall.SIGCONT)
-	m.fails("has compacted", "run the migration again")
+	m.checkFails("has compacted", "run the migration again")
 
 	c.migrateThrough(func(method string) error {
 		if method == "Snapshot" {
 			return compact()
 		}
 		return nil
-	}).succeeds()
-	c.target.wantCopyOf(source)
+	}).checkSucceeds()
+	c.target.checkCopyOf(source)
 }
 
 // migrateKilled kills the command during the copy. It then kills a second command, together with its guard process,
@@ -265,7 +265,7 @@ func migrateKilled(c *commandTest) {
 	m, resume := c.migrateUntil(func(method string) bool { return method == "Snapshot" })
 	m.kill()
 	resume(nil)
-	source.wantWritable()
+	source.checkWritable()
 
 	m, resume = c.migrateUntilFrozen()
 	guard := regexp.MustCompile(`process (\d+) unfreezes the source`).FindStringSubmatch(m.output())
@@ -274,27 +274,28 @@ func migrateKilled(c *commandTest) {
 	nodetest.NoError(c, syscall.Kill(pid, syscall.SIGKILL))
 	m.kill()
 	resume(nil)
-	source.wantFrozen()
+	source.checkFrozen()
 	_, err = c.target.cluster.TryStart(c.target.config)
 	checkErrorContains(c.T, "start on the unfinished copy", err, "has not finished")
 
 	// A migration to another directory must leave the alarm alone.
 	other := *c
 	other.target = newMigrationTarget(c.T)
-	other.migrate(source.endpoint(), "", "--cut-over").fails("another migration has frozen it", "etcdctl alarm disarm")
-	source.wantFrozen()
+	other.migrate(source.endpoint(), "", "--cut-over").checkFails("another migration has frozen it",
+		"etcdctl alarm disarm")
+	source.checkFrozen()
 
 	// A new attempt on the same directory removes the alarm, and succeeds.
 	m = c.migrate(source.endpoint(), "")
 	m.await(readyForCutOver)
-	source.wantWritable()
+	source.checkWritable()
 	m.cutOver()
-	m.succeeds()
-	c.migrate(source.endpoint(), "", "--cut-over").fails("holds member", "start the member")
-	c.target.wantCopyOf(source)
+	m.checkSucceeds()
+	c.migrate(source.endpoint(), "", "--cut-over").checkFails("holds member", "start the member")
+	c.target.checkCopyOf(source)
 
 	c.disarm()
-	source.wantWritable()
+	source.checkWritable()
 }
 
 // migrateSignals sends the command every signal that ends it while the source is frozen. SIGSEGV simulates a crash.
@@ -303,9 +304,9 @@ func migrateSignals(c *commandTest) {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(syscall.SIGTSTP)
 		m.signal(s)
-		m.fails("interrupted", "run the migration again")
+		m.checkFails("interrupted", "run the migration again")
 		resume(nil)
-		c.source.wantWritable()
+		c.source.checkWritable()
 	}
 
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
@@ -314,7 +315,7 @@ func migrateSignals(c *commandTest) {
 		_ = m.wait() // the error only reports the signal
 		m.await("has died during the cut-over; its alarm is removed")
 		resume(nil)
-		c.source.wantWritable()
+		c.source.checkWritable()
 	}
 }
 
@@ -328,7 +329,7 @@ func migrateWithoutOutput(c *commandTest) {
 	cmd.Stdout = writer
 	cmd.Stderr = writer
 	nodetest.NoError(c, cmd.Run())
-	c.source.wantFrozen()
+	c.source.checkFrozen()
 }
 
 // migrateLostConnection fails all requests once the source is frozen. The command reports that, and waits until it can
@@ -345,8 +346,8 @@ func migrateLostConnection(c *commandTest) {
 	m.await("will be unfrozen as soon as it answers")
 	m.signal(syscall.SIGHUP)
 	repaired.Store(true)
-	m.fails("interrupted")
-	c.source.wantWritable()
+	m.checkFails("interrupted")
+	c.source.checkWritable()
 }
 
 // migrateLateFreeze fails the request that freezes the source. That request may still take effect after a later request
@@ -374,23 +375,23 @@ func migrateFailedCutOver(c *commandTest) {
 	m, resume := c.migrateUntilFrozen()
 	c.disarm()
 	resume(nil)
-	m.fails("unfrozen", "run the migration again")
-	c.source.wantWritable()
+	m.checkFails("unfrozen", "run the migration again")
+	c.source.checkWritable()
 
 	const otherMember = 7
 	m, resume = c.migrateUntilFrozen()
 	c.source.freeze(otherMember)
 	resume(nil)
-	m.fails("another migration has frozen it")
-	c.source.wantAlarms(otherMember)
+	m.checkFails("another migration has frozen it")
+	c.source.checkAlarms(otherMember)
 	c.disarm()
 
 	m, resume = c.migrateUntilFrozen()
 	identity := filepath.Join(c.target.DataDir, "member", "identity")
 	nodetest.NoError(c, errors.Join(os.Remove(identity), os.MkdirAll(filepath.Join(identity, "in the way"), 0o700)))
 	resume(nil)
-	m.fails("write the identity")
-	c.source.wantWritable()
+	m.checkFails("write the identity")
+	c.source.checkWritable()
 }
 
 // migrateRetriedCutOver fails one request while the source is frozen.
@@ -398,28 +399,29 @@ func migrateRetriedCutOver(c *commandTest) {
 	m, resume := c.migrateUntilFrozen()
 	resume(status.Error(codes.Internal, "injected"))
 	m.await("the cut-over has failed and will be retried")
-	c.source.wantWritable()
-	m.succeeds()
-	c.target.wantCopyOf(c.source)
+	c.source.checkWritable()
+	m.checkSucceeds()
+	c.target.checkCopyOf(c.source)
 }
 
 func migrateBadInput(c *commandTest) {
 	endpoint := c.source.endpoint()
-	c.migrate(endpoint+","+startEtcd(c.T, "other").endpoint(), "").fails("different clusters", "correct the endpoints")
-	c.migrate("http://"+nodetest.FreeAddress(c), "").fails("connection refused", "check the endpoints")
-	c.migrate(c.source.peerURL, "").fails("check the endpoints")
+	c.migrate(endpoint+","+startEtcd(c.T, "other").endpoint(), "").checkFails("different clusters",
+		"correct the endpoints")
+	c.migrate("http://"+nodetest.FreeAddress(c), "").checkFails("connection refused", "check the endpoints")
+	c.migrate(c.source.peerURL, "").checkFails("check the endpoints")
 
 	m := c.migrate(endpoint, "")
 	nodetest.NoError(c, m.input.Close())
-	m.fails("the input has ended", "--cut-over")
+	m.checkFails("the input has ended", "--cut-over")
 
 	addShop(c.source)
 	c.source.enableAuth()
-	c.migrate(endpoint, "").fails("user name is empty", "credentials")
-	c.migrate(endpoint, "wrong", "--user=root").fails("invalid user ID or password", "credentials")
-	c.migrate(endpoint, nodetest.Password, "--user=shop").fails("permission denied", "root role")
-	c.migrate(endpoint, "", "--user=root").fails("RAFTSMAN_PASSWORD")
-	c.source.wantWritable()
+	c.migrate(endpoint, "").checkFails("user name is empty", "credentials")
+	c.migrate(endpoint, "wrong", "--user=root").checkFails("invalid user ID or password", "credentials")
+	c.migrate(endpoint, nodetest.Password, "--user=shop").checkFails("permission denied", "root role")
+	c.migrate(endpoint, "", "--user=root").checkFails("RAFTSMAN_PASSWORD")
+	c.source.checkWritable()
 }
 
 // isFrozen reports whether the source has an alarm. It runs on a proxy's goroutine, so it must not call Fatal.
@@ -431,7 +433,7 @@ func (c *commandTest) isFrozen() bool {
 // disarm unfreezes the source with the command from the guide.
 func (c *commandTest) disarm() {
 	c.Helper()
-	line := migrationPage(c.T)[sectionUnfreeze][0]
+	line := migrationGuideCommands(c.T)[sectionUnfreeze][0]
 	words := strings.Fields(strings.ReplaceAll(line, "http://ETCD-A:2379", c.source.endpoint()))
 
 	program, err := programs.Path(c.Context(), words[0])
@@ -449,7 +451,7 @@ func (c *commandTest) command(endpoints, password string, flags ...string) *exec
 		"HOST-A:2380", c.target.PeerAddress,
 		"raftsman migrate", c.binary+" migrate",
 	)
-	words := strings.Fields(adapt.Replace(migrationPage(c.T)[sectionMigrate][0]))
+	words := strings.Fields(adapt.Replace(migrationGuideCommands(c.T)[sectionMigrate][0]))
 
 	cmd := exec.CommandContext(c.Context(), words[0], append(words[1:], flags...)...)
 	cmd.Env = []string{"RAFTSMAN_PASSWORD=" + password}
@@ -559,13 +561,13 @@ func (m *migrationProcess) kill() {
 	_ = m.wait() // the error only reports the signal
 }
 
-func (m *migrationProcess) succeeds() {
+func (m *migrationProcess) checkSucceeds() {
 	m.t.Helper()
 	nodetest.NoError(m.t, m.wait())
 }
 
 // checkFails checks that the command exits with an error, and that its last output line contains all texts.
-func (m *migrationProcess) fails(texts ...string) {
+func (m *migrationProcess) checkFails(texts ...string) {
 	m.t.Helper()
 	err := m.wait()
 	lines := strings.Split(strings.TrimSpace(m.output()), "\n")

@@ -169,8 +169,8 @@ func TestMigrationUnderWrites(t *testing.T) {
 		t.Errorf("ComparedKeys = %d, want at least %d", steps.status.ComparedKeys, manyKeys-10)
 	}
 
-	client := to.wantCopyOf(source)
-	wantSameState(t, describeKeys(t, client, past), pastKeys)
+	client := to.checkCopyOf(source)
+	checkSameState(t, describeKeys(t, client, past), pastKeys)
 	for _, user := range []string{"early", "late"} {
 		nodetest.Expect(t, nil)(to.dial(user, nodetest.Password).Get(nodetest.Context(t), user))
 	}
@@ -199,7 +199,7 @@ func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
 	steps := &migrationScript{whenReady: func() { source.put("later", "v") }}
 	to := newMigrationTarget(t)
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
-	wantSameState(t, describeKeys(t, to.start(source.config), 0), describeKeys(t, source.client, 0))
+	checkSameState(t, describeKeys(t, to.start(source.config), 0), describeKeys(t, source.client, 0))
 
 	findings := strings.Join(steps.status.Findings, "; ")
 	checkContains(t, "Findings", findings, "watchers cannot resume", `the permission of role "odd"`)
@@ -251,7 +251,7 @@ func TestMigrationSourceRestarts(t *testing.T) {
 	}}
 	to := newMigrationTarget(t)
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 }
 
 // The source continues with different data than its snapshot had. The migration must fail, and leave the source
@@ -281,8 +281,8 @@ func TestMigrationSourceIsReplaced(t *testing.T) {
 			to := newMigrationTarget(t)
 			_, err := steps.run(nodetest.Context(t), source.config, to)
 			checkErrorContains(t, "migration", err, test.want)
-			to.wantNoMember()
-			source.wantAlarms()
+			to.checkNoMemberStarts()
+			source.checkAlarms()
 		})
 	}
 }
@@ -298,21 +298,21 @@ func TestUsersChangeDuringTheCutOver(t *testing.T) {
 	steps := &migrationScript{beforeFreeze: func() { source.addUser("late") }}
 	steps.onProblem = func() {
 		checkContains(t, "Problem", steps.status.Problem, "users or roles have changed")
-		source.wantWritable()
+		source.checkWritable()
 		interrupt()
 	}
 	to := newMigrationTarget(t)
 	_, err := steps.run(ctx, source.config, to)
 	checkErrorContains(t, "migration", err, "interrupted")
-	to.wantNoMember()
+	to.checkNoMemberStarts()
 
 	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 }
 
 // Another migration freezes the source at the last moment. This migration must give up and remove only its own alarm,
 // because two new clusters must not both accept writes.
-func TestTwoMigrationsCutOver(t *testing.T) {
+func TestMigrationYieldsToConcurrentCutOver(t *testing.T) {
 	t.Parallel()
 	const otherMember = 0xabc
 	source := startEtcd(t, "source")
@@ -321,13 +321,13 @@ func TestTwoMigrationsCutOver(t *testing.T) {
 	to := newMigrationTarget(t)
 	_, err := steps.run(nodetest.Context(t), source.config, to)
 	checkErrorContains(t, "migration", err, "another migration has frozen it")
-	to.wantNoMember()
-	source.wantAlarms(otherMember)
+	to.checkNoMemberStarts()
+	source.checkAlarms(otherMember)
 }
 
 // A migration removes the alarm of an earlier attempt that was killed. After a successful migration, another attempt
 // must leave the source frozen.
-func TestRepeatedMigration(t *testing.T) {
+func TestRepeatedMigrationRemovesOnlyStaleAlarm(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
 	to := newMigrationTarget(t)
@@ -338,11 +338,11 @@ func TestRepeatedMigration(t *testing.T) {
 		return killed
 	}))
 
-	steps := &migrationScript{afterSnapshot: source.wantWritable}
+	steps := &migrationScript{afterSnapshot: source.checkWritable}
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
 
 	nodetest.Expect(t, datadir.ErrImported)(new(migrationScript).run(nodetest.Context(t), source.config, to))
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 }
 
 // migrate.Release removes the alarm of a migration that has died, but never the alarm of a migration that has finished.
@@ -357,11 +357,11 @@ func TestMigrationReleasesItsSource(t *testing.T) {
 		return killed
 	}))
 	nodetest.NoError(t, migrate.Release(nodetest.Context(t), source.config, to.Target))
-	source.wantAlarms()
+	source.checkAlarms()
 
 	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
 	nodetest.Expect(t, datadir.ErrImported)(nil, migrate.Release(nodetest.Context(t), source.config, to.Target))
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 }
 
 // One unreachable member is reported as a finding, and does not prevent the migration.
@@ -375,7 +375,7 @@ func TestMigrationWithAnEndpointDown(t *testing.T) {
 	to := newMigrationTarget(t)
 	both := etcdclient.Config{Endpoints: []string{down, source.endpoint()}}
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), both, to))
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 
 	namesIt := func(finding string) bool { return strings.HasPrefix(finding, down+" does not answer") }
 	if !slices.ContainsFunc(steps.status.Findings, namesIt) {

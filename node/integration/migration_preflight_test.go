@@ -18,7 +18,7 @@ import (
 )
 
 // checkMigrationRejected checks that a migration fails before it copies anything, with an error that contains text.
-func wantMigrationRefused(t *testing.T, source etcdclient.Config, text string) {
+func checkMigrationRejected(t *testing.T, source etcdclient.Config, text string) {
 	t.Helper()
 	steps := &migrationScript{}
 	to := newMigrationTarget(t)
@@ -28,14 +28,14 @@ func wantMigrationRefused(t *testing.T, source etcdclient.Config, text string) {
 	if steps.status.Phase != admin.MigrationChecking {
 		t.Errorf("Phase = %s, want %s", steps.status.Phase, admin.MigrationChecking)
 	}
-	to.wantNoMember()
+	to.checkNoMemberStarts()
 }
 
 func endpointsOf(urls ...string) etcdclient.Config { return etcdclient.Config{Endpoints: urls} }
 
 func TestMigrationRefusesASourceThatIsDown(t *testing.T) {
 	t.Parallel()
-	wantMigrationRefused(t, endpointsOf("http://"+nodetest.FreeAddress(t)), "no member reports its status")
+	checkMigrationRejected(t, endpointsOf("http://"+nodetest.FreeAddress(t)), "no member reports its status")
 }
 
 func TestMigrationRefusesAWrongPassword(t *testing.T) {
@@ -45,14 +45,14 @@ func TestMigrationRefusesAWrongPassword(t *testing.T) {
 
 	config := source.config
 	config.Password = "wrong"
-	wantMigrationRefused(t, config, "authentication failed")
+	checkMigrationRejected(t, config, "authentication failed")
 }
 
 func TestMigrationRefusesEndpointsOfTwoClusters(t *testing.T) {
 	t.Parallel()
 	one := startEtcd(t, "one")
 	other := startEtcd(t, "other")
-	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "belong to different clusters")
+	checkMigrationRejected(t, endpointsOf(one.endpoint(), other.endpoint()), "belong to different clusters")
 }
 
 // The members agree on their cluster ID and their revision, but not on a value.
@@ -62,7 +62,7 @@ func TestMigrationRefusesMembersWithDifferentData(t *testing.T) {
 	other := startEtcd(t, "source")
 	one.put("k", "1")
 	other.put("k", "2")
-	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "different data at revision 2")
+	checkMigrationRejected(t, endpointsOf(one.endpoint(), other.endpoint()), "different data at revision 2")
 }
 
 // The migration reads the snapshot, and stops before it loads any key.
@@ -74,8 +74,8 @@ func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 
 	_, err := (&migrationScript{}).run(nodetest.Context(t), source.config, to)
 	checkErrorContains(t, "migration", err, "versions of keys that are too long: 1; ")
-	to.wantNoMember()
-	source.wantAlarms()
+	to.checkNoMemberStarts()
+	source.checkAlarms()
 }
 
 // If the source already has the CORRUPT alarm, another cluster may have taken over from it, so the alarm must stay.
@@ -85,8 +85,8 @@ func TestMigrationRefusesAFrozenSource(t *testing.T) {
 	source := startEtcd(t, "source")
 	source.freeze(otherMember)
 
-	wantMigrationRefused(t, source.config, "the alarm CORRUPT for member abc")
-	source.wantAlarms(otherMember)
+	checkMigrationRejected(t, source.config, "the alarm CORRUPT for member abc")
+	source.checkAlarms(otherMember)
 }
 
 // versionServer implements only Status. It simulates the versions of etcd that are not available to the tests.
@@ -109,6 +109,6 @@ func TestMigrationRefusesUnsupportedVersions(t *testing.T) {
 		go func() { _ = server.Serve(listener) }() // ends with Stop
 		t.Cleanup(server.Stop)
 
-		wantMigrationRefused(t, endpointsOf("http://"+listener.Addr().String()), "runs etcd "+version)
+		checkMigrationRejected(t, endpointsOf("http://"+listener.Addr().String()), "runs etcd "+version)
 	}
 }

@@ -87,7 +87,7 @@ func TestMigrationServiceFollowsItsRequest(t *testing.T) {
 
 	service.Update(admin.MigrateRequest{Source: corrected, CutOver: true})
 	service.awaitReturn()
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 }
 
 func TestMigrationServiceIsCanceled(t *testing.T) {
@@ -100,6 +100,6 @@ func TestMigrationServiceIsCanceled(t *testing.T) {
 
 	service.Update(admin.MigrateRequest{})
 	service.awaitReturn()
-	to.wantNoMember()
-	source.wantAlarms()
+	to.checkNoMemberStarts()
+	source.checkAlarms()
 }

@@ -102,7 +102,7 @@ func (e *migrationSource) freeze(member uint64) {
 }
 
 // checkAlarms checks that the source has alarms for exactly the given member IDs.
-func (e *migrationSource) wantAlarms(want ...uint64) {
+func (e *migrationSource) checkAlarms(want ...uint64) {
 	e.t.Helper()
 	r, err := e.client.AlarmList(e.ctx())
 	nodetest.NoError(e.t, err)
@@ -116,15 +116,15 @@ func (e *migrationSource) wantAlarms(want ...uint64) {
 	}
 }
 
-// wantFrozen checks that the source rejects a write.
-func (e *migrationSource) wantFrozen() {
+// checkFrozen checks that the source rejects a write.
+func (e *migrationSource) checkFrozen() {
 	e.t.Helper()
 	_, err := e.client.Put(e.ctx(), "after the cut-over", "v")
 	checkErrorContains(e.t, "Put at the frozen source", err, "corrupt")
 }
 
-// wantWritable checks that the source accepts a write.
-func (e *migrationSource) wantWritable() {
+// checkWritable checks that the source accepts a write.
+func (e *migrationSource) checkWritable() {
 	e.t.Helper()
 	e.put("writable", "v")
 }
@@ -191,7 +191,7 @@ func describeAuth(t *testing.T, client *clientv3.Client) []string {
 }
 
 // checkSameState compares two descriptions, ignoring the order of their lines, and reports the first difference.
-func wantSameState(t *testing.T, copied, source []string) {
+func checkSameState(t *testing.T, copied, source []string) {
 	t.Helper()
 	copied = append(slices.Sorted(slices.Values(copied)), "nothing more")
 	source = append(slices.Sorted(slices.Values(source)), "nothing more")

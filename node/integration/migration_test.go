@@ -50,16 +50,16 @@ func (m *migrationTarget) dial(user, password string) *clientv3.Client {
 
 // checkCopyOf checks that the source is frozen (rejects writes), starts the member, and checks that it has the source's
 // state.
-func (m *migrationTarget) wantCopyOf(source *migrationSource) *clientv3.Client {
+func (m *migrationTarget) checkCopyOf(source *migrationSource) *clientv3.Client {
 	m.t.Helper()
-	source.wantFrozen()
+	source.checkFrozen()
 	client := m.start(source.config)
-	wantSameState(m.t, describeCluster(m.t, client), describeCluster(m.t, source.client))
+	checkSameState(m.t, describeCluster(m.t, client), describeCluster(m.t, source.client))
 	return client
 }
 
 // checkNoMemberStarts checks that no member starts on the directory that a failed migration has left behind.
-func (m *migrationTarget) wantNoMember() {
+func (m *migrationTarget) checkNoMemberStarts() {
 	m.t.Helper()
 	if _, err := m.cluster.TryStart(m.config); err == nil {
 		m.t.Error("a member started after a failed migration, want an error")
@@ -184,6 +184,6 @@ func TestMigrationFromRaftsman(t *testing.T) {
 	if revision < acknowledged {
 		t.Errorf("revision of the copy = %d, want at least the acknowledged revision %d", revision, acknowledged)
 	}
-	to.wantCopyOf(source)
+	to.checkCopyOf(source)
 	checkContains(t, "Findings", strings.Join(steps.status.Findings, "; "), "the snapshot has no history")
 }

@@ -31,18 +31,18 @@ const (
 	// shortLeases is the total number of leases with shortTTL that the clients hold.
 	shortLeases = 36
 	// maxReconnectTime is how soon a client with a single endpoint must write again after its member has become ready.
-	returnTime = 2 * time.Second
+	maxReconnectTime = 2 * time.Second
 )
 
 // goClient is etcd's Go client, with a watch on its own key and a lease that it keeps alive.
-type witness struct {
+type goClient struct {
 	*clientv3.Client
-	judge
+	clientChecker
 	lease   clientv3.LeaseID
 	watcher *watcher
 }
 
-func (x *trial) newGoClient(j judge, ttl time.Duration, endpoints ...string) *clientv3.Client {
+func (x *trial) dialGoClient(j clientChecker, ttl time.Duration, endpoints ...string) *clientv3.Client {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints,
 		Logger:    zap.NewNop(),
@@ -56,8 +56,8 @@ func (x *trial) newGoClient(j judge, ttl time.Duration, endpoints ...string) *cl
 	return client
 }
 
-func (x *trial) newWitness(j judge, endpoints ...string) *witness {
-	w := &witness{Client: x.newGoClient(j, x.renewedTTL(), endpoints...), judge: j}
+func (x *trial) startGoClient(j clientChecker, endpoints ...string) *goClient {
+	w := &goClient{Client: x.dialGoClient(j, x.renewedTTL(), endpoints...), clientChecker: j}
 	w.watcher = &watcher{client: j, key: "small/" + j.name}
 	w.lease = w.grant(x.renewedTTL())
 	x.work.Go(func() { j.renew(w.Client, w.lease) })
@@ -66,8 +66,8 @@ func (x *trial) newWitness(j judge, endpoints ...string) *witness {
 }
 
 // goClientOf returns the client that has the member as its only endpoint.
-func (x *trial) witnessOf(member string) *witness {
-	return x.witnesses[1+slices.Index(x.names, member)]
+func (x *trial) goClientOf(member string) *goClient {
+	return x.goClients[1+slices.Index(x.names, member)]
 }
 
 // renewedTTL returns a TTL that outlasts the faults. A fault may begin when a third of the TTL has passed, just before
@@ -121,17 +121,17 @@ func (s scenario) keepsShortLeases() bool {
 // gets all endpoints. The leases are granted evenly over one renewal interval, so that a fault begins at the worst
 // moment for one of them.
 func (x *trial) holdShortLeases() {
-	var judges []judge
+	var checkers []clientChecker
 	var clients []*clientv3.Client
 	for i, name := range x.names {
-		j := judge{trial: x, name: "the holder of short leases at " + name, hasShortLeases: true}
-		judges = append(judges, j)
-		clients = append(clients, x.newGoClient(j, x.shortTTL(), x.endpoints[i]))
+		j := clientChecker{trial: x, name: "the holder of short leases at " + name, hasShortLeases: true}
+		checkers = append(checkers, j)
+		clients = append(clients, x.dialGoClient(j, x.shortTTL(), x.endpoints[i]))
 	}
 
 	for i := range shortLeases {
-		lease := x.witnesses[0].grant(x.shortTTL())
-		x.work.Go(func() { judges[i%x.size].renew(clients[i%x.size], lease) })
+		lease := x.goClients[0].grant(x.shortTTL())
+		x.work.Go(func() { checkers[i%x.size].renew(clients[i%x.size], lease) })
 		x.letTimePass(x.shortTTL() / 3 / shortLeases)
 	}
 
@@ -140,26 +140,26 @@ func (x *trial) holdShortLeases() {
 	}
 }
 
-func (w *witness) grant(ttl time.Duration) clientv3.LeaseID {
+func (w *goClient) grant(ttl time.Duration) clientv3.LeaseID {
 	lease, err := w.Grant(w.trial.t.Context(), int64(ttl/time.Second))
 	nodetest.NoError(w.trial.t, err)
 	return lease.ID
 }
 
 // renewOnce renews a lease that may have a checkpoint.
-func (w *witness) renewOnce(lease clientv3.LeaseID) {
+func (w *goClient) renewOnce(lease clientv3.LeaseID) {
 	x := w.trial
 	ctx, cancel := context.WithTimeout(x.t.Context(), 2*x.renewedTTL())
 	defer cancel()
 
 	if _, err := w.KeepAliveOnce(ctx, lease); err != nil {
-		x.violate("the renewal of a long lease fails: %v", err)
+		x.violationf("the renewal of a long lease fails: %v", err)
 	}
 }
 
 // watch watches the client's key, and opens a new stream whenever a stream ends. Client.Watch does the same, but it
 // waits on a global channel, which stops virtual time.
-func (w *witness) watch() {
+func (w *goClient) watch() {
 	for w.trial.letTimePass(w.trial.heartbeat) {
 		_ = w.watcher.follow(w.ActiveConnection()) // the clientChecker checks the error
 	}
@@ -184,7 +184,7 @@ func (x *trial) requestContext() (context.Context, context.CancelFunc) {
 }
 
 // startRequests sends puts and lists until sending ends.
-func (w *witness) startRequests(sending context.Context) {
+func (w *goClient) startRequests(sending context.Context) {
 	x := w.trial
 	put := clientv3.OpPut(w.watcher.key, string(nodetest.Incompressible(x.putBytes)))
 
@@ -199,14 +199,14 @@ func (w *witness) startRequests(sending context.Context) {
 }
 
 // send sends a request, whose result the clientChecker checks.
-func (w *witness) send(op clientv3.Op) {
+func (w *goClient) send(op clientv3.Op) {
 	ctx, cancel := w.trial.requestContext()
 	defer cancel()
 	_, _ = w.Do(ctx, op)
 }
 
 // sendHeavyRequests writes that many bytes, and then replaces and deletes them, asking for the previous values.
-func (w *witness) sendHeavyRequests(bytes int) {
+func (w *goClient) sendHeavyRequests(bytes int) {
 	for left := bytes; left > 0; left -= largeValue {
 		w.send(clientv3.OpPut(fmt.Sprint("heavy/", left), strings.Repeat("v", min(left, largeValue))))
 	}
@@ -221,14 +221,14 @@ func (x *trial) putKeys(prefix string, count, valueBytes int, options ...clientv
 		puts = append(puts, clientv3.OpPut(fmt.Sprint(prefix, i), strings.Repeat("v", valueBytes), options...))
 	}
 	for batch := range slices.Chunk(puts, txnOps) {
-		nodetest.Expect(x.t, nil)(x.witnesses[0].Txn(x.t.Context()).Then(batch...).Commit())
+		nodetest.Expect(x.t, nil)(x.goClients[0].Txn(x.t.Context()).Then(batch...).Commit())
 	}
 }
 
 // abandonLease grants a lease that is never renewed. Once the lease is overdue, a manual revocation must find that it
 // has already expired.
 func (x *trial) abandonLease() {
-	w := x.witnesses[0]
+	w := x.goClients[0]
 	lease := w.grant(x.abandonedTTL)
 	granted := time.Now()
 	x.putKeys(strings.Repeat("k", leasedKeyBytes), x.leasedKeys, 0, clientv3.WithLease(lease))
@@ -243,9 +243,9 @@ func (x *trial) abandonLease() {
 		// Ignore all errors: either the lease is gone, or an expiry could not be written either, as on a full disk.
 		overdue := time.Since(granted)
 		revocation := &pb.LeaseRevokeRequest{ID: int64(lease)}
-		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseRevoke(x.t.Context(), revocation, unjudged{})
+		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseRevoke(x.t.Context(), revocation, unchecked{})
 		if err == nil && overdue >= x.latestExpiry() {
-			x.violate("the abandoned lease still exists after %v", overdue)
+			x.violationf("the abandoned lease still exists after %v", overdue)
 		}
 	})
 }
@@ -261,7 +261,7 @@ func (x *trial) latestExpiry() time.Duration {
 }
 
 // compact discards the history before the current revision, if the faults allow it.
-func (w *witness) compact() {
+func (w *goClient) compact() {
 	ctx, cancel := w.trial.requestContext()
 	defer cancel()
 
@@ -273,27 +273,27 @@ func (w *witness) compact() {
 // checkReconnectsPromptly checks that a client with a single endpoint writes again soon after its member has recovered.
 // gRPC's backoff grows with each failed connection, so a member that simply closed connections would keep the client
 // away for minutes.
-func (w *witness) checkReturn(member *nodetest.Member) {
+func (w *goClient) checkReconnectsPromptly(member *nodetest.Member) {
 	x := w.trial
 	ctx, cancel := x.requestContext()
 	defer cancel()
 
 	var written atomic.Bool
 	x.requests.Go(func() {
-		for !written.Load() && wait.Sleep(ctx, returnTime/20) == nil {
+		for !written.Load() && wait.Sleep(ctx, maxReconnectTime/20) == nil {
 			_, err := w.Put(ctx, w.watcher.key, "back")
 			written.Store(err == nil)
 		}
 	})
 
 	lastUnready := time.Now()
-	for !written.Load() && wait.Sleep(ctx, returnTime/20) == nil {
+	for !written.Load() && wait.Sleep(ctx, maxReconnectTime/20) == nil {
 		if member.Readiness.UnreadyReason() != "" {
 			lastUnready = time.Now()
 		}
 	}
-	if took := time.Since(lastUnready); took > returnTime+x.sharedWait() {
-		x.violate("%s could not write for %v after its member was ready", w.name, took)
+	if took := time.Since(lastUnready); took > maxReconnectTime+x.sharedWait() {
+		x.violationf("%s could not write for %v after its member was ready", w.name, took)
 	}
 }
 
@@ -302,16 +302,16 @@ func (x *trial) checkClientsAreServed() {
 	ctx, cancel := context.WithTimeout(x.t.Context(), nodetest.Timeout*(x.period()/time.Second))
 	defer cancel()
 
-	for _, w := range x.witnesses {
+	for _, w := range x.goClients {
 		response, err := w.Put(ctx, w.watcher.key, "last", clientv3.WithLease(w.lease))
 		if err != nil {
-			x.violate("after the faults, a put of %s fails: %v", w.name, err)
+			x.violationf("after the faults, a put of %s fails: %v", w.name, err)
 			return
 		}
 
 		x.letTimePass(x.period())
 		if w.watcher.revision.Load() != response.Header.Revision {
-			x.violate("after the faults, the watch of %s misses its put", w.name)
+			x.violationf("after the faults, the watch of %s misses its put", w.name)
 		}
 	}
 }

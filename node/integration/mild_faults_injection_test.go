@@ -20,7 +20,7 @@ import (
 func (x *trial) apply(f fault, members []string) {
 	x.note("=== %v on %v", f, members)
 	if f.kind == heavyRequest {
-		x.requests.Go(func() { x.witnessOf(members[0]).sendHeavyRequests(f.bytes) })
+		x.requests.Go(func() { x.goClientOf(members[0]).sendHeavyRequests(f.bytes) })
 	}
 
 	for _, name := range members {

@@ -186,7 +186,7 @@ func (x *trial) awaitService(name string) {
 
 // endOutage ends the outage, and resets the gRPC backoff of the client that has only this member as its endpoint.
 func (x *trial) endOutage(o *outage) {
-	x.witnessOf(o.member).ActiveConnection().ResetConnectBackoff()
+	x.goClientOf(o.member).ActiveConnection().ResetConnectBackoff()
 	x.letTimePass(x.heartbeat)
 
 	x.mu.Lock()
@@ -255,7 +255,7 @@ func (x *trial) interruptedByStop(a attempt) bool {
 }
 
 // rejectedBySlowLearner reports whether a call was rejected by a learner whose promotion is overdue.
-func (x *trial) refusedBySlowLearner(a attempt) bool {
+func (x *trial) rejectedBySlowLearner(a attempt) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 

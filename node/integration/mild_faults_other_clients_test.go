@@ -31,7 +31,7 @@ import (
 // startOtherClients sends requests that are not retried after a rejection, until the context sending ends. These are
 // the requests of clients other than etcd's Go client, and that client's calls other than Put and Get.
 func (x *trial) startOtherClients(sending context.Context) {
-	for client, conn := range []*grpc.ClientConn{x.dialPlainGRPC(), x.witnesses[0].ActiveConnection()} {
+	for client, conn := range []*grpc.ClientConn{x.dialPlainGRPC(), x.goClients[0].ActiveConnection()} {
 		x.repeat(sending, func(ctx context.Context, i int) {
 			x.sendAnyCall(ctx, conn, fmt.Sprintf("other-%d-%d", client, i))
 		})
@@ -49,7 +49,7 @@ func (x *trial) startOtherClients(sending context.Context) {
 		a := attempt{method: path, began: time.Now()}
 		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { a.member = c.Conn.RemoteAddr() }}
 		a.err = postToService(httptrace.WithClientTrace(ctx, trace), transport, path)
-		judge{trial: x, name: "the HTTP client"}.checkRequest(a)
+		clientChecker{trial: x, name: "the HTTP client"}.checkRequest(a)
 	})
 }
 
@@ -63,7 +63,7 @@ func (x *trial) dialPlainGRPC() *grpc.ClientConn {
 	members := manual.NewBuilderWithScheme("members")
 	members.InitialState(state)
 
-	options := append(judge{trial: x, name: "the plain gRPC client"}.dialOptions(),
+	options := append(clientChecker{trial: x, name: "the plain gRPC client"}.dialOptions(),
 		grpc.WithResolvers(members),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingPolicy": "round_robin"}`),
@@ -81,7 +81,7 @@ func (x *trial) sendAnyCall(ctx context.Context, conn *grpc.ClientConn, name str
 	kv := pb.NewKVClient(conn)
 	leases := pb.NewLeaseClient(conn)
 	locks := v3lockpb.NewLockClient(conn)
-	lease := int64(x.witnesses[0].lease)
+	lease := int64(x.goClients[0].lease)
 
 	// Txn and Lock return keys. While such writes are running, a heavy request starts with a low budget and takes
 	// several log entries (see writeWithinBudget in package etcdapi), which would fail the check of one entry per

@@ -145,7 +145,7 @@ func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choi
 
 // logUniform returns a random value from low to high, with equal weight for each order of magnitude. Bugs are most
 // common at the ends of a range, so each end is returned in a tenth of the cases.
-func spread[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
+func logUniform[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
 	position := min(max(1.25*r.Float64()-0.125, 0), 1)
 	return min(T(float64(low)*math.Pow(float64(high)/float64(low), position)), high)
 }
@@ -153,58 +153,58 @@ func spread[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
 func newScenario(seed uint64) scenario {
 	r := rand.New(rand.NewPCG(seed, 0))
 	var s scenario
-	s.drawSettings(r)
+	s.chooseSettings(r)
 	if r.IntN(3) == 0 {
-		s.drawOperation(r)
+		s.chooseOperation(r)
 	} else {
-		s.drawFaults(r)
+		s.chooseFaults(r)
 	}
 
-	s.putBytes = spread(r, 10, 10_000)
+	s.putBytes = logUniform(r, 10, 10_000)
 	if s.has(slowUploads) { // uploads can only fall behind if many bytes are written
 		s.archive = true
-		s.putBytes = spread(r, 100_000, 2_000_000) / (s.size * (s.size + 1))
+		s.putBytes = logUniform(r, 100_000, 2_000_000) / (s.size * (s.size + 1))
 	}
-	s.leasedKeys = spread(r, 1, maxLeasedKeys/max(s.size, 3))
-	s.abandonedTTL = spread(r, 2*s.period(), s.duration/3).Round(time.Second)
+	s.leasedKeys = logUniform(r, 1, maxLeasedKeys/max(s.size, 3))
+	s.abandonedTTL = logUniform(r, 2*s.period(), s.duration/3).Round(time.Second)
 
 	if s.has(stalledDisk, cutLink, cutOutgoing) && r.IntN(2) == 0 {
-		s.drawLastingFault(r)
+		s.chooseLastingFault(r)
 	}
 	return s
 }
 
 // chooseSettings chooses among all settings that a RaftCluster allows, and prefers the defaults.
-func (s *scenario) drawSettings(r *rand.Rand) {
+func (s *scenario) chooseSettings(r *rand.Rand) {
 	s.election = time.Second
 	s.heartbeat = 100 * time.Millisecond
 	if r.IntN(2) == 0 {
-		s.election = spread(r, 100*time.Millisecond, time.Minute).Round(10 * time.Millisecond)
-		s.heartbeat = s.election / spread[time.Duration](r, 5, 20)
+		s.election = logUniform(r, 100*time.Millisecond, time.Minute).Round(10 * time.Millisecond)
+		s.heartbeat = s.election / logUniform[time.Duration](r, 5, 20)
 		s.heartbeat = min(max(s.heartbeat, 10*time.Millisecond), 10*time.Second)
 	}
 
-	s.size = oneOf(r, 3, 3, 3, 3, 5, spread(r, 1, 15))
-	s.memory = spread[int64](r, config.MinMemory, 8<<30)
+	s.size = oneOf(r, 3, 3, 3, 3, 5, logUniform(r, 1, 15))
+	s.memory = logUniform[int64](r, config.MinMemory, 8<<30)
 	s.archive = r.IntN(3) == 0
-	s.volume = spread[int64](r, 128<<20, 16<<30)
-	s.free = spread(r, s.volume/5, s.volume)
+	s.volume = logUniform[int64](r, 128<<20, 16<<30)
+	s.free = logUniform(r, s.volume/5, s.volume)
 }
 
-func (s *scenario) drawFaults(r *rand.Rand) {
+func (s *scenario) chooseFaults(r *rand.Rand) {
 	if r.IntN(2) == 0 {
-		s.shared = s.drawDegree(r, oneOf(r, sharedKinds()...))
+		s.shared = s.chooseSeverity(r, oneOf(r, sharedKinds()...))
 	}
 
 	s.on = oneOf(r, onLeader, onFollower, onAll)
 	if s.shared.kind == noFault || r.IntN(2) == 0 {
-		s.local = s.drawDegree(r, oneOf(r, localKinds()...))
-		s.length = spread(r, s.election, mildElections*s.election).Round(time.Millisecond)
-		s.pause = spread(r, s.period(), 10*s.period()).Round(time.Millisecond)
+		s.local = s.chooseSeverity(r, oneOf(r, localKinds()...))
+		s.length = logUniform(r, s.election, mildElections*s.election).Round(time.Millisecond)
+		s.pause = logUniform(r, s.period(), 10*s.period()).Round(time.Millisecond)
 		s.times = oneOf(r, 1, 1, 2, 4)
 
 		if r.IntN(4) == 0 { // not mild, but all other properties hold
-			s.length = spread(r, 6*s.period(), 60*s.period()).Round(time.Millisecond)
+			s.length = logUniform(r, 6*s.period(), 60*s.period()).Round(time.Millisecond)
 			s.times = 1
 		}
 	}
@@ -212,16 +212,16 @@ func (s *scenario) drawFaults(r *rand.Rand) {
 	s.duration = time.Duration(s.times)*(s.pause+s.length) + recoveryPeriods*s.period()
 	if s.shared.kind != noFault {
 		affordable := min(s.affordableTime(), 10*time.Minute)
-		s.duration = spread(r, s.duration, max(s.duration, affordable)).Round(time.Millisecond)
+		s.duration = logUniform(r, s.duration, max(s.duration, affordable)).Round(time.Millisecond)
 	}
 }
 
 // chooseLastingFault prolongs the local fault until members redirect their clients, and up to several minutes. If the
 // fault affects all members, it is a quorum loss.
-func (s *scenario) drawLastingFault(r *rand.Rand) {
+func (s *scenario) chooseLastingFault(r *rand.Rand) {
 	shortest := 8 * s.period()
 	longest := max(shortest, min(240*s.period(), s.affordableTime()))
-	s.length = spread(r, shortest, longest).Round(time.Millisecond)
+	s.length = logUniform(r, shortest, longest).Round(time.Millisecond)
 	s.times = 1
 	s.duration = s.pause + s.length + recoveryPeriods*s.period()
 
@@ -236,13 +236,13 @@ func (s scenario) affordableTime() time.Duration {
 }
 
 // chooseOperation chooses an operation, and makes the cluster large enough to tolerate one stopped member.
-func (s *scenario) drawOperation(r *rand.Rand) {
+func (s *scenario) chooseOperation(r *rand.Rand) {
 	s.size = min(max(s.size, 3), 7)
 	s.shortLog = r.IntN(2) == 0
-	s.local = s.drawDegree(r, oneOf(r, operationKinds()...))
+	s.local = s.chooseSeverity(r, oneOf(r, operationKinds()...))
 	s.on = oneOf(r, onLeader, onFollower)
-	s.length = spread(r, s.period()/10, 15*s.period()).Round(time.Millisecond)
-	s.pause = spread(r, 2*s.period(), 5*s.period()).Round(time.Millisecond)
+	s.length = logUniform(r, s.period()/10, 15*s.period()).Round(time.Millisecond)
+	s.pause = logUniform(r, 2*s.period(), 5*s.period()).Round(time.Millisecond)
 	s.times = 1
 	s.duration = s.pause + s.length + s.catchUpTime() + recoveryPeriods*s.period()
 
@@ -257,32 +257,32 @@ func (s *scenario) drawOperation(r *rand.Rand) {
 		s.volume = max(s.volume, 1<<30)
 		s.free = s.volume
 	} else if r.IntN(2) == 0 { // without a delay, requests take no time, so none is running at a stop
-		s.shared = s.drawDegree(r, oneOf(r, slowDisk, slowLink))
+		s.shared = s.chooseSeverity(r, oneOf(r, slowDisk, slowLink))
 		s.shared.delay = min(s.shared.delay, s.election/3) // an election must fit into its timeout
 	}
 }
 
 // chooseSeverity returns a fault of the given kind that a cluster can tolerate if its election timeout suits its disks
 // and links.
-func (s *scenario) drawDegree(r *rand.Rand, kind faultKind) fault {
+func (s *scenario) chooseSeverity(r *rand.Rand, kind faultKind) fault {
 	f := fault{kind: kind}
 	switch kind {
 	case slowDisk:
-		f.delay = spread(r, s.election/10, 3*s.election/2)
+		f.delay = logUniform(r, s.election/10, 3*s.election/2)
 	case fullDisk:
-		f.share = spread(r, 0.01, 0.12)
+		f.share = logUniform(r, 0.01, 0.12)
 	case slowLink:
 		longest := min(s.election/3, 500*time.Millisecond)
-		f.delay = spread(r, longest/10, longest)
+		f.delay = logUniform(r, longest/10, longest)
 	case lossyLink:
 		// Each loss stops a connection for 200 ms or more, which a short election timeout tolerates only now and then.
-		f.share = spread(r, 0.02, 0.2) * min(s.election.Seconds(), 1)
+		f.share = logUniform(r, 0.02, 0.2) * min(s.election.Seconds(), 1)
 	case slowUploads:
-		f.delay = spread(r, 500*time.Millisecond, 10*time.Second)
+		f.delay = logUniform(r, 500*time.Millisecond, 10*time.Second)
 	case heavyRequest:
-		f.bytes = spread(r, 100_000, 10_000_000)
+		f.bytes = logUniform(r, 100_000, 10_000_000)
 	case longCatchUp:
-		f.bytes = spread(r, 4_000_000, 25_000_000)
+		f.bytes = logUniform(r, 4_000_000, 25_000_000)
 	}
 	return f
 }

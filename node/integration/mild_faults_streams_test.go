@@ -25,7 +25,7 @@ const observedElection = "observed"
 // oneShotClient is connected to one member, and never reopens a stream or repeats a call. Many client libraries other
 // than etcd's Go client behave like this.
 type oneShotClient struct {
-	judge
+	clientChecker
 	conn     grpc.ClientConnInterface
 	watcher  *watcher
 	observed atomic.Int64 // the revision of the last value that Observe has delivered
@@ -34,23 +34,23 @@ type oneShotClient struct {
 // startOneShotClients starts a client on each member, with a watch, an Observe stream and a short lease. The clients
 // also wait for a lock and in an election.
 func (x *trial) startOneShotClients(protocol string, dial func(member string) grpc.ClientConnInterface) {
-	lock := x.newQueue(protocol+" lock", callLock)
-	election := x.newQueue(protocol+" election", callCampaign)
+	lock := x.newLockQueue(protocol+" lock", callLock)
+	election := x.newLockQueue(protocol+" election", callCampaign)
 
 	for _, name := range x.names {
-		j := judge{
+		j := clientChecker{
 			trial: x,
 			name:  fmt.Sprintf("the one-shot %s client of %s", protocol, name),
 			only:  name,
 		}
 		c := &oneShotClient{
-			judge:   j,
-			conn:    dial(name),
-			watcher: &watcher{client: j, key: x.witnesses[0].watcher.key},
+			clientChecker: j,
+			conn:          dial(name),
+			watcher:       &watcher{client: j, key: x.goClients[0].watcher.key},
 		}
 		x.oneShots = append(x.oneShots, c)
 
-		lease := x.witnesses[0].grant(x.shortTTL())
+		lease := x.goClients[0].grant(x.shortTTL())
 		x.work.Go(func() { c.checkEnd("renewal stream", c.keepAlive(lease)) })
 		x.work.Go(func() { c.checkEnd("watch", c.watcher.follow(c.conn)) })
 		x.work.Go(func() { c.checkEnd("Observe stream", c.observe()) })
@@ -61,14 +61,14 @@ func (x *trial) startOneShotClients(protocol string, dial func(member string) gr
 
 // checkEnd checks the result of a stream or a waiting call that the client does not resume. However long a fault lasts,
 // such a call may fail only if its member has stopped.
-func (j judge) checkEnd(call string, err error) {
+func (j clientChecker) checkEnd(call string, err error) {
 	if err != nil && !j.memberHasStopped() {
-		j.trial.violate("the "+call+" of %s has ended: %v", j.name, err)
+		j.trial.violationf("the "+call+" of %s has ended: %v", j.name, err)
 	}
 }
 
 // memberHasStopped reports whether the only member of the client has been out of service at any time.
-func (j judge) memberHasStopped() bool { return j.lacksItsMember(attempt{}) }
+func (j clientChecker) memberHasStopped() bool { return j.memberWasDown(attempt{}) }
 
 // keepAlive renews a lease on a single stream. It returns the stream's error, unless etcd would have ended the stream
 // too, which etcd does when a renewal gets no response within the request timeout.
@@ -90,7 +90,7 @@ func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 
 		if response.GetTTL() <= 0 {
 			if x.isMild() && x.keepsShortLeases() && !c.memberHasStopped() {
-				x.violate("%s has lost its lease in a renewal of %v: %v", c.name, time.Since(sent), err)
+				x.violationf("%s has lost its lease in a renewal of %v: %v", c.name, time.Since(sent), err)
 			}
 			return nil
 		}
@@ -112,7 +112,7 @@ func (c *oneShotClient) observe() error {
 
 // proclaim writes the key of the observed election's leader, and returns the revision.
 func (x *trial) proclaim() int64 {
-	response, err := x.witnesses[0].Put(x.t.Context(), observedElection+"/leader", "")
+	response, err := x.goClients[0].Put(x.t.Context(), observedElection+"/leader", "")
 	nodetest.NoError(x.t, err)
 	return response.Header.Revision
 }
@@ -126,18 +126,18 @@ func (x *trial) checkStreamsDeliver() {
 		if c.memberHasStopped() {
 			continue
 		}
-		if c.watcher.revision.Load() != x.witnesses[0].watcher.revision.Load() {
-			x.violate("after the faults, the watch of %s misses events", c.name)
+		if c.watcher.revision.Load() != x.goClients[0].watcher.revision.Load() {
+			x.violationf("after the faults, the watch of %s misses events", c.name)
 		}
 		if c.observed.Load() != proclaimed {
-			x.violate("after the faults, %s does not observe the leader's new value", c.name)
+			x.violationf("after the faults, %s does not observe the leader's new value", c.name)
 		}
 	}
 }
 
 // watcher checks that no event of a key is missing or repeated: each put raises the version of the key by one.
 type watcher struct {
-	client   judge
+	client   clientChecker
 	key      string
 	revision atomic.Int64 // all events up to this revision have arrived, or have been compacted
 	version  int64        // the key's version in the last event
@@ -168,12 +168,12 @@ func (w *watcher) check(response *pb.WatchResponse) {
 		w.revision.Store(response.CompactRevision - 1)
 		w.skipped = true
 	} else if response.GetCanceled() {
-		x.violate("the watch of %s was canceled: %v", w.client.name, response)
+		x.violationf("the watch of %s was canceled: %v", w.client.name, response)
 	}
 
 	for _, event := range response.GetEvents() {
 		if missed := event.Kv.Version - w.version - 1; missed < 0 || (missed > 0 && !w.skipped) {
-			x.violate("the watch of %s delivered version %d, want %d", w.client.name, event.Kv.Version, w.version+1)
+			x.violationf("the watch of %s delivered version %d, want %d", w.client.name, event.Kv.Version, w.version+1)
 		}
 		w.revision.Store(event.Kv.ModRevision)
 		w.version = event.Kv.Version
@@ -184,7 +184,7 @@ func (w *watcher) check(response *pb.WatchResponse) {
 // lockQueue is a lock or an election. goClients[0] holds it from the start, and one client on each member waits for it.
 // The waiters use the leases of the goClients, which outlast all faults. If a call leaves its key behind, it therefore
 // blocks the queue forever.
-type queue struct {
+type lockQueue struct {
 	trial   *trial
 	name    string
 	acquire acquireFunc
@@ -196,21 +196,21 @@ type acquireFunc func(ctx context.Context, conn grpc.ClientConnInterface, name s
 
 func callLock(ctx context.Context, conn grpc.ClientConnInterface, name string, lease clientv3.LeaseID) error {
 	request := &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease)}
-	_, err := v3lockpb.NewLockClient(conn).Lock(ctx, request, unjudged{})
+	_, err := v3lockpb.NewLockClient(conn).Lock(ctx, request, unchecked{})
 	return err
 }
 
 func callCampaign(ctx context.Context, conn grpc.ClientConnInterface, name string, lease clientv3.LeaseID) error {
 	request := &v3electionpb.CampaignRequest{Name: []byte(name), Lease: int64(lease)}
-	_, err := v3electionpb.NewElectionClient(conn).Campaign(ctx, request, unjudged{})
+	_, err := v3electionpb.NewElectionClient(conn).Campaign(ctx, request, unchecked{})
 	return err
 }
 
-func (x *trial) newQueue(name string, acquire acquireFunc) *queue {
-	holder := x.witnesses[0]
+func (x *trial) newLockQueue(name string, acquire acquireFunc) *lockQueue {
+	holder := x.goClients[0]
 	nodetest.NoError(x.t, acquire(x.t.Context(), holder.ActiveConnection(), name, holder.lease))
 
-	q := &queue{
+	q := &lockQueue{
 		trial:   x,
 		name:    name,
 		acquire: acquire,
@@ -221,9 +221,9 @@ func (x *trial) newQueue(name string, acquire acquireFunc) *queue {
 }
 
 // takeTurn waits for the lock with a single call, and then releases it for the next client.
-func (q *queue) takeTurn(j judge, conn grpc.ClientConnInterface) {
+func (q *lockQueue) takeTurn(j clientChecker, conn grpc.ClientConnInterface) {
 	x := q.trial
-	lease := x.witnessOf(j.only).lease
+	lease := x.goClientOf(j.only).lease
 
 	q.waiting.Add(1)
 	err := q.acquire(x.t.Context(), conn, q.name, lease)
@@ -231,7 +231,7 @@ func (q *queue) takeTurn(j judge, conn grpc.ClientConnInterface) {
 	j.checkEnd("wait for the "+q.name, err)
 
 	if err == nil && q.held.Load() {
-		x.violate("%s has acquired the %s before its release", j.name, q.name)
+		x.violationf("%s has acquired the %s before its release", j.name, q.name)
 	}
 	if err == nil || j.memberHasStopped() { // as on etcd, a member that stops may leave the key behind
 		q.leave(lease)
@@ -239,11 +239,11 @@ func (q *queue) takeTurn(j judge, conn grpc.ClientConnInterface) {
 }
 
 // leave deletes the key of a lease through any member, as soon as the faults allow it.
-func (q *queue) leave(lease clientv3.LeaseID) {
+func (q *lockQueue) leave(lease clientv3.LeaseID) {
 	x := q.trial
 	request := &pb.DeleteRangeRequest{Key: fmt.Appendf(nil, "%s/%x", q.name, lease)}
 	for {
-		_, err := pb.NewKVClient(x.witnesses[0].ActiveConnection()).DeleteRange(x.t.Context(), request, unjudged{})
+		_, err := pb.NewKVClient(x.goClients[0].ActiveConnection()).DeleteRange(x.t.Context(), request, unchecked{})
 		if err == nil || !x.letTimePass(x.period()) {
 			return
 		}
@@ -254,7 +254,7 @@ func (q *queue) leave(lease clientv3.LeaseID) {
 func (x *trial) releaseLocks() {
 	for _, q := range x.queues {
 		if q.held.Swap(false) {
-			x.requests.Go(func() { q.leave(x.witnesses[0].lease) })
+			x.requests.Go(func() { q.leave(x.goClients[0].lease) })
 		}
 	}
 }
@@ -262,7 +262,7 @@ func (x *trial) releaseLocks() {
 // checkLocksAreFree checks that every waiting call acquires its lock, and that a new call acquires it after them.
 func (x *trial) checkLocksAreFree() {
 	x.releaseLocks()
-	w := x.witnesses[0]
+	w := x.goClients[0]
 	lease := w.grant(time.Hour)
 
 	for _, q := range x.queues {
@@ -271,7 +271,7 @@ func (x *trial) checkLocksAreFree() {
 		cancel()
 
 		if waiting := q.waiting.Load(); err != nil || waiting > 0 {
-			x.violate("after the faults, the %s is blocked, and %d calls still wait: %v", q.name, waiting, err)
+			x.violationf("after the faults, the %s is blocked, and %d calls still wait: %v", q.name, waiting, err)
 			return
 		}
 	}

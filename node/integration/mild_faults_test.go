@@ -189,9 +189,9 @@ type trial struct {
 	endpoints []string    // the client addresses of all hosts
 	disks     map[string]*faultyDisk
 	bucket    slowBucket
-	witnesses []*witness // the first has all endpoints, and the others have one member each
+	goClients []*goClient // the first has all endpoints, and the others have one member each
 	oneShots  []*oneShotClient
-	queues    []*queue
+	queues    []*lockQueue
 	writes    atomic.Int64 // the number of writes that clients have sent
 
 	work     sync.WaitGroup // goroutines that end with the test's context
@@ -199,15 +199,15 @@ type trial struct {
 
 	mu struct {
 		sync.Mutex
-		journal    []string        // the members' logs and the faults
-		violated   map[string]bool // the properties that have been reported
-		transfers  int             // the number of leadership transfers that the members have logged
-		elections  []time.Time     // when a new leader was noticed
-		leaderless time.Duration
-		lastUnled  time.Time                   // the last moment at which some member knew no leader
-		inService  map[string]*nodetest.Member // the members that run, and have been ready since their start
-		outages    []*outage
-		added      time.Time // when the addition of a learner began
+		journal        []string        // the members' logs and the faults
+		violated       map[string]bool // the properties that have been reported
+		transfers      int             // the number of leadership transfers that the members have logged
+		elections      []time.Time     // when a new leader was noticed
+		leaderless     time.Duration
+		lastLeaderless time.Time                   // the last moment at which some member knew no leader
+		inService      map[string]*nodetest.Member // the members that run, and have been ready since their start
+		outages        []*outage
+		added          time.Time // when the addition of a learner began
 	}
 }
 
@@ -241,10 +241,11 @@ func newTrial(t *testing.T, s scenario) *trial {
 		x.announceNewcomer()
 	}
 
-	x.witnesses = append(x.witnesses, x.newWitness(judge{trial: x, name: "the client of all"}, x.endpoints...))
+	x.goClients = append(x.goClients,
+		x.startGoClient(clientChecker{trial: x, name: "the client of all"}, x.endpoints...))
 	for i, name := range x.names {
-		j := judge{trial: x, name: "the client of " + name, only: name}
-		x.witnesses = append(x.witnesses, x.newWitness(j, x.endpoints[i]))
+		j := clientChecker{trial: x, name: "the client of " + name, only: name}
+		x.goClients = append(x.goClients, x.startGoClient(j, x.endpoints[i]))
 	}
 	return x
 }
@@ -289,7 +290,7 @@ func (x *trial) note(format string, args ...any) {
 }
 
 // violationf fails the test. It reports only the first violation with each format string.
-func (x *trial) violate(format string, args ...any) {
+func (x *trial) violationf(format string, args ...any) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.mu.violated[format] && x.t.Context().Err() == nil {
@@ -306,7 +307,7 @@ func (x *trial) run() {
 	x.putKeys("large/", 100, 5000)
 	x.startWaitingClients()
 	longest := time.Duration(2*x.size) * x.duration // a rolling restart stops each member, and then waits as long again
-	longLease := x.witnesses[0].grant(time.Hour + longest)
+	longLease := x.goClients[0].grant(time.Hour + longest)
 	if x.keepsShortLeases() {
 		x.holdShortLeases()
 	}
@@ -318,7 +319,7 @@ func (x *trial) run() {
 	before := x.count()
 	sending, stopSending := context.WithCancel(x.t.Context())
 	defer stopSending()
-	for _, w := range x.witnesses {
+	for _, w := range x.goClients {
 		w.startRequests(sending)
 	}
 	x.startOtherClients(sending)
@@ -329,13 +330,13 @@ func (x *trial) run() {
 	x.apply(x.shared, x.hosts)
 	x.causeLocalFaults()
 	x.letTimePass(time.Until(end))
-	x.witnesses[0].renewOnce(longLease)
+	x.goClients[0].renewOnce(longLease)
 	x.heal()
 
 	// Let the cluster recover, and check the outcome.
 	x.letTimePass(recoveryPeriods * x.period())
 	stopSending()
-	x.checkPages()
+	x.checkHTTPEndpoints()
 	x.requests.Wait()
 	x.checkLeadership()
 	x.checkWork(before, x.count())
@@ -350,9 +351,9 @@ func (x *trial) startWaitingClients() {
 	x.startOneShotClients("gRPC", func(member string) grpc.ClientConnInterface { return x.cluster.Dial(member) })
 	x.startOneShotClients("HTTP", x.dialGateway)
 
-	lock := x.newQueue("Go lock", callLock)
-	for _, w := range x.witnesses[1:] {
-		x.work.Go(func() { lock.takeTurn(w.judge, w.ActiveConnection()) })
+	lock := x.newLockQueue("Go lock", callLock)
+	for _, w := range x.goClients[1:] {
+		x.work.Go(func() { lock.takeTurn(w.clientChecker, w.ActiveConnection()) })
 	}
 
 	x.letTimePass(x.period()) // until all calls have their keys
@@ -373,9 +374,9 @@ func (x *trial) causeLocalFaults() {
 	}
 
 	if !x.isMild() && x.shared.kind != fullDisk && x.shared.kind != lossyLink { // these two can fail any write
-		for _, w := range x.witnesses[1:] {
+		for _, w := range x.goClients[1:] {
 			member := x.cluster.Member(w.only)
-			x.requests.Go(func() { w.checkReturn(member) })
+			x.requests.Go(func() { w.checkReconnectsPromptly(member) })
 		}
 	}
 }
@@ -390,7 +391,7 @@ func (x *trial) letFaultLast() {
 
 	x.letTimePass(x.length / 4)
 	if x.compacts {
-		x.requests.Go(x.witnesses[0].compact)
+		x.requests.Go(x.goClients[0].compact)
 	}
 
 	x.letTimePass(x.length / 4)
@@ -421,7 +422,7 @@ func (x *trial) observeLeadership(term raft.Term) {
 			s := m.Runner.Status()
 			led = led || s.Leads()
 			if s.Leader == 0 {
-				x.mu.lastUnled = time.Now()
+				x.mu.lastLeaderless = time.Now()
 			}
 			if s.LeaderTerm() > term {
 				term = s.Term
@@ -441,7 +442,7 @@ func (x *trial) electionSince(since time.Time) bool {
 	defer x.mu.Unlock()
 
 	since = since.Add(-x.heartbeat) // the observer's interval
-	return x.mu.lastUnled.After(since) || slices.ContainsFunc(x.mu.elections, since.Before)
+	return x.mu.lastLeaderless.After(since) || slices.ContainsFunc(x.mu.elections, since.Before)
 }
 
 // checkLeadership allows one leadership transfer for each fault of the leader. Only a faulty link may cause other
@@ -454,7 +455,7 @@ func (x *trial) checkLeadership() {
 
 	if x.hasOperation() {
 		if stops := x.stopsOfLeaders(); elections > stops {
-			x.violate("%d elections, although only %d leaders have stopped", elections, stops)
+			x.violationf("%d elections, although only %d leaders have stopped", elections, stops)
 		}
 		return
 	}
@@ -476,10 +477,10 @@ func (x *trial) checkLeadership() {
 		allowed += (x.size - 1) * (1 + int(x.duration/(300*x.election)))
 	}
 	if transfers > allowed {
-		x.violate("%d leadership transfers, want at most %d with these faults", transfers, allowed)
+		x.violationf("%d leadership transfers, want at most %d with these faults", transfers, allowed)
 	}
 	if elections > transfers && !x.losesHeartbeats() {
-		x.violate("%d elections without a transfer, although all heartbeats arrive", elections-transfers)
+		x.violationf("%d elections without a transfer, although all heartbeats arrive", elections-transfers)
 	}
 }
 
@@ -509,10 +510,10 @@ func (x *trial) checkWork(before, after workCount) {
 
 	// A leader may retry an expiry and a checkpoint, each twice in an election timeout.
 	if failed := after.failedProposals - before.failedProposals; failed > writes+4*int(took/x.election) {
-		x.violate("%d failed proposals for %d writes in %v", failed, writes, took)
+		x.violationf("%d failed proposals for %d writes in %v", failed, writes, took)
 	}
 	if dials := after.dials - before.dials; dials > x.size*x.size*int(took/time.Second) {
-		x.violate("members have dialed %d times in %v, more than once a second for each peer", dials, took)
+		x.violationf("members have dialed %d times in %v, more than once a second for each peer", dials, took)
 	}
 
 	// The leader proposes some entries itself: the lease expiry and, every five minutes, lease checkpoints and their
@@ -520,15 +521,15 @@ func (x *trial) checkWork(before, after workCount) {
 	own := 1 + 3*int(took/(5*time.Minute))
 	sentOnce := !x.losesHeartbeats() && !x.hasOperation() && !x.electionSince(before.at)
 	if entries := after.entries - before.entries; sentOnce && entries > writes+own {
-		x.violate("%d log entries for %d writes, want at most %d", entries, writes, writes+own)
+		x.violationf("%d log entries for %d writes, want at most %d", entries, writes, writes+own)
 	}
 }
 
-func (x *trial) checkPages() {
+func (x *trial) checkHTTPEndpoints() {
 	for _, name := range x.hosts {
 		for _, path := range []string{"/livez", "/readyz", "/health", "/metrics"} {
 			if page := x.cluster.MetricsPage(name, path); page.Code != http.StatusOK {
-				x.violate("after the faults, %s of %s = %d %s, want 200", path, name, page.Code, page.Text)
+				x.violationf("after the faults, %s of %s = %d %s, want 200", path, name, page.Code, page.Text)
 			}
 		}
 	}

@@ -25,7 +25,7 @@ const (
 
 // This test migrates a three-member cluster back and forth under one client, which writes, watches all keys, renews one
 // lease and abandons others. Moving back is just another migration, into empty directories.
-func TestMovesThereAndBack(t *testing.T) {
+func TestRepeatedMigrationsLoseNoWriteOrEvent(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	load := startMoveLoad(t, memberEndpoints(cluster))
@@ -231,5 +231,5 @@ func (l *moveLoad) stopAndCheck() {
 	for _, kv := range final.Kvs {
 		stored = append(stored, kv.String())
 	}
-	wantSameState(t, stored, watched)
+	checkSameState(t, stored, watched)
 }

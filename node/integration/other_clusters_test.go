@@ -25,7 +25,7 @@ import (
 const replacedProblem = "was replaced by a recovery or a restore"
 
 // checkIsolated returns an error unless the named member has isolated itself, and gives reason in its log and status.
-func (g *listedGroup) checkIsolated(name, reason string) error {
+func (g *staticCluster) checkIsolated(name, reason string) error {
 	if got := g.Status(name).Problem; !strings.Contains(got, reason) {
 		return fmt.Errorf("%s reports the problem %q, want %q", name, got, reason)
 	}
@@ -38,7 +38,7 @@ func (g *listedGroup) checkIsolated(name, reason string) error {
 	return nil
 }
 
-func (g *listedGroup) awaitIsolated(names, reason string) {
+func (g *staticCluster) awaitIsolated(names, reason string) {
 	g.t.Helper()
 	for name := range strings.SplitSeq(names, "") {
 		nodetest.Eventually(g.t, "the isolation of "+name, func() error { return g.checkIsolated(name, reason) })
@@ -50,7 +50,7 @@ func (g *listedGroup) awaitIsolated(names, reason string) {
 
 // awaitOtherCluster waits until the log and the status of the named member report that other belongs to another
 // cluster.
-func (g *listedGroup) awaitOtherCluster(name, other string) {
+func (g *staticCluster) awaitOtherCluster(name, other string) {
 	g.t.Helper()
 	want := fmt.Sprintf("%s at %s belongs to another cluster, %v",
 		other, g.configs[other].ListenPeer, g.clusterOf(other))
@@ -64,7 +64,7 @@ func (g *listedGroup) awaitOtherCluster(name, other string) {
 
 // checkKeepServing waits long enough for many periodic checks, and then writes through each member. It needs virtual
 // time.
-func (g *listedGroup) checkKeepServing(names string) {
+func (g *staticCluster) checkKeepServing(names string) {
 	g.t.Helper()
 	<-time.After(10 * time.Second)
 	for name := range strings.SplitSeq(names, "") {
@@ -76,7 +76,7 @@ func (g *listedGroup) checkKeepServing(names string) {
 }
 
 // setCut cuts or repairs the links between a and the other members.
-func (g *listedGroup) setCut(cut bool) {
+func (g *staticCluster) setCut(cut bool) {
 	for _, other := range []string{"b", "c"} {
 		g.Network.SetLink("a", other, memnet.Link{Cut: cut})
 		g.Network.SetLink(other, "a", memnet.Link{Cut: cut})
@@ -85,8 +85,8 @@ func (g *listedGroup) setCut(cut bool) {
 
 // newRecoveredCluster returns a cluster in which a has been recovered as a new cluster, while b and c are down and
 // still belong to the old cluster.
-func newRecoveredGroup(t *testing.T) *listedGroup {
-	g, _ := newCrashedGroup(t)
+func newRecoveredCluster(t *testing.T) *staticCluster {
+	g, _ := newCrashedCluster(t)
 	g.makeOnlyMember("a")
 	g.start("a")
 	g.AwaitReady("a")
@@ -96,7 +96,7 @@ func newRecoveredGroup(t *testing.T) *listedGroup {
 func TestReplacedMembersNeverServe(t *testing.T) { inVirtualTime(t, testReplacedMembersNeverServe) }
 
 func testReplacedMembersNeverServe(t *testing.T) {
-	g := newRecoveredGroup(t)
+	g := newRecoveredCluster(t)
 	for _, name := range []string{"b", "c"} {
 		g.start(name)
 		nodetest.NoError(t, g.checkIsolated(name, replacedProblem)) // without waiting
@@ -121,7 +121,7 @@ func testReplacedMembersNeverServe(t *testing.T) {
 func TestReplacedMembersCanBeKept(t *testing.T) { inVirtualTime(t, testReplacedMembersCanBeKept) }
 
 func testReplacedMembersCanBeKept(t *testing.T) {
-	g := newRecoveredGroup(t)
+	g := newRecoveredCluster(t)
 	g.start("bc")
 	g.awaitIsolated("bc", replacedProblem)
 
@@ -133,7 +133,7 @@ func testReplacedMembersCanBeKept(t *testing.T) {
 func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	t.Parallel()
 	runInVirtualTime(t, "after a partition", func(t *testing.T) {
-		g := newRecoveredGroup(t)
+		g := newRecoveredCluster(t)
 		g.setCut(true)
 		g.start("bc")
 		g.AwaitReady("b", "c")
@@ -144,7 +144,7 @@ func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	})
 
 	runInVirtualTime(t, "after its restart", func(t *testing.T) {
-		g := newRecoveredGroup(t)
+		g := newRecoveredCluster(t)
 		g.Stop("a")
 		g.start("bc")
 		g.AwaitReady("b", "c")
@@ -155,7 +155,7 @@ func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	})
 
 	runInVirtualTime(t, "forced beside a quorum", func(t *testing.T) {
-		g, _ := newCrashedGroup(t)
+		g, _ := newCrashedCluster(t)
 		g.start("bc")
 		g.AwaitReady("b", "c")
 
@@ -168,9 +168,9 @@ func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 
 // A backup is restored on member a. The restored cluster may replace a cluster that is down, but never a cluster that
 // serves clients.
-func TestRestoreAtTheAddressOfAVoter(t *testing.T) {
+func TestRestoreReplacesOnlyAClusterThatIsDown(t *testing.T) {
 	t.Parallel()
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 	repository := nodetest.NewRepository(t)
@@ -199,7 +199,7 @@ func TestRefusedMemberReplacesNoCluster(t *testing.T) {
 }
 
 func testRefusedMemberReplacesNoCluster(t *testing.T) {
-	g, _ := newCrashedGroup(t)
+	g, _ := newCrashedCluster(t)
 	g.start("bc")
 	g.AwaitReady("b", "c")
 
@@ -218,7 +218,7 @@ func TestCopyDoesNotReplaceItsOriginal(t *testing.T) {
 }
 
 func testCopyDoesNotReplaceItsOriginal(t *testing.T) {
-	g, _ := newCrashedGroup(t)
+	g, _ := newCrashedCluster(t)
 	cfg := g.NewConfig("copy")
 	cfg.DataDir = nodetest.CopyDir(t, g.configs["a"].DataDir)
 	cfg.InitialCluster = g.configs["a"].InitialCluster
@@ -238,7 +238,7 @@ func TestUnrelatedClusterIsOnlyReported(t *testing.T) {
 }
 
 func testUnrelatedClusterIsOnlyReported(t *testing.T) {
-	g, _ := newCrashedGroup(t)
+	g, _ := newCrashedCluster(t)
 	g.wipe("a")
 	g.setList("a", config.Alone("a"))
 	g.start("a")
@@ -265,7 +265,7 @@ func TestManagedMembersAreNotReplaced(t *testing.T) {
 }
 
 func testManagedMembersAreNotReplaced(t *testing.T) {
-	g := newRecoveredGroup(t)
+	g := newRecoveredCluster(t)
 	g.edit("bc", func(cfg *node.Config) {
 		cfg.InitialCluster = nil
 		cfg.Managed = true
@@ -278,12 +278,12 @@ func testManagedMembersAreNotReplaced(t *testing.T) {
 
 // newImportedCluster returns three stopped members, on each of which the same snapshot was imported. As with kubeadm,
 // each member's --initial-cluster lists only itself and the earlier members.
-func newImportedGroup(t *testing.T) *listedGroup {
+func newImportedCluster(t *testing.T) *staticCluster {
 	source := nodetest.StartCluster(t, nil, "source")
 	nodetest.Put(t, source.KV("source"), "k", "v")
 	file := saveSnapshot(t, pb.NewMaintenanceClient(source.Dial("source")))
 
-	g := newListedGroup(t)
+	g := newStaticCluster(t)
 	var list membership.InitialCluster
 	for _, name := range []string{"a", "b", "c"} {
 		list = append(list, membership.InitialMember{Name: name, Address: g.configs[name].ListenPeer})
@@ -298,7 +298,7 @@ func TestImportOnEveryMemberOfKubeadm(t *testing.T) {
 	const refusal = "restore the data on one member only"
 
 	runInVirtualTime(t, "in order", func(t *testing.T) {
-		g := newImportedGroup(t)
+		g := newImportedCluster(t)
 		g.start("a")
 		for _, name := range []string{"b", "c"} {
 			if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), refusal) {
@@ -309,14 +309,14 @@ func TestImportOnEveryMemberOfKubeadm(t *testing.T) {
 	})
 
 	runInVirtualTime(t, "in reverse order", func(t *testing.T) {
-		g := newImportedGroup(t)
+		g := newImportedCluster(t)
 		g.start("cba")
 		g.awaitIsolated("bc", refusal)
 		g.checkKeepServing("a")
 	})
 
 	runInVirtualTime(t, "the first machine has other data", func(t *testing.T) {
-		g := newImportedGroup(t)
+		g := newImportedCluster(t)
 		g.wipe("a")
 		g.start("ab")
 		g.awaitOtherCluster("b", "a")
@@ -331,7 +331,7 @@ func TestNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
 }
 
 func testNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
-	g, _ := newCrashedGroup(t)
+	g, _ := newCrashedCluster(t)
 	a := membership.InitialMember{Name: "a", Address: g.configs["a"].ListenPeer}
 	b := membership.InitialMember{Name: "b", Address: g.configs["b"].ListenPeer}
 	g.setList("a", membership.InitialCluster{a})

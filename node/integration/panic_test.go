@@ -130,7 +130,7 @@ const (
 )
 
 // No HTTP request may cause a panic, which would end the test process.
-func TestOddHTTPRequests(t *testing.T) {
+func TestMalformedHTTPRequestsCauseNoPanic(t *testing.T) {
 	t.Parallel()
 	cluster, clients := startWithHTTP2(t)
 	cluster.Manage("a") // enables all routes of the admin port

@@ -31,7 +31,7 @@ import (
 
 // A member concurrently serves several range pages that each take a third of its memory, such as a page of 8,900 Pods
 // of 10 KB with 256 MiB. It must stay within its memory, and serve small requests on the same connection meanwhile.
-func TestLargePages(t *testing.T) {
+func TestLargeRangePagesStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	const keys, valueBytes = 8900, 10_000
@@ -66,7 +66,7 @@ func TestLargePages(t *testing.T) {
 
 // A transaction with many ignore_value puts on large values is rejected, because every member would have to copy all
 // these values at once.
-func TestKeptValuesAreBounded(t *testing.T) {
+func TestIgnoreValuePutsAreBounded(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	p := nodetest.StartProcess(t)
@@ -118,7 +118,7 @@ func TestCompressedFlood(t *testing.T) {
 
 // Responses that clients do not read use no more than the request memory, for every kind of request. Other clients are
 // served meanwhile.
-func TestUnreadAnswers(t *testing.T) {
+func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	everything := &pb.WatchRequest{
@@ -194,7 +194,7 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 }
 
 // Unread responses and unfinished requests of the JSON gateway also use no more than the request memory.
-func TestClientMemoryOverJSON(t *testing.T) {
+func TestJSONClientsStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
@@ -243,7 +243,7 @@ func postWithoutReading(t *testing.T, p *nodetest.Process, connections int, path
 }
 
 // Responses stay within the request memory even if the value has grown since the memory for the response was reserved.
-func TestUnreadAnswersThatGrew(t *testing.T) {
+func TestUnreadResponsesThatGrewStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	p := nodetest.StartProcess(t)
@@ -271,7 +271,7 @@ func TestUnreadAnswersThatGrew(t *testing.T) {
 }
 
 // One connection starts gRPC requests that together exceed the member's memory, and completes none of them.
-func TestUnfinishedRequests(t *testing.T) {
+func TestUnfinishedRequestsStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	const streams, size = 400, 1_000_000
@@ -316,7 +316,7 @@ func TestUnfinishedRequests(t *testing.T) {
 
 // One request deletes more data than fits into the member's memory. A watcher with PrevKv receives all previous values
 // in fragments. A watcher that does not accept fragments is canceled with a reason.
-func TestWatchALargeDeletion(t *testing.T) {
+func TestWatchOfLargeDeletionNeedsFragments(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	const values, size = 250, 1 << 20

@@ -65,7 +65,7 @@ func localReads(c *grpc.ClientConn) map[string]func(context.Context) (int64, err
 
 // After a crash, the store lacks the writes that it had not flushed. Still, no request may return a state older than
 // the writes that were acknowledged before the crash.
-func TestNothingIsOlderAfterRestart(t *testing.T) {
+func TestNoStaleReadAfterCrash(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	c := cluster.KV("a")
@@ -101,9 +101,11 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 
 // After a restart, a member without a quorum does not know which entries are committed. Until it has a quorum, it
 // serves no reads and fails its readiness probe.
-func TestAloneAfterRestart(t *testing.T) { inVirtualTime(t, testAloneAfterRestart) }
+func TestRestartedMemberServesNoReadsWithoutQuorum(t *testing.T) {
+	inVirtualTime(t, testRestartedMemberServesNoReadsWithoutQuorum)
+}
 
-func testAloneAfterRestart(t *testing.T) {
+func testRestartedMemberServesNoReadsWithoutQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	before := int64(cluster.Member("a").Disk.Store.Revision())

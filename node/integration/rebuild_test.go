@@ -210,7 +210,8 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 		s := cluster.Status(victim)
 		l := cluster.Status(cluster.Leader())
 		if s.Diverged == nil || s.Ready || s.Diverged.Sum == s.Diverged.Majority {
-			return fmt.Errorf("%s: Diverged = %+v, Ready = %t; want diverged and not ready", victim, s.Diverged, s.Ready)
+			return fmt.Errorf("%s: Diverged = %+v, Ready = %t; want diverged and not ready",
+				victim, s.Diverged, s.Ready)
 		}
 		for _, p := range l.Progress {
 			if p.ID == s.MemberID && p.Diverged != nil && l.Attested >= s.Diverged.Index {

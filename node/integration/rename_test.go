@@ -30,10 +30,10 @@ func awaitName(t *testing.T, cluster *nodetest.Cluster, name string) {
 }
 
 // A member is restarted with a new name, while its --initial-cluster still contains the old name.
-func TestRename(t *testing.T) { inVirtualTime(t, testRename) }
+func TestRenamedMemberKeepsItsID(t *testing.T) { inVirtualTime(t, testRenamedMemberKeepsItsID) }
 
-func testRename(t *testing.T) {
-	g := newListedGroup(t)
+func testRenamedMemberKeepsItsID(t *testing.T) {
+	g := newStaticCluster(t)
 	g.start("abc")
 	g.awaitComplete()
 	want := g.Member("c").Identity.Member
@@ -99,7 +99,7 @@ func testWrongDataDirectoryIsNoRename(t *testing.T) {
 	awaitName(t, cluster, "c")
 }
 
-func TestRenameUnderAnOperator(t *testing.T) {
+func TestRenameIsRejectedWhenManaged(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")

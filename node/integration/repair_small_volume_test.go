@@ -50,8 +50,8 @@ func TestRepairOnAFullVolume(t *testing.T) {
 	damageStore(t, cluster, "c")
 	restartAll(cluster, "a", "b", "c")
 
-	wantListFails(t, cluster.KV("c"))
-	restartAll(cluster, awaitDecision(t, cluster))
+	checkListFails(t, cluster.KV("c"))
+	restartAll(cluster, awaitMemberStoppingForRepair(t, cluster))
 	if nodetest.Get(t, cluster.KV("c"), "c") != repairValue("c") {
 		t.Error("the value of c after the repair differs from the value that was written")
 	}
@@ -64,10 +64,10 @@ func TestTwoRepairsOnFullVolumes(t *testing.T) {
 	damageStore(t, cluster, "b", "c")
 	restartAll(cluster, "a", "b", "c")
 
-	wantListFails(t, cluster.KV("b"))
-	wantListFails(t, cluster.KV("c"))
+	checkListFails(t, cluster.KV("b"))
+	checkListFails(t, cluster.KV("c"))
 	for range 2 {
-		restartAll(cluster, awaitDecision(t, cluster))
+		restartAll(cluster, awaitMemberStoppingForRepair(t, cluster))
 	}
 
 	for _, name := range []string{"b", "c"} {

@@ -81,7 +81,7 @@ func restartAll(cluster *nodetest.Cluster, names ...string) {
 }
 
 // checkListFails checks that a range over all keys fails, with a code that makes clients try another member.
-func wantListFails(t *testing.T, client pb.KVClient) {
+func checkListFails(t *testing.T, client pb.KVClient) {
 	t.Helper()
 	_, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "damaged") {
@@ -90,7 +90,7 @@ func wantListFails(t *testing.T, client pb.KVClient) {
 }
 
 // awaitRepairDecisionTime waits for five election timeouts, which is more than m needs to decide on a repair.
-func awaitPolls(t *testing.T, m *nodetest.Member) {
+func awaitRepairDecisionTime(t *testing.T, m *nodetest.Member) {
 	t.Helper()
 	until := m.Runner.Status().Ticks + uint64(5*m.Config.Ticks(m.Config.ElectionTimeout))
 	nodetest.Eventually(t, "five election timeouts", func() error {
@@ -118,20 +118,22 @@ func hasFile(cluster *nodetest.Cluster, name, file string) bool {
 
 // The only member of a cluster has one damaged value. Requests that read this value fail, even as part of a write. All
 // other requests are served, before and after a restart.
-func TestLastCopyServesTheRest(t *testing.T) { inVirtualTime(t, testLastCopyServesTheRest) }
+func TestOnlyMemberServesUndamagedKeys(t *testing.T) {
+	inVirtualTime(t, testOnlyMemberServesUndamagedKeys)
+}
 
-func testLastCopyServesTheRest(t *testing.T) {
+func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 	cluster := startRepairCluster(t, false, 0, "a")
 	damageStore(t, cluster, "a")
 	restartAll(cluster, "a")
 	client, ctx := cluster.KV("a"), nodetest.Context(t)
 
-	wantListFails(t, client)
+	checkListFails(t, client)
 	_, err := client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), nodetest.OpGet("a")}})
 	checkErrorContains(t, "Txn that writes k and reads the damaged value", err, "was applied")
 	checkEqual(t, "k after the Txn", nodetest.Get(t, client, "k"), "v")
 
-	awaitPolls(t, cluster.Member("a"))
+	awaitRepairDecisionTime(t, cluster.Member("a"))
 	if names := stoppingMembers(cluster); len(names) > 0 {
 		t.Fatalf("stopping members = %v, want none", names)
 	}
@@ -174,7 +176,7 @@ func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 }
 
 // The only member of a cluster cannot start. It leaves its store in place, and tells the user how to salvage it.
-func TestUnusableLastCopyStays(t *testing.T) {
+func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 	t.Parallel()
 	damages := map[string]func(t *testing.T, cluster *nodetest.Cluster, dir string){
 		"a missing table": func(t *testing.T, _ *nodetest.Cluster, dir string) {
@@ -228,26 +230,28 @@ func TestUnusableLastCopyStays(t *testing.T) {
 
 // Each of three members has a different damaged value, and only one member knows about its damage. The others find
 // theirs when that member asks them. No member gives up its store, so each value can still be read somewhere.
-func TestNoIntactStore(t *testing.T) { inVirtualTime(t, testNoIntactStore) }
+func TestNoStoreIsDiscardedIfAllAreDamaged(t *testing.T) {
+	inVirtualTime(t, testNoStoreIsDiscardedIfAllAreDamaged)
+}
 
-func testNoIntactStore(t *testing.T) {
+func testNoStoreIsDiscardedIfAllAreDamaged(t *testing.T) {
 	all := []string{"a", "b", "c"}
 	cluster := startRepairCluster(t, false, 0, all...)
 	damageStore(t, cluster, all...)
 	restartAll(cluster, all...)
 
-	wantListFails(t, cluster.KV("a"))
+	checkListFails(t, cluster.KV("a"))
 	nodetest.Eventually(t, "the checks of b and c", func() error {
 		if cluster.Metric("b", "raftsman_store_damaged")+cluster.Metric("c", "raftsman_store_damaged") < 2 {
 			return errors.New("b and c have not both found their damage")
 		}
 		return nil
 	})
-	awaitPolls(t, cluster.Member("a"))
+	awaitRepairDecisionTime(t, cluster.Member("a"))
 
 	for i, name := range all {
 		client, key := cluster.KV(name), all[(i+1)%len(all)]
-		wantListFails(t, client)
+		checkListFails(t, client)
 		nodetest.Put(t, client, "k", "v")
 		if nodetest.Get(t, client, key) != repairValue(key) {
 			t.Errorf("the value of %s at %s differs from the value that was written", key, name)
@@ -269,9 +273,9 @@ func TestRepairOneAtATime(t *testing.T) {
 			restartAll(cluster, "a", "b", "c")
 
 			for i := range damaged {
-				name := awaitDecision(t, cluster)
+				name := awaitMemberStoppingForRepair(t, cluster)
 				if i == 0 {
-					awaitPolls(t, cluster.Member(name))
+					awaitRepairDecisionTime(t, cluster.Member(name))
 				}
 				if names := stoppingMembers(cluster); len(names) > 1 || !slices.Contains(damaged, name) {
 					t.Fatalf("stopping members = %v, want only one of %v", names, damaged)
@@ -291,7 +295,7 @@ func TestRepairOneAtATime(t *testing.T) {
 }
 
 // awaitMemberStoppingForRepair waits until a member has decided to restart to replace its store, and returns its name.
-func awaitDecision(t *testing.T, cluster *nodetest.Cluster) (name string) {
+func awaitMemberStoppingForRepair(t *testing.T, cluster *nodetest.Cluster) (name string) {
 	t.Helper()
 	nodetest.Eventually(t, "a member that replaces its store", func() error {
 		names := stoppingMembers(cluster)

@@ -210,7 +210,7 @@ func testIsolatedLeaderStepsDown(t *testing.T) {
 
 // All members restart at new addresses, so the addresses in the membership are outdated. The members can find each
 // other only through the DNS name in Config.Discover, as with a headless Service.
-func TestStaleAddresses(t *testing.T) {
+func TestMembersWithStaleAddressesUseDiscovery(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	now := struct {

@@ -46,7 +46,7 @@ func startWatch(ctx context.Context, conn *grpc.ClientConn) error {
 
 // With the minimum memory, a member serves the 160 connections and watches of a kube-apiserver with 100 CRDs, and still
 // has room for a large request.
-func TestConnectionsOfAnAPIServer(t *testing.T) {
+func TestSmallestMemberServesAPIServerConnections(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withMemory(config.MinMemory), "a")
 	for i := range 160 {
@@ -75,7 +75,7 @@ func TestLargeWritesWait(t *testing.T) {
 }
 
 // A JSON request for which there is no memory gets the error after which clients retry.
-func TestNoRoomForJSON(t *testing.T) {
+func TestJSONRequestWithoutMemoryIsRetriable(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
 	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
@@ -114,7 +114,7 @@ func grantLargeLease(ctx context.Context, t *testing.T, conn *grpc.ClientConn) {
 
 // A follower reads the keys of a lease from its own store, and charges them to its client. If it received them from the
 // leader, it could not reserve memory for them in advance.
-func TestKeysOfLeaseAtFollower(t *testing.T) {
+func TestFollowerReadsLeaseKeysLocally(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	leader, follower := cluster.Leader(), cluster.Follower()
@@ -132,7 +132,7 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 
 // The permission check comes before the response is built. This test measures the allocations of the whole process, so
 // no other test may run at the same time.
-func TestPermissionComesFirst(t *testing.T) {
+func TestDeniedRequestAllocatesNoResponse(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -154,7 +154,7 @@ func TestPermissionComesFirst(t *testing.T) {
 
 // A put within --max-request-bytes is served if the member has the memory for it. Otherwise the error states the memory
 // limit, and the connection remains usable.
-func TestRequestBeyondMemory(t *testing.T) {
+func TestRequestLargerThanMemoryIsRejected(t *testing.T) {
 	t.Parallel()
 	kv := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.Sizes = config.SizesFor(128 << 20)
@@ -229,7 +229,7 @@ func withRequestMemory(bytes int64) func(*node.Config) {
 
 // The keys of a watcher count towards the request memory until the watcher is canceled or its stream ends. A watcher
 // whose keys do not fit is rejected.
-func TestWatchedKeys(t *testing.T) {
+func TestWatchedKeysCountAsRequestMemory(t *testing.T) {
 	t.Parallel()
 	const memoryBytes = 16 << 20
 	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")

@@ -22,7 +22,7 @@ import (
 )
 
 // Errors for invalid requests have etcd's codes and exactly etcd's messages, because clients compare them.
-func TestBadRequests(t *testing.T) {
+func TestInvalidRequestsReturnEtcdErrors(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -120,7 +120,7 @@ func sameStatus(a, b error) bool {
 	return status.Code(a) == status.Code(b) && status.Convert(a).Message() == status.Convert(b).Message()
 }
 
-func TestUnimplemented(t *testing.T) {
+func TestDowngradeIsUnimplemented(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
@@ -132,7 +132,7 @@ func TestUnimplemented(t *testing.T) {
 }
 
 // Response headers, revisions and key metadata are the same as in etcd.
-func TestRevisions(t *testing.T) {
+func TestRevisionsMatchEtcd(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -191,9 +191,9 @@ func TestRevisions(t *testing.T) {
 
 // The chunks of a streamed range add up to the response of the same range without streaming, even at an earlier
 // revision.
-func TestRangeStream(t *testing.T) { inVirtualTime(t, testRangeStream) }
+func TestRangeStreamMatchesRange(t *testing.T) { inVirtualTime(t, testRangeStreamMatchesRange) }
 
-func testRangeStream(t *testing.T) {
+func testRangeStreamMatchesRange(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 2000 }, "a")
 	kv := cluster.KV("a")
 	ctx := nodetest.Context(t)
@@ -240,7 +240,7 @@ func testRangeStream(t *testing.T) {
 }
 
 // Under an operator, the client API rejects membership changes and explains what to do instead.
-func TestManagedMembership(t *testing.T) {
+func TestManagedClusterRejectsMembershipChanges(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
@@ -258,9 +258,11 @@ func TestManagedMembership(t *testing.T) {
 
 // If a member has no leader, it ends the streams that require a leader, and rejects new ones. When a member stops, it
 // ends all its streams, so that clients connect to other members.
-func TestStreamsEnd(t *testing.T) { inVirtualTime(t, testStreamsEnd) }
+func TestStreamsEndWithoutLeaderAndAtStop(t *testing.T) {
+	inVirtualTime(t, testStreamsEndWithoutLeaderAndAtStop)
+}
 
-func testStreamsEnd(t *testing.T) {
+func testStreamsEndWithoutLeaderAndAtStop(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,
@@ -296,7 +298,7 @@ func testStreamsEnd(t *testing.T) {
 }
 
 // Watchers still receive events after the client has closed its side of the stream, as with etcd.
-func TestWatchersOutliveRequests(t *testing.T) {
+func TestWatchersOutliveCloseSend(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))

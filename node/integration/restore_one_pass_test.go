@@ -30,7 +30,7 @@ import (
 
 // createLargeBackup returns a repository with one backup, and the state in that backup. The backup has several
 // megabytes, so a restore has already committed many keys when it reaches the checksum.
-func backedUpCluster(t *testing.T) (r nodetest.Repository, m format.Manifest, state string) {
+func createLargeBackup(t *testing.T) (r nodetest.Repository, m format.Manifest, state string) {
 	t.Helper()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
@@ -97,7 +97,7 @@ func (s *observedStore) GetOriginal(ctx context.Context, name string) (io.ReadCl
 
 func TestRestoreDownloadsTheSnapshotOnce(t *testing.T) {
 	t.Parallel()
-	r, m, state := backedUpCluster(t)
+	r, m, state := createLargeBackup(t)
 	store := &observedStore{Store: r.Store, object: m.DataPath()}
 	r.Store = store
 
@@ -112,7 +112,7 @@ func TestRestoreDownloadsTheSnapshotOnce(t *testing.T) {
 
 func TestNoMemberStartsOnAForgedBackup(t *testing.T) {
 	t.Parallel()
-	r, m, _ := backedUpCluster(t)
+	r, m, _ := createLargeBackup(t)
 
 	nodetest.WriteFile(t, r.Location(m), forgeBackup(t, r, m))
 	r.CheckRestoreFails(restore.Request{}, "but the manifest specifies")
@@ -120,7 +120,7 @@ func TestNoMemberStartsOnAForgedBackup(t *testing.T) {
 
 func TestRestoreDiscardsTheKeysOfAForgedBackup(t *testing.T) {
 	t.Parallel()
-	r, m, state := backedUpCluster(t)
+	r, m, state := createLargeBackup(t)
 
 	r.Store = &observedStore{Store: r.Store, object: m.DataPath(), replacement: forgeBackup(t, r, m)}
 	r.CheckRestore(restore.Request{}, state)
@@ -177,7 +177,7 @@ func TestSecondLoadDiscardsFlushedKeys(t *testing.T) {
 
 func TestImportCanBeRepeatedAfterADamagedFile(t *testing.T) {
 	t.Parallel()
-	r, m, state := backedUpCluster(t)
+	r, m, state := createLargeBackup(t)
 	intact := snapshotOfBackup(t, r, m)
 	withoutChecksum := intact[:len(intact)-sha256.Size]
 
@@ -228,7 +228,7 @@ func importFromPipe(t *testing.T, cfg config.Config, file []byte) error {
 
 func TestImportReadsOnlyOurOwnSnapshotsFromAPipe(t *testing.T) {
 	t.Parallel()
-	r, m, state := backedUpCluster(t)
+	r, m, state := createLargeBackup(t)
 	own := snapshotOfBackup(t, r, m)
 	other := bytes.Clone(own)
 	other[100]++ // in the unused part of the first meta page

@@ -79,7 +79,7 @@ func saveAsSurvivor(t *testing.T, cluster *nodetest.Cluster) rollback {
 
 // After the restore point, a client has released lock x and acquired lock y. If its session survived the rollback, x
 // would stay locked forever, and y could have two holders.
-func TestLocksAfterARollback(t *testing.T) {
+func TestSessionsEndAfterARollback(t *testing.T) {
 	t.Parallel()
 	const ttlSeconds = 10 // outlasts the outage
 
@@ -159,7 +159,7 @@ func TestChosenLeaseIDAfterARollback(t *testing.T) {
 
 	nodetest.Expect(t, rpctypes.ErrGRPCLeaseExist)(grantChosenID(t, cluster))
 	_, err := lock("other", chosenID)
-	checkUnknown(t, err, "etcdserver: requested lease not found")
+	checkUnknownCodeError(t, err, "etcdserver: requested lease not found")
 
 	// The client keeps trying to renew its lease, which must not delay the expiry.
 	nodetest.Eventually(t, "the expiry of the restored lease", func() error {

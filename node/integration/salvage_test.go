@@ -139,7 +139,7 @@ func (m *crashedMember) salvage(what string) (r salvageResult) {
 		return true
 	})
 	nodetest.NoError(m.t, errors.Join(err, view.Close(), stopped.Close()))
-	wantNoFiles(m.t, scratch)
+	checkDirEmpty(m.t, scratch)
 
 	state, existed := m.states[revision]
 	if !existed {
@@ -257,19 +257,19 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
 	m := newCrashedMember(t, false)
-	wantAll := func(what string) {
+	checkNoLoss := func(what string) {
 		if r := m.salvage(what); len(r.losses) > 0 || len(r.Lacks) > 0 || r.Inconsistent {
 			t.Errorf("%s: got %+v and %v, want no loss", what, r.Salvage, r.losses)
 		}
 	}
 
-	wantAll("intact")
+	checkNoLoss("intact")
 	table := nodetest.Tables(t, m.dir)['k'][0]
 	for _, path := range []string{table, m.dir + "/member/identity", m.dir + "/member/store/current"} {
 		nodetest.FlipBit(t, path, -1)
-		wantAll(path)
+		checkNoLoss(path)
 		nodetest.FlipBit(t, path, -1)
-		whileMissing(t, path, func() { wantAll("no " + path) })
+		whileMissing(t, path, func() { checkNoLoss("no " + path) })
 	}
 
 	// Pebble would take this for a torn write, and delete the tables of the last flush.
@@ -279,41 +279,41 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	if _, err := kv.Open(filepath.Join(m.dir, "member", "store"), kv.Options{}); !errors.Is(err, kv.ErrCorrupt) {
 		t.Fatalf("Open with a damaged manifest: error = %v, want ErrCorrupt", err)
 	}
-	wantAll("manifest")
+	checkNoLoss("manifest")
 
 	markers, err := filepath.Glob(filepath.Join(m.dir, "member", "store", "*", "marker.manifest.*"))
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, os.Remove(markers[0]))
-	wantAll("no marker of the manifest")
+	checkNoLoss("no marker of the manifest")
 
 	// When a member starts, it leaves the earlier manifest next to a new manifest with the same contents.
 	newer := slices.Max(manifests) + "0"
 	nodetest.WriteFile(t, newer, nil)
-	wantAll("an empty manifest after a readable one")
+	checkNoLoss("an empty manifest after a readable one")
 
 	nodetest.NoError(t, os.Rename(m.dir+"/member/store", m.dir+"/member/aside-store"))
-	wantAll("quarantined")
+	checkNoLoss("quarantined")
 }
 
 func TestSalvageOfTheLog(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, true)
-	wantReport := func(what, text string) {
+	checkReport := func(what, text string) {
 		if r := m.salvage(what); !strings.Contains(fmt.Sprint(r.losses), text) || r.Inconsistent {
 			t.Errorf("%s: got %+v and %v, want a state that existed and %q", what, r.Salvage, r.losses, text)
 		}
 	}
 
-	whileMissing(t, filepath.Join(m.dir, "member", "log"), func() { wantReport("no log", "lost: the log") })
+	whileMissing(t, filepath.Join(m.dir, "member", "log"), func() { checkReport("no log", "lost: the log") })
 	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() {
 		// The identity file holds the log's checksum salt.
 		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
 			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
-		whileMissing(t, m.dir+"/member/log", func() { wantReport("no identity and no log", "lost: the log") })
+		whileMissing(t, m.dir+"/member/log", func() { checkReport("no identity and no log", "lost: the log") })
 	})
 	nodetest.FlipText(t, m.dir, nodetest.LogFiles, "unflushed")
-	wantReport("a lost entry", "lost: entries")
+	checkReport("a lost entry", "lost: entries")
 }
 
 // The writes before a damaged log block are kept, even if the store has never been flushed.
@@ -380,7 +380,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 }
 
 // If the log is missing, both a backup and a new cluster use the state of the store, with a warning.
-func TestStoreWithoutItsLog(t *testing.T) {
+func TestStoreWithoutLogIsUsableWithWarning(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.PutLeased("a", "k", 7)

@@ -158,7 +158,7 @@ func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	if result.Inconsistent || result.keys["transfer-020"] == "" {
 		t.Errorf("got %d keys and %+v, want the state before the block", len(result.keys), result.Salvage)
 	}
-	wantContains(t, "the report", fmt.Sprint(result.losses),
+	checkContains(t, "the report", fmt.Sprint(result.losses),
 		"lost: entries", `uncertain: key "transfer-119"`, `uncertain: key "leased"`)
 
 	// The salvaged backup is the newest, but a restore must not silently prefer it to the backup with more writes.
@@ -166,8 +166,8 @@ func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "salvaged with an earlier state that existed")
 
 	done := r.CheckRestore(restore.Request{Point: catalog.Point{Backup: "salvaged"}}, state)
-	wantContains(t, "Salvage", done.Salvage, intact.ClusterID, "an earlier state that existed", "log entries")
-	wantContains(t, "Unused", fmt.Sprint(done.Unused), intact.BranchID())
+	checkContains(t, "Salvage", done.Salvage, intact.ClusterID, "an earlier state that existed", "log entries")
+	checkContains(t, "Unused", fmt.Sprint(done.Unused), intact.BranchID())
 	if !done.Time.IsZero() {
 		t.Errorf("Time = %v, want none: the state lacks earlier writes", done.Time)
 	}
@@ -199,12 +199,12 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	}
 
 	result := b.salvage("lost keys")
-	wantContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
+	checkContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
 
 	r := nodetest.NewRepository(t)
 	_, state := backUpSalvaged(t, r, b.dir)
 	done := r.CheckRestore(restore.Request{}, state)
-	wantContains(t, "Salvage", done.Salvage, "may never have existed", "lost key ranges", "log entries")
+	checkContains(t, "Salvage", done.Salvage, "may never have existed", "lost key ranges", "log entries")
 }
 
 // The salvage stops at a transaction that compares a lost value, because the outcome of that comparison is unknown.

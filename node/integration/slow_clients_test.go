@@ -30,7 +30,7 @@ type slowClient struct {
 // A client does not read the events of a deletion that is too large for its watcher's queue. Besides two queued
 // messages, its stream then holds a fragment and the next event, each with a large previous value. All four must count
 // as request memory.
-func TestUnreadFragments(t *testing.T) {
+func TestUnreadFragmentsCountAsRequestMemory(t *testing.T) {
 	t.Parallel()
 	const valueBytes = 1400_000
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -67,13 +67,13 @@ func TestUnreadFragments(t *testing.T) {
 	defer conn.Close()
 
 	watcher.send(t, conn)
-	awaitCharge(t, cluster, 4*valueBytes, math.MaxInt32)
+	awaitRequestMemory(t, cluster, 4*valueBytes, math.MaxInt32)
 	conn.Close()
-	awaitCharge(t, cluster, 0, valueBytes)
+	awaitRequestMemory(t, cluster, 0, valueBytes)
 }
 
 // Each short HTTP header field takes about 100 bytes of memory, even before any handler sees the request.
-func TestUnfinishedHeaders(t *testing.T) {
+func TestUnfinishedHeadersCountAsRequestMemory(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -87,15 +87,15 @@ func TestUnfinishedHeaders(t *testing.T) {
 	}
 	_, err = c.Write(request)
 	nodetest.NoError(t, err)
-	awaitCharge(t, cluster, 100*fields, math.MaxInt32)
+	awaitRequestMemory(t, cluster, 100*fields, math.MaxInt32)
 
 	_, err = io.WriteString(c, "\r\n")
 	nodetest.NoError(t, err)
-	awaitCharge(t, cluster, 0, 50*fields)
+	awaitRequestMemory(t, cluster, 0, 50*fields)
 }
 
 // awaitRequestMemory waits until the request memory in use at member a is between least and most bytes.
-func awaitCharge(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
+func awaitRequestMemory(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
 	t.Helper()
 	nodetest.Eventually(t, fmt.Sprintf("a charge of %.0f to %.0f bytes", least, most), func() error {
 		if charged := cluster.Metric("a", "raftsman_request_memory_bytes"); charged < least || charged > most {

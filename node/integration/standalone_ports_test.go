@@ -20,7 +20,7 @@ import (
 
 // Without an operator, the admin port lacks the operator's routes, and does not bypass the credentials that the client
 // port requires.
-func TestAdminPortWithoutOperator(t *testing.T) {
+func TestStandaloneAdminPortIsRestricted(t *testing.T) {
 	t.Parallel()
 	withCertificates := nodetest.StartCluster(t, nil, "a")
 	withCertificates.RequireCertificates()
@@ -77,13 +77,13 @@ func TestMetricsPortRejectsForeignHosts(t *testing.T) {
 }
 
 // The status and the profiles require the same credentials as the client port.
-func TestDiagnosticsFollowTheClientPort(t *testing.T) {
+func TestDiagnosticsRequireClientCredentials(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Pprof = true }, "a")
 	status := cluster.Member("a").ClientAddress() + "/v1/status"
 	profile := cluster.Member("a").MetricsAddress() + "/debug/pprof/heap"
 
-	wantCode := func(config *tls.Config, page string, want int) {
+	checkStatusCode := func(config *tls.Config, page string, want int) {
 		t.Helper()
 		url := nodetest.BaseURL(config, page)
 		if code := nodetest.Fetch(t, nodetest.HTTPClient(config), url, "").Code; code != want {
@@ -91,12 +91,12 @@ func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 		}
 	}
 
-	wantCode(nil, status, http.StatusForbidden)
+	checkStatusCode(nil, status, http.StatusForbidden)
 
 	certified := cluster.RequireCertificates()("u")
-	wantCode(certified, status, http.StatusOK)
-	wantCode(nil, profile, http.StatusForbidden)
-	wantCode(certified, profile, http.StatusOK)
+	checkStatusCode(certified, status, http.StatusOK)
+	checkStatusCode(nil, profile, http.StatusForbidden)
+	checkStatusCode(certified, profile, http.StatusOK)
 }
 
 // When a member runs as etcd without --insecure, a metrics port that other machines can reach serves only what etcd

@@ -20,7 +20,7 @@ import (
 
 // A cluster is created with the client API alone. Every member accepts writes and linearizable reads, and all data
 // survives a restart of all members.
-func TestGroupOfThree(t *testing.T) {
+func TestThreeMembersServeAndRestart(t *testing.T) {
 	t.Parallel()
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
@@ -56,7 +56,7 @@ func TestGroupOfThree(t *testing.T) {
 
 // A start with invalid settings fails with an error that mentions the setting and how to fix it. The data directory is
 // unchanged.
-func TestInvalidStart(t *testing.T) {
+func TestStartRejectsInvalidSettings(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	usedPort, err := net.Listen("tcp", "127.0.0.1:0")
@@ -163,9 +163,11 @@ func TestInvalidStart(t *testing.T) {
 
 // If the log is damaged, a member without an operator does not start, and changes neither its log nor its identity.
 // Under an operator, it serves only its admin and metrics ports, and reports the damage there.
-func TestDamagedLog(t *testing.T) { inVirtualTime(t, testDamagedLog) }
+func TestDamagedLogPreventsStartAndIsReported(t *testing.T) {
+	inVirtualTime(t, testDamagedLogPreventsStartAndIsReported)
+}
 
-func testDamagedLog(t *testing.T) {
+func testDamagedLogPreventsStartAndIsReported(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	cfg.InitialCluster = config.Alone(cfg.Name)
@@ -220,7 +222,7 @@ func damageLog(t *testing.T, dir string) {
 
 // A member that cannot read its identity still reports its name. The operator ignores a status without a name, and
 // would never replace the member.
-func TestDamagedIdentity(t *testing.T) {
+func TestDamagedIdentityIsReportedWithName(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")

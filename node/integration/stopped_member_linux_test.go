@@ -20,7 +20,7 @@ func chmodTree(t *testing.T, dir string, mode fs.FileMode) {
 	}))
 }
 
-func TestStoppedInAReadOnlyDirectory(t *testing.T) {
+func TestOpenStoppedReadsReadOnlyDirectory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "flushed", "v")

@@ -34,11 +34,11 @@ func readStopped(t *testing.T, dataDir string) (*newcluster.Stopped, string) {
 	if after := nodetest.DescribeDir(t, dataDir); after != before {
 		t.Errorf("data directory:\n%swant it unchanged:\n%s", after, before)
 	}
-	wantNoFiles(t, scratch)
+	checkDirEmpty(t, scratch)
 	return stopped, state
 }
 
-func wantNoFiles(t *testing.T, dir string) {
+func checkDirEmpty(t *testing.T, dir string) {
 	t.Helper()
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("entries of %s = %v (error %v), want none", dir, left, err)
@@ -46,7 +46,7 @@ func wantNoFiles(t *testing.T, dir string) {
 }
 
 // Part of the state is in the store's tables, and the rest is only in the log.
-func TestStoppedAfterACrash(t *testing.T) {
+func TestOpenStoppedReplaysLogAfterCrash(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "flushed", "v")
@@ -81,7 +81,7 @@ func TestStoppedAfterACrash(t *testing.T) {
 	cluster.AwaitKeyCount("a", 2)
 }
 
-func TestStoppedWithUncommittedEntries(t *testing.T) {
+func TestOpenStoppedCountsUncommittedEntries(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
@@ -96,7 +96,7 @@ func TestStoppedWithUncommittedEntries(t *testing.T) {
 }
 
 // The store has switched to a snapshot, which supersedes the entries that are still in the log.
-func TestStoppedAfterASnapshot(t *testing.T) {
+func TestOpenStoppedIgnoresEntriesReplacedBySnapshot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
@@ -116,7 +116,7 @@ func TestStoppedAfterASnapshot(t *testing.T) {
 	checkEqual(t, "state", state, want)
 }
 
-func TestOpenStoppedRefuses(t *testing.T) {
+func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
@@ -162,6 +162,6 @@ func TestOpenStoppedRefuses(t *testing.T) {
 		if err == nil || !matches || !strings.Contains(err.Error(), test.remedy) {
 			t.Errorf("%s: error = %v, want %v with %q", name, err, test.err, test.remedy)
 		}
-		wantNoFiles(t, scratch)
+		checkDirEmpty(t, scratch)
 	}
 }

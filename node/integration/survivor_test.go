@@ -58,9 +58,11 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 
 // The survivor keeps its whole log, including uncommitted entries. Members of the old cluster can neither join nor vote
 // unless they abandon their data.
-func TestLostQuorum(t *testing.T) { inVirtualTime(t, testLostQuorum) }
+func TestSurvivorRecoversFromQuorumLoss(t *testing.T) {
+	inVirtualTime(t, testSurvivorRecoversFromQuorumLoss)
+}
 
-func testLostQuorum(t *testing.T) {
+func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.PutLeased("a", "k", 7)
 	cluster.AwaitEqual()
@@ -132,7 +134,7 @@ func testLostQuorum(t *testing.T) {
 
 // This test simulates a crash after each step of a recovery, by combining parts of the data directory from before and
 // after a complete recovery. The member must not start until the recovery has been repeated.
-func TestInterruptedNewCluster(t *testing.T) {
+func TestInterruptedNewClusterCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
 	member := old.Member("a").Identity.Member
@@ -296,7 +298,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 }
 
 // Only the log shows that the member belongs to a later release. The recovery must fail and leave the member usable.
-func TestSurvivorOfLaterRelease(t *testing.T) {
+func TestNewClusterRejectsSurvivorOfLaterRelease(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nodetest.Release(version.Highest+1), "a")
 	cluster.Crash("a")

@@ -74,7 +74,7 @@ func sendToPeerPort(t *testing.T, m *nodetest.Member, config *tls.Config, data [
 
 // checkOnlyPortsServe checks that member a serves a caller with the TLS settings on exactly the ports in want. who
 // describes the caller.
-func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *tls.Config, want ...string) {
+func checkOnlyPortsServe(t *testing.T, cluster *nodetest.TLSCluster, who string, config *tls.Config, want ...string) {
 	t.Helper()
 	m := cluster.Member("a")
 	serves := func(address, path string) bool {
@@ -111,20 +111,20 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		who := x.leaf.CommonName
 		old := x.ca.Presenting(x.leaf)
 		old.MaxVersion = tls.VersionTLS12
-		wantPorts(t, cluster, who, x.ca.Presenting(x.leaf), x.ports...)
-		wantPorts(t, cluster, who+" with TLS 1.2", old)
-		wantPorts(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
-		wantPorts(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
-		wantPorts(t, cluster, who+" of a foreign CA with the same name",
+		checkOnlyPortsServe(t, cluster, who, x.ca.Presenting(x.leaf), x.ports...)
+		checkOnlyPortsServe(t, cluster, who+" with TLS 1.2", old)
+		checkOnlyPortsServe(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
+		checkOnlyPortsServe(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
+		checkOnlyPortsServe(t, cluster, who+" of a foreign CA with the same name",
 			nodetest.NewAuthority(t, x.ca.Certificate.Subject.CommonName).Presenting(x.leaf))
 	}
 
-	wantPorts(t, cluster, "member of another cluster",
+	checkOnlyPortsServe(t, cluster, "member of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
-	wantPorts(t, cluster, "operator of another cluster",
+	checkOnlyPortsServe(t, cluster, "operator of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
-	wantPorts(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
-	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
+	checkOnlyPortsServe(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
+	checkOnlyPortsServe(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
 // Members with ordinary certificates, as used for etcd, form a cluster. They accept only peers with the right CA, key
@@ -154,14 +154,14 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	onlyServer := peer
 	onlyServer.Client = false
 
-	wantPorts(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
-	wantPorts(t, cluster, "operator with another name", cluster.OperatorTLS)
-	wantPorts(t, cluster, "expired peer", ca.Expired().Presenting(peer))
-	wantPorts(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
-	wantPorts(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
-	wantPorts(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
-	wantPorts(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
-	wantPorts(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
+	checkOnlyPortsServe(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
+	checkOnlyPortsServe(t, cluster, "operator with another name", cluster.OperatorTLS)
+	checkOnlyPortsServe(t, cluster, "expired peer", ca.Expired().Presenting(peer))
+	checkOnlyPortsServe(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
+	checkOnlyPortsServe(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
+	checkOnlyPortsServe(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
+	checkOnlyPortsServe(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
+	checkOnlyPortsServe(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
 
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
@@ -216,7 +216,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 			}
 
 			mayDial := hosts == "127.0.0.1" || (isHere && m.Config.Discover != "")
-			if err := dialHolder(t, m, ca, leaf); (err == nil) != mayDial {
+			if err := dialPeerWithCertificate(t, m, ca, leaf); (err == nil) != mayDial {
 				t.Errorf("dialing a peer with a certificate for %q: error = %v, want success: %t", hosts, err, mayDial)
 			}
 		}
@@ -224,7 +224,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 }
 
 // dialPeerWithCertificate makes m dial a server at 127.0.0.1 that presents a certificate for leaf.
-func dialHolder(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf pki.Leaf) error {
+func dialPeerWithCertificate(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf pki.Leaf) error {
 	t.Helper()
 	pair, err := tls.X509KeyPair(ca.Sign(leaf))
 	nodetest.NoError(t, err)
@@ -262,14 +262,14 @@ func TestOperatorRequiresIdentities(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 	ordinary := cluster.MemberCA.Presenting(pki.Leaf{CommonName: "b", Server: true, Client: true})
-	wantPorts(t, cluster, "without the operator", ordinary, "peer")
+	checkOnlyPortsServe(t, cluster, "without the operator", ordinary, "peer")
 
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
 	cluster.Start(cfg)
-	wantPorts(t, cluster, "under the operator", ordinary)
-	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
+	checkOnlyPortsServe(t, cluster, "under the operator", ordinary)
+	checkOnlyPortsServe(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
 }
 
 // A forged heartbeat with a higher term has no effect without a member certificate. Sending the same bytes with a
@@ -364,7 +364,7 @@ func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 }
 
 // checkProbe requests a path from member a's metrics port without a certificate, as the kubelet does.
-func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int, text string) {
+func checkProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int, text string) {
 	t.Helper()
 	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}),
 		"https://"+cluster.Member("a").MetricsAddress()+path, "")
@@ -382,14 +382,14 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 		cluster.WithTLS(cfg)
 		cfg.Pprof = true
 	}, "a")
-	wantProbe(t, cluster, "/livez", 200, "ok")
-	wantProbe(t, cluster, "/readyz?verbose", 200, "ok")
+	checkProbe(t, cluster, "/livez", 200, "ok")
+	checkProbe(t, cluster, "/readyz?verbose", 200, "ok")
 
 	for _, path := range []string{
 		"/metrics", "/health", "/version", "/readyz/data_corruption", "/livez/../metrics", "/debug/pprof/",
 		"/v1/status", "/v1/activity",
 	} {
-		wantProbe(t, cluster, path, 403, "this page requires a client certificate")
+		checkProbe(t, cluster, path, 403, "this page requires a client certificate")
 	}
 
 	cluster.Stop("a")
@@ -397,8 +397,8 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 	cfg.Managed = true
 	nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "member", "identity"), []byte("damaged"))
 	cluster.Start(cfg)
-	wantProbe(t, cluster, "/livez", 200, "ok")
-	wantProbe(t, cluster, "/readyz?exclude=data_corruption", 503, "failed")
+	checkProbe(t, cluster, "/livez", 200, "ok")
+	checkProbe(t, cluster, "/readyz?exclude=data_corruption", 503, "failed")
 	s := cluster.Status("a")
 	checkEqual(t, "State", s.State, admin.StateCorrupt)
 	checkEqual(t, "TLS.Digest", s.TLS.Digest, pki.Digest(cluster.Files))
@@ -410,14 +410,14 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
-	wantPorts(t, cluster, "plain text", nil)
+	checkOnlyPortsServe(t, cluster, "plain text", nil)
 
 	cfg := cluster.Config("a")
 	nodetest.NoError(t, os.RemoveAll(cfg.TLSDir))
 
 	cluster.Member("a").Certs.Reload(t.Context())
-	wantPorts(t, cluster, "plain text, without files", nil)
-	wantMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
+	checkOnlyPortsServe(t, cluster, "plain text, without files", nil)
+	checkMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
 
 	cluster.Stop("a")
 	cfg.Managed = true
@@ -452,8 +452,8 @@ func TestPortsServeDuringFlood(t *testing.T) {
 		}
 	}
 
-	wantProbe(t, cluster, "/livez", 200, "ok")
-	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
-	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
-	wantPorts(t, cluster, "client", cluster.ClientTLS, "client", "metrics")
+	checkProbe(t, cluster, "/livez", 200, "ok")
+	checkOnlyPortsServe(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
+	checkOnlyPortsServe(t, cluster, "operator", cluster.OperatorTLS, "admin")
+	checkOnlyPortsServe(t, cluster, "client", cluster.ClientTLS, "client", "metrics")
 }

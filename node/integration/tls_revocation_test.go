@@ -62,7 +62,7 @@ func clientWithGrant(t *testing.T, a *nodetest.Authority, grant string) *tls.Con
 
 // A member rejects revoked certificates. A new CRL also closes their open connections, and an invalid CRL changes
 // nothing.
-func TestRevocation(t *testing.T) {
+func TestRevokedCertificatesAreRejected(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
@@ -155,7 +155,7 @@ func TestRevocationInDirectory(t *testing.T) {
 // The operator writes a numbered grant into each client certificate that it issues, and lists the current grants in a
 // file. Removing a grant from that file, or withdrawing a CA, rejects new connections and closes open ones. Other
 // certificates of the same user keep working.
-func TestGrantsInCertificates(t *testing.T) {
+func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	own, company := cluster.ClientCA, nodetest.NewAuthority(t, "company")
@@ -201,7 +201,8 @@ func TestGrantsInCertificates(t *testing.T) {
 		revoked := name == "removed" || name == "withdrawn"
 		open, dialed := useWatch(name), cluster.TryRead("a", client)
 		if (open != nil) != revoked || (dialed != nil) != revoked {
-			t.Errorf("%s: open watch error = %v, new connection error = %v; want errors: %t", name, open, dialed, revoked)
+			t.Errorf("%s: open watch error = %v, new connection error = %v; want errors: %t",
+				name, open, dialed, revoked)
 		}
 	}
 }

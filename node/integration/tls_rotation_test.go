@@ -85,14 +85,14 @@ func tlsLoadRound(
 	return err
 }
 
-func wantMetric(t *testing.T, cluster *nodetest.TLSCluster, name, metric string, value int64) {
+func checkMetric(t *testing.T, cluster *nodetest.TLSCluster, name, metric string, value int64) {
 	t.Helper()
 	if got := cluster.Metric(name, metric); got != float64(value) {
 		t.Errorf("%s of %s is %g, want %d", metric, name, got, value)
 	}
 }
 
-func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientConn, scheme string) {
+func checkClientURLScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientConn, scheme string) {
 	t.Helper()
 	r, err := pb.NewClusterClient(conn).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
 	nodetest.NoError(t, err)
@@ -128,7 +128,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 
 	plain := cluster.Dial("a")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() {
-		wantScheme(t, cluster, plain, "http")
+		checkClientURLScheme(t, cluster, plain, "http")
 	})
 	if listed := cluster.Status("a").TLS.PlainClients; len(listed) != 1 || listed[0].Address != "127.0.0.1" {
 		t.Errorf("PlainClients = %+v, want only 127.0.0.1", listed)
@@ -137,21 +137,21 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	cluster.ClientTLS = secure
 	encrypted := cluster.Dial("a")
 	progress := startTLSLoad(t, cluster)
-	wantScheme(t, cluster, encrypted, "https")
+	checkClientURLScheme(t, cluster, encrypted, "https")
 
-	wantPorts(t, cluster, "plain text under Allow", nil, "client", "metrics")
+	checkOnlyPortsServe(t, cluster, "plain text under Allow", nil, "client", "metrics")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Require")}, progress)
-	wantPorts(t, cluster, "plain text under Require", nil)
-	wantScheme(t, cluster, encrypted, "https")
+	checkOnlyPortsServe(t, cluster, "plain text under Require", nil)
+	checkClientURLScheme(t, cluster, encrypted, "https")
 	for _, name := range names {
-		wantMetric(t, cluster, name, `raftsman_tls_plain_connections{port="peer"}`, 0)
-		wantMetric(t, cluster, name, `raftsman_tls_plain_connections{port="client"}`, 0)
+		checkMetric(t, cluster, name, `raftsman_tls_plain_connections{port="peer"}`, 0)
+		checkMetric(t, cluster, name, `raftsman_tls_plain_connections{port="client"}`, 0)
 	}
 
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, progress)
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Disable")}, progress)
-	wantPorts(t, cluster, "plain text under Disable", nil, "client", "metrics")
-	wantScheme(t, cluster, encrypted, "http")
+	checkOnlyPortsServe(t, cluster, "plain text under Disable", nil, "client", "metrics")
+	checkClientURLScheme(t, cluster, encrypted, "http")
 }
 
 // The operator replaces both CAs without a restart and without a failed request (etcd-io/etcd#11555).
@@ -173,13 +173,13 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 	cluster.RollOut(nil, progress)
 	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
 
-	wantPorts(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
-	wantPorts(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
-	wantPorts(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
-	wantPorts(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
-	wantMetric(t, cluster, "a", `raftsman_tls_ca_expiry_timestamp_seconds{port="peer"}`,
+	checkOnlyPortsServe(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
+	checkOnlyPortsServe(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
+	checkOnlyPortsServe(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
+	checkOnlyPortsServe(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
+	checkMetric(t, cluster, "a", `raftsman_tls_ca_expiry_timestamp_seconds{port="peer"}`,
 		members.Certificate.NotAfter.Unix())
-	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
+	checkMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
 		clients.IssueTime.Add(time.Hour).Unix())
 }
 
@@ -230,8 +230,8 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 		cluster.Restart(name)
 	}
 
-	wantProbe(t, cluster, "/livez", 200, "ok")
-	wantProbe(t, cluster, "/readyz", 503, "failed")
+	checkProbe(t, cluster, "/livez", 200, "ok")
+	checkProbe(t, cluster, "/readyz", 503, "failed")
 
 	cluster.Renew(cluster.MemberCA, cluster.ClientCA)
 	cluster.Publish("a")

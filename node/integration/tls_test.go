@@ -29,7 +29,7 @@ func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name 
 }
 
 // With a server certificate, the client port accepts only TLS connections. Clients need no certificate of their own.
-func TestTLS(t *testing.T) {
+func TestClientPortRequiresTLS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
@@ -48,7 +48,7 @@ func TestTLS(t *testing.T) {
 
 // With a CA file, clients need a certificate from that CA. The running member reloads the CA file, the certificate and
 // the key when they change. It does not load a certificate without its matching key.
-func TestTLSOfClients(t *testing.T) {
+func TestClientCertificatesAndReload(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
@@ -188,7 +188,7 @@ func TestInvalidTLSFlags(t *testing.T) {
 	}
 }
 
-func TestVersionsAndCiphers(t *testing.T) {
+func TestWeakVersionsAndCiphersAreRejected(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
@@ -233,7 +233,7 @@ func TestVersionsAndCiphers(t *testing.T) {
 // Whichever ALPN protocols a gRPC client offers besides h2, it can open more streams than the HTTP server allows, and
 // its certificate identifies its user. The certificate of an HTTP/2 client of the JSON gateway also identifies its
 // user.
-func TestOfferedProtocols(t *testing.T) {
+func TestGRPCWorksWithAnyOfferedProtocols(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	certificateOf := cluster.RequireCertificates()
@@ -267,7 +267,7 @@ func TestOfferedProtocols(t *testing.T) {
 
 // With TLS, the client port also serves HTTP/1.1 and HTTP/2, with the same rules for certificates. gRPC works for
 // clients that offer HTTP/1.1 too, as proxies do.
-func TestPagesOverTLS(t *testing.T) {
+func TestHTTPOverTLS(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")

@@ -53,7 +53,7 @@ func TestUnreadWatchersDoNotDelayOthers(t *testing.T) {
 }
 
 // A watcher counts towards the request memory even with a short key, until it ends for whatever reason.
-func TestWatchersAreCharged(t *testing.T) {
+func TestWatchersCountAsRequestMemory(t *testing.T) {
 	const memoryBytes = 8 << 20
 	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
 	client := cluster.KV("a")

@@ -199,7 +199,7 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 // A write that exceeds its initial limits on response size and work is proposed again with larger limits, but is
 // executed only once. If it exceeds the largest allowed response, it is rejected and changes nothing. The branch that
 // is not taken does not count.
-func TestLimitsOfWritesGrow(t *testing.T) {
+func TestWriteWithLargeResponseExecutesOnce(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Sizes = config.SizesFor(128 << 20) }, "a")
 	m := cluster.Member("a")
@@ -252,7 +252,7 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 	}
 	nodetest.Expect(t, nil)(m.Runner.Propose(t.Context(), command.Command{Txn: puts}))
 
-	wantOneEntry := func(name string, txn *pb.TxnRequest) {
+	checkOneEntry := func(name string, txn *pb.TxnRequest) {
 		t.Helper()
 		before := m.Disk.Store.Applied().Index
 		_, err := client.Txn(nodetest.Context(t), txn, grpc.MaxCallRecvMsgSize(1<<30))
@@ -264,22 +264,22 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 
 	replace := nodetest.OpPut("large0", "small")
 	replace.GetRequestPut().PrevKv = true
-	wantOneEntry("a put that returns 1.2 MB", txnOf(replace))
-	wantOneEntry("a put that returns a small value", txnOf(replace))
+	checkOneEntry("a put that returns 1.2 MB", txnOf(replace))
+	checkOneEntry("a put that returns a small value", txnOf(replace))
 
 	keep := nodetest.OpPut("large1", "")
 	keep.GetRequestPut().IgnoreValue = true
-	wantOneEntry("a put that keeps 1.2 MB", txnOf(keep))
+	checkOneEntry("a put that keeps 1.2 MB", txnOf(keep))
 
 	create := txnOf(nodetest.OpPut("large1", "small"))
 	create.Compare = []*pb.Compare{{Key: []byte("large1")}}
 	create.Failure = []*pb.RequestOp{nodetest.OpGet("large1")}
-	wantOneEntry("a conflict that returns 1.2 MB", create)
+	checkOneEntry("a conflict that returns 1.2 MB", create)
 
 	remove := nodetest.OpDelete("large", "m")
 	remove.GetRequestDeleteRange().PrevKv = true
-	wantOneEntry("a deletion that returns 10 MB", txnOf(remove))
-	wantOneEntry("a deletion of 40,000 keys", txnOf(nodetest.OpDelete("k", "l")))
+	checkOneEntry("a deletion that returns 10 MB", txnOf(remove))
+	checkOneEntry("a deletion of 40,000 keys", txnOf(nodetest.OpDelete("k", "l")))
 }
 
 // Among many concurrent writes, each write starts with small limits on its response, and is proposed again with larger

@@ -26,7 +26,7 @@ import (
 // that etcd's Go client retries internally. These matter because other clients would not retry them.
 //
 // A scenario is mild if its faults are so short, or so evenly shared, that clients may notice nothing but a delay.
-type judge struct {
+type clientChecker struct {
 	trial          *trial
 	name           string
 	only           string // the client's only endpoint, as a member name, or "" if it has all endpoints
@@ -34,7 +34,7 @@ type judge struct {
 }
 
 // unchecked is a call option that makes the clientChecker skip a call, because the caller checks the result itself.
-type unjudged struct{ grpc.EmptyCallOption }
+type unchecked struct{ grpc.EmptyCallOption }
 
 // attempt describes one attempt of a call that has just ended.
 type attempt struct {
@@ -44,14 +44,14 @@ type attempt struct {
 	err    error
 }
 
-func (j judge) dialOptions() []grpc.DialOption {
+func (j clientChecker) dialOptions() []grpc.DialOption {
 	x := j.trial
 	var connected sync.Map // by address
 
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		_, again := connected.LoadOrStore(address, true)
 		if again && x.isMild() && !x.hasBeenDown(address) {
-			x.violate("%s has lost a connection", j.name)
+			x.violationf("%s has lost a connection", j.name)
 		}
 		return x.cluster.Network.Host(j.name).Dial(ctx, "tcp", address)
 	}
@@ -64,15 +64,15 @@ func (j judge) dialOptions() []grpc.DialOption {
 }
 
 // renew keeps a lease alive until the test ends.
-func (j judge) renew(client *clientv3.Client, lease clientv3.LeaseID) {
+func (j clientChecker) renew(client *clientv3.Client, lease clientv3.LeaseID) {
 	renewals, err := client.KeepAlive(j.trial.t.Context(), lease)
 	for range renewals {
 	}
-	j.trial.violate("%s has lost a lease: %v", j.name, err)
+	j.trial.violationf("%s has lost a lease: %v", j.name, err)
 }
 
 // interceptRequest is a grpc.UnaryClientInterceptor.
-func (j judge) interceptRequest(
+func (j clientChecker) interceptRequest(
 	ctx context.Context,
 	method string,
 	request, response any,
@@ -88,41 +88,41 @@ func (j judge) interceptRequest(
 	began := time.Now()
 	err := invoke(ctx, method, request, response, conn, append(slices.Clip(options), grpc.Peer(&member))...)
 
-	if !slices.Contains(options, grpc.CallOption(unjudged{})) {
+	if !slices.Contains(options, grpc.CallOption(unchecked{})) {
 		j.checkRequest(attempt{method: method, began: began, member: member.Addr, err: err})
 	}
 	return err
 }
 
 // checkRequest reports a violation if a unary call has failed or been slow without an excuse.
-func (j judge) checkRequest(a attempt) {
+func (j clientChecker) checkRequest(a attempt) {
 	x := j.trial
 	took := time.Since(a.began)
-	explained := x.explainedWait(a.method)
+	explained := x.allowedLatency(a.method)
 	timedOut := errors.Is(a.err, rpctypes.ErrGRPCTimeout)
 	noLeader := errors.Is(a.err, rpctypes.ErrGRPCNoLeader)
 
 	switch {
-	case j.lacksItsMember(a), x.interruptedByStop(a), x.refusedBySlowLearner(a):
+	case j.memberWasDown(a), x.interruptedByStop(a), x.rejectedBySlowLearner(a):
 		// The member was out of service.
 	case (a.err == nil || timedOut || noLeader) && x.electionSince(a.began):
 		// An election may delay a request, or make it time out.
 	case noLeader:
-		x.violate("%s of %s fails with %v, although there is a leader", a.method, j.name, a.err)
+		x.violationf("%s of %s fails with %v, although there is a leader", a.method, j.name, a.err)
 	case !x.isMild():
 		// A longer fault may fail or delay any request.
 	case a.err != nil && strings.Contains(a.err.Error(), "database space exceeded") && x.has(fullDisk):
 		// A full disk may fail writes.
 	case a.err != nil:
-		x.violate("%s of %s fails after %v: %v", a.method, j.name, took, a.err)
+		x.violationf("%s of %s fails after %v: %v", a.method, j.name, took, a.err)
 	case took > explained && !x.losesHeartbeats():
-		x.violate("%s of %s took %v, want at most %v with these faults", a.method, j.name, took, explained)
+		x.violationf("%s of %s took %v, want at most %v with these faults", a.method, j.name, took, explained)
 	}
 }
 
 // allowedLatency returns how long a request may take in this scenario. Without a disk or link fault, a request waits at
 // most for the next tick.
-func (s scenario) explainedWait(method string) time.Duration {
+func (s scenario) allowedLatency(method string) time.Duration {
 	explained := time.Duration(s.times)*s.localWait() + s.sharedWait() + 2*s.heartbeat
 	if s.localWait() > 0 {
 		explained += 2 * s.election
@@ -146,12 +146,12 @@ func (s scenario) explainedWait(method string) time.Duration {
 }
 
 // memberWasDown reports whether the client's only member was out of service at any time during the call.
-func (j judge) lacksItsMember(a attempt) bool {
+func (j clientChecker) memberWasDown(a attempt) bool {
 	return slices.ContainsFunc(j.trial.outagesSince(a.began), func(o outage) bool { return o.member == j.only })
 }
 
 // interceptStream is a grpc.StreamClientInterceptor.
-func (j judge) interceptStream(
+func (j clientChecker) interceptStream(
 	ctx context.Context,
 	description *grpc.StreamDesc,
 	conn *grpc.ClientConn,
@@ -165,14 +165,14 @@ func (j judge) interceptStream(
 }
 
 // checkStream reports a violation if a stream has ended with an error without an excuse.
-func (j judge) checkStream(ctx context.Context, a attempt) {
+func (j clientChecker) checkStream(ctx context.Context, a attempt) {
 	x := j.trial
 	sent, _ := metadata.FromOutgoingContext(ctx)
 	requiresLeader := len(sent.Get(rpctypes.MetadataRequireLeaderKey)) > 0
 	mayMove := j.only == "" && status.Code(a.err) == codes.Unavailable
 
 	switch {
-	case a.err == nil, ctx.Err() != nil, !x.isMild(), j.lacksItsMember(a), x.refusedBySlowLearner(a):
+	case a.err == nil, ctx.Err() != nil, !x.isMild(), j.memberWasDown(a), x.rejectedBySlowLearner(a):
 		// The stream ended normally, the fault is long, or the member was out of service.
 	case requiresLeader && errors.Is(a.err, rpctypes.ErrGRPCNoLeader):
 		// The client asked for the stream to end when there is no leader.
@@ -183,6 +183,6 @@ func (j judge) checkStream(ctx context.Context, a attempt) {
 	case mayMove && j.hasShortLeases && x.has(slowLink) && x.electionSince(time.Now().Add(-x.shortTTL())):
 		// The same holds after a recent election on slow links.
 	default:
-		x.violate("the stream %s of %s has ended: %v", a.method, j.name, a.err)
+		x.violationf("the stream %s of %s has ended: %v", a.method, j.name, a.err)
 	}
 }
