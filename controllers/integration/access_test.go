@@ -22,7 +22,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// SetAccess sets the group's users. Like a real member, it accepts the request whenever the group has a leader.
+// SetAccess sets the users of the simulated Raft group. Like a real member, it accepts the request whenever the group
+// has a leader.
 func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -34,8 +35,8 @@ func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
 	return nil
 }
 
-// applyAccess applies a spec and waits until the condition AccessControlled has a reason and a part of a message for
-// it.
+// applyAccess applies spec, and waits until the AccessControlled condition for that spec has the reason and contains
+// message.
 func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 	t.Helper()
 	if err := c.apply(t.Context(), spec); err != nil {
@@ -47,13 +48,13 @@ func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 	})
 }
 
-// groupAccess returns what the members have stored.
+// groupAccess returns the users and the authentication setting that the simulated members have stored.
 func (c *cluster) groupAccess() (access admin.Access) {
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { access = g.access })
 	return access
 }
 
-// exists reads an object, and reports whether it exists. The namespace does not matter for cluster-wide kinds.
+// exists reads an object into o, and reports whether it exists. The namespace is ignored for cluster-scoped kinds.
 func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
 	t.Helper()
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, o)
@@ -63,7 +64,8 @@ func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
 	return err == nil
 }
 
-// checkUser checks that the members would accept a client certificate for a ServiceAccount, and returns it.
+// checkClientCertificate checks that the members would accept the PEM certificate as the ServiceAccount's, and returns
+// it parsed.
 func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
 	t.Helper()
 	chain, err := pki.ParseCertificates(text)
@@ -84,7 +86,8 @@ func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string
 	return chain[0]
 }
 
-// TestAccessWithSecrets grants and revokes access with an operator that is not a signer at first.
+// This test grants and revokes access for ServiceAccounts. The operator is not a certificate signer at first, so it
+// delivers the client certificates in Secrets.
 func TestAccessWithSecrets(t *testing.T) {
 	const reports = "{serviceAccount: reports, namespace: finance, prefixes: [''], permission: Read}"
 	const shop = "{serviceAccount: shop, prefixes: [shop/]}"
@@ -111,6 +114,8 @@ func TestAccessWithSecrets(t *testing.T) {
 		c.checkUser(t, secret.Data[corev1.TLSCertKey], namespace, account)
 	}
 
+	// Restart the operator as a signer. Existing entries keep their Secrets, but new entries get none, unless the API
+	// server is too old for the signer.
 	if err := first.crash(); err != nil {
 		t.Fatal(err)
 	}
@@ -126,6 +131,7 @@ func TestAccessWithSecrets(t *testing.T) {
 		t.Errorf("the added entry has a Secret: %v; the operator is a signer: %v", added, isSigner)
 	}
 
+	// Allowing plaintext clients without any password disables authentication.
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
 	mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess()
 	if mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
@@ -133,7 +139,7 @@ func TestAccessWithSecrets(t *testing.T) {
 	}
 }
 
-// TestAccessOfNamedUsers gives a user a password and a Secret of its choice, in a cluster that accepts plain text.
+// This test gives a user a password and a certificate Secret with a chosen name, in a cluster that accepts plaintext.
 func TestAccessOfNamedUsers(t *testing.T) {
 	const spec = "{replicas: 1, tls: {clients: Allow, sharedCASecretName: shared}, access: [{user: shop, " +
 		"prefixes: [shop/], password: {secretName: login}, certificate: {secretName: shop-tls, caKey: roots.pem}}]}"
@@ -185,7 +191,7 @@ func TestAccessOfNamedUsers(t *testing.T) {
 	}
 }
 
-// TestAccessBesideOtherOperations checks that neither of access and membership waits for the other.
+// Access changes and membership changes do not wait for each other.
 func TestAccessBesideOtherOperations(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
@@ -200,7 +206,7 @@ func TestAccessBesideOtherOperations(t *testing.T) {
 	})
 }
 
-// TestLargestAccess checks that the largest valid spec.access fits into a request to a member.
+// The largest valid spec.access fits into a request to a member, and any larger list is rejected.
 func TestLargestAccess(t *testing.T) {
 	spec := func(entries, prefixes, length int) string {
 		var list, all []string

@@ -43,8 +43,9 @@ func (c *cluster) needKubernetes134(t *testing.T, features string) {
 	}
 }
 
-// policy installs an admission policy for the cluster's namespace and one resource, and waits until it is in force:
-// until it changes or rejects a trial write. kind is Mutating or Validating; rule is the rest of its spec.
+// installPolicy installs an admission policy for one resource in the cluster's namespace. kind is Mutating or
+// Validating, and rule is the rest of the policy's spec. Because policies take effect asynchronously, it then creates
+// trial in dry runs until inForce accepts the result.
 func (c *cluster) policy(
 	t *testing.T,
 	kind, group, resource, rule string,
@@ -122,7 +123,7 @@ spec: {policyName: %[2]s%[7]s}
 	return remove
 }
 
-// trialSet returns a StatefulSet for trial writes.
+// trialStatefulSet returns a minimal StatefulSet for dry runs.
 func trialSet(t *testing.T) *appsv1.StatefulSet {
 	set := &appsv1.StatefulSet{}
 	err := yaml.Unmarshal([]byte(`{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: `+
@@ -133,9 +134,8 @@ func trialSet(t *testing.T) *appsv1.StatefulSet {
 	return set
 }
 
-// TestAdmissionChangesWhatIsWanted checks a policy that sets CPU requests, spreads Pods, and adds a class to the claims
-// of new StatefulSets, as GKE Autopilot, OpenShift and Istio do in similar ways. The operator tolerates the changes and
-// reports them.
+// An admission policy sets CPU requests, spreads Pods, and adds a class to the claims of new StatefulSets, much as GKE
+// Autopilot, OpenShift and Istio do. The operator tolerates these changes and reports them.
 func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c := newCluster(t, "")
 	// The list is patched in two steps, because Kubernetes 1.34 panics if a value is a list of objects.
@@ -173,6 +173,7 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 		t.Errorf("Ready does not name what admission has changed: %s", message)
 	}
 
+	// The operator does not fight the policy.
 	r = c.waitUnchanged(t)
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
@@ -183,6 +184,7 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 			set.ResourceVersion, now.ResourceVersion, now.Spec.Template.Spec.Containers[0].Resources.Requests)
 	}
 
+	// Scaling and replacing a member still work, and restart no other Pod.
 	c.scale(t, 5)
 	c.waitReady(t)
 	c.checkMembers(t, 5)
@@ -201,8 +203,8 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c.checkMembers(t, 5)
 }
 
-// TestRefusedBudget checks a policy that rejects disruption budgets: the cluster is still bootstrapped, lost members
-// are replaced, and the status says what is rejected.
+// A policy rejects PodDisruptionBudgets. The cluster is still bootstrapped, lost members are still replaced, and the
+// status reports what was rejected.
 func TestRefusedBudget(t *testing.T) {
 	c := newCluster(t, "")
 	one := policyv1.PodDisruptionBudget{}
@@ -238,8 +240,7 @@ func TestRefusedBudget(t *testing.T) {
 	c.checkMembers(t, 3)
 }
 
-// TestEditsAreReverted checks that edits of the operator's objects are reverted and never reach a Pod. Labels and
-// annotations of users stay.
+// Edits to the operator's objects are reverted, and never reach a Pod. Labels and annotations that users add are kept.
 func TestEditsAreReverted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -292,9 +293,8 @@ func TestEditsAreReverted(t *testing.T) {
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 }
 
-// TestConflictingController lets another controller change the StatefulSet whenever the operator has corrected it.
-// The operator corrects it less and less often, rolls out nothing, still replaces a lost member, and names the other
-// controller in the status.
+// Another controller changes the StatefulSet whenever the operator has corrected it. The operator backs off, rolls out
+// nothing, still replaces a lost member, and identifies the other controller in the status.
 func TestConflictingController(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -360,8 +360,8 @@ func TestConflictingController(t *testing.T) {
 	c.checkMembers(t, 3)
 }
 
-// runOtherController runs another controller that updates an object whenever change reports that something is
-// missing, until the test ends. It returns the number of updates so far.
+// runOtherController simulates another controller until the test ends. It polls the named object, calls change, and
+// updates the object if change returns true. The result counts these updates.
 func (c *cluster) runOtherController(
 	t *testing.T,
 	kind client.Object,
@@ -393,9 +393,8 @@ func (c *cluster) runOtherController(
 	return writes
 }
 
-// TestControllersBesideTheOperator checks fields that other controllers set: OpenShift adds a pull secret to every
-// ServiceAccount, and kube-vip writes the address of a load balancer into the spec of its Service. The operator does
-// not change either.
+// Other controllers set fields on the operator's objects: OpenShift adds a pull secret to every ServiceAccount, and
+// kube-vip writes the load balancer address into a Service's spec. The operator reverts neither.
 func TestControllersBesideTheOperator(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, serviceTemplate: {spec: {type: LoadBalancer}}}")
 	theirs := corev1.LocalObjectReference{Name: "demo-member-dockercfg"}
@@ -434,8 +433,8 @@ func TestControllersBesideTheOperator(t *testing.T) {
 	}
 }
 
-// TestSidecarBeforeTheMember checks a policy that adds a container before the member's, as service meshes do. The
-// operator still finds the members' image and rolls out changes.
+// A policy inserts a container before the member's container, as service meshes do. The operator still finds the member
+// image, and rolls out changes.
 func TestSidecarBeforeTheMember(t *testing.T) {
 	c := newCluster(t, "")
 	c.policy(t, "Mutating", "apps", "statefulsets", `

@@ -16,7 +16,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The simulated storage driver applies every VolumeAttributesClass but these.
+// The simulated storage driver applies every VolumeAttributesClass except these two.
 const (
 	missingAttributes    = "missing"
 	infeasibleAttributes = "infeasible"
@@ -74,7 +74,7 @@ func (c *cluster) checkAttributes(t *testing.T, ofVolumes, ofTemplate string) {
 	}
 }
 
-// waitInvalidSpec waits until the cluster is stalled with a message that contains a quote.
+// waitInvalidSpec waits until the cluster is Stalled with the reason InvalidSpec and a message that contains quote.
 func (c *cluster) waitInvalidSpec(t *testing.T, quote string) {
 	t.Helper()
 	c.waitFor(t, "InvalidSpec: "+quote, func(r *api.RaftCluster) bool {
@@ -83,8 +83,8 @@ func (c *cluster) waitInvalidSpec(t *testing.T, quote string) {
 	})
 }
 
-// TestVolumeAttributesClass sets, changes and removes storage.volumeAttributesClassName. No Pod is restarted for that,
-// a replaced member keeps the class, and the status reports the classes that the storage driver does not apply.
+// This test sets, changes and removes storage.volumeAttributesClassName. No Pod is restarted for that, a replaced
+// member keeps the class, and the status reports classes that the storage driver does not apply.
 func TestVolumeAttributesClass(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.needKubernetes134(t, "VolumeAttributesClasses")
@@ -122,8 +122,8 @@ func TestVolumeAttributesClass(t *testing.T) {
 	c.checkStatusHistory(t)
 }
 
-// TestDroppedVolumeAttributesClass: a policy drops the field, as Kubernetes does without the feature gate. The cluster
-// starts nevertheless, and the status says that the class is not in effect.
+// A policy drops the field from claims, as Kubernetes does without the feature gate. The cluster starts nevertheless,
+// and the status reports that the class is not in effect.
 func TestDroppedVolumeAttributesClass(t *testing.T) {
 	c := newCluster(t, "")
 	trial := &corev1.PersistentVolumeClaim{Spec: claimSpec()}

@@ -21,24 +21,27 @@ import (
 	"time"
 )
 
-// requests are the requests of the operator's account in a section of the audit log.
+// This file has two measuring tools of TestManyClusters, and their tests: a reader for the API server's audit log,
+// which shows the operator's requests, and a parser for Prometheus histograms.
+
+// requests summarizes the requests of the operator's ServiceAccount in a section of the audit log.
 type requests struct {
 	// writes are listed one by one, including dry runs.
 	writes []string
 	// renewals counts the writes of the Lease for leader election.
 	renewals int
-	// reads counts by verb and resource. A watch counts when it ends.
+	// reads counts the reads by verb and resource. A watch is counted when it ends.
 	reads map[string]int
-	// clusterReads lists the reads that can concern a single cluster: the reads of one object other than the Lease, and
-	// those within a namespace other than the operator's.
+	// clusterReads lists the reads that may concern a single cluster: reads of one object other than the Lease, and
+	// reads within a namespace other than the operator's.
 	clusterReads []string
 }
 
 // maxAuditLine is the longest line of the audit log, in bytes.
 const maxAuditLine = 1 << 20
 
-// auditLogSize returns the size of the complete lines of the audit log. While the API server writes, the file can end
-// within a line. The log contains a request before the client has the complete response.
+// auditLogSize returns the size of the audit log up to its last complete line, because the API server may be in the
+// middle of writing a line. A request is logged before its client has the complete response.
 func (p *controlPlane) auditLogSize() int64 {
 	f, err := os.Open(p.audit)
 	if err != nil {
@@ -51,7 +54,7 @@ func (p *controlPlane) auditLogSize() int64 {
 	return from + int64(bytes.LastIndexByte(tail, '\n')+1)
 }
 
-// auditedRequests reads a section of the audit log.
+// auditedRequests parses the audit log between the byte offsets from and to.
 func (p *controlPlane) auditedRequests(from, to int64) (seen requests, err error) {
 	seen.reads = map[string]int{}
 	f, err := os.Open(p.audit)
@@ -112,13 +115,13 @@ func (r *requests) add(line []byte) error {
 	return nil
 }
 
-// histogram is a Prometheus histogram: the number of values up to each bound, in ascending order, the last bound
+// histogram is a Prometheus histogram: the number of values up to each bound, in ascending order. The last bound is
 // infinite.
 type histogram []bucket
 
 type bucket struct{ bound, count float64 }
 
-// sample splits a line of metrics into the name with its labels and the value.
+// sample splits a line in Prometheus' text format into the series name (with labels) and the value.
 func sample(line string) (name string, value float64, ok bool) {
 	name, text, ok := strings.Cut(strings.TrimSpace(line), "} ")
 	if !ok || strings.HasPrefix(line, "#") {
@@ -172,7 +175,7 @@ func (h histogram) count() float64 {
 	return h[len(h)-1].count
 }
 
-// at returns the index of the quantile's bucket, -1 if the histogram is empty.
+// at returns the index of the bucket that contains the quantile q, or -1 if the histogram is empty.
 func (h histogram) at(q float64) int {
 	if h.count() == 0 {
 		return -1

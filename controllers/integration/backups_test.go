@@ -22,17 +22,18 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// backupSpec are the required fields of a RaftBackup's spec.
+// backupSpec holds the required fields of a RaftBackup's spec.
 const backupSpec = "clusterName: demo, target: " + bucketOne
 
-// recipients is the field with a public key of age.
+// recipients is an encryption field with an age public key.
 const recipients = "recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]"
 
-// directory returns the directory of the cluster in a bucket, as a Job's flag names it.
+// directory returns the URL of the cluster's directory in the bucket, as it appears in a Job's flags.
 func (c *cluster) directory(bucket string) string {
 	return "s3://" + path.Join(bucket, c.namespace, c.name)
 }
 
+// setKind applies an object of the given kind, and fails the test on an error.
 func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
 	t.Helper()
 	if err := c.applyKind(t.Context(), kind, name, spec); err != nil {
@@ -40,8 +41,8 @@ func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
 	}
 }
 
-// waitCondition reads an object until a condition in its list has a reason and a part of a message for the current
-// spec.
+// waitCondition reads the named object into o until its condition kind, for the current generation, has the reason and
+// a message that contains quote. list must point to the conditions inside o.
 func (c *cluster) waitCondition(
 	t *testing.T,
 	name string,
@@ -64,6 +65,8 @@ func (c *cluster) waitCondition(
 	}
 }
 
+// waitBackup waits until the named RaftBackup has the reason. It also checks the conditions that Helm and Flux use to
+// decide whether an object is in progress or has failed.
 func (c *cluster) waitBackup(t *testing.T, name, reason, quote string) *api.RaftBackup {
 	t.Helper()
 	b := &api.RaftBackup{}
@@ -79,12 +82,14 @@ func (c *cluster) waitBackup(t *testing.T, name, reason, quote string) *api.Raft
 	return b
 }
 
+// waitSchedule waits until the BackingUp condition of the schedule "yearly" has the reason and contains quote.
 func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBackupSchedule {
 	t.Helper()
 	s := &api.RaftBackupSchedule{}
 	c.waitCondition(t, "yearly", s, &s.Status.Conditions, api.ScheduleBackingUp, reason, quote)
 
-	// Helm and Flux wait for Ready, and give up if the schedule is Stalled. No alarm may cause either.
+	// Helm and Flux wait for Ready, and give up if the schedule is Stalled. Only an invalid spec may affect these two
+	// conditions, and a failed or overdue backup must not.
 	valid := reason != api.ScheduleReasonInvalid
 	ready := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionReady)
 	stalled := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionStalled)
@@ -94,7 +99,7 @@ func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBack
 	return s
 }
 
-// waitBackups waits until the namespace has n RaftBackups, and returns them by name.
+// waitBackups waits until the namespace has n RaftBackups, and returns them sorted by name.
 func (c *cluster) waitBackups(t *testing.T, n int) []api.RaftBackup {
 	t.Helper()
 	list := &api.RaftBackupList{}
@@ -117,7 +122,8 @@ func (c *cluster) recreateBackup(t *testing.T, name string) {
 	c.create(t, b)
 }
 
-// TestBackup takes a backup, and restores it by its name into another cluster. Both are applied before they can begin.
+// This test takes a backup, and restores it by name into another cluster. Both the restore and the backup are applied
+// before their prerequisites exist.
 func TestBackup(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
@@ -152,6 +158,7 @@ func TestBackup(t *testing.T) {
 		t.Errorf("the status of a complete backup is %+v", s)
 	}
 
+	// A RaftBackup that is recreated without its status recovers the result from its annotation.
 	c.waitGone(t, "first-backup", &batchv1.Job{})
 	c.recreateBackup(t, "first")
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db")
@@ -167,8 +174,8 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// TestBackupUsesClusterSettings checks that a backup waits for the settings that it takes from its cluster, and that
-// it can be restored by its name after the cluster has got another target.
+// A backup waits for the settings that it takes from its cluster. It can still be restored by name after the cluster's
+// backup target has changed.
 func TestBackupUsesClusterSettings(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -207,7 +214,7 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	checkArguments(t, clone.waitJob(t, "clone-restore"), "--from="+c.directory("one"))
 }
 
-// TestBackupFails checks that a failed Job stays for its log, and that a Job is stopped at the deadline.
+// A failed Job is kept, so that its log can be read. A Job that exceeds the timeout is deleted.
 func TestBackupFails(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -231,7 +238,7 @@ func TestBackupFails(t *testing.T) {
 	})
 }
 
-// TestBackupRefusals checks the validation of RaftBackups and RaftBackupSchedules.
+// The API server validates RaftBackups and RaftBackupSchedules.
 func TestBackupRefusals(t *testing.T) {
 	c := newCluster(t, "")
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
@@ -266,14 +273,15 @@ func TestBackupRefusals(t *testing.T) {
 	}
 }
 
-// missRuns moves the last run of the schedule into the past.
+// setLastScheduleTime moves the schedule's last run into the past, so that later runs count as missed.
 func (c *cluster) missRuns(t *testing.T, last time.Time) {
 	t.Helper()
 	c.kubectl(t, "patch", "raftbackupschedule/yearly", "--subresource=status", "--type=merge",
 		fmt.Sprintf(`--patch={"status":{"lastScheduleTime":%q}}`, last.Format(time.RFC3339)))
 }
 
-// TestSchedule checks a schedule that is invalid, then suspended for years, and then runs once.
+// A schedule is invalid at first, then suspended for three years, and then catches up with a single backup. Later
+// backups fail, succeed and prune.
 func TestSchedule(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -289,7 +297,7 @@ func TestSchedule(t *testing.T) {
 	set(schedule + ", suspend: true")
 	c.waitSchedule(t, api.ScheduleReasonSuspended, "")
 	c.missRuns(t, latest.AddDate(-3, 0, 0))
-	// A new generation, whose status follows the missed runs.
+	// Change the spec, so that the test can wait for a status that was written after the runs were missed.
 	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
 	if s := c.waitSchedule(t, api.ScheduleReasonSuspended, ""); s.Status.NextScheduleTime != nil ||
 		s.Status.LastScheduleTime.Time.Equal(latest) {
@@ -313,6 +321,7 @@ func TestSchedule(t *testing.T) {
 		t.Errorf("after a backup: %+v", s.Status)
 	}
 
+	// Moving the schedule to the next day makes another backup due. That backup fails.
 	set(fmt.Sprintf("schedule: '0 0 2 %d *'", latest.Month())) // due since the day after
 	second := c.waitBackups(t, 2)[1].Name
 	c.endJob(t, c.waitJob(t, second+"-backup"), admin.JobResult{Error: "access denied"})
@@ -327,8 +336,8 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// setSchedule applies a schedule that last ran on a day of the month half a year ago, with further fields of its
-// backups. Each later day makes a backup due.
+// setSchedule applies a yearly schedule that was last due half a year ago, on the given day of the month. fields is
+// appended to its backup template. Calling it again with a later day makes another backup due, whose name it returns.
 func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string) {
 	t.Helper()
 	now := time.Now().UTC()
@@ -338,8 +347,7 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 	return "yearly-" + at.Format("20060102150405")
 }
 
-// TestScheduleFollowsItsCluster checks that a schedule reports that its cluster cannot be backed up, although no
-// backup is due.
+// A schedule reports that its cluster cannot be backed up, even while no backup is due.
 func TestScheduleFollowsItsCluster(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
@@ -356,8 +364,8 @@ func TestScheduleFollowsItsCluster(t *testing.T) {
 	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo is hibernated")
 }
 
-// TestBlockedSchedule checks that a backup whose Pod a quota refuses is replaced when the next one is due and when the
-// spec is corrected, and that a running one is not.
+// A backup whose Pod is rejected by a quota is replaced when the next backup is due, and when the spec is corrected. A
+// running backup is not replaced.
 func TestBlockedSchedule(t *testing.T) {
 	const tooLarge = ", resources: {requests: {memory: 2Gi}}"
 	c := newCluster(t, "replicas: 1")
@@ -400,14 +408,14 @@ func (c *cluster) setQuota(t *testing.T, name corev1.ResourceName, limit string)
 	}
 	c.create(t, quota)
 
-	// The controller that would set it does not run in these tests.
+	// The quota controller does not run in these tests, so set the status by hand.
 	quota.Status = corev1.ResourceQuotaStatus{Hard: hard, Used: corev1.ResourceList{name: resource.MustParse("0")}}
 	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestArchiveNamesMissingAzureSecret: the leader can report only that a file is missing.
+// The leader can report only that it has no credentials, so the operator adds which Secret is missing.
 func TestArchiveNamesMissingAzureSecret(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {empty: {}}, "+
 		"backup: {target: {azure: {storageAccount: example, container: backups, credentialsSecretName: azure}}}}")
@@ -422,12 +430,13 @@ func TestArchiveNamesMissingAzureSecret(t *testing.T) {
 		"the Secret azure does not exist")
 }
 
-// TestArchive checks the condition Archiving, status.archive, and the event for the leader's notice.
+// The leader's archive state is reflected in the Archiving condition, in status.archive and in events.
 func TestArchive(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {empty: {}}, backup: {target: {s3: {bucket: one, caSecretName: ca}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// report sets the archive state of the simulated leader, and waits for the resulting condition.
 	report := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
 		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
 		r := &api.RaftCluster{}

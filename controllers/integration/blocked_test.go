@@ -20,8 +20,8 @@ import (
 	build "raftsman.dev/controllers/resource"
 )
 
-// waitReason waits until the column Reason shows the given reason and the message of Ready contains the quote from
-// Kubernetes.
+// waitReason waits until the cluster is not Ready, the Progressing condition has the reason, and the Ready message
+// contains quote.
 func (c *cluster) waitReason(t *testing.T, reason, quote string) *api.RaftCluster {
 	t.Helper()
 	return c.waitFor(t, reason+": "+quote, func(r *api.RaftCluster) bool {
@@ -39,8 +39,7 @@ func (c *cluster) create(t *testing.T, o client.Object) {
 	}
 }
 
-// TestMissingPriorityClass checks that the status quotes admission, which rejects every Pod, until the PriorityClass
-// exists.
+// Admission rejects every Pod until the PriorityClass exists, and the status quotes that error.
 func TestMissingPriorityClass(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {priorityClassName: comes-later}}}")
 	c.runOperator(t)
@@ -55,7 +54,7 @@ func TestMissingPriorityClass(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestQuota checks a quota that allows only two of three Pods: the status says which Pod cannot be recreated and why.
+// A quota allows only two of three Pods. The status reports which Pod cannot be recreated, and why.
 func TestQuota(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
@@ -67,7 +66,7 @@ func TestQuota(t *testing.T) {
 	}
 	c.create(t, quota)
 
-	// The controller that would set it does not run in these tests.
+	// The quota controller does not run in these tests, so set the status by hand.
 	quota.Status = corev1.ResourceQuotaStatus{Hard: two, Used: two}
 	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
 		t.Fatal(err)
@@ -103,8 +102,7 @@ func (c *cluster) budget(name string) *policyv1.PodDisruptionBudget {
 	}
 }
 
-// TestSecondBudget checks that the status names a second disruption budget for the members: Kubernetes evicts no Pod
-// that two budgets select.
+// Kubernetes refuses to evict a Pod that two disruption budgets select, so the status identifies the second budget.
 func TestSecondBudget(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
@@ -130,8 +128,8 @@ func TestSecondBudget(t *testing.T) {
 	})
 }
 
-// TestRefusedUserID checks a policy that only allows user IDs in the range of the namespace, as OpenShift does. The
-// status quotes it, and a security context without IDs solves the problem.
+// A policy allows only user IDs in the namespace's range, as OpenShift does. The status quotes the rejection, and a
+// security context without IDs solves the problem.
 func TestRefusedUserID(t *testing.T) {
 	c := newCluster(t, "")
 	meta := metav1.ObjectMeta{Name: "ids-of-" + c.namespace}
@@ -206,7 +204,7 @@ func TestRefusedUserID(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestPodStuckTerminating checks that the status says why a deleted Pod still exists.
+// The status reports the finalizer that keeps a deleted Pod from going away.
 func TestPodStuckTerminating(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

@@ -19,7 +19,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestBootstrap follows a cluster from kubectl apply to Ready, and checks everything that users see.
+// This test follows a cluster from kubectl apply to Ready, and checks everything that users see.
 func TestBootstrap(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -37,8 +37,8 @@ func TestBootstrap(t *testing.T) {
 	})
 }
 
-// checkStatusHistory checks every status that was written: the first has the condition Reconciling, and none is Ready
-// while an operation is in progress.
+// checkStatusHistory checks every status that the operator has written. The first status must have the Reconciling
+// condition, and no status may be Ready while an operation is in progress.
 func (c *cluster) checkStatusHistory(t *testing.T) {
 	t.Helper()
 	all := c.suite.seen.statusesOf(c)
@@ -208,7 +208,7 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 	}
 }
 
-// checkUnchanged checks for a while that no client writes the RaftCluster.
+// checkUnchanged checks that the RaftCluster keeps the resource version for the given duration.
 func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version string) {
 	t.Helper()
 	over := time.After(long)

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
-// readSecret returns a Secret; an empty one if it does not exist.
+// readSecret returns the named Secret, or an empty Secret if it does not exist.
 func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
 	t.Helper()
 	secret := &corev1.Secret{}
@@ -32,12 +32,14 @@ func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
 	return secret
 }
 
+// caSecret returns the Secret with the cluster's CAs, which is in the operator's namespace.
 func (c *cluster) caSecret(t *testing.T) *corev1.Secret {
 	t.Helper()
 	key := client.ObjectKey{Namespace: c.namespace, Name: c.name}
 	return readSecret(t, "raftsman-system", secrets.CASecretName(key))
 }
 
+// memberFile returns a file from the Secret that the members mount as their TLS directory.
 func (c *cluster) memberFile(t *testing.T, file string) []byte {
 	t.Helper()
 	return readSecret(t, c.namespace, "demo-member").Data[file]
@@ -63,7 +65,7 @@ func (c *cluster) setSpec(t *testing.T, spec string) {
 	}
 }
 
-// TestClientModes moves a running cluster through all client modes. No Pod is replaced for that.
+// This test moves a running cluster through all client TLS modes. No Pod is replaced for that.
 func TestClientModes(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, tls: {clients: Allow}}")
 	c.runOperator(t)
@@ -96,8 +98,8 @@ func TestClientModes(t *testing.T) {
 	}
 }
 
-// TestLeavingRequire checks that members accept plain text only once authentication is disabled, and once the
-// NetworkPolicy that admits all sources is deleted.
+// When a cluster leaves the mode Require, its members accept plaintext only after authentication has been disabled, and
+// after the NetworkPolicy that admits all sources has been deleted.
 func TestLeavingRequire(t *testing.T) {
 	const allow = "{replicas: 1, tls: {clients: Allow}}"
 	c := newCluster(t, "replicas: 1")
@@ -123,7 +125,7 @@ func TestLeavingRequire(t *testing.T) {
 	finalizers(`["example.com/keep"]`)
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
 	c.applyAccess(t, allow, api.ReasonNotEnforced, "")
-	// One more reconcile.
+	// Trigger one more reconcile.
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "")
 	wantMode(pki.ModeRequire, "while the NetworkPolicy admits all")
 
@@ -132,8 +134,8 @@ func TestLeavingRequire(t *testing.T) {
 	wantMode(pki.ModeAllow, "when the cluster is ready")
 }
 
-// TestRotationWithCrashes replaces both CAs with operators that crash between any two writes. Then the RaftCluster is
-// deleted while no operator runs.
+// This test rotates both CAs with operators that crash between any two writes. It then deletes the RaftCluster while no
+// operator is running, and the next operator must delete the CAs.
 func TestRotationWithCrashes(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	op := c.runOperator(t)
@@ -159,7 +161,7 @@ func TestRotationWithCrashes(t *testing.T) {
 	c.waitCAsDeleted(t)
 }
 
-// TestSecretsHeal edits and deletes the cluster's Secrets, and then deletes its CAs.
+// This test edits and deletes the cluster's Secrets, and then deletes its CAs.
 func TestSecretsHeal(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	c.runOperator(t)
@@ -183,8 +185,7 @@ func TestSecretsHeal(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestSecretProblemsStopNoRescue replaces a lost member while a Secret belongs to another owner and another one is
-// missing.
+// A lost member is replaced even while one Secret belongs to another owner and another Secret is missing.
 func TestSecretProblemsStopNoRescue(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	foreign := &corev1.Secret{
@@ -208,6 +209,7 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 		t.Error("the operator has changed a Secret of another owner")
 	}
 
+	// Once both problems are fixed, the cluster becomes Ready with the user's server certificate.
 	ca, err := pki.NewCA("company", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +229,7 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 	})
 }
 
-// TestRenewalWhilePausedAndUnreachable checks that a renewal needs no poll, no event and no answer of a member.
+// A certificate renewal needs no poll, no event and no response from a member.
 func TestRenewalWhilePausedAndUnreachable(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour })

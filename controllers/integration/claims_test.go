@@ -19,9 +19,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// checkClaimOwner returns an error if something could delete a claim by mistake: Argo CD, which prunes objects with
-// its application's name and without an owner, or the garbage collector, which deletes objects that have lost all
-// their owners.
+// checkClaimOwner returns an error if something could delete the claim by mistake. Argo CD prunes objects that carry
+// its application's instance label and have no owner, and the garbage collector deletes objects that have lost all
+// their owners. owned specifies whether the RaftCluster must own the claim.
 func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	if _, ok := claim.Labels[api.LabelInstance]; ok {
 		return fmt.Errorf("%s has the labels %v", claim.Name, claim.Labels)
@@ -33,7 +33,7 @@ func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	return nil
 }
 
-// protectedClaims waits until the cluster has n claims and all of them are safe. It returns their UIDs.
+// protectedClaims waits until the cluster has n claims that all pass checkClaimOwner. It returns their UIDs by name.
 func (c *cluster) protectedClaims(t *testing.T, n int, owned bool) map[string]types.UID {
 	t.Helper()
 	uids := map[string]types.UID{}
@@ -57,8 +57,8 @@ func (c *cluster) protectedClaims(t *testing.T, n int, owned bool) map[string]ty
 	return uids
 }
 
-// TestOnlyTheRaftClusterDeletesData deletes the StatefulSet of a cluster whose volumes are deleted with the
-// RaftCluster: the cluster comes back with its data. After a change of the retention policy the volumes are kept, too.
+// This test deletes the StatefulSet of a cluster with whenDeleted: Delete. The cluster comes back with its data. After
+// a change to Retain, the RaftCluster no longer owns the claims.
 func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
@@ -84,8 +84,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c.protectedClaims(t, 3, false)
 }
 
-// TestExistingClaims checks that the members use claims that were created in advance, for example from snapshots, and a
-// claim that has lost its label.
+// The members use claims that were created in advance, for example from snapshots, and a claim that has lost its label.
 func TestExistingClaims(t *testing.T) {
 	c := newCluster(t, "")
 	for i := range 3 {
@@ -128,8 +127,8 @@ func claimSpec() corev1.PersistentVolumeClaimSpec {
 	}
 }
 
-// TestPolicyLabelsClaims checks a policy that adds the label that the operator removes to every claim: the cluster
-// becomes ready, and the status reports the label.
+// A policy adds the instance label, which the operator removes, to every claim. The cluster still becomes Ready, and
+// the status reports the label.
 func TestPolicyLabelsClaims(t *testing.T) {
 	c := newCluster(t, "")
 	c.policy(t, "Mutating", "", "persistentvolumeclaims", `

@@ -1,9 +1,11 @@
 //go:build integration
 
-// Package integration tests the whole operator on a real API server: etcd, kube-apiserver and kube-controller-manager
-// run as child processes on loopback. The operator under test is the real manager with its real role, and only the
-// members are simulated. TestManyClusters runs the operator's program in its own process with many RaftClusters and
-// measures it: `make bench SUITE=operator`. The package contains only tests.
+// Package integration tests the whole operator against a real API server. etcd, kube-apiserver and
+// kube-controller-manager run as child processes on loopback. The operator under test is the real manager with its real
+// RBAC role. Only the nodes and the members are simulated (see simulation_test.go).
+//
+// TestManyClusters runs the operator binary as a separate process with many RaftClusters, and measures it: `make bench
+// SUITE=operator`. The package contains only tests.
 package integration
 
 import (
@@ -187,7 +189,7 @@ func (p *controlPlane) secrets() (key, token string, err error) {
 		[]byte(token+`,admin,admin,"system:masters"`+"\n"), 0o600)
 }
 
-// ready waits until the API server is ready or a child process has ended.
+// ready waits until the API server is ready. It returns an error if a child process exits first.
 func (p *controlPlane) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -231,7 +233,7 @@ func (p *controlPlane) stop() error {
 	return os.RemoveAll(p.dir)
 }
 
-// child is a process that ends with this one.
+// child is a child process that is killed when the test process exits.
 type child struct {
 	name string
 	log  string
@@ -262,8 +264,8 @@ func (p *controlPlane) launch(name string, cmd *exec.Cmd) (*child, error) {
 	}
 
 	c.cmd.Stdout, c.cmd.Stderr = log, log
-	// The kernel kills the child when the thread that created it ends. So that thread must live until the child has
-	// ended.
+	// The kernel kills the child when the thread that created it exits, so that thread must live until the child has
+	// exited.
 	c.cmd.SysProcAttr = programs.EndWithParent()
 	started := make(chan error)
 
@@ -298,7 +300,7 @@ func (c *child) ended() bool {
 
 // stop sends SIGTERM to the process and kills it if it has not ended after the timeout.
 func (c *child) stop(timeout time.Duration) error {
-	// It may have ended already.
+	// An error only means that the process has already exited.
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-c.done:
@@ -311,12 +313,12 @@ func (c *child) stop(timeout time.Duration) error {
 }
 
 func (c *child) kill() {
-	// It may have ended already.
+	// An error only means that the process has already exited.
 	_ = c.cmd.Process.Kill()
 	<-c.done
 }
 
-// tail returns the last part of its log.
+// tail returns the last part of the child's log.
 func (c *child) tail() string {
 	text, err := os.ReadFile(c.log)
 	if err != nil {

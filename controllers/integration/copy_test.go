@@ -13,8 +13,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestNamespaceCopied restores Secrets, claims and RaftCluster into another namespace, as Velero does. The operator
-// reaches the members with new certificates, and names the newest copy.
+// This test copies the Secrets, the claims and the RaftCluster into another namespace, as a Velero restore does. The
+// operator reaches the members with new certificates, and suggests a recovery from the copy with the newest log.
 func TestNamespaceCopied(t *testing.T) {
 	original := newCluster(t, "replicas: 3")
 	original.runOperator(t)

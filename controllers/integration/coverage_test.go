@@ -53,8 +53,8 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	return nil
 }
 
-// vocabulary returns the condition types, reasons, events and operation types that api/v1beta1 declares, by the name
-// of the constant.
+// apiConstants returns the condition types, reasons, events and operation types that api/v1beta1 declares, by constant
+// name.
 func vocabulary() (map[string]string, error) {
 	words := map[string]string{}
 	for _, file := range []string{"vocabulary.go", "types.go"} {
@@ -119,7 +119,7 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 	return unused, nil
 }
 
-// isUsedIndirectly reports whether a permission is used without its own request, or only after a long time.
+// isUsedIndirectly reports whether a permission is needed although no request uses it, or only after a long time.
 func isUsedIndirectly(verb, resource string) bool {
 	switch {
 	case resource == "raftclusters/finalizers":
@@ -133,7 +133,7 @@ func isUsedIndirectly(verb, resource string) bool {
 	case verb == "delete" && slices.Contains([]string{"services", "serviceaccounts", "poddisruptionbudgets"}, resource):
 		return true // needed to become the owner of an existing object, if the API server checks it
 	case verb == "create":
-		// To apply an object that does not exist is a patch request that also needs this permission.
+		// Server-side apply of a new object is a patch request, which also needs the create permission.
 		return resource != "pods/eviction"
 	}
 	return false

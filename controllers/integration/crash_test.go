@@ -18,19 +18,19 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// crashes are the requests at which operators have crashed: just before the request, or just after it, with the
-// response lost.
+// crashes records the crash points that the tests have covered so far.
 type crashes struct {
 	mu sync.Mutex
 	at map[crash]bool
 }
 
+// crash is a crash point: just before a request, or just after it, with the response lost.
 type crash struct {
 	request      string
 	afterRequest bool
 }
 
-// next reports whether an operator should crash at a request, because none has crashed there yet.
+// next implements crashPlan.choose. It selects the request if no operator has crashed before it yet, or none after it.
 func (d *crashes) next(request string) (crashes, late bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -43,9 +43,8 @@ func (d *crashes) next(request string) (crashes, late bool) {
 	return false, false
 }
 
-// runCrashingOperators runs operators one after the other, each of which crashes after a few requests, until done
-// returns true. The last one keeps running until then. Each crashes just before a request, or just after it with the
-// response lost.
+// runCrashingOperators runs operators one after the other until done returns true. Each operator crashes after a few
+// write requests, or at the request that choose selects. what describes the goal, for the failure message.
 func (c *cluster) runCrashingOperators(
 	t *testing.T,
 	rng *rand.Rand,
@@ -88,8 +87,8 @@ func (c *cluster) runCrashingOperators(
 	}
 }
 
-// TestOperatorCrashes runs the life cycle of a cluster with operators that crash between any two steps. Bootstrap,
-// scaling, replacement and rolling updates all complete, and nothing happens twice that must happen once.
+// This test runs the life cycle of a cluster with operators that crash between any two steps. Bootstrap, scaling,
+// replacement, rolling update and volume expansion all complete, and no step that must happen once happens twice.
 func TestOperatorCrashes(t *testing.T) {
 	d := &crashes{at: map[crash]bool{}}
 	t.Run("lives", func(t *testing.T) {
@@ -100,8 +99,7 @@ func TestOperatorCrashes(t *testing.T) {
 			})
 		}
 	})
-	// Operators must have crashed before and after every kind of request. choose prefers requests at which none has
-	// crashed yet.
+	// Operators must have crashed both before and after every kind of request.
 	for _, effect := range []string{
 		"update raftclusters/status", "patch statefulsets", "patch services", "patch serviceaccounts",
 		"patch poddisruptionbudgets",
@@ -117,6 +115,7 @@ func TestOperatorCrashes(t *testing.T) {
 	}
 }
 
+// testCrashes runs one life cycle. n varies the random seed.
 func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	rng := rand.New(rand.NewPCG(c.suite.seed, n))
 	is := func(voters int) func() bool {
@@ -142,6 +141,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		before := len(c.membershipChanges())
 		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), is(size))
 		c.checkMembers(t, size)
+		// In the recorded changes, + adds a learner, ^ promotes a member and - removes a member.
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
 			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
 		})
@@ -177,9 +177,9 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	c.checkStatusHistory(t)
 }
 
-// TestSuspendedOperatorDoesNotBootstrap suspends an operator just before it persists the bootstrap member or sends
-// the bootstrap request. Another operator takes over, the cluster is bootstrapped and loses its first disk. Then the
-// old operator resumes.
+// An operator is suspended just before it persists the bootstrap member, or sends the bootstrap request. Another
+// operator takes over, and the cluster is bootstrapped and loses its first disk. When the old operator resumes, it must
+// not bootstrap a second cluster.
 func TestSuspendedOperatorDoesNotBootstrap(t *testing.T) {
 	for _, at := range []string{"update raftclusters/status", "POST /v1/form"} {
 		t.Run(strings.NewReplacer("/", "-", " ", "-").Replace(strings.ToLower(at)),

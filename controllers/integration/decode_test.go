@@ -59,8 +59,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 	}
 }
 
-// TestVolumesAreBounded checks each of the two bounds that keep a template from having 256 projected volumes with 256
-// sources each.
+// Two limits keep a template from having 256 projected volumes with 256 sources each. This test checks both.
 func TestVolumesAreBounded(t *testing.T) {
 	c := newCluster(t, "")
 	apply := func(template string, volumes, sources int) error {

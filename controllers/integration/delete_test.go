@@ -18,8 +18,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestDelete deletes a RaftCluster: its objects are deleted with it, and its volumes are kept or deleted as the spec
-// says.
+// When a RaftCluster is deleted, its objects are deleted with it. Its volumes are kept or deleted, as the spec
+// specifies.
 func TestDelete(t *testing.T) {
 	for policy, left := range map[string]int{"Retain": 3, "Delete": 0} {
 		t.Run(policy, func(t *testing.T) {
@@ -50,8 +50,8 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// recreate recreates the RaftCluster. If the volumes were kept, it is the same cluster with the same members, otherwise
-// a new one.
+// recreate applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and member IDs as
+// before, and otherwise new IDs.
 func (c *cluster) recreate(t *testing.T, kept bool, id string, born map[string]string) {
 	t.Helper()
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
@@ -100,7 +100,7 @@ func (c *cluster) remainingObjects(t *testing.T) error {
 	return nil
 }
 
-// TestOrphansAreAdopted deletes a RaftCluster without its objects. A new one with the same name adopts them.
+// A RaftCluster is deleted without its objects. A new RaftCluster with the same name adopts them.
 func TestOrphansAreAdopted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -182,9 +182,9 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 	}
 }
 
-// TestRecreatedAtOnce deletes a RaftCluster and recreates it before its objects are deleted, as kubectl replace --force
-// and Argo CD's Replace do. The new one waits for the deletion. If the volumes are deleted with the old one, it is a
-// new cluster.
+// A RaftCluster is deleted and recreated before its objects are gone, as with kubectl replace --force and Argo CD's
+// Replace. The new RaftCluster waits for the deletion. If the volumes are deleted with the old RaftCluster, the result
+// is a new cluster.
 func TestRecreatedAtOnce(t *testing.T) {
 	for _, policy := range []string{"Retain", "Delete"} {
 		t.Run(policy, func(t *testing.T) {
@@ -211,8 +211,8 @@ func TestRecreatedAtOnce(t *testing.T) {
 	}
 }
 
-// TestLabelOfTheStatefulSetRemoved removes the label without which the cache does not hold the StatefulSet. The
-// operator restores it and continues to manage the cluster.
+// This test removes the label by which the operator's cache selects the StatefulSet. The operator restores the label,
+// and continues to manage the cluster.
 func TestLabelOfTheStatefulSetRemoved(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

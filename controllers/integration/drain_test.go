@@ -58,8 +58,7 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestOwnDisruptionBudget checks that with disruptionBudget None another budget may select the members, and that
-// rolling updates still work.
+// With disruptionBudget.enabled: false, the user's own budget may select the members, and rolling updates still work.
 func TestOwnDisruptionBudget(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, disruptionBudget: {enabled: false}}")
 	c.create(t, c.budget("everything"))

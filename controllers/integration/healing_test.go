@@ -18,7 +18,7 @@ import (
 
 func withClusterRole(o *controllers.Options) { o.ReadNodes = true }
 
-// TestVolumesGrow fills one disk. All volumes grow up to the limit, and no Pod is restarted.
+// One disk fills up. All volumes grow, up to storage.maxSize, and no Pod is restarted.
 func TestVolumesGrow(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, maxSize: 1536Mi}}")
 	c.runOperator(t)
@@ -37,8 +37,8 @@ func TestVolumesGrow(t *testing.T) {
 	}
 }
 
-// TestClassChange names a class that does not exist, which changes nothing. It then leaves a class that cannot expand
-// volumes, and raises the size in the same edit.
+// The test first specifies a StorageClass that does not exist, which changes nothing. It then switches from a class
+// that cannot expand volumes to one that can, and raises the size in the same edit.
 func TestClassChange(t *testing.T) {
 	const spec = "{replicas: 3, storage: {storageClassName: %s, size: %s}}"
 	c := newCluster(t, fmt.Sprintf(spec, "fixed-size", "1Gi"))
@@ -76,7 +76,7 @@ spec:
       - matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [` + deletedNode + `]}]
 `
 
-// TestNodeDeleted has a Pod that cannot be scheduled, because its local volume was on a node that no longer exists.
+// A Pod cannot be scheduled, because its local volume was on a node that no longer exists.
 func TestNodeDeleted(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north")

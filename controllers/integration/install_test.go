@@ -26,8 +26,8 @@ import (
 	"raftsman.dev/hack/recipes"
 )
 
-// TestManifest renders the one-file install, which is an overlay of config/default that sets `images:`, and checks
-// every object on the API server.
+// This test renders the single-file install manifest, which is an overlay of config/default that sets `images:`, and
+// validates every object on the API server.
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "install.yaml")
@@ -61,7 +61,7 @@ func TestManifest(t *testing.T) {
 	dryRun(t, text)
 }
 
-// TestDeployRefusesHelmRelease: `make deploy` does not install a second operator next to one that Helm manages.
+// `make deploy` does not install a second operator next to an operator that Helm manages.
 func TestDeployRefusesHelmRelease(t *testing.T) {
 	t.Parallel()
 	path, err := programs.Path(t.Context(), "kubectl")
@@ -128,7 +128,7 @@ func TestChartOnTheAPIServer(t *testing.T) {
 	}
 }
 
-// checkInstall returns the kinds of an install's objects and checks the operator's Deployment.
+// checkInstall checks the operator's Deployment in the manifest text, and returns the sorted kinds of all objects.
 func checkInstall(t *testing.T, text, image string) (kinds []string) {
 	t.Helper()
 	for _, doc := range strings.Split("\n"+text, "\n---\n") {

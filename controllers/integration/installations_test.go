@@ -20,9 +20,13 @@ import (
 	"raftsman.dev/hack/programs"
 )
 
-// asSecondInstallation puts an operator into the namespace of the test instead of raftsman-system.
+// An installation is an operator in its own namespace, where it keeps the CAs of its clusters. If there are two
+// installations, only one manages a RaftCluster, and an annotation hands the cluster over to the other.
+
+// asSecondInstallation is an option that runs an operator in the test's namespace instead of raftsman-system.
 func (c *cluster) asSecondInstallation(o *controllers.Options) { o.Namespace = c.namespace }
 
+// requestOperator annotates the RaftCluster so that the installation in the namespace should manage it.
 func (c *cluster) requestOperator(t *testing.T, namespace string) {
 	t.Helper()
 	c.kubectl(t, "annotate", "--overwrite", "raftcluster/demo", api.AnnotationOperatorNamespace+"="+namespace)
@@ -52,8 +56,8 @@ func (c *cluster) copyCAs(t *testing.T) {
 	}
 }
 
-// TestSecondInstallation runs only the second installation, which finds work for all its controllers and must write
-// nothing. Then it gets the cluster without the CAs, as if the first installation were deleted with its namespace.
+// Only the second installation runs. There is work for all its controllers, but it must write nothing. It then takes
+// over the cluster without the CAs, as if the first installation had been deleted with its namespace.
 func TestSecondInstallation(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)
@@ -98,8 +102,8 @@ func TestSecondInstallation(t *testing.T) {
 	}
 }
 
-// TestMoveToSecondInstallation follows the guide while both installations and a backup run. Nothing changes that a
-// client could notice.
+// This test follows docs/guides/move-operator.md while both installations and a backup are running. Nothing changes
+// that a client could notice.
 func TestMoveToSecondInstallation(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.requestOperator(t, "raftsman-system")
@@ -109,7 +113,8 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.waitReady(t)
 	c.copyCAs(t)
 
-	// The first installation continues despite a mistyped annotation. Its new certificate makes the copy outdated.
+	// The first installation continues despite a mistyped annotation. It issues a new certificate, which makes the
+	// copied CA Secret outdated.
 	c.requestOperator(t, "mistyped")
 	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}}")
 	c.waitReady(t)
@@ -128,6 +133,7 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
 	c.waitGone(t, job.Name, job)
 
+	// The cluster stays with the second installation when the annotation is removed.
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationOperatorNamespace+"-")
 	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system ignores this cluster")
 	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}, progressDeadline: 1h}")
@@ -150,8 +156,8 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.waitCAsDeleted(t)
 }
 
-// TestInstallationWithCAsGoesFirst creates a RaftCluster again without its status. The second installation sees it
-// first. In TestNamespaceCopied no installation has the CAs.
+// A RaftCluster is recreated without its status. The second installation sees it first, but leaves it to the
+// installation that has its CAs. TestNamespaceCopied covers the case that no installation has the CAs.
 func TestInstallationWithCAsGoesFirst(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)

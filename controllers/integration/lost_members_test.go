@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// waitReplaced waits until a Pod's member has another ID than before and the cluster is Ready.
+// waitReplaced waits until the Pod's member has an ID other than old, and the cluster is Ready.
 func (c *cluster) waitReplaced(t *testing.T, pod, old string) {
 	t.Helper()
 	c.waitFor(t, pod+" under a new ID", func(r *api.RaftCluster) bool {
@@ -38,8 +38,8 @@ func (c *cluster) clusterIDs() []string {
 	return ids
 }
 
-// TestLostDisks deletes Pods with their disks, including Pod 0. The members are replaced with new IDs, by one joint
-// change each, and no second cluster is bootstrapped.
+// This test deletes Pods together with their disks, including Pod 0. Each member is replaced under a new ID with one
+// joint membership change, and no second cluster is bootstrapped.
 func TestLostDisks(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -70,7 +70,7 @@ func TestLostDisks(t *testing.T) {
 	c.checkStatusHistory(t)
 }
 
-// TestPodsDeleted deletes one Pod and then all at the same time: the members come back with their data.
+// This test deletes one Pod, and then all Pods at once. The members come back with their data.
 func TestPodsDeleted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -96,7 +96,7 @@ func TestPodsDeleted(t *testing.T) {
 			return r.Status.ReadyReplicas == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 		})
 
-		// That status may still be the one from before the deletion.
+		// The Ready status may still be from before the deletion, so wait for the members themselves.
 		err := wait(t.Context(), waitLimit, "all members", func() error { return c.compareMembers(t, 3) })
 		if err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func TestPodsDeleted(t *testing.T) {
 	}
 }
 
-// pod returns the current Pod with a name, an empty one if it does not exist.
+// pod returns the named Pod, or an empty Pod if it does not exist.
 func (c *cluster) pod(t *testing.T, name string) *corev1.Pod {
 	t.Helper()
 	p := &corev1.Pod{}
@@ -118,7 +118,6 @@ func (c *cluster) pod(t *testing.T, name string) *corev1.Pod {
 	return p
 }
 
-// TestDamagedDisk checks that a member with corrupt data is replaced.
 func TestDamagedDisk(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -160,6 +159,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 		t.Errorf("without a quorum: %s", describe(lost))
 	}
 
+	// The status lists every member, and the last known state of the survivor.
 	c.waitFor(t, "the state of every disk", func(r *api.RaftCluster) bool {
 		message, reported := condition(r, api.ConditionAvailable).Message, 0
 		for _, m := range r.Status.Members {
@@ -186,7 +186,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 	}
 }
 
-// TestNoFalseLossOfQuorum: neither members that only the operator misses nor a deletion are a lost quorum.
+// The operator reports no quorum loss if only it cannot reach the members, or while the cluster is being deleted.
 func TestNoFalseLossOfQuorum(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -205,8 +205,7 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
 }
 
-// TestMajorityOfDisksLost checks that the cluster is stalled if a majority has lost its data, and that the operator
-// repairs nothing by itself.
+// If a majority has lost its data, the cluster is Stalled, and the operator repairs nothing by itself.
 func TestMajorityOfDisksLost(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -226,7 +225,7 @@ func TestMajorityOfDisksLost(t *testing.T) {
 	}
 }
 
-// TestAllDisksLost checks that a cluster that has served clients is never bootstrapped again by the operator.
+// The operator never bootstraps a cluster again once it has served clients.
 func TestAllDisksLost(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -244,8 +243,7 @@ func TestAllDisksLost(t *testing.T) {
 	}
 }
 
-// TestMemberOfAnotherCluster checks that the cluster is stalled while a Pod has the data of another cluster, and
-// recovers afterwards.
+// The cluster is Stalled while a Pod has the data of another cluster, and recovers afterwards.
 func TestMemberOfAnotherCluster(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -266,7 +264,7 @@ func TestMemberOfAnotherCluster(t *testing.T) {
 	c.checkMembers(t, 3)
 }
 
-// TestOneMemberDown checks that a failed member is reported while the others serve clients.
+// A failed member is reported while the others serve clients.
 func TestOneMemberDown(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

@@ -18,6 +18,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// After a quorum loss, spec.recovery creates a new cluster from one surviving member. The operator first publishes a
+// plan, which is a hash of the facts that it has observed. Only when the user confirms that plan does it stop all Pods
+// and run a Job on the survivor's volume.
+
 // recoverySpec returns the spec of a cluster of three that is recovered from demo-1.
 func recoverySpec(id, confirm string) string {
 	return fmt.Sprintf(
@@ -39,7 +43,7 @@ func (c *cluster) breakMajority() (repair func()) {
 	}
 }
 
-// waitPlan waits for the plan of a recovery that differs from an earlier one, and returns its hash.
+// waitPlan waits for a recovery plan that differs from earlier, and returns it.
 func (c *cluster) waitPlan(t *testing.T, earlier string) string {
 	t.Helper()
 	return c.waitFor(t, "a new plan", func(r *api.RaftCluster) bool {
@@ -49,8 +53,8 @@ func (c *cluster) waitPlan(t *testing.T, earlier string) string {
 	}).Status.Recovery.Plan
 }
 
-// TestRecoveryNotPerformed checks refusals, a confirmation of outdated facts, and a quorum that returns. None of them
-// stops a Pod.
+// This test covers rejected recoveries, the confirmation of an outdated plan, and a quorum that returns. None of them
+// may stop a Pod.
 func TestRecoveryNotPerformed(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -75,6 +79,7 @@ func TestRecoveryNotPerformed(t *testing.T) {
 		t.Errorf("the evidence lacks the last report of demo-0: %q", evidence)
 	}
 
+	// The survivor's log advances, so the confirmed plan is outdated.
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
 	c.setSpec(t, recoverySpec(id, first))
 	c.waitPlan(t, first)
@@ -86,8 +91,8 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	}
 }
 
-// TestRecoveryWithSilentMembers checks that a recovery is planned only once the volumes of the silent members are
-// confined to nodes that are out of service.
+// If members do not respond, a recovery is planned only once their volumes are confined to nodes that are out of
+// service.
 func TestRecoveryWithSilentMembers(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "silent-a", "silent-b", "silent-c") // the nodes of other tests must not reach its volumes
@@ -113,8 +118,8 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	c.waitReason(t, api.ReasonRecoveryPlanned, "members on out-of-service nodes (demo-0, demo-2)")
 }
 
-// TestRecoveryFailed checks that the Pods stay stopped after a failed Job, even without spec.recovery, until the Job is
-// deleted and its repetition succeeds.
+// After a failed recovery Job, the Pods stay stopped, even if spec.recovery is removed, until the user deletes the Job
+// and its repetition succeeds.
 func TestRecoveryFailed(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

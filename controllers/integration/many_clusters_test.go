@@ -36,15 +36,17 @@ var (
 )
 
 const (
-	// together is the number of RaftClusters per namespace.
+	// clustersPerNamespace is the number of RaftClusters in each namespace.
 	together = 10
-	// settled is how long the operator must have only polled to count as idle: longer than its poll interval.
+	// settleTime is how long the operator must have done nothing but poll to count as idle. It is longer than the poll
+	// interval.
 	settled = 12 * time.Second
 	// readInterval is the shortest interval at which the operator repeats a read.
 	readInterval = 10 * time.Second
 )
 
-// polled matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its PodMonitor.
+// polledReads matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its
+// PodMonitor.
 var polled = regexp.MustCompile(` get \S+/(secrets/raftsman-ca\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
 
 // manyClusters is a set of RaftClusters that are managed by one operator in its own process.
@@ -55,9 +57,9 @@ type manyClusters struct {
 	timeout  time.Duration
 }
 
-// TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited
-// at the same time, and while nothing happens. In the idle phase it must write nothing, and read little. Its
-// memory must always stay within the limit in the chart.
+// TestManyClusters measures the operator process while many RaftClusters are created, while many of them are edited at
+// the same time, and while nothing happens. In the idle phase the operator must write nothing, and read little. Its
+// memory must always stay within the limit in the Helm chart.
 func TestManyClusters(t *testing.T) {
 	if *scaleClusters < 1 || *scaleIdle < settled {
 		t.Fatalf("-scale.clusters is %d and -scale.idle %s: they must be at least 1 and %s",
@@ -118,8 +120,8 @@ func TestManyClusters(t *testing.T) {
 		len(idle.writes), len(idle.clusterReads), idle.renewals, idle.reads)
 }
 
-// checkIdleReads allows one read of each polled object in a poll interval, and the reads that serve all clusters: the
-// lists of nodes and CAs, and renewed watches. The limit of the latter does not depend on the number of clusters.
+// checkIdleReads allows one read of each polled object per poll interval. It also allows the reads that serve all
+// clusters (lists of nodes and CAs, and renewed watches), with a limit that does not depend on the number of clusters.
 func checkIdleReads(t *testing.T, idle cost) {
 	t.Helper()
 	limit := 2 + int(idle.took/readInterval)
@@ -228,8 +230,8 @@ func (c *cluster) createWithUserAndSchedule(t *testing.T) {
 		fmt.Sprintf("{schedule: '0 0 1 %d *', backup: {clusterName: %s, target: %s}}", month, c.name, bucketOne))
 }
 
-// edit edits two of five RaftClusters at the same time: one is scaled out to five members and later in again, the other
-// gets a new template and a rolling update.
+// edit edits two out of every five RaftClusters at the same time. One is scaled out to five members and back in, and
+// the other gets a new template and thus a rolling update.
 func (w *manyClusters) edit(t *testing.T) {
 	t.Helper()
 	for _, grown := range []string{"replicas: 5", "replicas: 3"} {

@@ -13,13 +13,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// withFirstMember calls f with the member in Pod 0 while it holds the world's lock.
+// withFirstMember calls f with the simulated member in Pod 0, while holding the simulation's lock.
 func (c *cluster) withFirstMember(f func(*member)) {
 	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
 }
 
-// TestMigration migrates with a Secret that is missing at first. The cluster opens to clients before the other members
-// have joined.
+// This test migrates from etcd with a Secret that is missing at first. The test plays the part of the first member,
+// which performs the copy. After the cut-over, the cluster opens to clients before the other members have joined.
 func TestMigration(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
 	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
@@ -72,7 +72,7 @@ func TestMigration(t *testing.T) {
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 
-	// The field can be removed now, and a rollback can bring back its first form.
+	// The migration can now be removed from the spec, and a rollback of the manifest can bring back its first version.
 	for _, spec := range []string{"{replicas: 3}", "{replicas: 3, bootstrap: {migration: {" + source + "}}}"} {
 		c.setSpec(t, spec)
 		if r := c.waitReady(t); r.Status.ClusterID != id {

@@ -20,8 +20,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestForbiddenNamespace checks that an operator does not start while it may not read one of its namespaces, and says
-// why. With roles in only these namespaces it manages both.
+// An operator does not start while it lacks permission to read one of its namespaces, and reports why. With roles in
+// only these namespaces, it manages both.
 func TestForbiddenNamespace(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	late := *c
@@ -77,7 +77,7 @@ func TestForbiddenNamespace(t *testing.T) {
 	}
 }
 
-// withoutBackups is a transport to an API server that does not serve RaftBackups for a number of requests.
+// withoutBackups is an HTTP transport that makes the RaftBackup CRD appear missing for a number of requests.
 type withoutBackups struct {
 	next     http.RoundTripper
 	requests *atomic.Int64
@@ -91,7 +91,8 @@ func (w withoutBackups) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.next.RoundTrip(r)
 }
 
-// newManagerWithoutBackups returns the error of an operator whose first requests for RaftBackups find no such kind.
+// newManagerWithoutBackups creates a manager whose first requests for RaftBackups find no such kind, and returns the
+// error.
 func newManagerWithoutBackups(requests int64) error {
 	var remaining atomic.Int64
 	remaining.Store(requests)
@@ -102,7 +103,7 @@ func newManagerWithoutBackups(requests int64) error {
 	return err
 }
 
-// TestLateCRD checks that the operator does not exit if it starts just before its CRDs are established.
+// The operator does not exit if it starts just before its CRDs are established.
 func TestLateCRD(t *testing.T) {
 	t.Parallel()
 	if err := newManagerWithoutBackups(2); err != nil {

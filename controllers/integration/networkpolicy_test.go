@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestNetworkPolicy checks that the operator creates its policy, reverts edits, deletes it by either switch or when it
-// would open an unauthenticated port, and leaves a user's policy of the same name alone.
+// The operator creates its NetworkPolicy and reverts edits to it. It deletes the policy if the spec or the operator's
+// option disables it, or if it would open an unauthenticated port. It leaves a user's policy with the same name alone.
 func TestNetworkPolicy(t *testing.T) {
 	const named = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
 	c := newCluster(t, "{replicas: 1}")
@@ -32,7 +32,8 @@ func TestNetworkPolicy(t *testing.T) {
 	change("{replicas: 1, tls: {clients: Allow}}")
 	c.waitSources(t)
 
-	// Under default-deny the members need the policy for each other, the operator and Jobs. It opens no client port.
+	// Under a default-deny policy, the members need a policy that admits each other, the operator and Jobs. It opens no
+	// client port.
 	c.create(t, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "deny"}})
 	c.waitSources(t, 1, 1, 1)
 	c.kubectl(t, "delete", "networkpolicy", "deny")
@@ -53,10 +54,12 @@ func TestNetworkPolicy(t *testing.T) {
 	change(named)
 	c.waitSources(t, 1, 1, 1, 1, 1)
 
+	// An operator without the option deletes the policy.
 	first.cancel()
 	c.runOperator(t)
 	c.waitSources(t)
 
+	// A user's policy with the same name is kept.
 	c.create(t, &networkingv1.NetworkPolicy{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.namespace,
@@ -69,8 +72,8 @@ func TestNetworkPolicy(t *testing.T) {
 	c.waitSources(t, 0)
 }
 
-// waitSources waits until each rule of the members' NetworkPolicy names the given number of sources. Without numbers it
-// waits until there is no policy.
+// waitPolicySourceCounts waits until the members' NetworkPolicy has one ingress rule for each number in want, with that
+// many sources. A rule with 0 sources admits all. Without numbers, it waits until there is no policy.
 func (c *cluster) waitSources(t *testing.T, want ...int) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, fmt.Sprintf("rules with %v sources", want), func() error {

@@ -25,14 +25,14 @@ const account = "system:serviceaccount:raftsman-system:raftsman-operator"
 // image is the members' image that the operator sets.
 const image = "localhost/raftsman:0.2.0"
 
-// crashPlan crashes an operator after a number of writing requests: just before the next one, or just after it with
-// the response lost. Requests that are in progress during the crash have no effect.
+// crashPlan simulates an operator crash after a number of write requests: either just before the next request, or just
+// after it with the response lost. All requests after the crash have no effect.
 type crashPlan struct {
 	mu           sync.Mutex
-	remaining    int // remaining requests; negative for no crash
+	remaining    int // write requests until the crash, or negative for no crash
 	afterRequest bool
 	crashed      bool
-	// lastRequest is the request at which it crashed.
+	// lastRequest is the request at which the operator crashed.
 	lastRequest string
 	stop        context.CancelFunc
 	// block, if set, is called before each request and may block it.
@@ -41,8 +41,8 @@ type crashPlan struct {
 	choose func(label string) (die, late bool)
 }
 
-// decide decides about one request: refused means that it is not sent, lost that it is sent and its response is
-// dropped.
+// decide returns the fate of one write request. If refused is true, the request is not sent. If lost is true, it is
+// sent, but its response is dropped.
 func (f *crashPlan) decide(label string) (refused, lost bool) {
 	f.mu.Lock()
 	block := f.block
@@ -76,7 +76,7 @@ func (f *crashPlan) decide(label string) (refused, lost bool) {
 	return !f.afterRequest, f.afterRequest
 }
 
-// crashingTransport is the operator's HTTP transport to the API server with its crashPlan.
+// crashingTransport is the operator's HTTP transport to the API server. It applies a crashPlan, and counts requests.
 type crashingTransport struct {
 	plan *crashPlan
 	used *usage
@@ -116,7 +116,7 @@ type apiRequest struct{ verb, group, resource string }
 func (c apiRequest) mutates() bool  { return c.verb != "get" && c.verb != "list" && c.verb != "watch" }
 func (c apiRequest) String() string { return c.verb + " " + c.resource }
 
-// parseRequest derives the call from a request like the API server's authorizer.
+// parseRequest derives the verb, group and resource from an HTTP request, as the API server's authorizer does.
 func parseRequest(r *http.Request) apiRequest {
 	parts := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	c := apiRequest{}
@@ -267,7 +267,8 @@ func (o *operator) stop() error {
 	}
 }
 
-// runOperator runs an operator for the namespace until the test ends.
+// runOperator runs an operator for the cluster's namespace until the test ends. A test that stops it earlier must send
+// to op.done, because the cleanup receives from that channel again.
 func (c *cluster) runOperator(t *testing.T, change ...func(*controllers.Options)) *operator {
 	t.Helper()
 	op, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, c.journal, change...)

@@ -13,8 +13,9 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestPodMonitor checks that the operator works without the CRD and says so, creates its PodMonitor once it can,
-// reverts edits, deletes it when it is disabled, and leaves a user's object of the same name alone.
+// The operator works without the PodMonitor CRD and reports that it is missing. It creates its PodMonitor once the CRD
+// exists, reverts edits, deletes the PodMonitor when the option is disabled, and leaves a user's object with the same
+// name alone.
 func TestPodMonitor(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	enable := func(o *controllers.Options) {
@@ -57,11 +58,13 @@ func TestPodMonitor(t *testing.T) {
 	c.setSpec(t, "{replicas: 1, commonMetadata: {labels: {team: shop}}}")
 	await("team=shop", "get", "podmonitors", "--show-labels")
 
+	// An operator without the option deletes the PodMonitor.
 	first.cancel()
 	second := c.runOperator(t)
 	await("[]", monitors...)
 	second.cancel()
 
+	// A user's PodMonitor with the same name is kept.
 	own := resource.PodMonitor(c.get(t), resource.Scraping{})
 	own.SetOwnerReferences(nil)
 	own.SetLabels(map[string]string{"release": "mine"})

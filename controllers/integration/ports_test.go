@@ -13,8 +13,7 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestEndpoints checks that the operator's probes are open, and that its metrics need TLS and a token with the reader's
-// role.
+// The operator's probes are open to everyone, but its metrics need TLS and a token with the metrics reader role.
 func TestEndpoints(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	ports, err := freePorts(2)
@@ -33,7 +32,7 @@ func TestEndpoints(t *testing.T) {
 	reader, other := token("reader"), token("other")
 	c.waitReady(t)
 
-	// self-signed
+	// The metrics server has a self-signed certificate.
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	for _, x := range []struct {
 		url, token string

@@ -14,14 +14,15 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TestFirstMemberLostBeforeServing loses the first member's disk after the bootstrap and before the cluster serves
-// clients. The operator abandons the cluster and bootstraps a new one with another ID.
+// The first member loses its disk after the bootstrap, but before the cluster serves clients. The operator abandons
+// that cluster, and bootstraps a new cluster with another ID.
 func TestFirstMemberLostBeforeServing(t *testing.T) {
 	c := newCluster(t, "")
 	formed := make(chan struct{})
 	on := make(chan struct{})
 	once := sync.Once{}
 
+	// Pause the operator just before it adds the other members.
 	f := &crashPlan{
 		remaining: -1,
 		block: func(label string) {
@@ -72,7 +73,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 	}
 }
 
-// TestStatusLost clears the status: the members report their cluster, and the operator adopts it.
+// After the status is cleared, the members report their cluster ID, and the operator adopts it.
 func TestStatusLost(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)

@@ -26,7 +26,8 @@ func (c *cluster) requestRestore(t *testing.T, from string) {
 	c.patchRestore(t, fmt.Sprintf("clusterID: %q, file: db, from: %s", c.get(t).Status.ClusterID, from))
 }
 
-// waitRestorePhase waits for a phase whose message contains a text, and returns the plan.
+// waitRestorePhase waits until the in-place restore has the phase and a message that contains text. It returns the
+// plan, which the user copies into the spec to confirm or cancel the restore.
 func (c *cluster) waitRestorePhase(t *testing.T, phase api.Phase, text string) string {
 	t.Helper()
 	return c.waitFor(t, fmt.Sprintf("the restore is %s: %s", phase, text), func(r *api.RaftCluster) bool {
@@ -36,7 +37,7 @@ func (c *cluster) waitRestorePhase(t *testing.T, phase api.Phase, text string) s
 	}).Status.RestoreInPlace.Plan
 }
 
-// bindToZone gives a claim a volume that only the nodes of one zone reach.
+// bindToZone binds the claim to a volume that only the nodes of one zone can reach.
 func (c *cluster) bindToZone(t *testing.T, claim, zone string) {
 	t.Helper()
 	manifest := strings.NewReplacer(corev1.LabelHostname, corev1.LabelTopologyZone, deletedNode, zone)
@@ -50,7 +51,7 @@ func (c *cluster) bindToZone(t *testing.T, claim, zone string) {
 	c.kubectl(t, "patch", "pvc/"+claim, "-p", "spec: {volumeName: "+volume.Name+"}")
 }
 
-// TestRestoreInPlaceCordoned checks that a restore is refused exactly while no schedulable node reaches its volumes.
+// An in-place restore is rejected exactly as long as no schedulable node can reach its volumes.
 func TestRestoreInPlaceCordoned(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "south", "east", "north")
@@ -80,8 +81,8 @@ func TestRestoreInPlaceCordoned(t *testing.T) {
 	c.waitRestorePhase(t, api.PhaseRefused, "both the backup volume and the volume of demo-0")
 }
 
-// TestRestoreInPlaceBadImage checks that a stuck rolling update prevents a restore only while the cluster serves. Once
-// it is down, both a cancellation and a restore bring it back, and it never serves with one voter.
+// A stuck rolling update prevents an in-place restore only while the cluster is serving. Once the cluster is down, both
+// canceling and completing the restore bring it back, and it never serves with fewer than three voters.
 func TestRestoreInPlaceBadImage(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)

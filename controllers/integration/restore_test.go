@@ -24,8 +24,8 @@ func restoreResult(revision int64) admin.JobResult {
 	return admin.JobResult{Location: "s3://one/a.db", Revision: revision, NewRevision: revision + 1000}
 }
 
-// TestRestore restores a cluster after a failed attempt and a larger volume. Its RaftCluster is then deleted and
-// applied again, and keeps the data of its volumes.
+// A restore fails for lack of space, and succeeds on a larger volume. The RaftCluster is then deleted and applied
+// again, and keeps the data on its volumes instead of restoring again.
 func TestRestore(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
@@ -39,6 +39,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("after a failed restore: %s", describe(r))
 	}
 
+	// Raising the volume size repeats the restore.
 	const larger = "{replicas: 3, storage: {size: 2Gi}, bootstrap: {restore: {from: " + bucketOne + ", revision: 7}}}"
 	c.setSpec(t, larger)
 	p = c.waitJob(t, "demo-restore")
@@ -73,6 +74,7 @@ func TestRestore(t *testing.T) {
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 
+	// A recreated RaftCluster finds its volumes, and skips the restore.
 	c.delete(t)
 	err := wait(t.Context(), waitLimit, "the objects are deleted", func() error { return c.remainingObjects(t) })
 	if err != nil {
@@ -106,8 +108,8 @@ func TestRestoreGrowsVolumes(t *testing.T) {
 	}
 }
 
-// TestRestoreChanged checks that a running Job is replaced when the restore changes. Once it is complete, it can be
-// removed and rolled back, but cannot select another state.
+// A running Job is replaced when the restore in the spec changes. Once the restore is complete, it can be removed from
+// the spec and added back, but it cannot select another state.
 func TestRestoreChanged(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
@@ -132,8 +134,8 @@ func TestRestoreChanged(t *testing.T) {
 	}
 }
 
-// TestRestoredMemberLost loses the restored disk before the cluster is initialized. The operator restores again, into a
-// cluster with another ID, and the status does not report the lost restore meanwhile.
+// The restored disk is lost before the cluster is initialized. The operator restores again, into a cluster with another
+// ID, and meanwhile the status does not report the lost restore.
 func TestRestoredMemberLost(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+"}}}")
 	c.runOperator(t)
@@ -162,8 +164,9 @@ func TestRestoredMemberLost(t *testing.T) {
 	}
 }
 
-// TestDefaultBootstrap checks that a cluster with spec.backup waits for an unreachable target without a person, and
-// cannot be made to skip it. Applied again to its volumes, it keeps their data.
+// A cluster with spec.backup restores from its own target by default. It keeps retrying an unreachable target without
+// manual intervention, and the restore cannot be skipped once it has begun. When the RaftCluster is applied again to
+// existing volumes, it keeps their data.
 func TestDefaultBootstrap(t *testing.T) {
 	const backup = "replicas: 1, backup: {target: " + bucketOne + "}"
 	c := newCluster(t, "{"+backup+"}")
@@ -208,8 +211,8 @@ func TestDefaultBootstrap(t *testing.T) {
 	}
 }
 
-// TestDefaultBootstrapCorrected checks that a default restore that cannot choose a history can be told which, and may
-// no longer start empty then.
+// If the default restore cannot choose between several histories, the user can specify one. The restore may then no
+// longer start empty.
 func TestDefaultBootstrapCorrected(t *testing.T) {
 	const backup = "replicas: 1, backup: {target: " + bucketOne + "}"
 	c := newCluster(t, "{"+backup+"}")
@@ -252,8 +255,8 @@ func TestRestoreFromLocalVolume(t *testing.T) {
 	c.checkStatusHistory(t)
 }
 
-// TestRestoreUnschedulable changes the source to a volume after the members have bound theirs. The status quotes the
-// scheduler, and its remedy works.
+// The restore source changes to a volume on another node, after the first member's volume has been bound. The status
+// quotes the scheduler, and the advice in the status works.
 func TestRestoreUnschedulable(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", timeout: 2s}}}")
 	c.createBackupVolume(t)

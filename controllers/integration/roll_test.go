@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestRoll changes the template: all Pods are replaced one by one, the leader last and after it has transferred
-// leadership.
+// After a template change, all Pods are replaced one by one. The leader's Pod is replaced last, after a leadership
+// transfer.
 func TestRoll(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -116,7 +116,8 @@ func TestBadTemplateIsReverted(t *testing.T) {
 }
 
 // waitUnchanged waits until the status describes the current spec, and no client has written the RaftCluster for a
-// second. A quiet second alone is not enough: on a busy machine the operator may not have answered a change yet.
+// second. A quiet second alone is not enough, because on a busy machine the operator may not have reacted to a change
+// yet.
 func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 	t.Helper()
 	version, since := "", time.Now()
@@ -128,8 +129,8 @@ func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 	})
 }
 
-// TestDeadline makes a scale-out exceed its deadline. The status reports it, the operator continues to try, and the
-// scale-out completes.
+// A scale-out exceeds its progress deadline. The status reports that, the operator keeps trying, and the scale-out
+// completes.
 func TestDeadline(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -169,8 +170,8 @@ func TestDeadline(t *testing.T) {
 	c.checkMembers(t, 5)
 }
 
-// TestUnsupportedUpgradePath requests a version that skips a minor version. It is refused before any Pod is replaced,
-// the rest of the spec takes effect, and the next minor version is rolled out.
+// An upgrade that skips a minor version is rejected before any Pod is replaced, while the rest of the spec takes
+// effect. An upgrade to the next minor version is then rolled out.
 func TestUnsupportedUpgradePath(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -200,8 +201,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	c.checkMembers(t, 5)
 }
 
-// TestRestartedAt triggers a rolling restart by an annotation on the RaftCluster, like kubectl rollout restart for a
-// Deployment.
+// An annotation on the RaftCluster triggers a rolling restart, like kubectl rollout restart for a Deployment.
 func TestRestartedAt(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour }) // only the annotation triggers a reconcile

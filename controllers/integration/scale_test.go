@@ -23,7 +23,7 @@ func (c *cluster) scale(t *testing.T, replicas int) {
 	c.kubectl(t, "scale", "raftcluster/"+c.name, fmt.Sprintf("--replicas=%d", replicas))
 }
 
-// voters returns the names of the group's voters.
+// voters returns the names of the voters in the simulated Raft group.
 func (c *cluster) voters() (names []string) {
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
 		if g != nil {
@@ -33,7 +33,8 @@ func (c *cluster) voters() (names []string) {
 	return names
 }
 
-// membershipChanges returns the group's membership changes so far, in short form.
+// membershipChanges returns the simulated group's membership changes so far. In each change, +NAME adds a learner,
+// ^NAME promotes a member, and -NAME removes a member.
 func (c *cluster) membershipChanges() (words []string) {
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { words = slices.Clone(g.changes) })
 	return words
@@ -101,7 +102,7 @@ func (c *cluster) compareMembers(t *testing.T, n int) error {
 	return errors.Join(problems...)
 }
 
-// TestScale scales from three to five and back with kubectl scale.
+// This test scales from three members to five and back with kubectl scale.
 func TestScale(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -136,8 +137,8 @@ func promotions(changes []string) []string {
 	return slices.DeleteFunc(slices.Clone(changes), func(s string) bool { return !strings.Contains(s, "^") })
 }
 
-// TestElevenShrinkToFiveAndThree checks that members are removed by ID: members list the membership in different
-// orders, and demo-10 sorts before demo-2.
+// Members must be removed by ID rather than by position, because members list the membership in different orders, and
+// demo-10 sorts before demo-2.
 func TestElevenShrinkToFiveAndThree(t *testing.T) {
 	c := newCluster(t, "replicas: 11")
 	c.runOperator(t)
@@ -157,7 +158,7 @@ func TestElevenShrinkToFiveAndThree(t *testing.T) {
 	}
 }
 
-// TestPaused checks that a paused operator changes nothing when the spec changes.
+// While a cluster is paused, the operator does not act on changes to its spec.
 func TestPaused(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

@@ -22,8 +22,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// service is the operator as in production: the program itself, with the flags of the chart and the permissions of its
-// ServiceAccount. It runs in its own process, so that its memory and CPU time can be measured.
+// operatorProcess is the operator as it runs in production: the real binary, with the flags of the Helm chart and the
+// permissions of its ServiceAccount. It is a separate process, so that TestManyClusters can measure its memory and CPU
+// time.
 type service struct {
 	plane   *controlPlane
 	process *child
@@ -31,8 +32,7 @@ type service struct {
 	pace    *writeLatency
 }
 
-// startProgram builds the program, starts it as the operator of all namespaces, and waits until it is elected and
-// ready.
+// startProgram builds the operator binary, starts it for all namespaces, and waits until it is elected and ready.
 func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, error) {
 	path := filepath.Join(s.plane.dir, "raftsman-operator")
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman-operator")
@@ -52,7 +52,7 @@ func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, er
 	}
 
 	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
-	// The reviews of a token would count as requests of an idle operator.
+	// Use --metrics-insecure, because token reviews for the scrapes would count as requests of an idle operator.
 	cmd := exec.Command(path, "--leader-elect", "--network-policies", "--metrics-insecure",
 		"--health-address="+health, "--metrics-address="+metrics)
 	cmd.Args = append(cmd.Args, flags...)
@@ -116,8 +116,8 @@ func fetch(ctx context.Context, url string) (string, error) {
 	return string(text), err
 }
 
-// writeLatency measures the duration of writes that are independent of the operator. If they are slow, the machine
-// and the API server are slow, and so are reconciles, which send many requests one after the other.
+// writeLatency measures the duration of API writes that are independent of the operator. If these are slow, then the
+// machine or the API server is slow, which also explains slow reconciles, because they send many requests in sequence.
 type writeLatency struct {
 	mu   sync.Mutex
 	took []float64 // seconds
@@ -158,19 +158,19 @@ func (p *writeLatency) durations() []float64 {
 	return p.took
 }
 
-// measure is the state of the operator's process at one moment.
+// measurement holds the counters of the operator process at one moment.
 type measure struct {
 	at time.Time
-	// logged is the size of the API server's audit log.
+	// auditLogSize is the size of the API server's audit log.
 	logged int64
 	plane  *controlPlane
-	// times are the durations of its reconciles, waits their times in the queue, failed the number of reconciles with
-	// an error.
+	// reconcileTimes holds the reconcile durations, and queueTimes the time spent in the work queue. failed is the
+	// number of reconciles that returned an error.
 	times, waits histogram
 	failed       float64
-	// own are the durations of the writes by this test, in seconds.
+	// ownWrites holds the durations of this test's own writes, in seconds.
 	own []float64
-	// used is the CPU time, memory the resident memory and most its maximum so far, both in MiB.
+	// memory is the resident memory and peakMemory its maximum so far, both in MiB.
 	used         time.Duration
 	memory, most float64
 }
@@ -215,7 +215,7 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 	return m, nil
 }
 
-// cost is the difference between two measures.
+// cost is the difference between two measurements.
 type cost struct {
 	took         time.Duration
 	times, waits histogram
@@ -241,8 +241,9 @@ func costBetween(a, b measure) (cost, error) {
 	}, err
 }
 
-// heading is the header of the table. The quantiles of reconciles are upper bounds of histogram buckets: the exact
-// values are not higher. The quantiles of this test's own writes show the speed of the API server in the same phase.
+// heading is the header of the result table. The reconcile quantiles are upper bounds of histogram buckets, so the
+// exact values may be lower. The quantiles of this test's own writes show the speed of the API server in the same
+// phase.
 const heading = "phase     took s  reconciles  failed  p50 s  p99 s  queued p99 s  own write p50 s  p99 s  writes  " +
 	"renewals  reads  RSS MiB  peak MiB  CPU s/min"
 

@@ -23,6 +23,10 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// As a signer, the operator issues client certificates for the PodCertificateRequests that the kubelet creates, and
+// publishes each cluster's CAs in a ClusterTrustBundle. A Pod gets a certificate only if spec.access lists its
+// ServiceAccount.
+
 func asSigner(o *controllers.Options) { o.Signer = true }
 
 // needSigner skips a test if the API server is too old for the signer.
@@ -34,8 +38,8 @@ func needSigner(t *testing.T) {
 	shared.signerTested.Store(true)
 }
 
-// reasonOfSigner returns the reason of AccessControlled for an operator that is started as a signer. It falls back to
-// Secrets if the API server is too old.
+// signerReason returns the expected reason of AccessControlled for an operator that is started as a signer. The
+// operator falls back to Secrets if the API server is too old.
 func (s *suite) reasonOfSigner() string {
 	if s.noSigner != "" {
 		return api.ReasonSecrets
@@ -45,7 +49,7 @@ func (s *suite) reasonOfSigner() string {
 
 func (c *cluster) bundleName() string { return "raftsman.dev:client:" + c.namespace + "." + c.name }
 
-// clientPod is the spec of a Pod with a projected certificate. The argument is the name of the trust bundle.
+// clientPod is the spec of a Pod with a projected certificate. Its format argument is the name of the trust bundle.
 const clientPod = `
 securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
 containers: [{name: app, image: app, securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}}]
@@ -57,8 +61,8 @@ volumes:
     - clusterTrustBundle: {name: %q, path: ca.crt}
 `
 
-// requestCertificate creates a ServiceAccount and a Pod with a name, and a request of the same name as the kubelet
-// would. The request also asks for names that the signer must ignore.
+// requestCertificate creates a ServiceAccount and a Pod with the given name, and a PodCertificateRequest with the same
+// name, as the kubelet would. The request also asks for a subject and a DNS name, which the signer must ignore.
 func (c *cluster) requestCertificate(t *testing.T, name, bundle string, annotations map[string]string) {
 	t.Helper()
 	must := func(err error) {
@@ -100,7 +104,8 @@ func (c *cluster) requestCertificate(t *testing.T, name, bundle string, annotati
 	}))
 }
 
-// waitAnswer waits until a request is answered, checks the answer, and returns the certificate.
+// waitCertificateResponse waits until the named request has a condition, checks its type and message, and returns the
+// certificate.
 func (c *cluster) waitAnswer(t *testing.T, name, answer, message string) []byte {
 	t.Helper()
 	r := &certificatesv1.PodCertificateRequest{}
@@ -113,7 +118,7 @@ func (c *cluster) waitAnswer(t *testing.T, name, answer, message string) []byte 
 	return []byte(r.Status.CertificateChain)
 }
 
-// waitPending waits until an event on a Pod says why its request is not answered.
+// waitPending waits until an event on the Pod explains why its request is still pending.
 func (c *cluster) waitPending(t *testing.T, name, message string) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, "an event says "+message, func() error {
@@ -137,8 +142,8 @@ func (c *cluster) waitPending(t *testing.T, name, message string) {
 	}
 }
 
-// waitBundle waits until the trust bundle has a number of CAs, the same as the Secret NAME-client; with 0, until it
-// is deleted.
+// waitBundle waits until the trust bundle has the given number of CAs, and the same CAs as the cluster's client Secret.
+// With 0, it waits until the bundle is deleted.
 func (c *cluster) waitBundle(t *testing.T, cas int) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, fmt.Sprintf("the trust bundle has %d CAs", cas), func() error {
@@ -157,8 +162,8 @@ func (c *cluster) waitBundle(t *testing.T, cas int) {
 	}
 }
 
-// TestSigner follows a Pod that is created before its RaftCluster and its entry, and the trust bundle until it is
-// deleted.
+// A Pod requests a certificate before its RaftCluster and its spec.access entry exist. The test also follows the trust
+// bundle through a CA rotation until it is deleted.
 func TestSigner(t *testing.T) {
 	needSigner(t)
 	c := newCluster(t, "")
@@ -189,9 +194,9 @@ func TestSigner(t *testing.T) {
 	c.waitBundle(t, 0)
 }
 
-// TestTwoSigners runs operators for two namespaces, one after the other. The first leaves the request of one of its own
-// Pods to the second, which watches the RaftCluster. Each deletes only its own trust bundles, even if it has missed the
-// deletion.
+// Operators for two namespaces run one after the other. A Pod in the first namespace requests a certificate for a
+// RaftCluster in the second, so the first operator leaves that request to the second. Each operator deletes only its
+// own trust bundles, even if it has missed the deletion of the RaftCluster.
 func TestTwoSigners(t *testing.T) {
 	needSigner(t)
 	c := newCluster(t, "{replicas: 0, access: [{serviceAccount: local, prefixes: [a]}]}")

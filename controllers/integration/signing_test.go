@@ -16,9 +16,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The operator signs backups with a key in a Secret, and a restore accepts only backups that a trusted key has signed.
+
 const signingSecret = "demo-backup-signing"
 
-// checkTrustedKeys checks the public keys that the Pod of a restore gets.
+// checkTrustedKeys checks the public keys that the restore Job's Pod p trusts.
 func checkTrustedKeys(t *testing.T, p *corev1.Pod, want ...api.PublicKey) {
 	t.Helper()
 	keys, _ := pki.ParsePublicKeys([]byte(p.Annotations[api.AnnotationTrustedKeys])) // an error leaves no keys
@@ -32,8 +34,8 @@ func checkTrustedKeys(t *testing.T, p *corev1.Pod, want ...api.PublicKey) {
 	}
 }
 
-// TestSigningKeyOutlivesCluster checks that the next RaftCluster of the same name has the same key, and that its
-// restore trusts this key beside the keys of the manifest. A lost key is replaced with a warning.
+// A later RaftCluster with the same name has the same signing key, and its restore trusts this key in addition to the
+// keys in its spec. A lost key is replaced, with a warning.
 func TestSigningKeyOutlivesCluster(t *testing.T) {
 	const older = "MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	c := newCluster(t, "{replicas: 1, storage: {retention: {whenDeleted: Delete}}}")
@@ -50,8 +52,8 @@ func TestSigningKeyOutlivesCluster(t *testing.T) {
 	c.waitEventMessage(t, api.EventSigningKeyChanged, string(key))
 }
 
-// TestAutomaticRestoreUsesSurvivingKey checks that a restore from the cluster's own target trusts only the key of the
-// earlier cluster. A key that was created for an unfinished restore has signed nothing, and would reject all backups.
+// A restore from the cluster's own target trusts only the key of the earlier cluster. It must not trust a key that was
+// created for an unfinished restore, because that key has signed nothing and would reject all backups.
 func TestAutomaticRestoreUsesSurvivingKey(t *testing.T) {
 	const plain = "replicas: 1, storage: {retention: {whenDeleted: Delete}}"
 	restoring := "{" + plain + ", backup: {target: " + bucketOne + "}}"
@@ -75,8 +77,7 @@ func TestAutomaticRestoreUsesSurvivingKey(t *testing.T) {
 	checkTrustedKeys(t, c.waitJob(t, "demo-restore"), key)
 }
 
-// TestOwnSigningKey checks that an invalid key of the user is reported and holds up backups, and that a valid one is
-// used.
+// An invalid key that the user provides is reported and blocks backups. A valid key is used.
 func TestOwnSigningKey(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	secret := &corev1.Secret{
@@ -106,8 +107,8 @@ func TestOwnSigningKey(t *testing.T) {
 	}
 }
 
-// TestRestoreWaitsForSigningKey checks that a restore from the cluster's own target never runs without the key that
-// the spec names, and that the operator does not create that Secret.
+// A restore from the cluster's own target never runs without the signing key that the spec specifies, and the operator
+// does not create that Secret.
 func TestRestoreWaitsForSigningKey(t *testing.T) {
 	const previous = "MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {}}, backup: {target: "+bucketOne+", "+

@@ -20,7 +20,10 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// argument returns the value of a flag of a Pod's program; empty if it has none.
+// The Pods of backup, restore and recovery Jobs run no program in these tests. They stay Pending, which counts as
+// running, until the test ends them with a result of its choice (see endJob).
+
+// argument returns the value of a flag in the Pod's main container, or "" if the flag is absent.
 func argument(p *corev1.Pod, flag string) string {
 	for _, arg := range memberContainer(p).Args {
 		if value, ok := strings.CutPrefix(arg, flag+"="); ok {
@@ -30,7 +33,7 @@ func argument(p *corev1.Pod, flag string) string {
 	return ""
 }
 
-// checkArguments checks that a Pod's program has these arguments.
+// checkArguments checks that the Pod's main container has all the arguments in want.
 func checkArguments(t *testing.T, p *corev1.Pod, want ...string) {
 	t.Helper()
 	for _, arg := range want {
@@ -40,7 +43,7 @@ func checkArguments(t *testing.T, p *corev1.Pod, want ...string) {
 	}
 }
 
-// mountedMember returns the member whose volume the Pod of a Job mounts; empty if there is none.
+// mountedMember returns the name of the member whose volume a Job's Pod mounts, or "" if there is none.
 func mountedMember(p *corev1.Pod) string {
 	for _, v := range p.Spec.Volumes {
 		if claim := v.PersistentVolumeClaim; claim != nil && p.Labels[api.LabelJobOf] != "" {
@@ -52,7 +55,7 @@ func mountedMember(p *corev1.Pod) string {
 	return ""
 }
 
-// checkJobs checks that no member has a Pod while the Pod of a Job mounts a member's volume.
+// checkJobsExcludeMembers records a violation if any member has a Pod while a Job's Pod mounts a member's volume.
 func (w *simulation) checkJobs(pods []corev1.Pod) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -72,7 +75,7 @@ func (w *simulation) checkJobs(pods []corev1.Pod) {
 	}
 }
 
-// jobPod returns the running Pod of a Job; nil if there is none.
+// jobPod returns the running Pod of the Job, or nil if there is none.
 func (c *cluster) jobPod(t *testing.T, job string) *corev1.Pod {
 	t.Helper()
 	pods := &corev1.PodList{}
@@ -104,8 +107,8 @@ func (c *cluster) waitGone(t *testing.T, name string, o client.Object) {
 	c.waitFor(t, fmt.Sprintf("%T %s is gone", o, name), func(*api.RaftCluster) bool { return !c.exists(t, name, o) })
 }
 
-// endJob ends the Pod of a Job. With an error in the result the Job fails without further attempts, which would take 70
-// s. Otherwise a Job on a member's volume first creates its cluster there.
+// endJob ends a Job's Pod with the result. If the result has an error, the Job fails without retries, which would take
+// 70 s. Otherwise, a Job that mounts a member's volume first creates its cluster there.
 func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 	t.Helper()
 	message, err := json.Marshal(result)
@@ -133,7 +136,7 @@ func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 	}
 }
 
-// createCluster changes the disk of a member as raftsman restore and raftsman new-cluster do.
+// createCluster changes the simulated disk of the named member as `raftsman restore` or `raftsman new-cluster` would.
 func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	t.Helper()
 	claim, w := &corev1.PersistentVolumeClaim{}, c.suite.world
@@ -154,7 +157,8 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	case command == "new-cluster" && d.member == argument(p, "--member-id"):
 		w.groups[d.cluster].recovered = true
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
-	case strings.Contains(argument(p, "--data-dir"), admin.StandbyPrefix): // no test cancels after this point
+	case strings.Contains(argument(p, "--data-dir"), admin.StandbyPrefix):
+		// An in-place restore; no test cancels it later.
 		*d = disk{member: fmt.Sprintf("%016x", w.rng.Uint64())}
 	case command != "restore" || d.cluster != "":
 		t.Fatalf("%q runs on the disk %+v", memberContainer(p).Args, *d)

@@ -13,14 +13,17 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// disk is the data of a member on a claim.
+// This file simulates members behind the real admin API. There is no Raft protocol: all members of a cluster share one
+// group value, which the simulation advances randomly (see simulation_test.go).
+
+// disk is the simulated data of a member on a PersistentVolumeClaim.
 type disk struct {
 	member, cluster string
 	// removed is true if the running member knows that it was removed from its group.
 	removed, corrupt bool
-	// copiedUpTo is the last log entry of a copy of another member's disk; 0 if it is not a copy.
+	// copiedUpTo is the last log index if the disk is a copy of another member's disk, and otherwise 0.
 	copiedUpTo uint64
-	// space is its free space; nil for more than enough.
+	// space is the free space to report, or nil for more than enough.
 	space *admin.Disk
 }
 
@@ -37,17 +40,18 @@ type group struct {
 	open      bool
 	// version is the cluster version.
 	version string
-	// access are the users. With refusesAccess they cannot be changed.
+	// access holds the users. While rejectsAccess is true, they cannot be changed.
 	access        admin.Access
 	refusesAccess bool
-	// caught are the members that have caught up. In a slow group none does.
+	// caughtUp holds the members that have caught up. While slow is true, no further member catches up.
 	caught map[string]bool
 	slow   bool
-	// changes are the membership changes in short form. transfers counts the requested leadership transfers.
+	// changes lists the membership changes, in which +NAME adds a learner, ^NAME promotes a member and -NAME removes a
+	// member. transfers counts the requested leadership transfers.
 	changes   []string
 	transfers int
 	alarms    []string
-	// archive is what a leader that archives reports.
+	// archive is the archive state that the leader reports, if archiving is enabled.
 	archive *admin.Archive
 	// recovered is true once a recovery has made a new cluster from one of its disks.
 	recovered bool
@@ -100,8 +104,9 @@ func (g *group) voters() []string {
 	return names
 }
 
-// iterate advances the group: an election, a commit, the end of a joint configuration, the progress of a learner. Each
-// happens randomly, so that the operator encounters all intermediate states.
+// iterate advances the group by one step: an election, a commit, the end of a joint configuration, or the progress of a
+// learner. These happen randomly, so that the operator encounters all intermediate states. up holds the IDs of the
+// running members.
 func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 	if !g.hasQuorum(up) {
 		g.leader = ""
@@ -156,7 +161,7 @@ type member struct {
 	tls         tlsVolume
 	// archives is true if its Pod has the flag --archive.
 	archives bool
-	// migration is the migration in progress, and migrate its newest request.
+	// migration is the migration in progress, and migrate is the latest request for it.
 	migration *admin.Migration
 	migrate   admin.MigrateRequest
 }
@@ -299,7 +304,7 @@ func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	return nil
 }
 
-// createGroup makes the member of a disk the only voter of a new group. The caller holds mu.
+// createGroup creates a new group whose only voter is the member on disk d. The caller must hold w.mu.
 func (w *simulation) createGroup(id, name string, d *disk) {
 	d.cluster = id
 	w.groups[id] = &group{
@@ -347,7 +352,7 @@ func (m *member) ledGroup(cluster string) (*group, error) {
 	case cluster != g.id:
 		return nil, &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + g.id}
 	case g.leader != m.disk.member || !m.w.reachableMembers(g)[g.leader]:
-		// A request can outlive the stopped member's server.
+		// A request may still be handled after its member has been stopped.
 		return nil, &admin.Error{Reason: admin.ReasonNotLeader, Leader: g.leader, Message: "not the leader"}
 	}
 	return g, nil

@@ -17,14 +17,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// tlsVolume is the Secret volume of a Pod.
+// tlsVolume is the simulated Secret volume of a Pod, which holds the member's TLS directory.
 type tlsVolume struct {
 	files map[string][]byte
 	// annotation is the Pod's annotation when the files were read.
 	annotation string
 }
 
-// mount reads the Secret of a Pod; ok is false if it is missing.
+// mount reads the Secret that the Pod mounts. ok is false if the Secret is missing.
 func (w *simulation) mount(ctx context.Context, p *corev1.Pod) (_ tlsVolume, ok bool) {
 	i := slices.IndexFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Secret != nil })
 	if i < 0 {
@@ -35,7 +35,8 @@ func (w *simulation) mount(ctx context.Context, p *corev1.Pod) (_ tlsVolume, ok 
 	return tlsVolume{files: secret.Data, annotation: p.Annotations[api.AnnotationTLSDigest]}, err == nil
 }
 
-// remount updates the volume when the Pod's annotation changes. A real kubelet also does so once a minute.
+// remount updates the volume when the Pod's TLS digest annotation changes, as a kubelet does on any Pod update. A real
+// kubelet also refreshes the volume once a minute, which the simulation does not.
 func (w *simulation) remount(ctx context.Context, p *corev1.Pod, m *member) {
 	if m.tls.annotation == p.Annotations[api.AnnotationTLSDigest] { // only this goroutine writes it
 		return
@@ -73,7 +74,7 @@ func (m *member) requireOperatorTLS(l net.Listener, cluster string) net.Listener
 	}})
 }
 
-// plainTextClient is the address of a client that connects to every member that accepts plain text.
+// plainTextClient is the address of a simulated client that connects to every member that accepts plaintext.
 const plainTextClient = "192.0.2.9"
 
 // tlsReport returns the member's report about its TLS directory. The caller holds mu.

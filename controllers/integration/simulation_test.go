@@ -32,8 +32,9 @@ import (
 // iterationInterval is the duration of one iteration of the simulation.
 const iterationInterval = 50 * time.Millisecond
 
-// simulation simulates the nodes: it schedules every Pod, runs a simulated member in it, and reports the Pod's status
-// to the API server like a kubelet. Data belongs to claims and outlives Pods.
+// simulation stands in for the Kubernetes nodes. It schedules every Pod, runs a simulated member in it, and reports the
+// Pod's status to the API server like a kubelet. A member's data belongs to its PersistentVolumeClaim, and outlives the
+// Pod. One simulation serves all tests, each of which has its own namespace.
 type simulation struct {
 	api     client.Client
 	objects cache.Cache
@@ -50,7 +51,7 @@ type simulation struct {
 	hidden  map[string]bool // the namespaces whose members stay ready, but do not answer the operator
 	fuses   map[string]*crashPlan
 	forms   []admin.BootstrapRequest
-	// broken are the violated invariants.
+	// violations lists the violated invariants. TestMain fails if there are any.
 	broken       []string
 	incarnations uint64
 }
@@ -69,7 +70,7 @@ func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simula
 		api:     objects,
 		objects: seen,
 		rng:     rng,
-		// Every address in 127.0.0.0/8 can be used: each Pod has its own, with the real admin port.
+		// Each Pod gets its own address in 127.0.0.0/8, so that all members can listen on the real admin port.
 		network: [2]int{1 + rng.IntN(200), rng.IntN(256)},
 		disks:   map[types.UID]*disk{},
 		nodes:   map[types.UID]string{},
@@ -166,14 +167,14 @@ func (w *simulation) reachableMembers(g *group) map[string]bool {
 	return ids
 }
 
-// annotationNode on a claim is the only node that reaches its volume.
+// annotationNode is a claim annotation that specifies the only node that can reach the claim's volume.
 const annotationNode = "test.raftsman.dev/node"
 
 // deletedNode is a node on which no Pod is scheduled.
 const deletedNode = "deleted"
 
-// schedule simulates the scheduler with local volumes: a Pod runs on the node of its volumes, by default node-0, and a
-// new volume stays on the node of its first Pod.
+// schedule simulates the scheduler with local volumes. A Pod runs on the node of its volumes, or else on the node that
+// nodeOf returns. A new volume stays on the node of its first Pod.
 func (w *simulation) schedule(
 	ctx context.Context,
 	p *corev1.Pod,
@@ -214,7 +215,7 @@ func (w *simulation) schedule(
 	}
 }
 
-// pod simulates the kubelet for one Pod.
+// runKubelet simulates the kubelet for one Pod.
 func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
 	w.mu.Lock()
 	process := w.running[p.UID]
@@ -252,15 +253,15 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 	}
 }
 
-// nodeOf returns the node for a Pod: the one that it selects by name, or else the node of its ordinal in the pool that
-// it selects. Only tests of the placement create Node objects.
+// nodeOf returns the node for a Pod: the node that it selects by host name, or else the node POOL-ORDINAL in the pool
+// that it selects. Only the placement tests create Node objects for these names.
 func nodeOf(p *corev1.Pod) string {
 	ordinal := p.Name[strings.LastIndex(p.Name, "-")+1:]
 	pool := cmp.Or(p.Spec.NodeSelector["pool"], "node")
 	return cmp.Or(p.Spec.NodeSelector[corev1.LabelHostname], pool+"-"+ordinal)
 }
 
-// status returns the status that a kubelet reports for a Pod.
+// kubeletStatus returns the status that a kubelet reports for a Pod.
 func status(
 	p *corev1.Pod,
 	phase corev1.PodPhase,
@@ -331,8 +332,8 @@ func samePodStatus(a, b corev1.PodStatus) bool {
 	return brief(a) == brief(b)
 }
 
-// startMember starts the member of a Pod on its claim's disk. It gets a new ID if the disk is empty or its group has
-// removed the old one, or if the Pod names its cluster as abandoned.
+// startMember starts the Pod's member on the disk of its claim. The member gets a new ID if the disk is empty, if its
+// group has removed the old ID, or if the Pod lists its cluster as abandoned.
 func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeClaim, volume tlsVolume) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -432,7 +433,8 @@ func (w *simulation) stopMember(uid types.UID) {
 	}
 }
 
-// membersIn returns the groups that have a member in a namespace, and the processes there by Pod name.
+// membersIn returns the groups that have a member in the namespace, and the processes there by Pod name. The caller
+// must hold w.mu.
 func (w *simulation) membersIn(namespace string) (map[string]*group, map[string]*process) {
 	groups, processes := map[string]*group{}, map[string]*process{}
 	for _, p := range w.running {
@@ -447,7 +449,7 @@ func (w *simulation) membersIn(namespace string) (map[string]*group, map[string]
 	return groups, processes
 }
 
-// withGroup calls f with the group of a namespace, nil if there is none, while it holds the world's lock.
+// withGroup calls f with the namespace's group (nil if there is none) and processes, while holding w.mu.
 func (w *simulation) withGroup(namespace string, f func(g *group, members map[string]*process)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -459,7 +461,7 @@ func (w *simulation) withGroup(namespace string, f func(g *group, members map[st
 	f(nil, processes)
 }
 
-// ids returns the member IDs by Pod name.
+// memberIDs returns the IDs of the running members in the namespace, by Pod name.
 func (w *simulation) ids(namespace string) map[string]string {
 	ids := map[string]string{}
 	w.withGroup(namespace, func(_ *group, members map[string]*process) {
@@ -484,7 +486,7 @@ func (w *simulation) cutOffOperator(namespace string, cut bool) {
 	w.hidden[namespace] = cut
 }
 
-// loseDisks deletes Pods and their claims, as a person does after the loss of a disk.
+// loseDisks deletes Pods and their claims, as an administrator does after the loss of a disk.
 func (w *simulation) loseDisks(ctx context.Context, namespace string, pods ...string) error {
 	for _, pod := range pods {
 		claim := &corev1.PersistentVolumeClaim{
@@ -517,7 +519,7 @@ func describe(c *api.RaftCluster) string {
 	return string(text)
 }
 
-// conditions returns the sorted types of the conditions that are True.
+// trueConditions returns the sorted types of the conditions that are True.
 func conditions(c *api.RaftCluster) []string {
 	var is []string
 	for _, cond := range c.Status.Conditions {

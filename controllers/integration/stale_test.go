@@ -19,8 +19,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestStaleStepsAreRejected performs steps that are based on outdated observations: each of them must be rejected
-// before it changes anything.
+// The operator observes a cluster, plans a step, and then performs it. This test performs steps that are based on
+// outdated observations. Each of them must be rejected with ErrChanged before it changes anything.
 func TestStaleStepsAreRejected(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
@@ -53,6 +53,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 		}
 	}
 
+	// Every action is stale after the spec has changed.
 	old := look()
 	c.scale(t, 5)
 	for _, action := range everyAction(old.Seen) {
@@ -60,6 +61,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	}
 	c.scale(t, 3)
 
+	// With a current spec, an action is stale if any object that it refers to differs from the live object.
 	now := look()
 	pod, claim := now.Seen.Pods[2], now.Seen.Claims[2]
 	other := pod
@@ -96,7 +98,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	c.checkUntouched(t, now)
 }
 
-// everyAction returns an action of each type that changes something, each as destructive as possible.
+// everyAction returns one action of each type that changes something, each as destructive as possible.
 func everyAction(seen plan.Observation) []plan.Action {
 	pod := seen.Pods[2]
 	claim := seen.Claims[2]
@@ -123,7 +125,7 @@ func everyAction(seen plan.Observation) []plan.Action {
 	}
 }
 
-// checkUntouched checks that the cluster has not changed since an observation.
+// checkUntouched checks that the cluster has not changed since the observation was.
 func (c *cluster) checkUntouched(t *testing.T, was *observe.Observation) {
 	t.Helper()
 	pods := &corev1.PodList{}

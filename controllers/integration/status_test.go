@@ -15,7 +15,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// waitEventMessage waits for an event with a reason, whose message contains a text.
+// waitEventMessage waits for an event with the reason and a message that contains text.
 func (c *cluster) waitEventMessage(t *testing.T, reason, text string) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, "the event "+reason+" with "+text, func() error {
@@ -33,7 +33,7 @@ func (c *cluster) waitEventMessage(t *testing.T, reason, text string) {
 	}
 }
 
-// waitDegraded waits until the condition Degraded has a reason, and a message that contains a text.
+// waitDegraded waits until the Degraded condition is True, with the reason and a message that contains text.
 func (c *cluster) waitDegraded(t *testing.T, reason, text string) *api.RaftCluster {
 	t.Helper()
 	return c.waitFor(t, reason, func(r *api.RaftCluster) bool {
@@ -43,7 +43,7 @@ func (c *cluster) waitDegraded(t *testing.T, reason, text string) *api.RaftClust
 	})
 }
 
-// createNodes creates one node for each zone, in a pool that has the name of the namespace. They are not ready.
+// createNodes creates one node for each zone, in a pool that is named after the namespace. The nodes are not ready.
 func (c *cluster) createNodes(t *testing.T, zones ...string) {
 	t.Helper()
 	for i, zone := range zones {
@@ -65,7 +65,8 @@ func TestMajorityOnOneNode(t *testing.T) {
 	}
 }
 
-// TestZonesAndNodes has all members in one zone, while a spare node is in another. Then the operator loses a member.
+// All members run in one zone, while a spare node is in another zone. Then a member becomes unreachable, and the status
+// blames its node, which is not ready.
 func TestZonesAndNodes(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north", "south")
@@ -89,7 +90,7 @@ func TestZonesAndNodes(t *testing.T) {
 	}
 }
 
-// TestRevertedEditIsRecorded also checks that a change of the spec and new certificates count as no edit and no damage.
+// A reverted edit is recorded in an event. A spec change and new certificates count neither as an edit nor as damage.
 func TestRevertedEditIsRecorded(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)

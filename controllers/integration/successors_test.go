@@ -14,6 +14,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// Before the operator deletes a Pod, a claim or the StatefulSet, it checks that Kubernetes would admit the object that
+// replaces it (its successor). These tests make admission reject the successor, and check that nothing is deleted.
+
 // fillQuota sets the limits of a ResourceQuota, and how much of them is used.
 func (c *cluster) fillQuota(t *testing.T, hard, used string) {
 	t.Helper()
@@ -31,7 +34,8 @@ func (c *cluster) waitRefusedTemplate(t *testing.T, refusal string) {
 	})
 }
 
-// TestPodSecurityStopsRollout lets the namespace forbid what its members do, first with a warning.
+// The namespace's Pod Security level forbids the Pod template. With only a warning the rollout proceeds, but while the
+// level is enforced, no member is stopped.
 func TestPodSecurityStopsRollout(t *testing.T) {
 	const (
 		label    = "pod-security.kubernetes.io/"
@@ -64,7 +68,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestQuotaAndSuccessors restarts a member under a quota that is full, and then has room for one more Pod.
+// A restart waits while the quota is full, and proceeds once there is room for one more Pod.
 func TestQuotaAndSuccessors(t *testing.T) {
 	const one = "{pods: 1, requests.memory: 128Mi}"
 	c := newCluster(t, "replicas: 1")
@@ -93,7 +97,7 @@ func TestQuotaAndSuccessors(t *testing.T) {
 	}
 }
 
-// TestPolicyKeepsStatefulSet enlarges the volumes while a policy refuses new StatefulSets.
+// Expanding the volumes requires a new StatefulSet. The old StatefulSet is kept while a policy rejects new ones.
 func TestPolicyKeepsStatefulSet(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, storage: {size: 1Gi}}")
 	c.runOperator(t)
@@ -116,7 +120,7 @@ func TestPolicyKeepsStatefulSet(t *testing.T) {
 	}
 }
 
-// TestLimitRangeKeepsMember requests a replacement while new claims are too large.
+// A member is not replaced while a LimitRange rejects its new claim as too large.
 func TestLimitRangeKeepsMember(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 2Gi}}")
 	c.runOperator(t)
@@ -141,12 +145,12 @@ func TestLimitRangeKeepsMember(t *testing.T) {
 	c.waitReplaced(t, "demo-1", old)
 }
 
-// refusedWith returns a check that a trial write is refused with a text.
+// rejectedWith returns an inForce function for installPolicy, which expects a rejection that contains text.
 func refusedWith(text string) func(error, client.Object) bool {
 	return func(err error, _ client.Object) bool { return err != nil && strings.Contains(err.Error(), text) }
 }
 
-// TestQuotaForAllVolumes enlarges three volumes under a quota that has room for two of them, and then for all.
+// No volume is expanded while the quota has room for expanding only two of three.
 func TestQuotaForAllVolumes(t *testing.T) {
 	const used = "{requests.storage: 3Gi}"
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi}}")
@@ -164,7 +168,8 @@ func TestQuotaForAllVolumes(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestNewLabelReachesTheSuccessorsClaim replaces a member under a policy that is newer than the claim template.
+// A policy requires a label that was added after the StatefulSet's claim template was created. The claim of a replaced
+// member must still get that label.
 func TestNewLabelReachesTheSuccessorsClaim(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)

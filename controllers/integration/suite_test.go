@@ -44,13 +44,14 @@ var seed = flag.Uint64("seed", 0, "seed of the simulated nodes; 0 chooses a rand
 // waitLimit is the timeout of every wait for the operator. It is long, because machines that run tests are busy.
 const waitLimit = 3 * time.Minute
 
-// pollInterval is how often a test checks a condition. Most checks are requests, which cost the API server's time.
+// pollInterval is how often a test checks a condition. It is not shorter because most checks load the API server.
 const pollInterval = 150 * time.Millisecond
 
 // gcPercent is GOGC for the tests and the control plane, which have little live memory and produce much garbage.
 const gcPercent = 400
 
-// suite is shared by all tests: a control plane, the simulated nodes, and what the operator has written.
+// suite is shared by all tests. It holds the control plane, the simulated nodes, and a record of what the operators
+// have requested and written.
 type suite struct {
 	plane *controlPlane
 	api   client.WithWatch
@@ -139,8 +140,7 @@ func withSuite(run func()) (err error) {
 	return incomplete
 }
 
-// install applies the operator's own files: the CRDs, its role and binding. The namespaces of the tests enforce the
-// restricted Pod Security Standard.
+// install applies the operator's own manifests: the CRDs, its roles and their bindings.
 func (s *suite) install(ctx context.Context) error {
 	if err := s.makeNamespace(ctx, "raftsman-system"); err != nil {
 		return err
@@ -180,6 +180,7 @@ func (s *suite) install(ctx context.Context) error {
 	})
 }
 
+// createNamespace creates a namespace that enforces the restricted Pod Security Standard.
 func (s *suite) makeNamespace(ctx context.Context, name string) error {
 	return s.api.Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name:   name,
@@ -220,8 +221,8 @@ func wait(ctx context.Context, limit time.Duration, what string, check func() er
 	}
 }
 
-// history are the constants of the API that the operator has written, and the statuses of each RaftCluster in the order
-// in which they were written.
+// history records which API constants (conditions, reasons, operations and events) the operators have written, and all
+// statuses of each RaftCluster in order.
 type history struct {
 	mu       sync.Mutex
 	words    map[string]bool
@@ -300,7 +301,8 @@ type cluster struct {
 	journal         *logTail
 }
 
-// newCluster creates a namespace and, if spec is not empty, a RaftCluster in it.
+// newCluster marks the test as parallel, and creates a namespace that is named after the test. If spec is not empty, it
+// also creates the RaftCluster "demo" with that YAML spec.
 func newCluster(t *testing.T, spec string) *cluster {
 	t.Helper()
 	t.Parallel()
@@ -374,8 +376,8 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 	var readAt time.Time
 
 	err := wait(t.Context(), waitLimit, what, func() error {
-		// A read in every iteration would keep the API server busier than the operators do. The history lacks
-		// deletions, so it only says when to read early.
+		// Reading in every iteration would load the API server more than the operators do. The history cannot replace
+		// the read, because it lacks deletions, but a new entry in it triggers an early read.
 		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
 			writes = n
 			readAt = time.Now()
@@ -403,8 +405,7 @@ func (c *cluster) waitReady(t *testing.T) *api.RaftCluster {
 	})
 }
 
-// condition returns the condition with a type, an empty one if it is absent.
-// condition returns a condition with its whole message.
+// condition returns the condition of the given type with its full message, or an empty condition if it is absent.
 func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	for _, cond := range c.Status.Conditions {
 		if cond.Type == kind {

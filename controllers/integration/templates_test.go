@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// templates has a sidecar, and one volume that the member mounts twice.
+// templates is a spec with a sidecar, and with one volume that the member mounts twice.
 const templates = `
 replicas: 3
 serviceAccountName: cloud
@@ -36,7 +36,7 @@ podTemplate:
       volumeMounts: [{name: shared, mountPath: /a}, {name: shared, mountPath: /b}]
 `
 
-// TestTemplates adds templates to a running cluster. They reach all objects, and the operator then comes to rest.
+// This test adds templates to a running cluster. They reach all objects, and then the operator stops writing.
 func TestTemplates(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -68,8 +68,8 @@ func TestTemplates(t *testing.T) {
 	c.checkUnchanged(t, 3*time.Second, r.ResourceVersion)
 }
 
-// TestCommonMetadata replaces the common metadata of a running cluster. It reaches all objects, and also new claims
-// under a policy that rejects the claims of the StatefulSet's immutable template.
+// This test replaces the common metadata of a running cluster. The new metadata reaches all objects. It also reaches
+// new claims, although a policy rejects the claims that the StatefulSet's immutable template would create.
 func TestCommonMetadata(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, commonMetadata: {labels: {old: a}, annotations: {old: a}}}")
 	c.runOperator(t, func(o *controllers.Options) { o.CommonMetadata.Labels = map[string]string{"team": "platform"} })

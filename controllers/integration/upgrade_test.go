@@ -14,8 +14,9 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestRolloutQueue gives the operator of three namespaces an image that does not start. It reaches one cluster, also
-// after a restart of the operator. A rollback repairs that cluster, and a good image reaches all that are not paused.
+// An operator for three namespaces gets a default image that does not start. The image reaches only one cluster, even
+// after a restart of the operator. Rolling the operator back repairs that cluster, and a good image then reaches all
+// clusters that are not paused.
 func TestRolloutQueue(t *testing.T) {
 	const bad, good = "localhost/raftsman:bad", "localhost/raftsman:0.3.0"
 	paused := newCluster(t, "replicas: 1")
@@ -41,6 +42,7 @@ func TestRolloutQueue(t *testing.T) {
 	}
 	paused.setSpec(t, "{replicas: 1, paused: true}")
 
+	// The bad image stalls in whichever cluster gets it first.
 	restartWith(bad)
 	r := first.waitFor(t, "started or queued", func(r *api.RaftCluster) bool {
 		return r.Status.Rollout != nil || r.Status.Reason == api.ReasonUpgradeQueued
@@ -50,6 +52,7 @@ func TestRolloutQueue(t *testing.T) {
 	}
 	first.exceedDeadline(t)
 
+	// The other cluster stays queued, but can still be scaled.
 	restartWith(bad)
 	second.setSpec(t, "replicas: 5")
 	second.waitFor(t, "scaled, and stopped by the failure", func(r *api.RaftCluster) bool {
@@ -94,7 +97,7 @@ func (c *cluster) waitImage(t *testing.T, image string) {
 	})
 }
 
-// exceedDeadline moves the last progress of the operation into the past, once a Pod is blocked.
+// exceedDeadline waits until a Pod is blocked, and then moves the operation's last progress an hour into the past.
 func (c *cluster) exceedDeadline(t *testing.T) {
 	t.Helper()
 	c.waitFor(t, "a blocked Pod", func(r *api.RaftCluster) bool {
@@ -106,7 +109,8 @@ func (c *cluster) exceedDeadline(t *testing.T) {
 	})
 }
 
-// TestAutoFinalize checks that the time of a finalization follows from the status and the spec.
+// An upgrade is finalized a day after the cluster became healthy, unless autoFinalize is disabled. After finalization
+// it can no longer be rolled back.
 func TestAutoFinalize(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -134,7 +138,8 @@ func TestAutoFinalize(t *testing.T) {
 	})
 }
 
-// TestOlderOperatorDoesNotFinalize raises spec.image beyond the operator's release, as an update bot does.
+// spec.image is raised beyond the operator's own release, as an update bot would do. The operator must not finalize
+// that upgrade, so that it can still be rolled back.
 func TestOlderOperatorDoesNotFinalize(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.Version = "0.2.0" })
@@ -150,7 +155,8 @@ func TestOlderOperatorDoesNotFinalize(t *testing.T) {
 	c.waitImage(t, image)
 }
 
-// TestStoppedRolloutDelaysFinalization: the operator may still be rolled back, although no cluster is queued.
+// While the rollout is stuck in another cluster, the operator may still be rolled back. Finalization must therefore
+// wait, even if no cluster is queued.
 func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 	const next = "localhost/raftsman:0.3.0"
 	c := newCluster(t, "{replicas: 1, image: '"+image+"'}")

@@ -18,8 +18,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// refusal is a spec that the API server must reject, the previous spec if it matters, and the part of the message that
-// says what to do. NAME- in the spec begins with the name of the RaftCluster.
+// invalidSpec is a spec that the API server must reject. before is the previous spec, if that matters, and message is
+// the part of the error that tells the user what to do. In spec, NAME- is replaced by the RaftCluster's name and a
+// dash.
 type refusal struct{ name, before, spec, message string }
 
 func refusals() []refusal {
@@ -274,7 +275,7 @@ func refusals() []refusal {
 	}
 }
 
-// templateRefusals are templates with fields that the operator must own.
+// invalidTemplates returns templates that set fields which the operator must own.
 func templateRefusals() []refusal {
 	pod := func(fields string) string { return "{podTemplate: {spec: {" + fields + "}}}" }
 	member := func(fields string) string { return pod("containers: [{name: member, " + fields + "}]") }
@@ -330,7 +331,7 @@ func templateRefusals() []refusal {
 	}
 }
 
-// accessRefusals are entries of spec.access that contradict themselves, each other or spec.tls.
+// invalidAccessEntries returns spec.access entries that contradict themselves, each other or spec.tls.
 func accessRefusals() []refusal {
 	const (
 		password    = "{user: a, prefixes: [a], password: {secretName: p}}"
@@ -370,7 +371,7 @@ func accessRefusals() []refusal {
 	}
 }
 
-// TestRefusals checks that invalid specs are rejected and that the message says what to do.
+// Invalid specs are rejected with a message that tells the user what to do.
 func TestRefusals(t *testing.T) {
 	c := newCluster(t, "")
 	for i, r := range slices.Concat(refusals(), templateRefusals(), accessRefusals()) {
@@ -401,7 +402,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestAzureRejectsOptionsOfS3: an ignored objectLock would leave backups unprotected.
+// S3 options must be rejected for Azure, because a silently ignored objectLock would leave backups unprotected.
 func TestAzureRejectsOptionsOfS3(t *testing.T) {
 	c := newCluster(t, "")
 	for field, value := range map[string]string{
@@ -418,7 +419,6 @@ func TestAzureRejectsOptionsOfS3(t *testing.T) {
 	}
 }
 
-// TestDefaults checks the defaults of a RaftCluster with an empty spec.
 func TestDefaults(t *testing.T) {
 	c := newCluster(t, "{}")
 	s := c.get(t).Spec
@@ -518,8 +518,7 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c.checkMembers(t, 3)
 }
 
-// TestNameInUse checks that the operator does not change a Service and a StatefulSet of another owner, and reports
-// them.
+// The operator does not change a Service or a StatefulSet that has its name but another owner, and reports them.
 func TestNameInUse(t *testing.T) {
 	c := newCluster(t, "")
 	other := &corev1.Service{

@@ -41,7 +41,8 @@ func (s *suite) makeClasses(ctx context.Context) error {
 		}))
 }
 
-// volume simulates the provisioner and the resizer for one claim: it is bound at once and expanded a little later.
+// provisionVolume simulates the provisioner and the resizer for one claim. The claim is bound at once, and expanded a
+// little later.
 func (w *simulation) volume(ctx context.Context, c *corev1.PersistentVolumeClaim) {
 	size := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	has := c.Status.Capacity[corev1.ResourceStorage]
@@ -72,7 +73,7 @@ func (c *cluster) podUIDs(t *testing.T) map[string]types.UID {
 	return all
 }
 
-// statefulSet returns the current StatefulSet, an empty one if it does not exist.
+// statefulSet returns the current StatefulSet, or an empty StatefulSet if it does not exist.
 func (c *cluster) statefulSet(t *testing.T) *appsv1.StatefulSet {
 	t.Helper()
 	set := &appsv1.StatefulSet{}
@@ -93,7 +94,8 @@ func (c *cluster) templateVolumeSize(t *testing.T) string {
 	return set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String()
 }
 
-// checkExpansion checks that all volumes have a size, that no Pod was replaced, and that the StatefulSet owns the Pods.
+// checkExpansion checks that there are n volumes with the given size, that the Pods still have the UIDs in before, and
+// that the current StatefulSet owns them.
 func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[string]types.UID) {
 	t.Helper()
 	claims := c.claims(t)
@@ -126,8 +128,8 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 	}
 }
 
-// TestVolumeExpansion raises storage.size: the volumes are expanded, no Pod is restarted, and new members get the new
-// size, also after the spec is rolled back.
+// Raising storage.size expands the volumes without restarting a Pod. New members get the new size, even after the spec
+// is rolled back.
 func TestVolumeExpansion(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
@@ -164,8 +166,8 @@ func TestVolumeExpansion(t *testing.T) {
 	c.checkStatusHistory(t)
 }
 
-// TestVolumeExpansionRefused checks that the status says what to do and nothing changes. Everything else in the spec
-// takes effect, and the edit can be reverted.
+// If the StorageClass cannot expand volumes, the status tells the user what to do, and no volume changes. The rest of
+// the spec takes effect, and the edit can be reverted.
 func TestVolumeExpansionRefused(t *testing.T) {
 	spec := func(replicas int, size string) string {
 		return fmt.Sprintf("{replicas: %d, storage: {storageClassName: fixed-size, size: %s}}", replicas, size)
@@ -211,8 +213,8 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	c.checkMembers(t, 5)
 }
 
-// TestDiskFillsUp checks that the status reports a member's disk once before writes are refused, and removes the
-// message when there is space again.
+// The status reports a member's filling disk before writes are rejected, without being rewritten for every change in
+// free space. The report disappears when there is space again.
 func TestDiskFillsUp(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
@@ -249,7 +251,7 @@ func TestDiskFillsUp(t *testing.T) {
 	})
 }
 
-// TestReplaceAnnotation requests the replacement of the leader: only this member gets a new ID and a new volume.
+// An annotation requests the replacement of the leader. Only that member gets a new ID and a new volume.
 func TestReplaceAnnotation(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
