@@ -80,7 +80,7 @@ func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 	if got, want := pki.UserOf(chain[0]), "system:serviceaccount:"+namespace+":"+account; got != want || err != nil {
-		t.Errorf("a certificate for %s, want a valid one for %s: %v", got, want, err)
+		t.Errorf("the certificate is for %s (verification error %v), want a valid one for %s", got, err, want)
 	}
 
 	return chain[0]
@@ -97,12 +97,16 @@ func TestAccessWithSecrets(t *testing.T) {
 	want := "{true [{system:serviceaccount:finance:reports  [{ true false}]} {system:serviceaccount:" + c.namespace +
 		":shop  [{shop/ true true}]}]}"
 	if got := fmt.Sprint(c.groupAccess()); got != want {
-		t.Fatalf("the members have %s, want %s", got, want)
+		t.Fatalf("access at the members = %s, want %s", got, want)
 	}
+
+	// The operator reverts changes that a client makes to the users.
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.access = admin.Access{} })
 	c.waitFor(t, "a client's changes are reverted", func(*api.RaftCluster) bool {
 		return fmt.Sprint(c.groupAccess()) == want
 	})
+
+	// Each entry has a Secret with a valid certificate.
 	secret := &corev1.Secret{}
 	hasSecret := func(namespace, account string) bool {
 		return c.exists(t, "demo-client."+namespace+"."+account, secret)
@@ -123,20 +127,17 @@ func TestAccessWithSecrets(t *testing.T) {
 	c.runOperator(t, asSigner)
 	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}",
 		c.suite.reasonOfSigner(), c.suite.noSigner)
-	if !hasSecret(c.namespace, "shop") || hasSecret("finance", "reports") {
-		t.Error("the Secret of the kept entry is gone, or the Secret of the removed entry remains")
-	}
+	checkEqual(t, "the kept entry has a Secret", hasSecret(c.namespace, "shop"), true)
+	checkEqual(t, "the removed entry has a Secret", hasSecret("finance", "reports"), false)
 	isSigner := c.suite.noSigner == ""
-	if added := hasSecret(c.namespace, "new"); added == isSigner {
-		t.Errorf("the added entry has a Secret: %v; the operator is a signer: %v", added, isSigner)
-	}
+	checkEqual(t, "the added entry has a Secret", hasSecret(c.namespace, "new"), !isSigner)
 
 	// Allowing plaintext clients without any password disables authentication.
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
 	mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess()
-	if mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
-		t.Errorf("the members have the mode %s and %v", mode, got)
-	}
+	checkEqual(t, "status.tls.clients", mode, api.TLSAllow)
+	checkEqual(t, "authentication enabled", got.Enabled, false)
+	checkEqual(t, "number of users", len(got.Users), 0)
 }
 
 // This test gives a user a password and a certificate Secret with a chosen name, in a cluster that accepts plaintext.
@@ -146,9 +147,7 @@ func TestAccessOfNamedUsers(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
 	c.applyAccess(t, spec, api.ReasonUpdatingAccess, "cannot use Secret login")
-	if stalled := condition(c.get(t), api.ConditionStalled); !strings.Contains(stalled.Message, "Secret login") {
-		t.Errorf("Stalled does not name the missing Secret: %+v", stalled)
-	}
+	checkContains(t, "Stalled message", condition(c.get(t), api.ConditionStalled).Message, "Secret login")
 
 	awaitPassword := func(password string) {
 		c.waitFor(t, "the members check the password "+password, func(*api.RaftCluster) bool {
@@ -184,10 +183,10 @@ func TestAccessOfNamedUsers(t *testing.T) {
 
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonSecrets, "")
 	if got := c.groupAccess(); !got.Enabled || len(got.Users) > 0 {
-		t.Errorf("after the removal of the last password the members have %v", got)
+		t.Errorf("access after the last password was removed = %v, want authentication enabled and no users", got)
 	}
 	if c.exists(t, "shop-tls", &corev1.Secret{}) || c.exists(t, "shared", &corev1.Secret{}) {
-		t.Error("a Secret outlives its field")
+		t.Error("Secret shop-tls or shared still exists, want both deleted with their fields in the spec")
 	}
 }
 
@@ -223,7 +222,7 @@ func TestLargestAccess(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
 	for _, size := range [][3]int{{65, 1, 1}, {1, 17, 1}, {1, 1, 129}} {
 		if err := c.apply(t.Context(), spec(size[0], size[1], size[2])); !apierrors.IsInvalid(err) {
-			t.Errorf("entries, prefixes and length %v: %v", size, err)
+			t.Errorf("entries, prefixes and prefix length %v: error = %v, want Invalid", size, err)
 		}
 	}
 

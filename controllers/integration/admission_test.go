@@ -112,7 +112,7 @@ spec: {policyName: %[2]s%[7]s}
 	err = wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		o := trial.DeepCopyObject().(client.Object)
 		if err := c.suite.api.Create(t.Context(), o, client.DryRunAll); !inForce(err, o) {
-			return fmt.Errorf("a trial gives %v", err)
+			return fmt.Errorf("the policy has not affected a dry run (error %v)", err)
 		}
 		return nil
 	})
@@ -169,20 +169,14 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c.runOperator(t)
 	r := c.waitReady(t)
 	message := condition(r, api.ConditionReady).Message
-	if !strings.Contains(message, "admission webhook or policy") || !strings.Contains(message, "StatefulSet demo") {
-		t.Errorf("Ready does not name what admission has changed: %s", message)
-	}
+	checkContains(t, "Ready message", message, "admission webhook or policy", "StatefulSet demo")
 
 	// The operator does not fight the policy.
 	r = c.waitUnchanged(t)
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
-	now := c.statefulSet(t)
-	if now.ResourceVersion != set.ResourceVersion ||
-		set.Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() != "123m" {
-		t.Errorf("the resource version of the StatefulSet changed from %s to %s, requests %v",
-			set.ResourceVersion, now.ResourceVersion, now.Spec.Template.Spec.Containers[0].Resources.Requests)
-	}
+	checkEqual(t, "resource version of the StatefulSet", c.statefulSet(t).ResourceVersion, set.ResourceVersion)
+	checkEqual(t, "CPU request", set.Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String(), "123m")
 
 	// Scaling and replacing a member still work, and restart no other Pod.
 	c.scale(t, 5)
@@ -190,7 +184,7 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 	c.checkMembers(t, 5)
 	for name, uid := range pods {
 		if c.pod(t, name).UID != uid {
-			t.Errorf("%s was replaced", name)
+			t.Errorf("Pod %s was replaced, want it kept", name)
 		}
 	}
 
@@ -265,14 +259,14 @@ func TestEditsAreReverted(t *testing.T) {
 		pod := set.Spec.Template.Spec
 		if len(pod.NodeSelector) > 0 || len(pod.Containers) != 1 || len(pod.Containers[0].Env) != 2 ||
 			pod.ServiceAccountName != "demo-member" {
-			return fmt.Errorf("the template is %+v", pod)
+			return fmt.Errorf("Pod template = %+v, want the operator's template", pod)
 		}
 		if budget.Spec.MaxUnavailable != nil || budget.Spec.MinAvailable == nil ||
 			budget.Spec.UnhealthyPodEvictionPolicy != nil {
-			return fmt.Errorf("the budget is %+v", budget.Spec)
+			return fmt.Errorf("budget = %+v, want only minAvailable", budget.Spec)
 		}
 		if ips := c.kubectl(t, "get", "service/demo", "-o", "jsonpath={.spec.externalIPs}"); ips != "" {
-			return fmt.Errorf("the Service has %s", ips)
+			return fmt.Errorf("externalIPs = %s, want none", ips)
 		}
 
 		return nil
@@ -284,11 +278,9 @@ func TestEditsAreReverted(t *testing.T) {
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 	if now := c.podUIDs(t); !maps.Equal(now, pods) {
-		t.Errorf("the Pods are %v, they were %v", now, pods)
+		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, pods)
 	}
-	if c.statefulSet(t).Annotations["note"] != "mine" {
-		t.Error("an annotation that a user has added is gone")
-	}
+	checkEqual(t, "the user's annotation", c.statefulSet(t).Annotations["note"], "mine")
 
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 }
@@ -335,7 +327,7 @@ func TestConflictingController(t *testing.T) {
 
 	for name, uid := range c.podUIDs(t) {
 		if pods[name] != uid {
-			t.Errorf("%s was replaced", name)
+			t.Errorf("Pod %s was replaced, want it kept", name)
 		}
 	}
 
@@ -371,7 +363,10 @@ func (c *cluster) runOtherController(
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	var other sync.WaitGroup
-	t.Cleanup(func() { end(); other.Wait() })
+	t.Cleanup(func() {
+		end()
+		other.Wait()
+	})
 	writes := &atomic.Int32{}
 
 	other.Go(func() {
@@ -424,13 +419,11 @@ func TestControllersBesideTheOperator(t *testing.T) {
 	})
 	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if s, a := secrets.Load(), addresses.Load(); s > 2 || a > 2 {
-		t.Errorf("the other controllers wrote %d pull secrets and %d addresses", s, a)
+		t.Errorf("the other controllers wrote the pull secret %d and the address %d times, want at most 2 each", s, a)
 	}
 
 	ours := c.kubectl(t, "get", "serviceaccount/demo-member", "-o", "jsonpath={.imagePullSecrets[*].name}")
-	if !strings.Contains(ours, "registry") || !strings.Contains(ours, theirs.Name) {
-		t.Errorf("the pull secrets are %s", ours)
-	}
+	checkContains(t, "imagePullSecrets", ours, "registry", theirs.Name)
 }
 
 // A policy inserts a container before the member's container, as service meshes do. The operator still finds the member
@@ -463,8 +456,7 @@ func TestSidecarBeforeTheMember(t *testing.T) {
 	c.waitReady(t)
 	for _, name := range []string{"demo-0", "demo-1", "demo-2"} {
 		p := c.pod(t, name)
-		if p.Annotations["a"] != "b" || memberContainer(p).Image != image {
-			t.Errorf("%s has annotations %v and runs %s", name, p.Annotations, memberContainer(p).Image)
-		}
+		checkEqual(t, "annotation a of "+name, p.Annotations["a"], "b")
+		checkEqual(t, "member image of "+name, memberContainer(p).Image, image)
 	}
 }

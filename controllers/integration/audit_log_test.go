@@ -234,15 +234,15 @@ func TestQuantiles(t *testing.T) {
 
 		for _, q := range []float64{0.5, 0.99, 1} {
 			if is := exactQuantile(late, q); h.quantile(q) < is || h.below(q) >= is {
-				t.Fatalf("seed=%d: quantile %v of %v is reported to be in (%v, %v]",
-					seed, q, late, h.below(q), h.quantile(q))
+				t.Fatalf("seed=%d: quantile %v of %v is reported as (%v, %v], want that range to contain %v",
+					seed, q, late, h.below(q), h.quantile(q), is)
 			}
 		}
 	}
 
-	if none := (histogram)(nil); none.count() != 0 || none.quantile(0.99) != 0 {
-		t.Error("a histogram without a series is not empty")
-	}
+	var empty histogram
+	checkEqual(t, "count of an empty histogram", empty.count(), 0)
+	checkEqual(t, "quantile of an empty histogram", empty.quantile(0.99), 0)
 }
 
 // randomDurations returns random durations, at least one.
@@ -281,15 +281,17 @@ func TestAuditedRequests(t *testing.T) {
 	}
 
 	before := line("delete", "pods", "", "/before")
-	within := line("update", "leases", "", "/lease") + line("get", "pods", "", "/pod") +
+	within := line("update", "leases", "", "/lease") +
+		line("get", "pods", "", "/pod") +
 		line("watch", "pods", "", "/pods?watch=true") +
-		line("update", "raftclusters", "status", "/status") + line("patch", "events", "", "/event") + line("create",
-		"leases", "", "/first") +
+		line("update", "raftclusters", "status", "/status") +
+		line("patch", "events", "", "/event") +
+		line("create", "leases", "", "/first") +
 		line("patch", "persistentvolumeclaims", "", "/claim?dryRun=All")
 
 	p := &controlPlane{audit: filepath.Join(t.TempDir(), "audit.log")}
 	if seen, err := p.auditedRequests(0, p.auditLogSize()); err != nil || len(seen.writes) != 0 {
-		t.Errorf("without a file: %v, %v", seen, err)
+		t.Errorf("requests without a log file = %v, %v; want no writes and no error", seen, err)
 	}
 	if err := os.WriteFile(p.audit, []byte(before+within+before+before[:10]), 0o600); err != nil {
 		t.Fatal(err)
@@ -299,19 +301,21 @@ func TestAuditedRequests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(seen.writes) != 4 || seen.renewals != 1 || seen.reads["get pods"] != 1 || seen.reads["watch pods"] != 1 ||
-		len(seen.reads) != 2 || len(seen.clusterReads) != 2 {
-		t.Errorf("read %+v", seen)
-	}
+	checkEqual(t, "number of writes", len(seen.writes), 4)
+	checkEqual(t, "lease renewals", seen.renewals, 1)
+	checkEqual(t, "Pod gets", seen.reads["get pods"], 1)
+	checkEqual(t, "Pod watches", seen.reads["watch pods"], 1)
+	checkEqual(t, "kinds of reads", len(seen.reads), 2)
+	checkEqual(t, "number of cluster reads", len(seen.clusterReads), 2)
 
 	w := "2026-01-01T00:00:00.000000Z update raftclusters/status of n/o: answered 200: /status"
 	if seen.writes[0] != w {
 		t.Errorf("the first write is reported as %q, want %q", seen.writes[0], w)
 	}
 	if _, err := p.auditedRequests(0, p.auditLogSize()); err != nil {
-		t.Errorf("the last line is not complete yet: %v", err)
+		t.Errorf("reading a log whose last line is incomplete: error = %v, want nil", err)
 	}
 	if _, err := p.auditedRequests(0, p.auditLogSize()+1); err == nil {
-		t.Error("a truncated log causes no error")
+		t.Error("reading beyond the end of a truncated log succeeded, want an error")
 	}
 }

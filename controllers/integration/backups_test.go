@@ -56,7 +56,7 @@ func (c *cluster) waitCondition(
 		is := meta.FindStatusCondition(*list, kind)
 		if is == nil || is.ObservedGeneration != o.GetGeneration() || is.Reason != reason ||
 			!strings.Contains(is.Message, quote) {
-			return fmt.Errorf("its condition is %+v", is)
+			return fmt.Errorf("condition %s = %+v", kind, is)
 		}
 		return nil
 	})
@@ -76,9 +76,9 @@ func (c *cluster) waitBackup(t *testing.T, name, reason, quote string) *api.Raft
 	ended := failed || reason == api.BackupReasonSucceeded
 	stalled := meta.IsStatusConditionTrue(b.Status.Conditions, api.ConditionStalled)
 	reconciling := meta.IsStatusConditionTrue(b.Status.Conditions, api.ConditionReconciling)
-	if stalled != failed || reconciling == ended || b.Status.ObservedGeneration != b.Generation {
-		t.Errorf("Helm and Flux would misjudge the backup with the status %+v", b.Status)
-	}
+	checkEqual(t, "Stalled of "+name, stalled, failed)
+	checkEqual(t, "Reconciling of "+name, reconciling, !ended)
+	checkEqual(t, "observedGeneration of "+name, b.Status.ObservedGeneration, b.Generation)
 	return b
 }
 
@@ -93,9 +93,9 @@ func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBack
 	valid := reason != api.ScheduleReasonInvalid
 	ready := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionReady)
 	stalled := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionStalled)
-	if ready != valid || stalled == valid || s.Status.ObservedGeneration != s.Generation {
-		t.Errorf("the schedule of generation %d has the status %+v", s.Generation, s.Status)
-	}
+	checkEqual(t, "Ready of the schedule", ready, valid)
+	checkEqual(t, "Stalled of the schedule", stalled, !valid)
+	checkEqual(t, "observedGeneration of the schedule", s.Status.ObservedGeneration, s.Generation)
 	return s
 }
 
@@ -127,6 +127,8 @@ func (c *cluster) recreateBackup(t *testing.T, name string) {
 func TestBackup(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
+
+	// The restore waits for the RaftBackup, which waits for its cluster.
 	clone := *c
 	clone.name = "clone"
 	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
@@ -134,6 +136,8 @@ func TestBackup(t *testing.T) {
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo does not exist")
 	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
+
+	// Once the cluster exists, the backup Job runs, and its result appears in the status.
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
 	checkArguments(t, p, "--name=first", "--to="+c.directory("one"),
@@ -153,10 +157,12 @@ func TestBackup(t *testing.T) {
 	})
 
 	s := c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db; began a new branch").Status
-	if !meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) || s.ClusterID != id || s.SizeBytes != 9 ||
-		s.SHA256 != "ab" || s.Duration != "1m0s" || s.StartTime.Unix() != began.Unix() {
-		t.Errorf("the status of a complete backup is %+v", s)
-	}
+	checkEqual(t, "Complete", meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete), true)
+	checkEqual(t, "ClusterID", s.ClusterID, id)
+	checkEqual(t, "SizeBytes", s.SizeBytes, 9)
+	checkEqual(t, "SHA256", s.SHA256, "ab")
+	checkEqual(t, "Duration", s.Duration, "1m0s")
+	checkEqual(t, "StartTime", s.StartTime.Unix(), began.Unix())
 
 	// A RaftBackup that is recreated without its status recovers the result from its annotation.
 	c.waitGone(t, "first-backup", &batchv1.Job{})
@@ -170,7 +176,7 @@ func TestBackup(t *testing.T) {
 	clone.endJob(t, p, restoreResult(7))
 	clone.waitReady(t)
 	if c.exists(t, "first-backup", &batchv1.Job{}) {
-		t.Error("a complete backup runs again")
+		t.Error("the recreated RaftBackup has a new Job, want it to stay complete")
 	}
 }
 
@@ -195,18 +201,16 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	checkArguments(t, p, "--to="+c.directory("one"), "--recipient=age1"+strings.Repeat("q", 58),
 		"--identity=/run/raftsman/identity-secret/identity", "--bytes-per-second=1048576")
 	if !slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil }) {
-		t.Errorf("the Pod has no claim for the verification: %v", p.Spec.Volumes)
+		t.Errorf("volumes of the Job = %v, want an ephemeral volume for the verification", p.Spec.Volumes)
 	}
 	if c.get(t).Status.DataSize == nil {
-		t.Error("the status lacks the size of the data")
+		t.Error("status.dataSize is not set, want the size of the data")
 	}
 
 	setBackup("two", "")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
-	if r := c.waitReady(t); condition(r, api.ConditionArchiving).Type != "" {
-		t.Errorf("the archive is not enabled: %s", describe(r))
-	}
+	checkNoCondition(t, c.waitReady(t), api.ConditionArchiving) // the archive is disabled
 
 	clone := *c
 	clone.name = "clone"
@@ -225,10 +229,8 @@ func TestBackupFails(t *testing.T) {
 
 	for name, quote := range map[string]string{"denied": "access denied", "slow": "not complete after 10s"} {
 		s := c.waitBackup(t, name, api.BackupReasonFailed, quote).Status
-		if !meta.IsStatusConditionTrue(s.Conditions, api.BackupFailed) ||
-			meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete) {
-			t.Errorf("the status of %s is %+v", name, s)
-		}
+		checkEqual(t, "Failed of "+name, meta.IsStatusConditionTrue(s.Conditions, api.BackupFailed), true)
+		checkEqual(t, "Complete of "+name, meta.IsStatusConditionTrue(s.Conditions, api.BackupComplete), false)
 	}
 
 	c.waitGone(t, "slow-backup", &batchv1.Job{})
@@ -290,7 +292,8 @@ func TestSchedule(t *testing.T) {
 	}
 	set("schedule: sometimes")
 	c.waitSchedule(t, api.ScheduleReasonInvalid, `schedule "sometimes" is invalid`)
-	// The latest run was half a year ago, so none becomes due during the test.
+
+	// The latest run was due half a year ago, so no further run becomes due during the test.
 	now := time.Now().UTC()
 	latest := time.Date(now.Year(), now.Month()-6, 1, 0, 0, 0, 0, time.UTC)
 	schedule := fmt.Sprintf("schedule: '0 9 1 %d *', timeZone: Asia/Tokyo", latest.Month())
@@ -299,40 +302,46 @@ func TestSchedule(t *testing.T) {
 	c.missRuns(t, latest.AddDate(-3, 0, 0))
 	// Change the spec, so that the test can wait for a status that was written after the runs were missed.
 	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
-	if s := c.waitSchedule(t, api.ScheduleReasonSuspended, ""); s.Status.NextScheduleTime != nil ||
-		s.Status.LastScheduleTime.Time.Equal(latest) {
-		t.Errorf("a suspended schedule runs: %+v", s.Status)
+	suspended := c.waitSchedule(t, api.ScheduleReasonSuspended, "").Status
+	checkEqual(t, "NextScheduleTime while suspended", suspended.NextScheduleTime, nil)
+	if suspended.LastScheduleTime.Time.Equal(latest) {
+		t.Errorf("LastScheduleTime = %v, want no run while suspended", suspended.LastScheduleTime)
 	}
+
+	// When the schedule is resumed, the three missed runs result in one backup.
 	c.waitReady(t)
 	set(schedule)
 	s := c.waitSchedule(t, api.ScheduleReasonScheduled, "is not finished")
 	name := "yearly-" + latest.Format("20060102150405")
-	got := c.waitBackups(t, 1)[0].Name
-	if got != name || !s.Status.NextScheduleTime.Time.Equal(latest.AddDate(1, 0, 0)) {
-		t.Fatalf("three missed runs have created %s, want %s; the next run is at %v",
-			got, name, s.Status.NextScheduleTime)
+	if got := c.waitBackups(t, 1)[0].Name; got != name {
+		t.Fatalf("backup for the missed runs = %s, want %s", got, name)
+	}
+	if next := latest.AddDate(1, 0, 0); !s.Status.NextScheduleTime.Time.Equal(next) {
+		t.Errorf("NextScheduleTime = %v, want %v", s.Status.NextScheduleTime, next)
 	}
 	p := c.waitJob(t, name+"-backup")
 	checkArguments(t, p, "--schedule=yearly", "--keep=1")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db", Pruning: "nothing was deleted"})
 	s = c.waitSchedule(t, api.ScheduleReasonScheduled, name+" is complete")
-	if s.Status.LastSuccessfulBackup != name || s.Status.Pruning != "nothing was deleted" ||
-		!s.Status.LastScheduleTime.Time.Equal(latest) {
-		t.Errorf("after a backup: %+v", s.Status)
+	checkEqual(t, "LastSuccessfulBackup", s.Status.LastSuccessfulBackup, name)
+	checkEqual(t, "Pruning", s.Status.Pruning, "nothing was deleted")
+	if !s.Status.LastScheduleTime.Time.Equal(latest) {
+		t.Errorf("LastScheduleTime = %v, want %v", s.Status.LastScheduleTime, latest)
 	}
 
 	// Moving the schedule to the next day makes another backup due. That backup fails.
 	set(fmt.Sprintf("schedule: '0 0 2 %d *'", latest.Month())) // due since the day after
 	second := c.waitBackups(t, 2)[1].Name
 	c.endJob(t, c.waitJob(t, second+"-backup"), admin.JobResult{Error: "access denied"})
-	if s = c.waitSchedule(t, api.BackupReasonFailed, "access denied"); s.Status.LastSuccessfulBackup != name {
-		t.Errorf("after a failed backup: %+v", s.Status)
-	}
+	s = c.waitSchedule(t, api.BackupReasonFailed, "access denied")
+	checkEqual(t, "LastSuccessfulBackup after a failure", s.Status.LastSuccessfulBackup, name)
+
+	// When a Job prunes a backup from the bucket, the operator deletes its RaftBackup.
 	set(fmt.Sprintf("schedule: '0 0 3 %d *'", latest.Month()))
 	third := c.waitBackups(t, 3)[2].Name
 	c.endJob(t, c.waitJob(t, third+"-backup"), admin.JobResult{Location: "s3://one/b.db", Pruned: []string{name}})
 	if left := c.waitBackups(t, 2); left[0].Name != second || left[1].Name != third {
-		t.Errorf("after %s was pruned, %s and %s are left", name, left[0].Name, left[1].Name)
+		t.Errorf("RaftBackups after pruning = %s and %s, want %s and %s", left[0].Name, left[1].Name, second, third)
 	}
 }
 
@@ -393,9 +402,7 @@ func TestBlockedSchedule(t *testing.T) {
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, third, api.BackupReasonSucceeded, "")
 	c.waitJob(t, fourth+"-backup")
-	if s := c.waitSchedule(t, api.ScheduleReasonScheduled, ""); s.Status.FailedBackups != 2 {
-		t.Errorf("after two replaced backups: %+v", s.Status)
-	}
+	checkEqual(t, "FailedBackups", c.waitSchedule(t, api.ScheduleReasonScheduled, "").Status.FailedBackups, 2)
 }
 
 // setQuota creates a ResourceQuota of which nothing is used yet.
@@ -449,30 +456,27 @@ func TestArchive(t *testing.T) {
 		"demo-0 cannot archive changes: access denied")
 	report(&admin.Archive{Problem: "access denied"}, api.ReasonArchiveFailing, "the Secret ca does not exist")
 	c.waitEventMessage(t, api.EventArchiveFailing, "access denied; runbook: ArchiveFailing")
-	if table := c.kubectl(t, "get", "raft"); !strings.Contains(table, api.ReasonArchiveFailing) {
-		t.Errorf("kubectl get does not show the failure:\n%s", table)
-	}
+	checkContains(t, "kubectl get raft", c.kubectl(t, "get", "raft"), api.ReasonArchiveFailing)
 	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the base backup")
 
 	complete := &admin.Archive{Revision: 7, Until: time.Now(), RestorableTime: time.Now().Add(-time.Minute)}
 	r := report(complete, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
-	if a.Revision != 7 || time.Since(a.LatestRestorableTime.Time) < time.Minute ||
-		!slices.Contains(conditions(r), api.ConditionArchiving) {
-		t.Errorf("with a complete archive: %s", describe(r))
+	checkEqual(t, "status.archive.revision", a.Revision, 7)
+	if time.Since(a.LatestRestorableTime.Time) < time.Minute {
+		t.Errorf("LatestRestorableTime = %v, want at least a minute ago", a.LatestRestorableTime)
 	}
+	checkCondition(t, r, api.ConditionArchiving, metav1.ConditionTrue)
 
 	const notice = "began a new branch"
 	r = report(&admin.Archive{Branch: "b-2", Notice: notice}, api.ReasonWaitingForArchive, "a restorable state yet")
-	if want := (api.ArchiveStatus{Branch: "b-2", Notice: notice}); *r.Status.Archive != want {
-		t.Errorf("without a state that can be restored: %s", describe(r))
-	}
+	checkEqual(t, "status.archive", *r.Status.Archive, api.ArchiveStatus{Branch: "b-2", Notice: notice})
 	c.waitEventMessage(t, api.EventArchiveNotice, notice)
 
 	c.setSpec(t, "replicas: 1")
-	if r := c.waitReady(t); r.Status.Archive != nil || condition(r, api.ConditionArchiving).Type != "" {
-		t.Errorf("without an archive: %s", describe(r))
-	}
+	r = c.waitReady(t)
+	checkEqual(t, "status.archive without spec.backup", r.Status.Archive, nil)
+	checkNoCondition(t, r, api.ConditionArchiving)
 
 	c.waitBackups(t, 0)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -76,9 +77,7 @@ func TestQuota(t *testing.T) {
 	}
 
 	r := c.waitReason(t, api.ReasonPodBlocked, "exceeded quota: small")
-	if d := condition(r, api.ConditionDegraded); d.Status != metav1.ConditionTrue {
-		t.Errorf("with two of three voters Degraded is %+v", d)
-	}
+	checkCondition(t, r, api.ConditionDegraded, metav1.ConditionTrue)
 
 	c.waitFor(t, "another attempt", func(*api.RaftCluster) bool {
 		return c.statefulSet(t).Annotations[api.AnnotationCreationRetriedAt] != ""
@@ -112,12 +111,10 @@ func TestSecondBudget(t *testing.T) {
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	r := c.waitReason(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
-	m := condition(r, api.ConditionReady).Message
-	if !strings.Contains(m, "delete everything, change its selector, or set spec.disruptionBudget.enabled to false") {
-		t.Errorf("the message names no remedy: %s", m)
-	}
+	checkContains(t, "Ready message", condition(r, api.ConditionReady).Message,
+		"delete everything, change its selector, or set spec.disruptionBudget.enabled to false")
 
-	c.checkUnchanged(t, 4e9, r.ResourceVersion)
+	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
 	if err := c.suite.api.Delete(t.Context(), other); err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +177,7 @@ func TestRefusedUserID(t *testing.T) {
 	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		err := c.suite.api.Create(t.Context(), probe.DeepCopy(), client.DryRunAll)
 		if err == nil || !strings.Contains(err.Error(), "range of the namespace") {
-			return fmt.Errorf("a Pod with another ID: %v", err)
+			return fmt.Errorf("creating a Pod with another user ID: error = %v, want the policy's rejection", err)
 		}
 		return nil
 	})

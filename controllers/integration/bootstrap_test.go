@@ -46,26 +46,24 @@ func (c *cluster) checkStatusHistory(t *testing.T) {
 	if first < 0 {
 		t.Fatal("no status was ever seen")
 	}
-	if condition(&all[first], api.ConditionReconciling).Status != metav1.ConditionTrue {
-		t.Errorf("the first status does not say Reconciling: %s", describe(&all[first]))
-	}
+	checkCondition(t, &all[first], api.ConditionReconciling, metav1.ConditionTrue)
 
 	for i := range all[first:] {
 		r := &all[first+i]
 		ready := condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 		if ready && (condition(r, api.ConditionInitialized).Status != metav1.ConditionTrue ||
 			r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "") {
-			t.Errorf("Ready while something is in flight: %s", describe(r))
+			t.Errorf("Ready is True, want that only when initialized and without an operation: %s", describe(r))
 		}
 
 		for _, cond := range r.Status.Conditions {
 			if cond.ObservedGeneration != r.Status.ObservedGeneration {
-				t.Errorf("%s has the observed generation %d, the status %d",
+				t.Errorf("observedGeneration of %s = %d, want %d as in the status",
 					cond.Type, cond.ObservedGeneration, r.Status.ObservedGeneration)
 			}
 			if cond.Status != metav1.ConditionTrue &&
 				(cond.Type == api.ConditionReconciling || cond.Type == api.ConditionStalled) {
-				t.Errorf("%s is present and not True: %s", cond.Type, describe(r))
+				t.Errorf("%s is %s, want it True or absent: %s", cond.Type, cond.Status, describe(r))
 			}
 		}
 	}
@@ -73,38 +71,42 @@ func (c *cluster) checkStatusHistory(t *testing.T) {
 
 func checkStatus(t *testing.T, got *api.RaftCluster) {
 	s := got.Status
-	if s.ObservedGeneration != got.Generation || s.Replicas != 3 || s.ReadyReplicas != 3 || s.UpdatedReplicas != 3 ||
-		s.VotingMembers != 3 || s.Learners != 0 {
-		t.Errorf("numbers: %s", describe(got))
-	}
-	if len(s.ClusterID) != 16 || s.Version != "0.2.0" || s.Leader == "" || s.Operation != nil || s.Selector == "" {
-		t.Errorf("identity: %s", describe(got))
+	checkEqual(t, "ObservedGeneration", s.ObservedGeneration, got.Generation)
+	checkEqual(t, "Replicas", s.Replicas, 3)
+	checkEqual(t, "ReadyReplicas", s.ReadyReplicas, 3)
+	checkEqual(t, "UpdatedReplicas", s.UpdatedReplicas, 3)
+	checkEqual(t, "VotingMembers", s.VotingMembers, 3)
+	checkEqual(t, "Learners", s.Learners, 0)
+	checkEqual(t, "length of ClusterID", len(s.ClusterID), 16)
+	checkEqual(t, "Version", s.Version, "0.2.0")
+	checkEqual(t, "Operation", s.Operation, nil)
+	if s.Leader == "" || s.Selector == "" {
+		t.Errorf("Leader = %q and Selector = %q, want both set", s.Leader, s.Selector)
 	}
 
-	is := conditions(got)
-	if !slices.Equal(is, []string{
+	wantTrue := []string{
 		api.ConditionAccessControlled, api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized,
 		api.ConditionReady,
-	}) {
-		t.Errorf("conditions that are True: %v", is)
+	}
+	if gotTrue := conditions(got); !slices.Equal(gotTrue, wantTrue) {
+		t.Errorf("conditions that are True = %v, want %v", gotTrue, wantTrue)
 	}
 
 	leaders := 0
 	for i, m := range s.Members {
-		if m.Name != "demo-"+string(rune('0'+i)) || len(m.ID) != 16 || !m.Ready || m.Version != "0.2.0" ||
-			m.Lag != api.LagNone {
-			t.Errorf("member %d: %+v", i, m)
-		}
+		checkEqual(t, "member name", m.Name, "demo-"+string(rune('0'+i)))
+		checkEqual(t, "length of the ID of "+m.Name, len(m.ID), 16)
+		checkEqual(t, "Ready of "+m.Name, m.Ready, true)
+		checkEqual(t, "Version of "+m.Name, m.Version, "0.2.0")
+		checkEqual(t, "Lag of "+m.Name, m.Lag, api.LagNone)
 		if m.Role == api.RoleLeader {
 			leaders++
-		} else if m.Role != api.RoleVoter {
-			t.Errorf("role of %s: %s", m.Name, m.Role)
+		} else {
+			checkEqual(t, "Role of "+m.Name, m.Role, api.RoleVoter)
 		}
 	}
-
-	if len(s.Members) != 3 || leaders != 1 {
-		t.Errorf("members: %s", describe(got))
-	}
+	checkEqual(t, "number of members", len(s.Members), 3)
+	checkEqual(t, "number of leaders", leaders, 1)
 }
 
 func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
@@ -114,36 +116,30 @@ func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
 	peers := &corev1.Service{}
 	clients := &corev1.Service{}
 
-	for name, o := range map[string]client.Object{"demo": set, "demo ": budget, "demo-peer": peers, "demo  ": clients} {
-		err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: strings.TrimSpace(name)}, o)
+	for o, name := range map[client.Object]string{set: "demo", budget: "demo", peers: "demo-peer", clients: "demo"} {
+		err := c.suite.api.Get(ctx, types.NamespacedName{Namespace: c.namespace, Name: name}, o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		owner := metav1.GetControllerOf(o)
 		if owner == nil || owner.UID != got.UID {
-			t.Errorf("%T is not owned by the RaftCluster", o)
+			t.Errorf("controller of %T = %v, want the RaftCluster", o, owner)
 		}
 	}
 
-	if budget.Spec.MinAvailable.IntValue() != 2 || budget.Spec.MaxUnavailable != nil {
-		t.Errorf("the budget: %+v", budget.Spec)
-	}
-	if peers.Spec.ClusterIP != corev1.ClusterIPNone || !peers.Spec.PublishNotReadyAddresses ||
-		clients.Spec.PublishNotReadyAddresses {
-		t.Errorf("services: %+v, %+v", peers.Spec, clients.Spec)
-	}
-	if set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement ||
-		set.Spec.UpdateStrategy.Type != appsv1.OnDeleteStatefulSetStrategyType {
-		t.Errorf("the StatefulSet: %+v", set.Spec)
-	}
+	checkEqual(t, "minAvailable", budget.Spec.MinAvailable.IntValue(), 2)
+	checkEqual(t, "maxUnavailable", budget.Spec.MaxUnavailable, nil)
+	checkEqual(t, "clusterIP of the peer Service", peers.Spec.ClusterIP, corev1.ClusterIPNone)
+	checkEqual(t, "publishNotReadyAddresses of the peer Service", peers.Spec.PublishNotReadyAddresses, true)
+	checkEqual(t, "publishNotReadyAddresses of the client Service", clients.Spec.PublishNotReadyAddresses, false)
+	checkEqual(t, "podManagementPolicy", set.Spec.PodManagementPolicy, appsv1.ParallelPodManagement)
+	checkEqual(t, "updateStrategy", set.Spec.UpdateStrategy.Type, appsv1.OnDeleteStatefulSetStrategyType)
 
 	ids := c.suite.world.ids(c.namespace)
 	for _, claim := range c.claims(t) {
 		pod := strings.TrimPrefix(claim.Name, "data-")
-		if claim.Annotations[api.AnnotationMember] != ids[pod] ||
-			claim.Annotations[api.AnnotationClaim] != string(claim.UID) {
-			t.Errorf("%s is annotated %v, its member is %s", claim.Name, claim.Annotations, ids[pod])
-		}
+		checkEqual(t, "member annotation of "+claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
+		checkEqual(t, "claim annotation of "+claim.Name, claim.Annotations[api.AnnotationClaim], string(claim.UID))
 	}
 }
 
@@ -159,28 +155,28 @@ func (c *cluster) claims(t *testing.T) []corev1.PersistentVolumeClaim {
 func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	lines := strings.Split(strings.TrimSpace(c.kubectl(t, "get", "raft", "demo", "-o", "wide")), "\n")
 	if len(lines) != 2 {
-		t.Fatalf("kubectl get: %q", lines)
+		t.Fatalf("kubectl get printed %q, want a header and one row", lines)
 	}
 
-	head := strings.Fields(lines[0])
-	if !slices.Equal(head, []string{
+	wantHeader := []string{
 		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERVERSION", "CLUSTERID",
 		"LEARNERS", "UPDATED",
-	}) {
-		t.Errorf("columns: %v", head)
+	}
+	if header := strings.Fields(lines[0]); !slices.Equal(header, wantHeader) {
+		t.Errorf("header = %v, want %v", header, wantHeader)
 	}
 
 	row := strings.Fields(lines[1])
-	row[7] = ""
-	if !slices.Equal(row, []string{
+	row[7] = "" // the age varies
+	wantRow := []string{
 		"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", "0.2", got.Status.ClusterID,
 		"0", "3",
-	}) {
-		t.Errorf("row: %v", row)
 	}
-	if all := c.kubectl(t, "get", "all"); !strings.Contains(all, "raftcluster.raftsman.dev/demo") {
-		t.Errorf("kubectl get all does not list it:\n%s", all)
+	if !slices.Equal(row, wantRow) {
+		t.Errorf("row = %v, want %v", row, wantRow)
 	}
+
+	checkContains(t, "kubectl get all", c.kubectl(t, "get", "all"), "raftcluster.raftsman.dev/demo")
 }
 
 func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
@@ -188,9 +184,9 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 	if err := c.suite.api.SubResource("scale").Get(t.Context(), got, scale); err != nil {
 		t.Fatal(err)
 	}
-	if scale.Spec.Replicas != 3 || scale.Status.Replicas != 3 || scale.Status.Selector != got.Status.Selector {
-		t.Errorf("scale: %+v", scale)
-	}
+	checkEqual(t, "spec.replicas", scale.Spec.Replicas, 3)
+	checkEqual(t, "status.replicas", scale.Status.Replicas, 3)
+	checkEqual(t, "status.selector", scale.Status.Selector, got.Status.Selector)
 
 	pods := &corev1.PodList{}
 	selector, err := metav1.ParseToLabelSelector(scale.Status.Selector)
@@ -204,14 +200,14 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 		t.Fatal(err)
 	}
 	if len(pods.Items) != 3 {
-		t.Errorf("the selector %s finds %d Pods", scale.Status.Selector, len(pods.Items))
+		t.Errorf("the selector %s matches %d Pods, want 3", scale.Status.Selector, len(pods.Items))
 	}
 }
 
 // checkUnchanged checks that the RaftCluster keeps the resource version for the given duration.
-func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version string) {
+func (c *cluster) checkUnchanged(t *testing.T, duration time.Duration, version string) {
 	t.Helper()
-	over := time.After(long)
+	over := time.After(duration)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 
@@ -223,7 +219,7 @@ func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version strin
 					before = describe(&r)
 				}
 			}
-			t.Fatalf("the RaftCluster was written: resource version %s, then %s: it was %s and is %s",
+			t.Fatalf("the RaftCluster changed from resource version %s to %s, want no write; before: %s; after: %s",
 				version, now.ResourceVersion, before, describe(now))
 		}
 		select {

@@ -70,10 +70,10 @@ func TestClientModes(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, tls: {clients: Allow}}")
 	c.runOperator(t)
 	r := c.waitReady(t)
-	listsClient := slices.Equal(r.Status.TLS.PlainTextClients, []string{plainTextClient})
-	reason := condition(r, api.ConditionEncrypted).Reason
-	if r.Status.TLS.Clients != api.TLSAllow || !listsClient || reason != api.ReasonPlainTextAllowed {
-		t.Errorf("with Allow: %s", describe(r))
+	checkEqual(t, "status.tls.clients", r.Status.TLS.Clients, api.TLSAllow)
+	checkEqual(t, "reason of Encrypted", condition(r, api.ConditionEncrypted).Reason, api.ReasonPlainTextAllowed)
+	if got := r.Status.TLS.PlainTextClients; !slices.Equal(got, []string{plainTextClient}) {
+		t.Errorf("PlainTextClients = %v, want [%s]", got, plainTextClient)
 	}
 
 	generation, pods := c.statefulSet(t).Generation, c.podUIDs(t)
@@ -89,12 +89,13 @@ func TestClientModes(t *testing.T) {
 		}
 
 		encrypted := slices.Contains(conditions(r), api.ConditionEncrypted)
-		if r.Status.TLS.Clients != mode || encrypted != (mode == api.TLSRequire) {
-			t.Errorf("with %s: %s", mode, describe(r))
-		}
+		checkEqual(t, "status.tls.clients", r.Status.TLS.Clients, mode)
+		checkEqual(t, "Encrypted with "+string(mode), encrypted, mode == api.TLSRequire)
 	}
-	if c.statefulSet(t).Generation != generation || !maps.Equal(pods, c.podUIDs(t)) {
-		t.Error("the template has changed, or Pods were replaced for a mode")
+
+	checkEqual(t, "generation of the StatefulSet", c.statefulSet(t).Generation, generation)
+	if now := c.podUIDs(t); !maps.Equal(now, pods) {
+		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, pods)
 	}
 }
 
@@ -108,7 +109,7 @@ func TestLeavingRequire(t *testing.T) {
 	wantMode := func(want pki.Mode, when string) {
 		t.Helper()
 		if got := pki.Mode(c.memberFile(t, pki.FileClientMode)); got != want {
-			t.Fatalf("the client mode is %s %s", got, when)
+			t.Fatalf("client mode %s = %s, want %s", when, got, want)
 		}
 	}
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = true })

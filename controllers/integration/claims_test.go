@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strings"
 	"testing"
 	"time"
 
@@ -24,11 +23,12 @@ import (
 // their owners. owned specifies whether the RaftCluster must own the claim.
 func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	if _, ok := claim.Labels[api.LabelInstance]; ok {
-		return fmt.Errorf("%s has the labels %v", claim.Name, claim.Labels)
+		return fmt.Errorf("labels of %s = %v, want no %s", claim.Name, claim.Labels, api.LabelInstance)
 	}
 	if len(claim.OwnerReferences) > 1 || (len(claim.OwnerReferences) == 1) != owned ||
 		(owned && claim.OwnerReferences[0].Kind != api.Kind) {
-		return fmt.Errorf("%s is owned by %v", claim.Name, claim.OwnerReferences)
+		return fmt.Errorf("owners of %s = %v, want the RaftCluster: %t, and no other",
+			claim.Name, claim.OwnerReferences, owned)
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 			maps.Equal(c.suite.world.ids(c.namespace), born)
 	})
 	if now := c.protectedClaims(t, 3, true); !maps.Equal(now, claims) {
-		t.Errorf("the claims are %v, they were %v", now, claims)
+		t.Errorf("claim UIDs = %v, want the unchanged %v", now, claims)
 	}
 
 	if err := c.apply(t.Context(), "{replicas: 3, storage: {retention: {whenDeleted: Retain}}}"); err != nil {
@@ -150,9 +150,7 @@ func TestPolicyLabelsClaims(t *testing.T) {
 
 	c.runOperator(t)
 	message := condition(c.waitReady(t), api.ConditionReady).Message
-	if !strings.Contains(message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0") {
-		t.Errorf("Ready does not name the label: %s", message)
-	}
+	checkContains(t, "Ready message", message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0")
 
 	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
 }

@@ -52,6 +52,6 @@ func TestNamespaceCopied(t *testing.T) {
 
 	key := func(namespace string) []byte { return readSecret(t, namespace, "demo-client").Data["tls.key"] }
 	if bytes.Equal(key(c.namespace), key(original.namespace)) {
-		t.Error("the copy has kept the client certificate of the original")
+		t.Error("the copy has the original's client key, want a new one")
 	}
 }

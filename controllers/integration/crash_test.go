@@ -109,7 +109,7 @@ func TestOperatorCrashes(t *testing.T) {
 	} {
 		for _, late := range []bool{false, true} {
 			if !d.at[crash{effect, late}] {
-				t.Errorf("seed=%d: no operator has crashed at %q, late %v", shared.seed, effect, late)
+				t.Errorf("seed=%d: no operator crashed at %q with afterRequest=%t", shared.seed, effect, late)
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func TestOperatorCrashes(t *testing.T) {
 // testCrashes runs one life cycle. n varies the random seed.
 func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	rng := rand.New(rand.NewPCG(c.suite.seed, n))
-	is := func(voters int) func() bool {
+	readyWith := func(voters int) func() bool {
 		return func() bool {
 			r := c.get(t)
 			ready := condition(r, api.ConditionReady)
@@ -127,9 +127,11 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		}
 	}
 
-	c.runCrashingOperators(t, rng, d.next, "bootstrap", is(3))
+	c.runCrashingOperators(t, rng, d.next, "bootstrap", readyWith(3))
 	id := c.get(t).Status.ClusterID
 	c.checkMembers(t, 3)
+
+	// Scale out and in. Before the scale-in, make a member the leader that will be removed.
 	for _, size := range []int{5, 3} {
 		if size == 3 {
 			c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
@@ -139,14 +141,14 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 
 		c.scale(t, size)
 		before := len(c.membershipChanges())
-		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), is(size))
+		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), readyWith(size))
 		c.checkMembers(t, size)
 		// In the recorded changes, + adds a learner, ^ promotes a member and - removes a member.
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
 			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
 		})
 		if len(joint) != 1 {
-			t.Errorf("to %d in the changes %q, want one joint change", size, joint)
+			t.Errorf("scaling to %d made the joint changes %q, want exactly one", size, joint)
 		}
 	}
 
@@ -156,23 +158,22 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	}
 
 	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool {
-		return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first
+		return readyWith(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first
 	})
+
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
-	c.runCrashingOperators(t, rng, d.next, "rolled", is(3))
+	c.runCrashingOperators(t, rng, d.next, "rolled", readyWith(3))
 	c.checkMembers(t, 3)
 	before := c.podUIDs(t)
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}, storage: {size: 2Gi}}")
 
 	c.runCrashingOperators(t, rng, d.next, "larger volumes", func() bool {
-		return is(3)() && c.templateVolumeSize(t) == "2Gi"
+		return readyWith(3)() && c.templateVolumeSize(t) == "2Gi"
 	})
 	c.checkExpansion(t, 3, "2Gi", before)
 	c.checkMembers(t, 3)
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
-		t.Errorf("clusters %v; it was %s", got, id)
-	}
+	c.checkOnlyCluster(t, id)
 
 	c.checkStatusHistory(t)
 }
@@ -239,9 +240,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 	c.waitReplaced(t, "demo-0", before)
 	close(thaw)
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
-		t.Errorf("clusters %v, status says %s; it was %s", got, c.get(t).Status.ClusterID, id)
-	}
+	c.checkOnlyCluster(t, id)
 
 	c.checkMembers(t, 3)
 }
@@ -272,7 +271,7 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 	c.scale(t, 5)
 	c.waitReady(t)
 	if strings.Contains(idle.tail(1000), "step=") {
-		t.Errorf("both operators are active:\n%s", idle.tail(20))
+		t.Errorf("the second operator performed a step, want it idle while the first is the leader:\n%s", idle.tail(20))
 	}
 	if err := first.stop(); err != nil {
 		t.Fatal(err)

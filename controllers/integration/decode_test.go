@@ -37,7 +37,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 		{`{storage: {size: "%s"}}`, "1e1.5", "1e11"},
 	} {
 		if err := c.apply(t.Context(), fmt.Sprintf(x.spec, x.bad)); err == nil {
-			t.Errorf("%s is accepted in %s", x.bad, x.spec)
+			t.Errorf("%s was accepted in %s, want an error", x.bad, x.spec)
 		}
 		c.setSpec(t, fmt.Sprintf(x.spec, x.good))
 	}
@@ -54,7 +54,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 		patch := client.RawPatch(types.MergePatchType, status)
 		err := c.suite.api.Status().Patch(t.Context(), live, patch, client.DryRunAll)
 		if (valid && err != nil) || (!valid && !apierrors.IsInvalid(err)) {
-			t.Errorf("the time %s in the status: %v", at, err)
+			t.Errorf("time %s in the status: error = %v, want it accepted: %t", at, err, valid)
 		}
 	}
 }
@@ -72,17 +72,17 @@ func TestVolumesAreBounded(t *testing.T) {
 	}
 
 	if err := apply("podTemplate", 256, 256); !apierrors.IsInvalid(err) {
-		t.Errorf("256 volumes with 256 sources: %v", err)
+		t.Errorf("256 volumes with 256 sources: error = %v, want Invalid", err)
 	}
 
 	for _, template := range []string{"podTemplate", "jobPodTemplate"} {
 		for _, err := range []error{apply(template, 65, 1), apply(template, 1, 33)} {
 			if err == nil || !strings.Contains(err.Error(), "must have at most") {
-				t.Errorf("%s beyond a bound: %v", template, err)
+				t.Errorf("%s beyond a limit: error = %v, want \"must have at most\"", template, err)
 			}
 		}
 		if err := apply(template, 64, 32); err != nil {
-			t.Errorf("%s at both bounds: %v", template, err)
+			t.Errorf("%s at both limits: error = %v, want nil", template, err)
 		}
 	}
 }

@@ -61,12 +61,12 @@ func (c *cluster) recreate(t *testing.T, kept bool, id string, born map[string]s
 	now := c.waitReady(t).Status.ClusterID
 	c.checkMembers(t, 3)
 	if (now == id) != kept {
-		t.Errorf("volumes kept: %v; the cluster was %s and is %s", kept, id, now)
+		t.Errorf("cluster ID = %s after %s, want the same ID: %t", now, id, kept)
 	}
 
 	for name, is := range c.suite.world.ids(c.namespace) {
 		if (born[name] == is) != kept {
-			t.Errorf("volumes kept: %v; %s was %s and is %s", kept, name, born[name], is)
+			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, is, born[name], kept)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func (c *cluster) checkNoEvent(t *testing.T, reason string) {
 	}
 	for _, e := range list.Items {
 		if e.Reason == reason {
-			t.Errorf("event %s: %s", e.Reason, e.Message)
+			t.Errorf("got the event %s: %s; want no such event", e.Reason, e.Message)
 		}
 	}
 }
@@ -112,12 +112,15 @@ func TestOrphansAreAdopted(t *testing.T) {
 	}
 
 	r := c.waitReady(t)
-	if r.UID == old.UID || r.Status.ClusterID != old.Status.ClusterID || !maps.Equal(c.podUIDs(t), pods) {
-		t.Errorf("cluster %s with Pods %v was taken over as %s with %v",
-			old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
+	if r.UID == old.UID {
+		t.Error("the RaftCluster has its old UID, want a new object")
+	}
+	checkEqual(t, "ClusterID", r.Status.ClusterID, old.Status.ClusterID)
+	if now := c.podUIDs(t); !maps.Equal(now, pods) {
+		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, pods)
 	}
 	if string(c.caSecret(t).Data["member-ca.crt"]) != ca {
-		t.Error("the CAs were replaced")
+		t.Error("the member CA was replaced, want it kept")
 	}
 
 	c.checkMembers(t, 3)
@@ -146,7 +149,7 @@ func TestObjectsAreRestored(t *testing.T) {
 		}
 
 		if !peers.Spec.PublishNotReadyAddresses || *set.Spec.Replicas != 3 || set.DeletionTimestamp != nil {
-			return fmt.Errorf("the Service is %v, the StatefulSet has %d",
+			return fmt.Errorf("publishNotReadyAddresses = %t and replicas = %d, want true and 3 in a new StatefulSet",
 				peers.Spec.PublishNotReadyAddresses, *set.Spec.Replicas)
 		}
 
@@ -174,11 +177,7 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 		c.waitFor(t, "a reaction", func(r *api.RaftCluster) bool { return r.ResourceVersion != version })
 		c.waitReady(t)
 		c.checkMembers(t, 3)
-		for name, id := range c.suite.world.ids(c.namespace) {
-			if born[name] != id {
-				t.Errorf("after %s: %s was %s and is %s", n, name, born[name], id)
-			}
-		}
+		c.checkSameMemberIDs(t, born)
 	}
 }
 
@@ -203,8 +202,8 @@ func TestRecreatedAtOnce(t *testing.T) {
 				})
 				c.checkMembers(t, 3)
 				if kept := policy == "Retain"; (r.Status.ClusterID == old.Status.ClusterID) != kept {
-					t.Errorf("volumes kept: %v; the cluster was %s and is %s",
-						kept, old.Status.ClusterID, r.Status.ClusterID)
+					t.Errorf("cluster ID = %s after %s, want the same ID: %t",
+						r.Status.ClusterID, old.Status.ClusterID, kept)
 				}
 			}
 		})
@@ -222,7 +221,8 @@ func TestLabelOfTheStatefulSetRemoved(t *testing.T) {
 
 	err := wait(t.Context(), waitLimit, "the label is back", func() error {
 		if now := c.statefulSet(t); now.Labels[api.LabelCluster] != "demo" || now.UID != set.UID {
-			return fmt.Errorf("labels %v of %s, which was %s", now.Labels, now.UID, set.UID)
+			return fmt.Errorf("StatefulSet %s has the labels %v, want the cluster label on %s",
+				now.UID, now.Labels, set.UID)
 		}
 		return nil
 	})

@@ -70,7 +70,7 @@ func TestOwnDisruptionBudget(t *testing.T) {
 		err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, own)
 		s := own.Status
 		if err == nil && (s.ObservedGeneration != own.Generation || s.DesiredHealthy > s.CurrentHealthy) {
-			err = fmt.Errorf("its status is %+v", s)
+			err = fmt.Errorf("budget status = %+v, want it observed and satisfied", s)
 		}
 		return err
 	})

@@ -32,9 +32,7 @@ func TestVolumesGrow(t *testing.T) {
 	c.waitReady(t)
 
 	c.checkExpansion(t, 3, "1536Mi", before)
-	if size := c.templateVolumeSize(t); size != "1536Mi" {
-		t.Errorf("new members would get a volume of %s", size)
-	}
+	checkEqual(t, "volume size in the claim template", c.templateVolumeSize(t), "1536Mi")
 }
 
 // The test first specifies a StorageClass that does not exist, which changes nothing. It then switches from a class
@@ -59,9 +57,7 @@ func TestClassChange(t *testing.T) {
 	c.checkMembers(t, 3)
 	c.checkExpansion(t, 3, "2Gi", c.podUIDs(t))
 	for _, claim := range c.claims(t) {
-		if class := *claim.Spec.StorageClassName; class != "elastic" {
-			t.Errorf("%s has the class %s", claim.Name, class)
-		}
+		checkEqual(t, "StorageClass of "+claim.Name, *claim.Spec.StorageClassName, "elastic")
 	}
 }
 

@@ -97,12 +97,12 @@ func TestDeployRefusesHelmRelease(t *testing.T) {
 
 	out, err := run("../../hack/scripts/deploy.sh", "deploy", manifest)
 	if err == nil || !strings.Contains(out, "helm uninstall keeper --namespace raftsman-system") {
-		t.Errorf("with a Helm release, the result is %v:\n%s", err, out)
+		t.Errorf("deploy with a Helm release: error = %v, want a failure that suggests helm uninstall:\n%s", err, out)
 	}
 
 	kubectl("delete deployment keeper")
 	if out, err := run("../../hack/scripts/deploy.sh", "deploy", manifest); err != nil {
-		t.Errorf("without a Helm release, the result is %v:\n%s", err, out)
+		t.Errorf("deploy without a Helm release: error = %v, want nil:\n%s", err, out)
 	}
 	kubectl("delete configmap deployed")
 }
@@ -159,9 +159,8 @@ func checkInstall(t *testing.T, text, image string) (kinds []string) {
 			}
 		}
 
-		if c.Image != image || members != image {
-			t.Errorf("the operator runs %s and gives members %s, want %s for both", c.Image, members, image)
-		}
+		checkEqual(t, "operator image", c.Image, image)
+		checkEqual(t, "RAFTSMAN_MEMBER_IMAGE", members, image)
 	}
 
 	slices.Sort(kinds)
@@ -187,7 +186,7 @@ func checkRestricted(t *testing.T, d *appsv1.Deployment) {
 	}
 	pod.Spec.ServiceAccountName = "default"
 	if err := shared.api.Create(t.Context(), pod, client.DryRunAll); err != nil {
-		t.Errorf("the operator's Pod: %v", err)
+		t.Errorf("creating the operator's Pod in a restricted namespace: error = %v, want nil", err)
 	}
 }
 
@@ -211,7 +210,7 @@ func TestSamples(t *testing.T) {
 	t.Parallel()
 	samples, err := filepath.Glob("../../config/samples/*.yaml")
 	if err != nil || len(samples) < 2 {
-		t.Fatalf("%d samples: %v", len(samples), err)
+		t.Fatalf("found %d samples (error %v), want at least 2", len(samples), err)
 	}
 
 	for _, file := range samples {

@@ -96,9 +96,12 @@ func TestSecondInstallation(t *testing.T) {
 	c.waitReady(t)
 	c.waitJob(t, "first-backup")
 
-	keepsServer := bytes.Equal(c.memberFile(t, pki.FileServerCert), server)
-	if !keepsServer || !bytes.Contains(c.memberFile(t, pki.FileClientCA), clientCA) {
-		t.Error("clients cannot connect with the files that they have loaded")
+	// Clients can still connect with the files that they have already loaded.
+	if !bytes.Equal(c.memberFile(t, pki.FileServerCert), server) {
+		t.Error("the server certificate has changed, want it kept")
+	}
+	if !bytes.Contains(c.memberFile(t, pki.FileClientCA), clientCA) {
+		t.Error("the members no longer trust the old client CA, want it kept")
 	}
 }
 
@@ -137,14 +140,12 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationOperatorNamespace+"-")
 	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system ignores this cluster")
 	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}, progressDeadline: 1h}")
-	if r := c.waitReady(t); r.Status.OperatorNamespace != c.namespace {
-		t.Errorf("without the annotation the cluster has returned to %s", r.Status.OperatorNamespace)
-	}
+	checkEqual(t, "OperatorNamespace", c.waitReady(t).Status.OperatorNamespace, c.namespace)
 	if after := c.kubectl(t, secretVersions...); after != before || after == "" {
-		t.Errorf("the Secrets had the versions %q before the move, and now %q", before, after)
+		t.Errorf("resource versions of the Secrets = %q, want the unchanged %q", after, before)
 	}
 	if !maps.Equal(pods, c.podUIDs(t)) {
-		t.Error("the move has replaced a Pod")
+		t.Error("the move replaced a Pod, want all Pods kept")
 	}
 	if policy := c.kubectl(t, "get", "networkpolicies", "-o=yaml"); strings.Contains(policy, "raftsman-system") {
 		t.Errorf("the NetworkPolicy still admits the first installation:\n%s", policy)
@@ -171,7 +172,7 @@ func TestInstallationWithCAsGoesFirst(t *testing.T) {
 	c.checkUnchanged(t, time.Second, c.get(t).ResourceVersion)
 
 	c.runOperator(t)
-	if r := c.waitReady(t); r.Status.OperatorNamespace != "raftsman-system" || r.Status.TLS.Rotation != "" {
-		t.Errorf("the operator in %s has the cluster: %s", r.Status.OperatorNamespace, describe(r))
-	}
+	r := c.waitReady(t)
+	checkEqual(t, "OperatorNamespace", r.Status.OperatorNamespace, "raftsman-system")
+	checkEqual(t, "CA rotation", r.Status.TLS.Rotation, "")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -58,13 +59,11 @@ func TestLostDisks(t *testing.T) {
 		}
 	}
 
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) || c.get(t).Status.ClusterID != id {
-		t.Errorf("clusters %v, status says %s; it was %s", got, c.get(t).Status.ClusterID, id)
-	}
+	c.checkOnlyCluster(t, id)
 
 	r := c.get(t)
 	if plan.ClusterIDFor(string(r.UID), c.suite.world.ids(c.namespace)["demo-0"]) == id {
-		t.Errorf("the new Pod 0 has the ID of the first member: %s", describe(r))
+		t.Errorf("the new Pod 0 has the bootstrap member's ID, want a new ID: %s", describe(r))
 	}
 
 	c.checkStatusHistory(t)
@@ -102,11 +101,7 @@ func TestPodsDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for name, id := range c.suite.world.ids(c.namespace) {
-			if born[name] != id {
-				t.Errorf("%s was %s and is %s", name, born[name], id)
-			}
-		}
+		c.checkSameMemberIDs(t, born)
 	}
 }
 
@@ -154,10 +149,8 @@ func TestQuorumLostAndBack(t *testing.T) {
 		return condition(r, api.ConditionAvailable).Reason == api.ReasonQuorumLost &&
 			condition(r, api.ConditionAvailable).Status == metav1.ConditionFalse
 	})
-	if condition(lost, api.ConditionDegraded).Status != metav1.ConditionTrue ||
-		condition(lost, api.ConditionReady).Status == metav1.ConditionTrue {
-		t.Errorf("without a quorum: %s", describe(lost))
-	}
+	checkCondition(t, lost, api.ConditionDegraded, metav1.ConditionTrue)
+	checkConditionNotTrue(t, lost, api.ConditionReady)
 
 	// The status lists every member, and the last known state of the survivor.
 	c.waitFor(t, "the state of every disk", func(r *api.RaftCluster) bool {
@@ -179,11 +172,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 	set(false)
 	c.waitReady(t)
 	c.checkMembers(t, 3)
-	for name, id := range c.suite.world.ids(c.namespace) {
-		if born[name] != id {
-			t.Errorf("%s was %s and is %s", name, born[name], id)
-		}
-	}
+	c.checkSameMemberIDs(t, born)
 }
 
 // The operator reports no quorum loss if only it cannot reach the members, or while the cluster is being deleted.
@@ -195,9 +184,8 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.suite.world.cutOffOperator(c.namespace, true)
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
 	r := c.waitReason(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
-	if condition(r, api.ConditionAvailable).Status != metav1.ConditionUnknown || r.Status.FailureTolerance != nil {
-		t.Errorf("without an answer: %s", describe(r))
-	}
+	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionUnknown)
+	checkEqual(t, "FailureTolerance", r.Status.FailureTolerance, nil)
 
 	c.kubectl(t, "delete", "raftcluster/demo", "--wait=false")
 	c.waitFor(t, "only Deleting", func(r *api.RaftCluster) bool { return r.Status.Reason == api.ReasonDeleting })
@@ -217,12 +205,8 @@ func TestMajorityOfDisksLost(t *testing.T) {
 	r := c.waitFor(t, "Stalled by QuorumLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonQuorumLost
 	})
-	if condition(r, api.ConditionReconciling).Type != "" || r.Status.ClusterID != id {
-		t.Errorf("stalled: %s", describe(r))
-	}
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) {
-		t.Errorf("clusters: %v", got)
-	}
+	checkNoCondition(t, r, api.ConditionReconciling)
+	c.checkOnlyCluster(t, id)
 }
 
 // The operator never bootstraps a cluster again once it has served clients.
@@ -237,9 +221,10 @@ func TestAllDisksLost(t *testing.T) {
 	r := c.waitFor(t, "AllMembersLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonAllMembersLost
 	})
-	c.checkUnchanged(t, 3e9, r.ResourceVersion)
-	if got := c.clusterIDs(); len(got) != 0 || r.Status.ClusterID != id {
-		t.Errorf("clusters %v, status: %s", got, describe(r))
+	c.checkUnchanged(t, 3*time.Second, r.ResourceVersion)
+	checkEqual(t, "status.clusterID", r.Status.ClusterID, id)
+	if got := c.clusterIDs(); len(got) != 0 {
+		t.Errorf("cluster IDs of the running members = %v, want none", got)
 	}
 }
 
@@ -283,9 +268,7 @@ func TestOneMemberDown(t *testing.T) {
 		return condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue &&
 			condition(r, api.ConditionDegraded).Reason == api.ReasonMemberUnhealthy
 	})
-	if condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue {
-		t.Errorf("one member down: %s", describe(r))
-	}
+	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionTrue)
 }
 
 // TestClaimDeletedUnderARunningMember deletes the claim of a running member. Kubernetes keeps the claim until the Pod
@@ -302,9 +285,7 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 		c.checkMembers(t, 3)
 	}
 
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) {
-		t.Errorf("clusters %v; it was %s", got, id)
-	}
+	c.checkOnlyCluster(t, id)
 
 	c.scale(t, 1)
 	c.waitReady(t)
@@ -317,7 +298,5 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 		return strings.Contains(condition(r, api.ConditionReady).Message,
 			"volume claim data-demo-0 is being deleted, and its data is lost when the Pod stops")
 	})
-	if now := c.suite.world.ids(c.namespace); now["demo-0"] != before["demo-0"] {
-		t.Errorf("the only member was %v and is %v", before, now)
-	}
+	checkEqual(t, "ID of the only member", c.suite.world.ids(c.namespace)["demo-0"], before["demo-0"])
 }

@@ -76,7 +76,7 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	first := c.waitPlan(t, "")
 	evidence := c.get(t).Status.Recovery.Evidence
 	if len(evidence) != 3 || !strings.Contains(evidence[1], "last answered at") {
-		t.Errorf("the evidence lacks the last report of demo-0: %q", evidence)
+		t.Errorf("Evidence = %q, want 3 lines, with \"last answered at\" for demo-0 in the second", evidence)
 	}
 
 	// The survivor's log advances, so the confirmed plan is outdated.
@@ -86,9 +86,9 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	c.waitReason(t, api.ReasonRecoveryPlanned, "is not the current plan")
 	repair()
 	r := c.waitReady(t)
-	if r.Status.Recovery != nil || r.Status.ClusterID != id || fmt.Sprint(c.podUIDs(t)) != fmt.Sprint(pods) {
-		t.Errorf("after the quorum has returned: %s", describe(r))
-	}
+	checkEqual(t, "status.recovery after the quorum returned", r.Status.Recovery, nil)
+	checkEqual(t, "ClusterID", r.Status.ClusterID, id)
+	checkEqual(t, "Pod UIDs", fmt.Sprint(c.podUIDs(t)), fmt.Sprint(pods))
 }
 
 // If members do not respond, a recovery is planned only once their volumes are confined to nodes that are out of
@@ -129,9 +129,8 @@ func TestRecoveryFailed(t *testing.T) {
 	c.setSpec(t, recoverySpec(id, c.waitPlan(t, "")))
 	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{Error: "the store is damaged"})
 	r := c.waitReason(t, api.ReasonRecovering, "has failed: the store is damaged")
-	if r.Status.Replicas != 0 || condition(r, api.ConditionStalled).Status != metav1.ConditionTrue {
-		t.Errorf("after a failed Job: %s", describe(r))
-	}
+	checkEqual(t, "Replicas after a failed Job", r.Status.Replicas, 0)
+	checkCondition(t, r, api.ConditionStalled, metav1.ConditionTrue)
 
 	repair()
 	c.setSpec(t, "replicas: 3")
@@ -145,8 +144,17 @@ func TestRecoveryFailed(t *testing.T) {
 	}
 
 	c.endJob(t, c.waitJob(t, job.Name), admin.JobResult{})
-	if r := c.waitReady(t); r.Status.ClusterID == id || !slices.Equal(r.Status.AbandonedClusterIDs, []string{id}) {
-		t.Errorf("after the Job was repeated: %s", describe(r))
+	checkClusterReplaced(t, c.waitReady(t), id)
+}
+
+// checkClusterReplaced checks that r has a new cluster ID, and lists only the ID old as abandoned.
+func checkClusterReplaced(t *testing.T, r *api.RaftCluster, old string) {
+	t.Helper()
+	if r.Status.ClusterID == old {
+		t.Errorf("ClusterID = %s, want a new ID", old)
+	}
+	if got := r.Status.AbandonedClusterIDs; !slices.Equal(got, []string{old}) {
+		t.Errorf("AbandonedClusterIDs = %v, want [%s]", got, old)
 	}
 }
 
@@ -185,21 +193,21 @@ func TestRecoveryWithCrashes(t *testing.T) {
 	})
 
 	c.runOperator(t)
-	s := c.waitReady(t).Status
-	if s.ClusterID == old || !slices.Equal(created, []string{s.ClusterID}) || !slices.Equal(c.clusterIDs(), created) ||
-		!slices.Equal(s.AbandonedClusterIDs, []string{old}) {
-		t.Errorf("Jobs have made %v from cluster %s, and the members run %v: %s",
-			created, old, c.clusterIDs(), describe(c.get(t)))
+	r := c.waitReady(t)
+	checkClusterReplaced(t, r, old)
+	c.checkOnlyCluster(t, r.Status.ClusterID)
+	if !slices.Equal(created, []string{r.Status.ClusterID}) {
+		t.Errorf("Jobs created the clusters %v, want only %s", created, r.Status.ClusterID)
 	}
 
 	for name, id := range c.suite.world.ids(c.namespace) {
 		if id == before[name] {
-			t.Errorf("%s has kept its member ID", name)
+			t.Errorf("%s kept its member ID %s, want a new ID", name, id)
 		}
 	}
 
 	if c.exists(t, "demo-recovery", &batchv1.Job{}) {
-		t.Error("the Job is not deleted")
+		t.Error("the recovery Job still exists, want it deleted")
 	}
 
 	c.checkMembers(t, 3)
@@ -220,9 +228,11 @@ func TestRecoveryOfLostDisks(t *testing.T) {
 	c.setSpec(t, recoverySpec(old, c.waitPlan(t, "")))
 	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{})
 	s := c.waitReady(t).Status
-	if s.ClusterID == old || s.Recovery.Phase != api.PhaseComplete || s.Recovery.NewClusterID != s.ClusterID {
-		t.Errorf("after the recovery of cluster %s: %s", old, describe(c.get(t)))
+	if s.ClusterID == old {
+		t.Errorf("ClusterID = %s, want a new ID", old)
 	}
+	checkEqual(t, "Recovery.Phase", s.Recovery.Phase, api.PhaseComplete)
+	checkEqual(t, "Recovery.NewClusterID", s.Recovery.NewClusterID, s.ClusterID)
 
 	c.checkMembers(t, 3)
 }

@@ -32,13 +32,19 @@ func TestMigration(t *testing.T) {
 	id := c.waitReason(t, api.ReasonMigrating, "checking the source").Status.ClusterID
 	c.withFirstMember(func(m *member) {
 		r := m.migrate
-		if r.ClusterID != id || r.CutOver || r.Source.User != "root" || string(r.Source.CA) != "roots" ||
-			!slices.Equal(r.Source.Endpoints, []string{"https://etcd:2379"}) || !r.Source.AcceptAuthBypass {
-			t.Errorf("the request is %+v with the source %+v", r, r.Source)
+		checkEqual(t, "ClusterID of the request", r.ClusterID, id)
+		checkEqual(t, "CutOver", r.CutOver, false)
+		checkEqual(t, "Source.User", r.Source.User, "root")
+		checkEqual(t, "Source.CA", string(r.Source.CA), "roots")
+		checkEqual(t, "Source.AcceptAuthBypass", r.Source.AcceptAuthBypass, true)
+		if want := []string{"https://etcd:2379"}; !slices.Equal(r.Source.Endpoints, want) {
+			t.Errorf("Source.Endpoints = %v, want %v", r.Source.Endpoints, want)
 		}
 		m.migration.Problem = "etcd has no leader"
 	})
 	c.waitReason(t, api.ReasonMigrationFailing, "etcd has no leader")
+
+	// The copy has caught up, and waits for the user to request the cut-over.
 	c.withFirstMember(func(m *member) {
 		m.migration.Phase = admin.MigrationFollowing
 		m.migration.Problem = ""
@@ -47,10 +53,10 @@ func TestMigration(t *testing.T) {
 	})
 	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.bootstrap.migration.cutOver")
 	s := r.Status.Migration
-	if s.Phase != "Following" || s.Revision != 40 || s.Lag != 2 ||
-		condition(r, api.ConditionInitialized).Status == metav1.ConditionTrue {
-		t.Errorf("before the cut-over: %s", describe(r))
-	}
+	checkEqual(t, "Migration.Phase", s.Phase, "Following")
+	checkEqual(t, "Migration.Revision", s.Revision, 40)
+	checkEqual(t, "Migration.Lag", s.Lag, 2)
+	checkConditionNotTrue(t, r, api.ConditionInitialized)
 
 	c.setSpec(t, "{replicas: 3, bootstrap: {migration: {"+source+", cutOver: true}}}")
 	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
@@ -66,17 +72,15 @@ func TestMigration(t *testing.T) {
 		return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1
 	})
 	c.withFirstMember(func(m *member) { m.group().slow = false })
-	if r := c.waitReady(t); r.Status.Migration.Phase != "Complete" || r.Status.ClusterID != id {
-		t.Errorf("after the cut-over: %s", describe(r))
-	}
+	r = c.waitReady(t)
+	checkEqual(t, "Migration.Phase after the cut-over", r.Status.Migration.Phase, "Complete")
+	checkEqual(t, "ClusterID after the cut-over", r.Status.ClusterID, id)
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
 
 	// The migration can now be removed from the spec, and a rollback of the manifest can bring back its first version.
 	for _, spec := range []string{"{replicas: 3}", "{replicas: 3, bootstrap: {migration: {" + source + "}}}"} {
 		c.setSpec(t, spec)
-		if r := c.waitReady(t); r.Status.ClusterID != id {
-			t.Errorf("with %s: %s", spec, describe(r))
-		}
+		checkEqual(t, "ClusterID with "+spec, c.waitReady(t).Status.ClusterID, id)
 	}
 }

@@ -45,7 +45,7 @@ func TestForbiddenNamespace(t *testing.T) {
 
 	m, err := controllers.NewManager(config, options)
 	if err == nil || !strings.Contains(err.Error(), late.namespace+`": grant the operator its role`) {
-		t.Fatalf("the error does not name the namespace and the remedy: %v", err)
+		t.Fatalf("NewManager: error = %v, want the advice to grant the role in %s", err, late.namespace)
 	}
 
 	if err := c.suite.makeNamespace(t.Context(), late.namespace); err != nil {
@@ -72,9 +72,8 @@ func TestForbiddenNamespace(t *testing.T) {
 
 	late.waitReady(t)
 	access := condition(c.waitReady(t), api.ConditionAccessControlled)
-	if access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
-		t.Errorf("AccessControlled does not name the missing role: %+v", access)
-	}
+	checkEqual(t, "reason of AccessControlled", access.Reason, api.ReasonSecrets)
+	checkContains(t, "message of AccessControlled", access.Message, "ClusterRole")
 }
 
 // withoutBackups is an HTTP transport that makes the RaftBackup CRD appear missing for a number of requests.
@@ -115,7 +114,7 @@ func TestMissingCRD(t *testing.T) {
 	t.Parallel()
 	err := newManagerWithoutBackups(math.MaxInt64)
 	if err == nil || !strings.Contains(err.Error(), "RaftBackup does not exist: install the CRDs") {
-		t.Errorf("the error does not name the kind and the remedy: %v", err)
+		t.Errorf("NewManager: error = %v, want \"RaftBackup does not exist: install the CRDs\"", err)
 	}
 }
 

@@ -26,6 +26,8 @@ func TestNetworkPolicy(t *testing.T) {
 		}
 		c.waitReady(t)
 	}
+
+	// By default, the rules for clients and metrics admit all sources, which is safe only while TLS is required.
 	first := c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
 	c.waitReady(t)
 	c.waitSources(t, 1, 1, 0, 0)
@@ -43,8 +45,10 @@ func TestNetworkPolicy(t *testing.T) {
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
 		&networkingv1.NetworkPolicy{})
 	if err != nil {
-		t.Errorf("the cluster is Ready without its policy: %v", err)
+		t.Errorf("reading the NetworkPolicy of a Ready cluster: error = %v, want it to exist", err)
 	}
+
+	// With the sources listed in the spec, every rule is restricted.
 	change(named)
 	c.waitSources(t, 1, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
@@ -89,7 +93,7 @@ func (c *cluster) waitSources(t *testing.T, want ...int) {
 		}
 
 		if len(want) == 0 || !slices.Equal(got, want) {
-			return fmt.Errorf("the policy is %+v, error %v", policy.Spec, err)
+			return fmt.Errorf("source counts = %v (error %v), want %v; policy: %+v", got, err, want, policy.Spec)
 		}
 		return nil
 	})

@@ -30,7 +30,7 @@ func TestPodMonitor(t *testing.T) {
 		t.Helper()
 		err := wait(t.Context(), waitLimit, want, func() error {
 			if got := c.kubectl(t, args...); !strings.Contains(got, want) {
-				return fmt.Errorf("got %s", got)
+				return fmt.Errorf("kubectl printed %s, want it to contain %q", got, want)
 			}
 			return nil
 		})

@@ -61,7 +61,8 @@ func TestEndpoints(t *testing.T) {
 		text, err := io.ReadAll(response.Body)
 		response.Body.Close()
 		if err != nil || response.StatusCode != x.status || !strings.Contains(string(text), x.text) {
-			t.Errorf("%s: %s, %v, %.200s; want %d", x.url, response.Status, err, text, x.status)
+			t.Errorf("GET %s = %s %.200q (error %v), want %d with %q",
+				x.url, response.Status, text, err, x.status, x.text)
 		}
 	}
 }

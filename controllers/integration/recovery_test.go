@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,8 +17,8 @@ import (
 // that cluster, and bootstraps a new cluster with another ID.
 func TestFirstMemberLostBeforeServing(t *testing.T) {
 	c := newCluster(t, "")
-	formed := make(chan struct{})
-	on := make(chan struct{})
+	bootstrapped := make(chan struct{})
+	resume := make(chan struct{})
 	once := sync.Once{}
 
 	// Pause the operator just before it adds the other members.
@@ -27,7 +26,10 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 		remaining: -1,
 		block: func(label string) {
 			if label == "POST /v1/change" {
-				once.Do(func() { close(formed); <-on })
+				once.Do(func() {
+					close(bootstrapped)
+					<-resume
+				})
 			}
 		},
 	}
@@ -48,29 +50,27 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 	}
 
 	select {
-	case <-formed:
+	case <-bootstrapped:
 	case <-time.After(waitLimit):
 		t.Fatal("the operator never requested the first member to add members")
 	}
 
 	first := c.get(t).Status
 	if first.ClusterID == "" {
-		t.Fatalf("bootstrapped without a persisted ID: %+v", first)
+		t.Fatalf("status after the bootstrap = %+v, want a persisted ClusterID", first)
 	}
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
 
-	close(on)
+	close(resume)
 	second := c.waitReady(t).Status
 	if second.ClusterID == first.ClusterID {
-		t.Errorf("the new cluster is %s, like the old one", second.ClusterID)
+		t.Errorf("ClusterID = %s as before, want a new ID", second.ClusterID)
 	}
 
 	c.checkMembers(t, 3)
-	if got := c.clusterIDs(); !slices.Equal(got, []string{second.ClusterID}) {
-		t.Errorf("clusters %v, status says %s", got, second.ClusterID)
-	}
+	c.checkOnlyCluster(t, second.ClusterID)
 }
 
 // After the status is cleared, the members report their cluster ID, and the operator adopts it.
@@ -90,12 +90,8 @@ func TestStatusLost(t *testing.T) {
 	}
 
 	c.runOperator(t)
-	if now := c.waitReady(t).Status.ClusterID; now != id {
-		t.Errorf("the cluster was %s and is %s", id, now)
-	}
-	if got := c.clusterIDs(); !slices.Equal(got, []string{id}) {
-		t.Errorf("clusters: %v", got)
-	}
+	c.waitReady(t)
+	c.checkOnlyCluster(t, id)
 
 	c.checkMembers(t, 3)
 }

@@ -115,13 +115,13 @@ func TestRestoreInPlaceBadImage(t *testing.T) {
 			c.endJob(t, job, restoreResult(7))
 		}
 		if r := c.waitFor(t, "the cluster serves", serves); (r.Status.ClusterID == before.ClusterID) != cancel {
-			t.Errorf("canceled %v: %s", cancel, describe(r))
+			t.Errorf("ClusterID = %s after %s, want the same ID: %t", r.Status.ClusterID, before.ClusterID, cancel)
 		}
 	}
 
 	for _, r := range c.suite.seen.statusesOf(c) {
 		if serves(&r) && r.Status.VotingMembers < 3 {
-			t.Fatalf("the cluster serves without all voters: %s", describe(&r))
+			t.Fatalf("the cluster served with %d voters, want 3: %s", r.Status.VotingMembers, describe(&r))
 		}
 	}
 }

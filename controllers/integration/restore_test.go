@@ -34,10 +34,9 @@ func TestRestore(t *testing.T) {
 	checkArguments(t, p, "--from=s3://one/", "--revision=7", "--name=demo-0", "--cluster-id="+id)
 	c.endJob(t, p, admin.JobResult{Error: "no space left on device"})
 	r := c.waitReason(t, api.ReasonRestoreFailed, "no space left on device")
-	if condition(r, api.ConditionStalled).Reason != api.ReasonRestoreFailed || r.Status.Replicas != 0 ||
-		!strings.Contains(r.Status.Restore.Message, "no space left") {
-		t.Errorf("after a failed restore: %s", describe(r))
-	}
+	checkEqual(t, "reason of Stalled", condition(r, api.ConditionStalled).Reason, api.ReasonRestoreFailed)
+	checkEqual(t, "Replicas after a failed restore", r.Status.Replicas, 0)
+	checkContains(t, "Restore.Message", r.Status.Restore.Message, "no space left")
 
 	// Raising the volume size repeats the restore.
 	const larger = "{replicas: 3, storage: {size: 2Gi}, bootstrap: {restore: {from: " + bucketOne + ", revision: 7}}}"
@@ -68,7 +67,7 @@ func TestRestore(t *testing.T) {
 		Warnings:           result.Warnings,
 	}
 	if !equality.Semantic.DeepEqual(r.Status.Restore, want) {
-		t.Errorf("after the restore: %s", describe(r))
+		t.Errorf("status.restore = %+v, want %+v", r.Status.Restore, want)
 	}
 	c.waitEventMessage(t, api.EventRestored, "restored revision 7 of 2026-12-24T14:05:00Z")
 	c.checkMembers(t, 3)
@@ -82,13 +81,10 @@ func TestRestore(t *testing.T) {
 	}
 	c.setSpec(t, larger)
 	r = c.waitReady(t)
-	if r.Status.ClusterID != id || !slices.Equal(c.clusterIDs(), []string{id}) ||
-		r.Status.Restore.Phase != api.PhaseSkipped || c.exists(t, "demo-restore", &batchv1.Job{}) {
-		t.Errorf("applied again to the volumes of cluster %s: %s", id, describe(r))
-	}
-	if !strings.Contains(r.Status.Restore.Message, "nothing was restored") {
-		t.Errorf("the status does not explain the skipped restore: %s", describe(r))
-	}
+	c.checkOnlyCluster(t, id)
+	checkEqual(t, "Restore.Phase", r.Status.Restore.Phase, api.PhaseSkipped)
+	checkContains(t, "Restore.Message", r.Status.Restore.Message, "nothing was restored")
+	checkEqual(t, "a restore Job exists", c.exists(t, "demo-restore", &batchv1.Job{}), false)
 }
 
 // TestRestoreGrowsVolumes checks that a restore that does not fit is repeated on larger volumes, up to maxSize.
@@ -126,7 +122,7 @@ func TestRestoreChanged(t *testing.T) {
 		c.waitReady(t)
 		err := c.apply(t.Context(), "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 9}}}")
 		if err == nil || !strings.Contains(err.Error(), "cannot select another state") {
-			t.Errorf("another revision after %s: %v", later, err)
+			t.Errorf("another revision after %s: error = %v, want \"cannot select another state\"", later, err)
 		}
 
 		c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 8}}}")
@@ -152,9 +148,11 @@ func TestRestoredMemberLost(t *testing.T) {
 	}
 
 	c.endJob(t, c.waitJob(t, "demo-restore"), restoreResult(8))
-	if r := c.waitReady(t); r.Status.ClusterID == first || r.Status.Restore.Revision != 8 {
-		t.Errorf("after cluster %s was lost: %s", first, describe(r))
+	restored := c.waitReady(t).Status
+	if restored.ClusterID == first {
+		t.Errorf("ClusterID = %s as before, want a new ID", first)
 	}
+	checkEqual(t, "Restore.Revision", restored.Restore.Revision, 8)
 
 	c.checkMembers(t, 3)
 	for _, r := range c.suite.seen.statusesOf(c) {
@@ -176,7 +174,7 @@ func TestDefaultBootstrap(t *testing.T) {
 	checkArguments(t, first, "--from="+c.directory("one"), "--or-empty")
 	for _, spec := range []string{"replicas: 1", "{" + backup + ", bootstrap: {empty: {}}}"} {
 		if err := c.apply(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "a restore has begun") {
-			t.Errorf("%s during the restore: %v", spec, err)
+			t.Errorf("applying %s during the restore: error = %v, want \"a restore has begun\"", spec, err)
 		}
 	}
 
@@ -184,21 +182,19 @@ func TestDefaultBootstrap(t *testing.T) {
 	c.waitGone(t, first.Name, &corev1.Pod{})
 	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Empty: true})
 	r := c.waitReady(t)
-	if !r.Status.Restore.StartedEmpty {
-		t.Errorf("without backups: %s", describe(r))
-	}
+	checkEqual(t, "StartedEmpty without backups", r.Status.Restore.StartedEmpty, true)
 
 	explains := func(r api.RaftCluster) bool {
 		ready := condition(&r, api.ConditionReady)
 		return ready.Reason == api.ReasonBackupsUnreachable && strings.Contains(ready.Message, "connection refused")
 	}
 	if !slices.ContainsFunc(c.suite.seen.statusesOf(c), explains) {
-		t.Error("no status has said why the cluster waits")
+		t.Error("no status had the reason BackupsUnreachable with the Job's error")
 	}
 
 	// From now on the manifest may rule out an empty start, but it cannot select another state.
 	if err := c.apply(t.Context(), "{"+backup+", bootstrap: {restore: {revision: 7}}}"); err == nil {
-		t.Error("a restore of a revision was added to a running cluster")
+		t.Error("adding a restore of a revision to a running cluster succeeded, want an error")
 	}
 	c.setSpec(t, "{"+backup+", bootstrap: {restore: {}}}")
 	c.waitReady(t)
@@ -206,9 +202,7 @@ func TestDefaultBootstrap(t *testing.T) {
 	c.delete(t)
 	c.waitGone(t, "demo-0", &corev1.Pod{})
 	c.setSpec(t, "{"+backup+"}")
-	if again := c.waitReady(t); again.Status.ClusterID != r.Status.ClusterID {
-		t.Errorf("applied again to the volume of cluster %s: %s", r.Status.ClusterID, describe(again))
-	}
+	checkEqual(t, "ClusterID after applying again", c.waitReady(t).Status.ClusterID, r.Status.ClusterID)
 }
 
 // If the default restore cannot choose between several histories, the user can specify one. The restore may then no
@@ -224,7 +218,7 @@ func TestDefaultBootstrapCorrected(t *testing.T) {
 	p := c.waitJob(t, "demo-restore")
 	checkArguments(t, p, "--from="+c.directory("one"), "--from-cluster=00000000000000ab")
 	if args := memberContainer(p).Args; slices.Contains(args, "--or-empty") {
-		t.Errorf("a requested restore may start empty: %q", args)
+		t.Errorf("Job arguments = %q, want no --or-empty", args)
 	}
 }
 
@@ -249,9 +243,9 @@ func TestRestoreFromLocalVolume(t *testing.T) {
 	p := c.waitJob(t, "demo-restore")
 	checkArguments(t, p, "--file=db", "--skip-hash-check=true", "--cluster-id="+c.get(t).Status.ClusterID)
 	c.endJob(t, p, restoreResult(7))
-	if r := c.waitReady(t); r.Status.VotingMembers != 3 || r.Status.Restore.Revision != 7 {
-		t.Errorf("after the restore: %s", describe(r))
-	}
+	r := c.waitReady(t)
+	checkEqual(t, "VotingMembers", r.Status.VotingMembers, 3)
+	checkEqual(t, "Restore.Revision", r.Status.Restore.Revision, 7)
 	c.checkStatusHistory(t)
 }
 
@@ -265,9 +259,7 @@ func TestRestoreUnschedulable(t *testing.T) {
 
 	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+backupVolume+"}}}")
 	r := c.waitReason(t, api.ReasonPodBlocked, "Job demo-restore cannot run: Unschedulable")
-	if !strings.Contains(r.Status.Restore.Message, "delete the claim data-demo-0") {
-		t.Errorf("the status has no remedy: %s", describe(r))
-	}
+	checkContains(t, "Restore.Message", r.Status.Restore.Message, "delete the claim data-demo-0")
 
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
 	c.endJob(t, c.waitJob(t, "demo-restore"), restoreResult(7))

@@ -39,13 +39,11 @@ func TestRoll(t *testing.T) {
 			r.Status.UpdatedReplicas == 3
 	})
 	if order[2] != leader {
-		t.Errorf("rolled in the order %v; %s led", order, leader)
+		t.Errorf("Pods were replaced in the order %v, want the leader %s last", order, leader)
 	}
 
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
-		if g.transfers != 1 {
-			t.Errorf("%d transfers of leadership", g.transfers)
-		}
+		checkEqual(t, "number of leadership transfers", g.transfers, 1)
 	})
 
 	c.checkMembers(t, 3)
@@ -71,7 +69,7 @@ func (c *cluster) waitEvent(t *testing.T, reason string, pods ...string) {
 
 		slices.Sort(about)
 		if !slices.Equal(about, pods) {
-			return fmt.Errorf("they are about %v, want %v", about, pods)
+			return fmt.Errorf("the events are about %v, want %v", about, pods)
 		}
 		return nil
 	})
@@ -96,9 +94,9 @@ func TestBadTemplateIsReverted(t *testing.T) {
 			condition(r, api.ConditionDegraded).Status == metav1.ConditionTrue &&
 			condition(r, api.ConditionProgressing).Reason == api.ReasonPodBlocked // the kubelet has reported the reason
 	})
-	if condition(stuck, api.ConditionAvailable).Status != metav1.ConditionTrue || stuck.Status.Operation == nil ||
-		stuck.Status.Operation.Type != api.OperationRollingUpdate {
-		t.Errorf("a bad template: %s", describe(stuck))
+	checkCondition(t, stuck, api.ConditionAvailable, metav1.ConditionTrue)
+	if op := stuck.Status.Operation; op == nil || op.Type != api.OperationRollingUpdate {
+		t.Errorf("Operation = %+v, want a rolling update", op)
 	}
 
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
@@ -108,11 +106,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 
 	c.waitReady(t)
 	c.checkMembers(t, 3)
-	for name, id := range c.suite.world.ids(c.namespace) {
-		if born[name] != id {
-			t.Errorf("%s was %s and is %s", name, born[name], id)
-		}
-	}
+	c.checkSameMemberIDs(t, born)
 }
 
 // waitUnchanged waits until the status describes the current spec, and no client has written the RaftCluster for a
@@ -160,10 +154,8 @@ func TestDeadline(t *testing.T) {
 	r := c.waitFor(t, "DeadlineExceeded", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonDeadlineExceeded
 	})
-	if condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue ||
-		condition(r, api.ConditionReconciling).Type != "" {
-		t.Errorf("past the deadline: %s", describe(r))
-	}
+	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionTrue)
+	checkNoCondition(t, r, api.ConditionReconciling)
 
 	slow(false)
 	c.waitReady(t)
@@ -185,17 +177,18 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonUnsupportedUpgradePath &&
 			condition(r, api.ConditionReady).Reason == api.ReasonUnsupportedUpgradePath && len(c.voters()) == 5
 	})
-	if r.Status.Version != "0.2.0" || r.Status.UpdatedReplicas != 5 || c.pod(t, "demo-0").UID != before ||
-		condition(r, api.ConditionReconciling).Type != "" {
-		t.Errorf("refused: %s", describe(r))
-	}
+	checkEqual(t, "Version", r.Status.Version, "0.2.0")
+	checkEqual(t, "UpdatedReplicas", r.Status.UpdatedReplicas, 5)
+	checkEqual(t, "UID of demo-0", c.pod(t, "demo-0").UID, before)
+	checkNoCondition(t, r, api.ConditionReconciling)
 
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if err := c.apply(t.Context(), "{replicas: 5, image: 'localhost/raftsman:0.3.0'}"); err != nil {
 		t.Fatal(err)
 	}
-	if r := c.waitReady(t); r.Status.Version != "0.3.0" || c.pod(t, "demo-0").UID == before {
-		t.Errorf("upgraded: %s", describe(r))
+	checkEqual(t, "Version after the upgrade", c.waitReady(t).Status.Version, "0.3.0")
+	if c.pod(t, "demo-0").UID == before {
+		t.Error("demo-0 has its old UID after the upgrade, want a new Pod")
 	}
 
 	c.checkMembers(t, 5)

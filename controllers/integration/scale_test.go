@@ -65,7 +65,7 @@ func (c *cluster) compareMembers(t *testing.T, n int) error {
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 
 	if got := c.voters(); !slices.Equal(got, podNames(n)) {
-		report("voters are %v", got)
+		report("voters = %v, want %v", got, podNames(n))
 	}
 
 	budget := &policyv1.PodDisruptionBudget{}
@@ -75,23 +75,24 @@ func (c *cluster) compareMembers(t *testing.T, n int) error {
 	}
 
 	// With one or two members one may always be evicted.
-	if keep := budget.Spec.MinAvailable.IntValue(); keep != min(n/2+1, n-1) {
-		report("the budget keeps %d of %d", keep, n)
+	if got, want := budget.Spec.MinAvailable.IntValue(), min(n/2+1, n-1); got != want {
+		report("minAvailable = %d, want %d", got, want)
 	}
 
 	ids := c.suite.world.ids(c.namespace)
 	if len(ids) != n {
-		report("%d Pods run: %v", len(ids), ids)
+		report("running members = %v, want %d", ids, n)
 	}
 
 	claims := c.claims(t)
 	if len(claims) != n {
-		report("%d claims", len(claims))
+		report("got %d claims, want %d", len(claims), n)
 	}
 
 	for _, claim := range claims {
 		if pod := strings.TrimPrefix(claim.Name, "data-"); claim.Annotations[api.AnnotationMember] != ids[pod] {
-			report("%s is annotated %s and holds %s", claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
+			report("member annotation of %s = %s, want %s",
+				claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
 		}
 	}
 
@@ -126,9 +127,7 @@ func TestScale(t *testing.T) {
 	if shrunk := c.membershipChanges()[len(grown):]; len(shrunk) != 1 || strings.Count(shrunk[0], "-demo-") != 2 {
 		t.Errorf("shrinking took the changes %q, want one that removes two", shrunk)
 	}
-	if now := c.get(t); now.Status.ClusterID != id {
-		t.Errorf("the cluster was %s and is %s", id, now.Status.ClusterID)
-	}
+	checkEqual(t, "ClusterID", c.get(t).Status.ClusterID, id)
 	c.checkStatusHistory(t)
 }
 
@@ -150,11 +149,7 @@ func TestElevenShrinkToFiveAndThree(t *testing.T) {
 		c.scale(t, n)
 		c.waitReady(t)
 		c.checkMembers(t, n)
-		for name, id := range c.suite.world.ids(c.namespace) {
-			if born[name] != id {
-				t.Errorf("%s was %s and is %s", name, born[name], id)
-			}
-		}
+		c.checkSameMemberIDs(t, born)
 	}
 }
 
@@ -169,14 +164,12 @@ func TestPaused(t *testing.T) {
 		return condition(r, api.ConditionReady).Reason == api.ReasonPaused &&
 			r.Status.ObservedGeneration == r.Generation
 	})
-	if condition(paused, api.ConditionReady).Status == metav1.ConditionTrue ||
-		condition(paused, api.ConditionAvailable).Status != metav1.ConditionTrue {
-		t.Errorf("paused: %s", describe(paused))
-	}
+	checkConditionNotTrue(t, paused, api.ConditionReady)
+	checkCondition(t, paused, api.ConditionAvailable, metav1.ConditionTrue)
 
 	c.checkUnchanged(t, 3*time.Second, paused.ResourceVersion)
 	if got := c.voters(); len(got) != 3 {
-		t.Errorf("the membership has changed while paused: %v", got)
+		t.Errorf("voters while paused = %v, want the original three", got)
 	}
 	c.setSpec(t, "{replicas: 5, podTemplate: {metadata: {annotations: {note: new}}}}")
 
@@ -195,14 +188,10 @@ func TestHibernateAndResume(t *testing.T) {
 		return condition(r, api.ConditionProgressing).Status == metav1.ConditionFalse &&
 			condition(r, api.ConditionReady).Reason == api.ReasonHibernated
 	})
-	if asleep.Status.Replicas != 0 || asleep.Status.HibernatedReplicas != 3 ||
-		condition(asleep, api.ConditionAvailable).Status != metav1.ConditionFalse {
-		t.Errorf("hibernated: %s", describe(asleep))
-	}
-
-	if len(c.claims(t)) != 3 {
-		t.Errorf("hibernation left %d claims", len(c.claims(t)))
-	}
+	checkEqual(t, "Replicas", asleep.Status.Replicas, 0)
+	checkEqual(t, "HibernatedReplicas", asleep.Status.HibernatedReplicas, 3)
+	checkCondition(t, asleep, api.ConditionAvailable, metav1.ConditionFalse)
+	checkEqual(t, "number of claims", len(c.claims(t)), 3)
 
 	c.scale(t, 3)
 	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool {
@@ -211,11 +200,7 @@ func TestHibernateAndResume(t *testing.T) {
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 
-	for name, id := range c.suite.world.ids(c.namespace) {
-		if born[name] != id {
-			t.Errorf("%s was %s and is %s", name, born[name], id)
-		}
-	}
+	c.checkSameMemberIDs(t, born)
 }
 
 // TestEvenReplicas creates a cluster with four members.

@@ -123,7 +123,7 @@ func (c *cluster) waitPending(t *testing.T, name, message string) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, "an event says "+message, func() error {
 		if r := (&certificatesv1.PodCertificateRequest{}); c.exists(t, name, r) && len(r.Status.Conditions) > 0 {
-			t.Fatalf("the request %s is answered: %v", name, r.Status.Conditions)
+			t.Fatalf("conditions of the request %s = %v, want it pending", name, r.Status.Conditions)
 		}
 
 		events := &corev1.EventList{}
@@ -153,7 +153,8 @@ func (c *cluster) waitBundle(t *testing.T, cas int) {
 		}
 		got := bundle.Spec.TrustBundle
 		if strings.Count(got, "BEGIN CERTIFICATE") != cas || got != string(secret.Data["ca.crt"]) {
-			return fmt.Errorf("it is %q, and ca.crt is %q", got, secret.Data["ca.crt"])
+			return fmt.Errorf("trust bundle = %q, want %d CAs and the same as ca.crt, %q",
+				got, cas, secret.Data["ca.crt"])
 		}
 		return nil
 	})
@@ -176,11 +177,9 @@ func TestSigner(t *testing.T) {
 	c.waitPending(t, "shop", "add it to spec.access")
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonPodCertificates, "")
 	cert := c.checkUser(t, c.waitAnswer(t, "shop", "Issued", ""), c.namespace, "shop")
-	life := cert.NotAfter.Sub(cert.NotBefore)
-	if life != 2*time.Hour || len(cert.DNSNames) > 0 || len(cert.ExtKeyUsage) != 1 {
-		t.Errorf("the certificate has the lifetime %v, the names %v and the usages %v",
-			life, cert.DNSNames, cert.ExtKeyUsage)
-	}
+	checkEqual(t, "certificate lifetime", cert.NotAfter.Sub(cert.NotBefore), 2*time.Hour)
+	checkEqual(t, "number of DNS names", len(cert.DNSNames), 0)
+	checkEqual(t, "number of extended key usages", len(cert.ExtKeyUsage), 1)
 
 	c.requestCertificate(t, "no-cluster", "another-bundle", nil)
 	c.waitAnswer(t, "no-cluster", "Denied", "does not specify a RaftCluster")

@@ -5,7 +5,6 @@ package integration
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -86,9 +85,7 @@ func TestOwnSigningKey(t *testing.T) {
 	}
 	c.create(t, secret)
 	c.runOperator(t)
-	if r := c.waitReady(t); !strings.Contains(r.Status.Signing.Problem, "cannot use signing.key") {
-		t.Errorf("with an invalid key: %s", describe(r))
-	}
+	checkContains(t, "Signing.Problem", c.waitReady(t).Status.Signing.Problem, "cannot use signing.key")
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "has no signing key: cannot use signing.key")
 

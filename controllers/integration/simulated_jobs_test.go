@@ -38,7 +38,7 @@ func checkArguments(t *testing.T, p *corev1.Pod, want ...string) {
 	t.Helper()
 	for _, arg := range want {
 		if got := memberContainer(p).Args; !slices.Contains(got, arg) {
-			t.Errorf("Pod %s lacks the argument %s: %q", p.Name, arg, got)
+			t.Errorf("arguments of Pod %s = %q, want %s among them", p.Name, got, arg)
 		}
 	}
 }
@@ -97,7 +97,10 @@ func (c *cluster) jobPod(t *testing.T, job string) *corev1.Pod {
 // waitJob waits until a Job has a running Pod, and returns it.
 func (c *cluster) waitJob(t *testing.T, job string) (p *corev1.Pod) {
 	t.Helper()
-	c.waitFor(t, "Job "+job+" runs", func(*api.RaftCluster) bool { p = c.jobPod(t, job); return p != nil })
+	c.waitFor(t, "Job "+job+" runs", func(*api.RaftCluster) bool {
+		p = c.jobPod(t, job)
+		return p != nil
+	})
 	return p
 }
 
@@ -161,7 +164,7 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 		// An in-place restore; no test cancels it later.
 		*d = disk{member: fmt.Sprintf("%016x", w.rng.Uint64())}
 	case command != "restore" || d.cluster != "":
-		t.Fatalf("%q runs on the disk %+v", memberContainer(p).Args, *d)
+		t.Fatalf("Job %q runs on the disk %+v, want a disk that suits it", memberContainer(p).Args, *d)
 	}
 
 	w.createGroup(argument(p, "--cluster-id"), name, d)

@@ -41,15 +41,15 @@ type simulation struct {
 
 	mu      sync.Mutex
 	rng     *rand.Rand
-	network [2]int // the second and third byte of the addresses
-	hosts   int
-	disks   map[types.UID]*disk
-	nodes   map[types.UID]string // of the claims that a Pod has used
-	groups  map[string]*group
-	running map[types.UID]*process
-	silent  map[string]bool
-	hidden  map[string]bool // the namespaces whose members stay ready, but do not answer the operator
-	fuses   map[string]*crashPlan
+	network [2]int                 // the second and third byte of the Pod addresses
+	hosts   int                    // the number of Pod addresses that have been assigned
+	disks   map[types.UID]*disk    // by claim
+	nodes   map[types.UID]string   // the node of each claim that a Pod has used
+	groups  map[string]*group      // by cluster ID
+	running map[types.UID]*process // by Pod
+	silent  map[string]bool        // the members, as NAMESPACE/POD, that neither respond nor are ready
+	hidden  map[string]bool        // the namespaces whose members stay ready, but do not respond to the operator
+	fuses   map[string]*crashPlan  // the plan of the latest operator in each namespace
 	forms   []admin.BootstrapRequest
 	// violations lists the violated invariants. TestMain fails if there are any.
 	broken       []string

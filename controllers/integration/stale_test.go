@@ -49,7 +49,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	refused := func(what string, s *observe.Observation, action plan.Action) {
 		t.Helper()
 		if err := actor.Perform(t.Context(), s.Cluster, plan.Step{Action: action}); !errors.Is(err, act.ErrChanged) {
-			t.Errorf("%s: %v, want %v", what, err, act.ErrChanged)
+			t.Errorf("%s: error = %v, want %v", what, err, act.ErrChanged)
 		}
 	}
 
@@ -140,9 +140,8 @@ func (c *cluster) checkUntouched(t *testing.T, was *observe.Observation) {
 		}
 	}
 
-	if len(pods.Items) != 3 || c.get(t).Status.ClusterID != was.Cluster.Status.ClusterID {
-		t.Errorf("%d Pods, %s", len(pods.Items), describe(c.get(t)))
-	}
+	checkEqual(t, "number of Pods", len(pods.Items), 3)
+	checkEqual(t, "ClusterID", c.get(t).Status.ClusterID, was.Cluster.Status.ClusterID)
 
 	c.checkMembers(t, 3)
 }

@@ -60,9 +60,8 @@ func TestMajorityOnOneNode(t *testing.T) {
 	c.waitReady(t)
 
 	r := c.waitDegraded(t, api.ReasonMajorityOnOneNode, "3 of 3 voters (demo-0, demo-1, demo-2) run on node only")
-	if r.Status.Members[1].NodeName != "only" || !strings.Contains(c.kubectl(t, "get", "raft"), "MajorityOnOneNode") {
-		t.Errorf("the status has the reason %q and the members %+v", r.Status.Reason, r.Status.Members)
-	}
+	checkEqual(t, "NodeName of demo-1", r.Status.Members[1].NodeName, "only")
+	checkContains(t, "kubectl get raft", c.kubectl(t, "get", "raft"), "MajorityOnOneNode")
 }
 
 // All members run in one zone, while a spare node is in another zone. Then a member becomes unreachable, and the status
@@ -75,9 +74,7 @@ func TestZonesAndNodes(t *testing.T) {
 	c.waitReady(t)
 
 	r := c.waitDegraded(t, api.ReasonMajorityInOneZone, "run in zone north")
-	if r.Status.Members[2].Zone != "north" {
-		t.Errorf("the status has the members %+v", r.Status.Members)
-	}
+	checkEqual(t, "Zone of demo-2", r.Status.Members[2].Zone, "north")
 
 	c.suite.world.disconnect(c.namespace, "demo-2", true)
 	r = c.waitFor(t, "the node is named as the cause", func(r *api.RaftCluster) bool {
@@ -86,7 +83,7 @@ func TestZonesAndNodes(t *testing.T) {
 			ready.Message == "node "+c.namespace+"-2, which runs demo-2, is not ready; demo-2 does not answer"
 	})
 	if degraded := condition(r, api.ConditionDegraded); !strings.HasPrefix(degraded.Message, "3 of 3 voters") {
-		t.Errorf("the silent member still votes, but Degraded says: %s", degraded.Message)
+		t.Errorf("Degraded message = %q, want the prefix \"3 of 3 voters\", as demo-2 still votes", degraded.Message)
 	}
 }
 
@@ -112,7 +109,5 @@ func TestAlarm(t *testing.T) {
 
 	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.alarms = []string{"NOSPACE"} })
 	r := c.waitDegraded(t, api.ReasonAlarmActive, "the alarm NOSPACE: clear it with etcdctl alarm disarm")
-	if r.Status.Reason != api.ReasonAlarmActive {
-		t.Errorf("the status has the reason %q", r.Status.Reason)
-	}
+	checkEqual(t, "status.reason", r.Status.Reason, api.ReasonAlarmActive)
 }

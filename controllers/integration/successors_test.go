@@ -83,9 +83,8 @@ func TestQuotaAndSuccessors(t *testing.T) {
 	})
 
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	if r := c.waitReason(t, api.ReasonRequestRefused, "raise the quota"); r.Status.Reason != api.ReasonRequestRefused {
-		t.Errorf("a full quota is no fault of the spec, but the reasons are %s", r.Status.Reason)
-	}
+	r := c.waitReason(t, api.ReasonRequestRefused, "raise the quota")
+	checkEqual(t, "status.reason", r.Status.Reason, api.ReasonRequestRefused) // not InvalidSpec: the spec is fine
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}
@@ -115,9 +114,7 @@ func TestPolicyKeepsStatefulSet(t *testing.T) {
 
 	allow()
 	c.waitReady(t)
-	if size := c.templateVolumeSize(t); size != "2Gi" {
-		t.Errorf("new members would get a volume of %s", size)
-	}
+	checkEqual(t, "volume size in the claim template", c.templateVolumeSize(t), "2Gi")
 }
 
 // A member is not replaced while a LimitRange rejects its new claim as too large.

@@ -387,7 +387,7 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 		if is(live) {
 			return nil
 		}
-		return fmt.Errorf("it is %s", describe(live))
+		return fmt.Errorf("status = %s", describe(live))
 	})
 	if err != nil {
 		t.Fatal(err)

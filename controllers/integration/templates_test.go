@@ -50,7 +50,7 @@ func TestTemplates(t *testing.T) {
 	c.kubectl(t, "create", "serviceaccount", "cloud")
 	r := c.waitReady(t)
 	if message := condition(r, api.ConditionReady).Message; strings.Contains(message, "admission") {
-		t.Errorf("nothing has changed the objects, but Ready says: %s", message)
+		t.Errorf("Ready message = %q, want no report of changes by admission", message)
 	}
 
 	for _, x := range []struct{ object, fields, want string }{
@@ -93,7 +93,7 @@ func TestCommonMetadata(t *testing.T) {
 		objects := c.kubectl(t, "get", kind, "-l", api.LabelManagedBy+"=raftsman-operator", "-o", fields)
 		for object := range strings.SplitSeq(strings.TrimSpace(objects), "\n") {
 			if _, got, _ := strings.Cut(object, " "); got != "shop b" {
-				t.Errorf("%s: %q, want the new label and annotation only", kind, object)
+				t.Errorf("%s: got %q, want only the new label and annotation, \"shop b\"", kind, object)
 			}
 		}
 	}
@@ -101,6 +101,6 @@ func TestCommonMetadata(t *testing.T) {
 	cas := &corev1.Secret{}
 	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-ca." + c.namespace + ".demo"}
 	if err := c.suite.api.Get(t.Context(), key, cas); err != nil || cas.Labels["team"] != "platform" {
-		t.Errorf("the CAs have the labels %v, want the operator's labels: %v", cas.Labels, err)
+		t.Errorf("labels of the CA Secret = %v (error %v), want the operator's team=platform", cas.Labels, err)
 	}
 }

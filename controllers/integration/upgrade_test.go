@@ -62,7 +62,7 @@ func TestRolloutQueue(t *testing.T) {
 	})
 	started := func(r api.RaftCluster) bool { return r.Status.Rollout != nil }
 	if slices.ContainsFunc(second.suite.seen.statusesOf(second), started) {
-		t.Error("both clusters have started their rollouts")
+		t.Error("the second cluster started its rollout, want it queued behind the first")
 	}
 
 	restartWith(image)
@@ -71,9 +71,9 @@ func TestRolloutQueue(t *testing.T) {
 	restartWith(good)
 	first.waitImage(t, good)
 	second.waitImage(t, good)
-	if r := paused.get(t); r.Status.Image != image || r.Status.Rollout != nil {
-		t.Errorf("the paused cluster: %s", describe(r))
-	}
+	status := paused.get(t).Status
+	checkEqual(t, "Image of the paused cluster", status.Image, image)
+	checkEqual(t, "Rollout of the paused cluster", status.Rollout, nil)
 }
 
 // inOtherNamespace creates a cluster of three members in a new namespace.
@@ -129,7 +129,7 @@ func TestAutoFinalize(t *testing.T) {
 	})
 	c.checkUnchanged(t, 2*time.Second, c.waitUnchanged(t).ResourceVersion)
 	if got := c.get(t).Status.ClusterVersion; got != "0.2" {
-		t.Fatalf("the cluster version is %s although autoFinalize is disabled", got)
+		t.Fatalf("ClusterVersion with autoFinalize disabled = %s, want 0.2", got)
 	}
 
 	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -396,7 +397,7 @@ func TestRefusals(t *testing.T) {
 			err := one.apply(t.Context(), "{}")
 			if !apierrors.IsInvalid(err) ||
 				!strings.Contains(err.Error(), "metadata.name must be at most 45 characters") {
-				t.Errorf("got %v", err)
+				t.Errorf("error = %v, want Invalid with \"metadata.name must be at most 45 characters\"", err)
 			}
 		})
 	}
@@ -422,12 +423,15 @@ func TestAzureRejectsOptionsOfS3(t *testing.T) {
 func TestDefaults(t *testing.T) {
 	c := newCluster(t, "{}")
 	s := c.get(t).Spec
-	if s.Replicas == nil || *s.Replicas != 3 || s.Storage.Size.String() != "1Gi" || s.ElectionTimeout != "1s" ||
-		s.HeartbeatInterval != "100ms" ||
-		s.Storage.Retention.WhenDeleted != api.Retain ||
-		s.Storage.Retention.WhenScaled != api.Delete {
-		t.Errorf("defaults: %+v", s)
+	if s.Replicas == nil {
+		t.Fatal("replicas is not set, want 3")
 	}
+	checkEqual(t, "replicas", *s.Replicas, 3)
+	checkEqual(t, "storage.size", s.Storage.Size.String(), "1Gi")
+	checkEqual(t, "electionTimeout", s.ElectionTimeout, "1s")
+	checkEqual(t, "heartbeatInterval", s.HeartbeatInterval, "100ms")
+	checkEqual(t, "whenDeleted", s.Storage.Retention.WhenDeleted, api.Retain)
+	checkEqual(t, "whenScaled", s.Storage.Retention.WhenScaled, api.Delete)
 
 	// Without this field, helm --wait returns before the operator has seen the object.
 	if got := c.kubectl(t, "get", "raft/demo", "-o", "jsonpath={.status.observedGeneration}"); got != "0" {
@@ -443,13 +447,11 @@ func TestSpecThatKubernetesRefuses(t *testing.T) {
 	r := c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
 	})
-	if condition(r, api.ConditionReconciling).Type != "" ||
-		condition(r, api.ConditionReady).Status == metav1.ConditionTrue ||
-		!strings.Contains(condition(r, api.ConditionStalled).Message, "memory") {
-		t.Errorf("an invalid spec: %s", describe(r))
-	}
+	checkNoCondition(t, r, api.ConditionReconciling)
+	checkConditionNotTrue(t, r, api.ConditionReady)
+	checkContains(t, "Stalled message", condition(r, api.ConditionStalled).Message, "memory")
 
-	c.checkUnchanged(t, 4e9, r.ResourceVersion)
+	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
@@ -474,10 +476,10 @@ func TestInvalidSidecarStopsNoMember(t *testing.T) {
 	})
 
 	if now := c.statefulSet(t); now.Generation != set.Generation {
-		t.Errorf("the StatefulSet was changed: %+v", now.Spec.Template.Spec.Containers)
+		t.Errorf("the StatefulSet now has the containers %+v, want it unchanged", now.Spec.Template.Spec.Containers)
 	}
 	if now := c.podUIDs(t); !maps.Equal(now, pods) {
-		t.Errorf("the Pods were %v, and are %v", pods, now)
+		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, pods)
 	}
 }
 
@@ -543,10 +545,8 @@ func TestNameInUse(t *testing.T) {
 	})
 
 	for _, kind := range []string{"Service", "StatefulSet"} {
-		if !strings.Contains(condition(r, api.ConditionStalled).Message,
-			kind+" demo exists but does not belong to this RaftCluster") {
-			t.Errorf("a taken name of a %s: %s", kind, describe(r))
-		}
+		checkContains(t, "Stalled message", condition(r, api.ConditionStalled).Message,
+			kind+" demo exists but does not belong to this RaftCluster")
 	}
 
 	if err := errors.Join(c.suite.api.Delete(t.Context(), other), c.suite.api.Delete(t.Context(), set)); err != nil {

@@ -100,7 +100,7 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 	t.Helper()
 	claims := c.claims(t)
 	if len(claims) != n {
-		t.Errorf("%d claims", len(claims))
+		t.Errorf("got %d claims, want %d", len(claims), n)
 	}
 
 	for _, claim := range claims {
@@ -111,14 +111,14 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 	}
 
 	if now := c.podUIDs(t); !maps.Equal(now, before) {
-		t.Errorf("the Pods are %v, they were %v", now, before)
+		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, before)
 	}
 
 	set := c.statefulSet(t)
 	err := wait(t.Context(), waitLimit, "the StatefulSet has its Pods", func() error {
 		for name := range before {
 			if owner := metav1.GetControllerOf(c.pod(t, name)); owner == nil || owner.UID != set.UID {
-				return fmt.Errorf("%s belongs to %v", name, owner)
+				return fmt.Errorf("controller of %s = %v, want the StatefulSet %s", name, owner, set.UID)
 			}
 		}
 		return nil
@@ -146,18 +146,19 @@ func TestVolumeExpansion(t *testing.T) {
 	c.checkExpansion(t, 3, "2Gi", before)
 	for name := range before {
 		if owners := c.pod(t, name).OwnerReferences; len(owners) != 2 {
-			t.Errorf("%s was without an owner for a while, and now has %v", name, owners)
+			t.Errorf("owners of %s = %v, want 2, so that it is never orphaned", name, owners)
 		}
 	}
 
 	c.checkMembers(t, 3)
-	if c.templateVolumeSize(t) != "2Gi" || c.statefulSet(t).UID == set {
-		t.Errorf("the StatefulSet gives %s and is the old one: %v",
-			c.templateVolumeSize(t), c.statefulSet(t).UID == set)
+	checkEqual(t, "volume size in the claim template", c.templateVolumeSize(t), "2Gi")
+	if c.statefulSet(t).UID == set {
+		t.Error("the StatefulSet has its old UID, want it recreated with the new claim template")
 	}
-	if r.Status.VolumeSize == nil || r.Status.VolumeSize.String() != "2Gi" || len(c.membershipChanges()) != changes {
-		t.Errorf("%d membership changes, %s", len(c.membershipChanges())-changes, describe(r))
+	if size := r.Status.VolumeSize; size == nil || size.String() != "2Gi" {
+		t.Errorf("status.volumeSize = %v, want 2Gi", size)
 	}
+	checkEqual(t, "number of membership changes", len(c.membershipChanges()), changes)
 
 	c.setSpec(t, "{replicas: 5, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.waitReady(t)
@@ -186,17 +187,14 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	}
 	r := c.waitFor(t, "VolumeExpansionRefused", refused)
 	message := condition(r, api.ConditionStalled).Message
-	if !strings.Contains(message, "set storage.size to 1Gi again") ||
-		!strings.Contains(message, "allowVolumeExpansion") ||
-		condition(r, api.ConditionAvailable).Status != metav1.ConditionTrue ||
-		condition(r, api.ConditionReady).Status == metav1.ConditionTrue {
-		t.Errorf("refused: %s", describe(r))
-	}
+	checkContains(t, "Stalled message", message, "set storage.size to 1Gi again", "allowVolumeExpansion")
+	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionTrue)
+	checkConditionNotTrue(t, r, api.ConditionReady)
 
 	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
 	c.checkExpansion(t, 3, "1Gi", before)
 	if c.statefulSet(t).UID != set {
-		t.Error("the StatefulSet was recreated")
+		t.Error("the StatefulSet was recreated, want it kept")
 	}
 	if err := c.apply(t.Context(), spec(5, "2Gi")); err != nil {
 		t.Fatal(err)
@@ -236,9 +234,7 @@ func TestDiskFillsUp(t *testing.T) {
 
 	leave(150, false)
 	r := c.waitFor(t, "the disk fills up", degraded("demo-1 is filling"))
-	if condition(r, api.ConditionReady).Status != metav1.ConditionTrue {
-		t.Errorf("a disk that fills up makes the cluster unready: %s", describe(r))
-	}
+	checkCondition(t, r, api.ConditionReady, metav1.ConditionTrue)
 
 	version := c.waitUnchanged(t).ResourceVersion
 	leave(140, false)
@@ -266,13 +262,14 @@ func TestReplaceAnnotation(t *testing.T) {
 	c.checkMembers(t, 3)
 	for name, id := range c.suite.world.ids(c.namespace) {
 		if (id == born[name]) == (name == leader) {
-			t.Errorf("%s was %s and is %s", name, born[name], id)
+			t.Errorf("member ID of %s = %s after %s, want a new ID only for %s", name, id, born[name], leader)
 		}
 	}
 
 	for _, claim := range c.claims(t) {
 		if (claim.UID == claims[claim.Name]) == (claim.Name == "data-"+leader) {
-			t.Errorf("%s was %s and is %s", claim.Name, claims[claim.Name], claim.UID)
+			t.Errorf("UID of %s = %s after %s, want a new claim only for %s",
+				claim.Name, claim.UID, claims[claim.Name], leader)
 		}
 	}
 
