@@ -65,13 +65,18 @@ suite = SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scr
 
 # SHORT=yes reduces the two slowest packages to a sample of their subjects: controllers/integration in
 # `make test-integration`, and node/integration in `make race`.
-SHORT_OPERATOR := TestManifest|TestChartOnTheAPIServer|TestSamples|TestDocumentedExamples|TestRecipeManifests
-SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRefusals|TestDefaults|TestBootstrap|TestScale|TestRoll|TestDelete
-SHORT_OPERATOR := $(SHORT_OPERATOR)|TestBackup|TestSchedule|TestRestore|TestMigration|TestAutoFinalize
-SHORT_OPERATOR := $(SHORT_OPERATOR)|TestLostDisks|TestQuorumLostAndBack|TestRecoveryOfLostDisks|TestQuota
-SHORT_OPERATOR := $(SHORT_OPERATOR)|TestAccessWithSecrets|TestClientModes|TestNetworkPolicy|TestTemplates
+SHORT_OPERATOR := TestInstallManifestIsValid|TestChartOnTheAPIServer|TestSamplesAreValid|TestDocumentedExamples
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRecipeManifests|TestInvalidSpecsAreRejected|TestEmptySpecGetsDefaults
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestBootstrapReachesReady|TestScaleOutAndInUseJointChanges
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRollingUpdateReplacesLeaderLast|TestDeletionFollowsRetentionPolicy
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestBackupCanBeRestoredByName|TestScheduleCreatesAndPrunesBackups
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRestoreSucceedsAfterFailedAttempt|TestMigrationCutsOverOnRequest
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestAutoFinalize|TestMembersWithLostDisksAreReplaced|TestQuorumLostAndBack
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestRecoveryOfLostDisks|TestQuotaThatBlocksAPodIsReported|TestAccessWithSecrets
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestClientTLSModesNeedNoRestart|TestNetworkPolicy|TestTemplatesReachAllObjects
 SHORT_OPERATOR := $(SHORT_OPERATOR)|TestVolumeExpansion|TestDrainOfOneMember|TestStaleStepsAreRejected
-SHORT_OPERATOR := $(SHORT_OPERATOR)|TestOnlyTheRaftClusterDeletesData|TestDeployRefusesHelmRelease|TestVolumeAttributesClass
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestOnlyTheRaftClusterDeletesData|TestDeployRefusesHelmRelease
+SHORT_OPERATOR := $(SHORT_OPERATOR)|TestVolumeAttributesClass
 SHORT_RACE := TestThreeMembersServeAndRestart|TestWriteSurvivesItsLeader|TestStopTransfersLeadership
 SHORT_RACE := $(SHORT_RACE)|TestWatchHistory|TestLockOrder|TestAuthOnEveryMember|TestJSONStreams
 SHORT_RACE := $(SHORT_RACE)|TestCatchUp|TestLeases|TestClientPortRequiresTLS

@@ -28,7 +28,7 @@ func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	g := m.group()
-	if g == nil || g.id != r.ClusterID || g.leader == "" || g.refusesAccess {
+	if g == nil || g.id != r.ClusterID || g.leader == "" || g.rejectsAccess {
 		return &admin.Error{Reason: admin.ReasonUnavailable, Message: "the users cannot be changed now"}
 	}
 	g.access = r.Access
@@ -50,7 +50,7 @@ func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 
 // groupAccess returns the users and the authentication setting that the simulated members have stored.
 func (c *cluster) groupAccess() (access admin.Access) {
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { access = g.access })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { access = g.access })
 	return access
 }
 
@@ -66,7 +66,7 @@ func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
 
 // checkClientCertificate checks that the members would accept the PEM certificate as the ServiceAccount's, and returns
 // it parsed.
-func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
+func (c *cluster) checkClientCertificate(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
 	t.Helper()
 	chain, err := pki.ParseCertificates(text)
 	directory, cas := &corev1.Secret{}, x509.NewCertPool()
@@ -101,7 +101,7 @@ func TestAccessWithSecrets(t *testing.T) {
 	}
 
 	// The operator reverts changes that a client makes to the users.
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.access = admin.Access{} })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.access = admin.Access{} })
 	c.waitFor(t, "a client's changes are reverted", func(*api.RaftCluster) bool {
 		return fmt.Sprint(c.groupAccess()) == want
 	})
@@ -115,7 +115,7 @@ func TestAccessWithSecrets(t *testing.T) {
 		if !hasSecret(namespace, account) {
 			t.Fatalf("no Secret for %s", account)
 		}
-		c.checkUser(t, secret.Data[corev1.TLSCertKey], namespace, account)
+		c.checkClientCertificate(t, secret.Data[corev1.TLSCertKey], namespace, account)
 	}
 
 	// Restart the operator as a signer. Existing entries keep their Secrets, but new entries get none, unless the API
@@ -126,7 +126,7 @@ func TestAccessWithSecrets(t *testing.T) {
 	first.done <- nil
 	c.runOperator(t, asSigner)
 	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}",
-		c.suite.reasonOfSigner(), c.suite.noSigner)
+		c.suite.signerReason(), c.suite.noSigner)
 	checkEqual(t, "the kept entry has a Secret", hasSecret(c.namespace, "shop"), true)
 	checkEqual(t, "the removed entry has a Secret", hasSecret("finance", "reports"), false)
 	isSigner := c.suite.noSigner == ""
@@ -191,22 +191,22 @@ func TestAccessOfNamedUsers(t *testing.T) {
 }
 
 // Access changes and membership changes do not wait for each other.
-func TestAccessBesideOtherOperations(t *testing.T) {
+func TestAccessAndMembershipAreIndependent(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonSecrets, "")
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess, g.slow = true, true })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess, g.slow = true, true })
 	c.applyAccess(t, "{replicas: 3}", api.ReasonUpdatingAccess, "the users cannot be changed now")
 	c.waitFor(t, "learners are added although SetAccess fails",
 		func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = false })
 	c.waitFor(t, "access is revoked although the learners lag", func(*api.RaftCluster) bool {
 		return len(c.groupAccess().Users) == 0
 	})
 }
 
 // The largest valid spec.access fits into a request to a member, and any larger list is rejected.
-func TestLargestAccess(t *testing.T) {
+func TestLargestAccessListFitsIntoRequest(t *testing.T) {
 	spec := func(entries, prefixes, length int) string {
 		var list, all []string
 		for i := range prefixes {
@@ -228,5 +228,5 @@ func TestLargestAccess(t *testing.T) {
 
 	c.runOperator(t, asSigner)
 	c.waitReady(t)
-	c.applyAccess(t, spec(64, 16, 128), c.suite.reasonOfSigner(), "")
+	c.applyAccess(t, spec(64, 16, 128), c.suite.signerReason(), "")
 }

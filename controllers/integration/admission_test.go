@@ -46,7 +46,7 @@ func (c *cluster) needKubernetes134(t *testing.T, features string) {
 // installPolicy installs an admission policy for one resource in the cluster's namespace. kind is Mutating or
 // Validating, and rule is the rest of the policy's spec. Because policies take effect asynchronously, it then creates
 // trial in dry runs until inForce accepts the result.
-func (c *cluster) policy(
+func (c *cluster) installPolicy(
 	t *testing.T,
 	kind, group, resource, rule string,
 	inForce func(error, client.Object) bool,
@@ -124,7 +124,7 @@ spec: {policyName: %[2]s%[7]s}
 }
 
 // trialStatefulSet returns a minimal StatefulSet for dry runs.
-func trialSet(t *testing.T) *appsv1.StatefulSet {
+func trialStatefulSet(t *testing.T) *appsv1.StatefulSet {
 	set := &appsv1.StatefulSet{}
 	err := yaml.Unmarshal([]byte(`{spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: `+
 		`b}}, spec: {containers: [{name: c, image: i}]}}}}`), set)
@@ -136,10 +136,10 @@ func trialSet(t *testing.T) *appsv1.StatefulSet {
 
 // An admission policy sets CPU requests, spreads Pods, and adds a class to the claims of new StatefulSets, much as GKE
 // Autopilot, OpenShift and Istio do. The operator tolerates these changes and reports them.
-func TestAdmissionChangesWhatIsWanted(t *testing.T) {
+func TestMutatingAdmissionIsTolerated(t *testing.T) {
 	c := newCluster(t, "")
 	// The list is patched in two steps, because Kubernetes 1.34 panics if a value is a list of objects.
-	c.policy(t, "Mutating", "apps", "statefulsets", `
+	c.installPolicy(t, "Mutating", "apps", "statefulsets", `
   reinvocationPolicy: IfNeeded
   mutations:
   - patchType: JSONPatch
@@ -160,7 +160,7 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 		func(err error, o client.Object) bool {
 			return err == nil &&
 				o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() == "123m"
-		}, trialSet(t))
+		}, trialStatefulSet(t))
 
 	if err := c.apply(t.Context(), "{replicas: 3, resources: {requests: {cpu: 50m}}}"); err != nil {
 		t.Fatal(err)
@@ -188,8 +188,8 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 		}
 	}
 
-	old := c.suite.world.ids(c.namespace)["demo-0"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
+	old := c.suite.sim.memberIDs(c.namespace)["demo-0"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -199,11 +199,11 @@ func TestAdmissionChangesWhatIsWanted(t *testing.T) {
 
 // A policy rejects PodDisruptionBudgets. The cluster is still bootstrapped, lost members are still replaced, and the
 // status reports what was rejected.
-func TestRefusedBudget(t *testing.T) {
+func TestRejectedBudgetDoesNotBlockCluster(t *testing.T) {
 	c := newCluster(t, "")
 	one := policyv1.PodDisruptionBudget{}
 
-	allow := c.policy(t, "Validating", "policy", "poddisruptionbudgets", `
+	allow := c.installPolicy(t, "Validating", "policy", "poddisruptionbudgets", `
   validations: [{expression: "false", message: "no budgets here"}]`,
 		func(err error, _ client.Object) bool {
 			return err != nil && strings.Contains(err.Error(), "no budgets here")
@@ -221,13 +221,13 @@ func TestRefusedBudget(t *testing.T) {
 	}
 
 	c.waitFor(t, "three voters serve clients, and the status names the rejection", served)
-	old := c.suite.world.ids(c.namespace)["demo-1"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
+	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
 
 	c.waitFor(t, "demo-1 replaced", func(r *api.RaftCluster) bool {
-		return served(r) && c.suite.world.ids(c.namespace)["demo-1"] != old
+		return served(r) && c.suite.sim.memberIDs(c.namespace)["demo-1"] != old
 	})
 	allow()
 	c.waitReady(t)
@@ -287,7 +287,7 @@ func TestEditsAreReverted(t *testing.T) {
 
 // Another controller changes the StatefulSet whenever the operator has corrected it. The operator backs off, rolls out
 // nothing, still replaces a lost member, and identifies the other controller in the status.
-func TestConflictingController(t *testing.T) {
+func TestConflictingControllerCausesBackoff(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -331,14 +331,14 @@ func TestConflictingController(t *testing.T) {
 		}
 	}
 
-	old := c.suite.world.ids(c.namespace)["demo-1"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
+	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
 
 	c.waitFor(t, "demo-1 replaced", func(r *api.RaftCluster) bool {
 		return r.Status.VotingMembers == 3 && r.Status.ReadyReplicas == 3 &&
-			c.suite.world.ids(c.namespace)["demo-1"] != old
+			c.suite.sim.memberIDs(c.namespace)["demo-1"] != old
 	})
 	end()
 	meddler.Wait()
@@ -390,7 +390,7 @@ func (c *cluster) runOtherController(
 
 // Other controllers set fields on the operator's objects: OpenShift adds a pull secret to every ServiceAccount, and
 // kube-vip writes the load balancer address into a Service's spec. The operator reverts neither.
-func TestControllersBesideTheOperator(t *testing.T) {
+func TestFieldsOfOtherControllersAreKept(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, serviceTemplate: {spec: {type: LoadBalancer}}}")
 	theirs := corev1.LocalObjectReference{Name: "demo-member-dockercfg"}
 
@@ -428,9 +428,9 @@ func TestControllersBesideTheOperator(t *testing.T) {
 
 // A policy inserts a container before the member's container, as service meshes do. The operator still finds the member
 // image, and rolls out changes.
-func TestSidecarBeforeTheMember(t *testing.T) {
+func TestInjectedSidecarDoesNotBreakRollout(t *testing.T) {
 	c := newCluster(t, "")
-	c.policy(t, "Mutating", "apps", "statefulsets", `
+	c.installPolicy(t, "Mutating", "apps", "statefulsets", `
   reinvocationPolicy: Never
   mutations:
   - patchType: JSONPatch
@@ -443,7 +443,7 @@ func TestSidecarBeforeTheMember(t *testing.T) {
             capabilities: Object.spec.template.spec.containers.securityContext.capabilities{drop: ["ALL"]}}}}]`,
 		func(err error, o client.Object) bool {
 			return err == nil && o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Name == "proxy"
-		}, trialSet(t))
+		}, trialStatefulSet(t))
 
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)

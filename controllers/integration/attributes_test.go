@@ -109,8 +109,8 @@ func TestVolumeAttributesClass(t *testing.T) {
 		t.Errorf("the Pods are %v, want %v", now, pods)
 	}
 
-	lost := c.suite.world.ids(c.namespace)["demo-1"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
+	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
 	c.waitReplaced(t, "demo-1", lost)
@@ -128,7 +128,7 @@ func TestDroppedVolumeAttributesClass(t *testing.T) {
 	c := newCluster(t, "")
 	trial := &corev1.PersistentVolumeClaim{Spec: claimSpec()}
 	trial.Spec.VolumeAttributesClassName = new("gold")
-	c.policy(t, "Mutating", "", "persistentvolumeclaims", `
+	c.installPolicy(t, "Mutating", "", "persistentvolumeclaims", `
   reinvocationPolicy: Never
   matchConditions: [{name: has-class, expression: has(object.spec.volumeAttributesClassName)}]
   mutations:

@@ -124,7 +124,7 @@ func (c *cluster) recreateBackup(t *testing.T, name string) {
 
 // This test takes a backup, and restores it by name into another cluster. Both the restore and the backup are applied
 // before their prerequisites exist.
-func TestBackup(t *testing.T) {
+func TestBackupCanBeRestoredByName(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
 
@@ -219,7 +219,7 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 }
 
 // A failed Job is kept, so that its log can be read. A Job that exceeds the timeout is deleted.
-func TestBackupFails(t *testing.T) {
+func TestBackupReportsFailureAndTimeout(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -241,7 +241,7 @@ func TestBackupFails(t *testing.T) {
 }
 
 // The API server validates RaftBackups and RaftBackupSchedules.
-func TestBackupRefusals(t *testing.T) {
+func TestInvalidBackupsAreRejected(t *testing.T) {
 	c := newCluster(t, "")
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	encrypted := "{" + backupSpec + ", verify: true, encryption: {" + recipients + "}}"
@@ -276,7 +276,7 @@ func TestBackupRefusals(t *testing.T) {
 }
 
 // setLastScheduleTime moves the schedule's last run into the past, so that later runs count as missed.
-func (c *cluster) missRuns(t *testing.T, last time.Time) {
+func (c *cluster) setLastScheduleTime(t *testing.T, last time.Time) {
 	t.Helper()
 	c.kubectl(t, "patch", "raftbackupschedule/yearly", "--subresource=status", "--type=merge",
 		fmt.Sprintf(`--patch={"status":{"lastScheduleTime":%q}}`, last.Format(time.RFC3339)))
@@ -284,7 +284,7 @@ func (c *cluster) missRuns(t *testing.T, last time.Time) {
 
 // A schedule is invalid at first, then suspended for three years, and then catches up with a single backup. Later
 // backups fail, succeed and prune.
-func TestSchedule(t *testing.T) {
+func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	set := func(fields string) {
@@ -299,7 +299,7 @@ func TestSchedule(t *testing.T) {
 	schedule := fmt.Sprintf("schedule: '0 9 1 %d *', timeZone: Asia/Tokyo", latest.Month())
 	set(schedule + ", suspend: true")
 	c.waitSchedule(t, api.ScheduleReasonSuspended, "")
-	c.missRuns(t, latest.AddDate(-3, 0, 0))
+	c.setLastScheduleTime(t, latest.AddDate(-3, 0, 0))
 	// Change the spec, so that the test can wait for a status that was written after the runs were missed.
 	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
 	suspended := c.waitSchedule(t, api.ScheduleReasonSuspended, "").Status
@@ -357,7 +357,7 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 }
 
 // A schedule reports that its cluster cannot be backed up, even while no backup is due.
-func TestScheduleFollowsItsCluster(t *testing.T) {
+func TestScheduleReportsUnavailableCluster(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
 	c.setSchedule(t, 1, "")
@@ -366,7 +366,7 @@ func TestScheduleFollowsItsCluster(t *testing.T) {
 	c.setSpec(t, "replicas: 1")
 	c.waitSchedule(t, api.ScheduleReasonScheduled, "")
 
-	c.suite.world.disconnect(c.namespace, "demo-0", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0", true)
 	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo is not available")
 
 	c.setSpec(t, "replicas: 0")
@@ -375,7 +375,7 @@ func TestScheduleFollowsItsCluster(t *testing.T) {
 
 // A backup whose Pod is rejected by a quota is replaced when the next backup is due, and when the spec is corrected. A
 // running backup is not replaced.
-func TestBlockedSchedule(t *testing.T) {
+func TestScheduleReplacesBlockedBackup(t *testing.T) {
 	const tooLarge = ", resources: {requests: {memory: 2Gi}}"
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -383,7 +383,7 @@ func TestBlockedSchedule(t *testing.T) {
 	c.setQuota(t, corev1.ResourceRequestsMemory, "1Gi")
 
 	c.setSchedule(t, 1, tooLarge)
-	c.missRuns(t, time.Now().AddDate(-1, 0, 0))
+	c.setLastScheduleTime(t, time.Now().AddDate(-1, 0, 0))
 	first := c.waitBackups(t, 1)[0].Name
 	c.waitSchedule(t, api.ScheduleReasonBlocked, "exceeded quota")
 
@@ -423,13 +423,13 @@ func (c *cluster) setQuota(t *testing.T, name corev1.ResourceName, limit string)
 }
 
 // The leader can report only that it has no credentials, so the operator adds which Secret is missing.
-func TestArchiveNamesMissingAzureSecret(t *testing.T) {
+func TestArchiveReportsMissingAzureSecret(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {empty: {}}, "+
 		"backup: {target: {azure: {storageAccount: example, container: backups, credentialsSecretName: azure}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) {
 		g.archive = &admin.Archive{Problem: "no credentials"}
 	})
 	r := &api.RaftCluster{}
@@ -438,14 +438,14 @@ func TestArchiveNamesMissingAzureSecret(t *testing.T) {
 }
 
 // The leader's archive state is reflected in the Archiving condition, in status.archive and in events.
-func TestArchive(t *testing.T) {
+func TestArchiveStateIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {empty: {}}, backup: {target: {s3: {bucket: one, caSecretName: ca}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
 
 	// report sets the archive state of the simulated leader, and waits for the resulting condition.
 	report := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
-		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
+		c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
 		r := &api.RaftCluster{}
 		c.waitCondition(t, c.name, r, &r.Status.Conditions, api.ConditionArchiving, reason, quote)
 		return r

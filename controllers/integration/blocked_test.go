@@ -41,7 +41,7 @@ func (c *cluster) create(t *testing.T, o client.Object) {
 }
 
 // Admission rejects every Pod until the PriorityClass exists, and the status quotes that error.
-func TestMissingPriorityClass(t *testing.T) {
+func TestMissingPriorityClassIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {priorityClassName: comes-later}}}")
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonPodBlocked, "no PriorityClass with name comes-later was found")
@@ -56,7 +56,7 @@ func TestMissingPriorityClass(t *testing.T) {
 }
 
 // A quota allows only two of three Pods. The status reports which Pod cannot be recreated, and why.
-func TestQuota(t *testing.T) {
+func TestQuotaThatBlocksAPodIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -72,7 +72,7 @@ func TestQuota(t *testing.T) {
 	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.suite.world.deletePods(t.Context(), c.namespace, "demo-1"); err != nil {
+	if err := c.suite.sim.deletePods(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -102,7 +102,7 @@ func (c *cluster) budget(name string) *policyv1.PodDisruptionBudget {
 }
 
 // Kubernetes refuses to evict a Pod that two disruption budgets select, so the status identifies the second budget.
-func TestSecondBudget(t *testing.T) {
+func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -127,7 +127,7 @@ func TestSecondBudget(t *testing.T) {
 
 // A policy allows only user IDs in the namespace's range, as OpenShift does. The status quotes the rejection, and a
 // security context without IDs solves the problem.
-func TestRefusedUserID(t *testing.T) {
+func TestRejectedUserIDIsReported(t *testing.T) {
 	c := newCluster(t, "")
 	meta := metav1.ObjectMeta{Name: "ids-of-" + c.namespace}
 

@@ -20,7 +20,7 @@ import (
 )
 
 // This test follows a cluster from kubectl apply to Ready, and checks everything that users see.
-func TestBootstrap(t *testing.T) {
+func TestBootstrapReachesReady(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.kubectl(t, "wait", "--for=condition=Ready", "raftcluster/demo", "--timeout=3m")
@@ -88,7 +88,7 @@ func checkStatus(t *testing.T, got *api.RaftCluster) {
 		api.ConditionAccessControlled, api.ConditionAvailable, api.ConditionEncrypted, api.ConditionInitialized,
 		api.ConditionReady,
 	}
-	if gotTrue := conditions(got); !slices.Equal(gotTrue, wantTrue) {
+	if gotTrue := trueConditions(got); !slices.Equal(gotTrue, wantTrue) {
 		t.Errorf("conditions that are True = %v, want %v", gotTrue, wantTrue)
 	}
 
@@ -135,7 +135,7 @@ func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
 	checkEqual(t, "podManagementPolicy", set.Spec.PodManagementPolicy, appsv1.ParallelPodManagement)
 	checkEqual(t, "updateStrategy", set.Spec.UpdateStrategy.Type, appsv1.OnDeleteStatefulSetStrategyType)
 
-	ids := c.suite.world.ids(c.namespace)
+	ids := c.suite.sim.memberIDs(c.namespace)
 	for _, claim := range c.claims(t) {
 		pod := strings.TrimPrefix(claim.Name, "data-")
 		checkEqual(t, "member annotation of "+claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])

@@ -66,7 +66,7 @@ func (c *cluster) setSpec(t *testing.T, spec string) {
 }
 
 // This test moves a running cluster through all client TLS modes. No Pod is replaced for that.
-func TestClientModes(t *testing.T) {
+func TestClientTLSModesNeedNoRestart(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, tls: {clients: Allow}}")
 	c.runOperator(t)
 	r := c.waitReady(t)
@@ -88,7 +88,7 @@ func TestClientModes(t *testing.T) {
 			t.Errorf("with %s, endpoint and Secret are %q, want %q", mode, got, endpoints[mode])
 		}
 
-		encrypted := slices.Contains(conditions(r), api.ConditionEncrypted)
+		encrypted := slices.Contains(trueConditions(r), api.ConditionEncrypted)
 		checkEqual(t, "status.tls.clients", r.Status.TLS.Clients, mode)
 		checkEqual(t, "Encrypted with "+string(mode), encrypted, mode == api.TLSRequire)
 	}
@@ -101,7 +101,7 @@ func TestClientModes(t *testing.T) {
 
 // When a cluster leaves the mode Require, its members accept plaintext only after authentication has been disabled, and
 // after the NetworkPolicy that admits all sources has been deleted.
-func TestLeavingRequire(t *testing.T) {
+func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 	const allow = "{replicas: 1, tls: {clients: Allow}}"
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
@@ -112,9 +112,9 @@ func TestLeavingRequire(t *testing.T) {
 			t.Fatalf("client mode %s = %s, want %s", when, got, want)
 		}
 	}
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = true })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = true })
 	c.setSpec(t, allow)
-	c.waitSources(t)
+	c.waitPolicySourceCounts(t)
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}}", api.ReasonUpdatingAccess, "cannot be changed now")
 	wantMode(pki.ModeRequire, "while authentication is enabled")
 
@@ -124,7 +124,7 @@ func TestLeavingRequire(t *testing.T) {
 		c.kubectl(t, "patch", "networkpolicy/demo-member", "--type=merge", "-p", `{"metadata":{"finalizers":`+list+`}}`)
 	}
 	finalizers(`["example.com/keep"]`)
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.refusesAccess = false })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = false })
 	c.applyAccess(t, allow, api.ReasonNotEnforced, "")
 	// Trigger one more reconcile.
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "")
@@ -163,7 +163,7 @@ func TestRotationWithCrashes(t *testing.T) {
 }
 
 // This test edits and deletes the cluster's Secrets, and then deletes its CAs.
-func TestSecretsHeal(t *testing.T) {
+func TestSecretsAreRepaired(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -187,7 +187,7 @@ func TestSecretsHeal(t *testing.T) {
 }
 
 // A lost member is replaced even while one Secret belongs to another owner and another Secret is missing.
-func TestSecretProblemsStopNoRescue(t *testing.T) {
+func TestSecretProblemsDoNotBlockReplacement(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	foreign := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-client"},
@@ -198,8 +198,8 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 	c.waitReason(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
 	c.setSpec(t, "{replicas: 3, tls: {serverSecretName: own, trustDelay: 0s}}")
 	c.waitReason(t, api.ReasonInvalidSpec, "cannot use Secret own")
-	lost := c.suite.world.ids(c.namespace)["demo-1"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
+	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
 	c.waitFor(t, "demo-1 is replaced", func(r *api.RaftCluster) bool {
@@ -235,7 +235,7 @@ func TestRenewalWhilePausedAndUnreachable(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour })
 	c.waitReady(t)
-	c.suite.world.disconnect(c.namespace, "demo-0", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0", true)
 	c.setSpec(t, "{replicas: 1, paused: true, tls: {certificateLifetime: 1m}}")
 	first := c.waitFor(t, "short certificates", func(r *api.RaftCluster) bool {
 		return time.Until(r.Status.TLS.CertificateExpirationTime.Time) <= time.Minute

@@ -57,7 +57,7 @@ func checkNoCondition(t *testing.T, r *api.RaftCluster, kind string) {
 // checkSameMemberIDs checks that every running member still has the ID that want holds for its Pod.
 func (c *cluster) checkSameMemberIDs(t *testing.T, want map[string]string) {
 	t.Helper()
-	for pod, id := range c.suite.world.ids(c.namespace) {
+	for pod, id := range c.suite.sim.memberIDs(c.namespace) {
 		checkEqual(t, "member ID of "+pod, id, want[pod])
 	}
 }

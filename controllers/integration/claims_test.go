@@ -63,7 +63,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
-	claims, born := c.protectedClaims(t, 3, true), c.suite.world.ids(c.namespace)
+	claims, originalIDs := c.protectedClaims(t, 3, true), c.suite.sim.memberIDs(c.namespace)
 	set := c.statefulSet(t).UID
 	c.kubectl(t, "delete", "statefulset/demo")
 	c.waitFor(t, "another StatefulSet", func(*api.RaftCluster) bool {
@@ -71,7 +71,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	})
 	c.waitFor(t, "the same cluster with the same members", func(r *api.RaftCluster) bool {
 		return r.Status.ReadyReplicas == 3 && r.Status.ClusterID == id &&
-			maps.Equal(c.suite.world.ids(c.namespace), born)
+			maps.Equal(c.suite.sim.memberIDs(c.namespace), originalIDs)
 	})
 	if now := c.protectedClaims(t, 3, true); !maps.Equal(now, claims) {
 		t.Errorf("claim UIDs = %v, want the unchanged %v", now, claims)
@@ -85,7 +85,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 }
 
 // The members use claims that were created in advance, for example from snapshots, and a claim that has lost its label.
-func TestExistingClaims(t *testing.T) {
+func TestExistingClaimsAreAdopted(t *testing.T) {
 	c := newCluster(t, "")
 	for i := range 3 {
 		claim := &corev1.PersistentVolumeClaim{
@@ -131,7 +131,7 @@ func claimSpec() corev1.PersistentVolumeClaimSpec {
 // the status reports the label.
 func TestPolicyLabelsClaims(t *testing.T) {
 	c := newCluster(t, "")
-	c.policy(t, "Mutating", "", "persistentvolumeclaims", `
+	c.installPolicy(t, "Mutating", "", "persistentvolumeclaims", `
   reinvocationPolicy: Never
   mutations:
   - patchType: JSONPatch

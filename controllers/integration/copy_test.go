@@ -15,14 +15,14 @@ import (
 
 // This test copies the Secrets, the claims and the RaftCluster into another namespace, as a Velero restore does. The
 // operator reaches the members with new certificates, and suggests a recovery from the copy with the newest log.
-func TestNamespaceCopied(t *testing.T) {
+func TestCopiedNamespaceIsReported(t *testing.T) {
 	original := newCluster(t, "replicas: 3")
 	original.runOperator(t)
 	original.waitReady(t)
 
 	c := *original
 	c.namespace += "-copy"
-	if err := c.suite.makeNamespace(t.Context(), c.namespace); err != nil {
+	if err := c.suite.createNamespace(t.Context(), c.namespace); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.delete(t) })
@@ -38,8 +38,8 @@ func TestNamespaceCopied(t *testing.T) {
 	for _, claim := range original.claims(t) {
 		copied := &corev1.PersistentVolumeClaim{ObjectMeta: copyOf(claim.ObjectMeta), Spec: claimSpec()}
 		c.create(t, copied)
-		c.suite.world.withGroup(c.namespace, func(*group, map[string]*process) {
-			c.suite.world.disks[copied.UID] = &disk{copiedUpTo: lastEntries[claim.Name]}
+		c.suite.sim.withGroup(c.namespace, func(*group, map[string]*process) {
+			c.suite.sim.disks[copied.UID] = &disk{copiedUpTo: lastEntries[claim.Name]}
 		})
 	}
 

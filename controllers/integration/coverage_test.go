@@ -21,7 +21,7 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	if f := flag.Lookup("test.run"); f != nil && f.Value.String() != "" {
 		return nil
 	}
-	constants, err := vocabulary()
+	constants, err := apiConstants()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 
 // apiConstants returns the condition types, reasons, events and operation types that api/v1beta1 declares, by constant
 // name.
-func vocabulary() (map[string]string, error) {
+func apiConstants() (map[string]string, error) {
 	words := map[string]string{}
 	for _, file := range []string{"vocabulary.go", "types.go"} {
 		parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1beta1/"+file, nil, 0)

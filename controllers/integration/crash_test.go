@@ -31,13 +31,13 @@ type crash struct {
 }
 
 // next implements crashPlan.choose. It selects the request if no operator has crashed before it yet, or none after it.
-func (d *crashes) next(request string) (crashes, late bool) {
+func (d *crashes) next(request string) (crashes, afterRequest bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, late := range []bool{false, true} {
-		if at := (crash{request, late}); !d.at[at] {
+	for _, afterRequest := range []bool{false, true} {
+		if at := (crash{request, afterRequest}); !d.at[at] {
 			d.at[at] = true
-			return true, late
+			return true, afterRequest
 		}
 	}
 	return false, false
@@ -48,7 +48,7 @@ func (d *crashes) next(request string) (crashes, late bool) {
 func (c *cluster) runCrashingOperators(
 	t *testing.T,
 	rng *rand.Rand,
-	choose func(request string) (crash, late bool),
+	choose func(request string) (crash, afterRequest bool),
 	what string,
 	done func() bool,
 ) {
@@ -56,7 +56,7 @@ func (c *cluster) runCrashingOperators(
 	over := time.After(waitLimit)
 	for !done() {
 		f := &crashPlan{remaining: 1 + rng.IntN(8), afterRequest: rng.IntN(2) == 0, choose: choose}
-		op, err := c.suite.startOperator(c.namespace, f, c.journal)
+		op, err := c.suite.startOperator(c.namespace, f, c.logs)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func (c *cluster) runCrashingOperators(
 			t.Fatal(err)
 		}
 		if died != "" {
-			c.journal.add(fmt.Sprintf("==== the operator crashed, late=%v, at %s", f.afterRequest, died))
+			c.logs.add(fmt.Sprintf("==== the operator crashed, late=%v, at %s", f.afterRequest, died))
 		}
 	}
 }
@@ -107,9 +107,9 @@ func TestOperatorCrashes(t *testing.T) {
 		"create secrets",
 		"POST /v1/form", "POST /v1/change", "POST /v1/access", "POST /v1/open", "POST /v1/transfer",
 	} {
-		for _, late := range []bool{false, true} {
-			if !d.at[crash{effect, late}] {
-				t.Errorf("seed=%d: no operator crashed at %q with afterRequest=%t", shared.seed, effect, late)
+		for _, afterRequest := range []bool{false, true} {
+			if !d.at[crash{effect, afterRequest}] {
+				t.Errorf("seed=%d: no operator crashed at %q with afterRequest=%t", shared.seed, effect, afterRequest)
 			}
 		}
 	}
@@ -134,7 +134,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	// Scale out and in. Before the scale-in, make a member the leader that will be removed.
 	for _, size := range []int{5, 3} {
 		if size == 3 {
-			c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+			c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 				g.leader = members["demo-3"].member.disk.member
 			})
 		}
@@ -152,13 +152,13 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		}
 	}
 
-	first := c.suite.world.ids(c.namespace)["demo-0"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
+	first := c.suite.sim.memberIDs(c.namespace)["demo-0"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
 
 	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool {
-		return readyWith(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first
+		return readyWith(3)() && c.suite.sim.memberIDs(c.namespace)["demo-0"] != first
 	})
 
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
@@ -209,7 +209,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 		}
 	}
 
-	first, err := c.suite.startOperator(c.namespace, old, c.journal)
+	first, err := c.suite.startOperator(c.namespace, old, c.logs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,8 +232,8 @@ func testSuspendedOperator(t *testing.T, at string) {
 
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
-	before := c.suite.world.ids(c.namespace)["demo-0"]
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
+	before := c.suite.sim.memberIDs(c.namespace)["demo-0"]
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
 

@@ -20,12 +20,12 @@ import (
 
 // When a RaftCluster is deleted, its objects are deleted with it. Its volumes are kept or deleted, as the spec
 // specifies.
-func TestDelete(t *testing.T) {
+func TestDeletionFollowsRetentionPolicy(t *testing.T) {
 	for policy, left := range map[string]int{"Retain": 3, "Delete": 0} {
 		t.Run(policy, func(t *testing.T) {
 			c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: "+policy+"}}}")
 			c.runOperator(t)
-			id, born := c.waitReady(t).Status.ClusterID, c.suite.world.ids(c.namespace)
+			id, originalIDs := c.waitReady(t).Status.ClusterID, c.suite.sim.memberIDs(c.namespace)
 			c.kubectl(t, "delete", "raftcluster", "demo", "--wait=false")
 			err := wait(t.Context(), waitLimit, "everything gone", func() error { return c.remainingObjects(t) })
 			if err != nil {
@@ -45,14 +45,14 @@ func TestDelete(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			c.recreate(t, left > 0, id, born)
+			c.recreate(t, left > 0, id, originalIDs)
 		})
 	}
 }
 
 // recreate applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and member IDs as
 // before, and otherwise new IDs.
-func (c *cluster) recreate(t *testing.T, kept bool, id string, born map[string]string) {
+func (c *cluster) recreate(t *testing.T, kept bool, id string, originalIDs map[string]string) {
 	t.Helper()
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
@@ -64,9 +64,9 @@ func (c *cluster) recreate(t *testing.T, kept bool, id string, born map[string]s
 		t.Errorf("cluster ID = %s after %s, want the same ID: %t", now, id, kept)
 	}
 
-	for name, is := range c.suite.world.ids(c.namespace) {
-		if (born[name] == is) != kept {
-			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, is, born[name], kept)
+	for name, is := range c.suite.sim.memberIDs(c.namespace) {
+		if (originalIDs[name] == is) != kept {
+			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, is, originalIDs[name], kept)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
 	for _, n := range []string{"1", "2", "5"} {
 		version := c.get(t).ResourceVersion
@@ -177,14 +177,14 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 		c.waitFor(t, "a reaction", func(r *api.RaftCluster) bool { return r.ResourceVersion != version })
 		c.waitReady(t)
 		c.checkMembers(t, 3)
-		c.checkSameMemberIDs(t, born)
+		c.checkSameMemberIDs(t, originalIDs)
 	}
 }
 
 // A RaftCluster is deleted and recreated before its objects are gone, as with kubectl replace --force and Argo CD's
 // Replace. The new RaftCluster waits for the deletion. If the volumes are deleted with the old RaftCluster, the result
 // is a new cluster.
-func TestRecreatedAtOnce(t *testing.T) {
+func TestImmediateRecreationWaitsForDeletion(t *testing.T) {
 	for _, policy := range []string{"Retain", "Delete"} {
 		t.Run(policy, func(t *testing.T) {
 			spec := "{replicas: 3, storage: {retention: {whenDeleted: " + policy + "}}}"

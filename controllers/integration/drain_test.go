@@ -42,7 +42,7 @@ func TestDrainOfOneMember(t *testing.T) {
 // TestDrainBeforeTheClusterForms checks that Pods do not block a drain before the cluster is bootstrapped.
 func TestDrainBeforeTheClusterForms(t *testing.T) {
 	c := newCluster(t, "")
-	c.suite.world.disconnect(c.namespace, "demo-0", true) // so that the cluster cannot be bootstrapped
+	c.suite.sim.disconnect(c.namespace, "demo-0", true) // so that the cluster cannot be bootstrapped
 	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 	})
 	c.evict(t, "demo-1")
 	c.evict(t, "demo-2")
-	c.suite.world.disconnect(c.namespace, "demo-0", false)
+	c.suite.sim.disconnect(c.namespace, "demo-0", false)
 	c.waitReady(t)
 }
 

@@ -19,13 +19,13 @@ import (
 func withClusterRole(o *controllers.Options) { o.ReadNodes = true }
 
 // One disk fills up. All volumes grow, up to storage.maxSize, and no Pod is restarted.
-func TestVolumesGrow(t *testing.T) {
+func TestFullVolumeGrowsAllVolumes(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, maxSize: 1536Mi}}")
 	c.runOperator(t)
 	c.waitReady(t)
 	before := c.podUIDs(t)
 
-	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 		members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: 200 << 20, SizeBytes: 1 << 30, LowBytes: 128 << 20}
 	})
 	c.waitEventMessage(t, api.EventVolumeExpanded, "expanded to 1536Mi")
@@ -37,7 +37,7 @@ func TestVolumesGrow(t *testing.T) {
 
 // The test first specifies a StorageClass that does not exist, which changes nothing. It then switches from a class
 // that cannot expand volumes to one that can, and raises the size in the same edit.
-func TestClassChange(t *testing.T) {
+func TestStorageClassChangeReplacesVolumes(t *testing.T) {
 	const spec = "{replicas: 3, storage: {storageClassName: %s, size: %s}}"
 	c := newCluster(t, fmt.Sprintf(spec, "fixed-size", "1Gi"))
 	c.runOperator(t, withClusterRole)
@@ -73,13 +73,13 @@ spec:
 `
 
 // A Pod cannot be scheduled, because its local volume was on a node that no longer exists.
-func TestNodeDeleted(t *testing.T) {
+func TestMemberOnDeletedNodeIsReplaced(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north")
 	c.setSpec(t, "{replaceAfterNodeLoss: 30s, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
 	c.runOperator(t, withClusterRole)
 	c.waitReady(t)
-	before := c.suite.world.ids(c.namespace)
+	before := c.suite.sim.memberIDs(c.namespace)
 
 	volume := &corev1.PersistentVolume{}
 	if err := yaml.Unmarshal([]byte(volumeOnDeletedNode), volume); err != nil {

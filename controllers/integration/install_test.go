@@ -28,7 +28,7 @@ import (
 
 // This test renders the single-file install manifest, which is an overlay of config/default that sets `images:`, and
 // validates every object on the API server.
-func TestManifest(t *testing.T) {
+func TestInstallManifestIsValid(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "install.yaml")
 	path, err := programs.Path(t.Context(), "kubectl")
@@ -205,8 +205,8 @@ func dryRun(t *testing.T, text []byte) {
 	}
 }
 
-// TestSamples checks config/samples on the API server.
-func TestSamples(t *testing.T) {
+// TestSamplesAreValid checks config/samples on the API server.
+func TestSamplesAreValid(t *testing.T) {
 	t.Parallel()
 	samples, err := filepath.Glob("../../config/samples/*.yaml")
 	if err != nil || len(samples) < 2 {

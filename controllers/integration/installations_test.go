@@ -58,7 +58,7 @@ func (c *cluster) copyCAs(t *testing.T) {
 
 // Only the second installation runs. There is work for all its controllers, but it must write nothing. It then takes
 // over the cluster without the CAs, as if the first installation had been deleted with its namespace.
-func TestSecondInstallation(t *testing.T) {
+func TestSecondInstallationWaitsForHandover(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)
 	c.waitReady(t)
@@ -72,7 +72,7 @@ func TestSecondInstallation(t *testing.T) {
 		remaining: -1,
 		block:     func(request string) { t.Errorf("the second installation has sent: %s", request) },
 	}
-	second, err := c.suite.startOperator(c.namespace, noWrites, c.journal, c.asSecondInstallation,
+	second, err := c.suite.startOperator(c.namespace, noWrites, c.logs, c.asSecondInstallation,
 		func(o *controllers.Options) { o.PodMonitors = true })
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestMoveToSecondInstallation(t *testing.T) {
 }
 
 // A RaftCluster is recreated without its status. The second installation sees it first, but leaves it to the
-// installation that has its CAs. TestNamespaceCopied covers the case that no installation has the CAs.
+// installation that has its CAs. TestCopiedNamespaceIsReported covers the case that no installation has the CAs.
 func TestInstallationWithCAsGoesFirst(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)

@@ -28,7 +28,7 @@ func (c *cluster) waitReplaced(t *testing.T, pod, old string) {
 
 // clusterIDs returns the IDs of all clusters that have a member in this namespace.
 func (c *cluster) clusterIDs() []string {
-	w := c.suite.world
+	w := c.suite.sim
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var ids []string
@@ -41,13 +41,13 @@ func (c *cluster) clusterIDs() []string {
 
 // This test deletes Pods together with their disks, including Pod 0. Each member is replaced under a new ID with one
 // joint membership change, and no second cluster is bootstrapped.
-func TestLostDisks(t *testing.T) {
+func TestMembersWithLostDisksAreReplaced(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	for _, pod := range []string{"demo-1", "demo-0"} {
-		old, changes := c.suite.world.ids(c.namespace)[pod], len(c.membershipChanges())
-		if err := c.suite.world.loseDisks(t.Context(), c.namespace, pod); err != nil {
+		old, changes := c.suite.sim.memberIDs(c.namespace)[pod], len(c.membershipChanges())
+		if err := c.suite.sim.loseDisks(t.Context(), c.namespace, pod); err != nil {
 			t.Fatal(err)
 		}
 		c.waitReplaced(t, pod, old)
@@ -62,7 +62,7 @@ func TestLostDisks(t *testing.T) {
 	c.checkOnlyCluster(t, id)
 
 	r := c.get(t)
-	if plan.ClusterIDFor(string(r.UID), c.suite.world.ids(c.namespace)["demo-0"]) == id {
+	if plan.ClusterIDFor(string(r.UID), c.suite.sim.memberIDs(c.namespace)["demo-0"]) == id {
 		t.Errorf("the new Pod 0 has the bootstrap member's ID, want a new ID: %s", describe(r))
 	}
 
@@ -70,11 +70,11 @@ func TestLostDisks(t *testing.T) {
 }
 
 // This test deletes one Pod, and then all Pods at once. The members come back with their data.
-func TestPodsDeleted(t *testing.T) {
+func TestDeletedPodsReturnWithTheirData(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
 	for _, pods := range [][]string{{"demo-2"}, podNames(3)} {
 		uids := map[string]types.UID{}
@@ -82,7 +82,7 @@ func TestPodsDeleted(t *testing.T) {
 			uids[p] = c.pod(t, p).UID
 		}
 
-		if err := c.suite.world.deletePods(t.Context(), c.namespace, pods...); err != nil {
+		if err := c.suite.sim.deletePods(t.Context(), c.namespace, pods...); err != nil {
 			t.Fatal(err)
 		}
 
@@ -101,7 +101,7 @@ func TestPodsDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c.checkSameMemberIDs(t, born)
+		c.checkSameMemberIDs(t, originalIDs)
 	}
 }
 
@@ -113,12 +113,12 @@ func (c *cluster) pod(t *testing.T, name string) *corev1.Pod {
 	return p
 }
 
-func TestDamagedDisk(t *testing.T) {
+func TestMemberWithDamagedDiskIsReplaced(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	old := c.suite.world.ids(c.namespace)["demo-1"]
-	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 		members["demo-1"].member.disk.corrupt = true
 	})
 	c.waitReplaced(t, "demo-1", old)
@@ -131,13 +131,13 @@ func TestQuorumLostAndBack(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
 	set := func(lost bool) {
 		for _, pod := range []string{"demo-1", "demo-2"} {
-			c.suite.world.disconnect(c.namespace, pod, lost)
+			c.suite.sim.disconnect(c.namespace, pod, lost)
 		}
-		c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+		c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 			for _, pod := range []string{"demo-1", "demo-2"} {
 				members[pod].member.disk.removed = lost // the leader cannot reach it either
 			}
@@ -156,8 +156,8 @@ func TestQuorumLostAndBack(t *testing.T) {
 	c.waitFor(t, "the state of every disk", func(r *api.RaftCluster) bool {
 		message, reported := condition(r, api.ConditionAvailable).Message, 0
 		for _, m := range r.Status.Members {
-			if strings.Contains(message, m.Name) && strings.Contains(message, "member "+born[m.Name]) &&
-				m.ID == born[m.Name] {
+			if strings.Contains(message, m.Name) && strings.Contains(message, "member "+originalIDs[m.Name]) &&
+				m.ID == originalIDs[m.Name] {
 				reported++
 			}
 		}
@@ -172,7 +172,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 	set(false)
 	c.waitReady(t)
 	c.checkMembers(t, 3)
-	c.checkSameMemberIDs(t, born)
+	c.checkSameMemberIDs(t, originalIDs)
 }
 
 // The operator reports no quorum loss if only it cannot reach the members, or while the cluster is being deleted.
@@ -181,7 +181,7 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.world.cutOffOperator(c.namespace, true)
+	c.suite.sim.cutOffOperator(c.namespace, true)
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
 	r := c.waitReason(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
 	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionUnknown)
@@ -194,11 +194,11 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 }
 
 // If a majority has lost its data, the cluster is Stalled, and the operator repairs nothing by itself.
-func TestMajorityOfDisksLost(t *testing.T) {
+func TestLostMajorityOfDisksStalls(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-1", "demo-2"); err != nil {
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1", "demo-2"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -210,11 +210,11 @@ func TestMajorityOfDisksLost(t *testing.T) {
 }
 
 // The operator never bootstraps a cluster again once it has served clients.
-func TestAllDisksLost(t *testing.T) {
+func TestNoBootstrapAfterAllDisksAreLost(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, podNames(3)...); err != nil {
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, podNames(3)...); err != nil {
 		t.Fatal(err)
 	}
 
@@ -229,13 +229,13 @@ func TestAllDisksLost(t *testing.T) {
 }
 
 // The cluster is Stalled while a Pod has the data of another cluster, and recovers afterwards.
-func TestMemberOfAnotherCluster(t *testing.T) {
+func TestMemberOfAnotherClusterStalls(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 
 	stray := func(cluster string) {
-		c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+		c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 			members["demo-1"].member.disk.cluster = cluster
 		})
 	}
@@ -250,12 +250,12 @@ func TestMemberOfAnotherCluster(t *testing.T) {
 }
 
 // A failed member is reported while the others serve clients.
-func TestOneMemberDown(t *testing.T) {
+func TestOneMemberDownIsDegraded(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		for name, p := range members {
 			if p.member.disk.member != g.leader && name != "demo-0" {
 				p.member.disk.removed = true
@@ -279,7 +279,7 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	for _, pod := range []string{"demo-2", "demo-0"} {
-		old := c.suite.world.ids(c.namespace)[pod]
+		old := c.suite.sim.memberIDs(c.namespace)[pod]
 		c.kubectl(t, "delete", "pvc", "data-"+pod, "--wait=false")
 		c.waitReplaced(t, pod, old)
 		c.checkMembers(t, 3)
@@ -291,12 +291,12 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 	c.waitReady(t)
 	c.checkMembers(t, 1)
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
-	before := c.suite.world.ids(c.namespace)
+	before := c.suite.sim.memberIDs(c.namespace)
 	c.setSpec(t, "{replicas: 1, podTemplate: {metadata: {annotations: {note: new}}}}")
 
 	c.waitFor(t, "a warning", func(r *api.RaftCluster) bool {
 		return strings.Contains(condition(r, api.ConditionReady).Message,
 			"volume claim data-demo-0 is being deleted, and its data is lost when the Pod stops")
 	})
-	checkEqual(t, "ID of the only member", c.suite.world.ids(c.namespace)["demo-0"], before["demo-0"])
+	checkEqual(t, "ID of the only member", c.suite.sim.memberIDs(c.namespace)["demo-0"], before["demo-0"])
 }

@@ -32,14 +32,14 @@ func recoverySpec(id, confirm string) string {
 // breakMajority makes the disks of all members except demo-1 unreadable, and returns a function that repairs them.
 func (c *cluster) breakMajority() (repair func()) {
 	var a, b *disk
-	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		a, b = members["demo-0"].member.disk, members["demo-2"].member.disk
 		a.corrupt = true
 		b.corrupt = true
 		g.leader = ""
 	})
 	return func() {
-		c.suite.world.withGroup(c.namespace, func(*group, map[string]*process) { a.corrupt, b.corrupt = false, false })
+		c.suite.sim.withGroup(c.namespace, func(*group, map[string]*process) { a.corrupt, b.corrupt = false, false })
 	}
 }
 
@@ -55,7 +55,7 @@ func (c *cluster) waitPlan(t *testing.T, earlier string) string {
 
 // This test covers rejected recoveries, the confirmation of an outdated plan, and a quorum that returns. None of them
 // may stop a Pod.
-func TestRecoveryNotPerformed(t *testing.T) {
+func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
@@ -80,7 +80,7 @@ func TestRecoveryNotPerformed(t *testing.T) {
 	}
 
 	// The survivor's log advances, so the confirmed plan is outdated.
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
 	c.setSpec(t, recoverySpec(id, first))
 	c.waitPlan(t, first)
 	c.waitReason(t, api.ReasonRecoveryPlanned, "is not the current plan")
@@ -104,8 +104,8 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	c.kubectl(t, "patch", "node", c.namespace+"-1", "--subresource=status",
 		"-p", "status: {conditions: [{type: Ready, status: 'True'}]}")
 	c.breakMajority()
-	c.suite.world.disconnect(c.namespace, "demo-0", true)
-	c.suite.world.disconnect(c.namespace, "demo-2", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0", true)
+	c.suite.sim.disconnect(c.namespace, "demo-2", true)
 	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", "spec: "+recoverySpec(id, ""))
 	c.waitReason(t, api.ReasonRecoveryRefused, "(demo-0, demo-2) may still have their data")
 
@@ -120,7 +120,7 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 
 // After a failed recovery Job, the Pods stay stopped, even if spec.recovery is removed, until the user deletes the Job
 // and its repetition succeeds.
-func TestRecoveryFailed(t *testing.T) {
+func TestFailedRecoveryKeepsPodsStopped(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
@@ -165,7 +165,7 @@ func TestRecoveryWithCrashes(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
 	old := c.waitReady(t).Status.ClusterID
-	before, repair := c.suite.world.ids(c.namespace), c.breakMajority()
+	before, repair := c.suite.sim.memberIDs(c.namespace), c.breakMajority()
 	c.setSpec(t, recoverySpec(old, ""))
 	confirm := c.waitPlan(t, "")
 	if err := op.crash(); err != nil {
@@ -177,7 +177,7 @@ func TestRecoveryWithCrashes(t *testing.T) {
 	var created []string
 
 	// Each operator loses the response to its first write that changes the status, the StatefulSet or the Job.
-	afterFirstWrite := func(request string) (crash, late bool) {
+	afterFirstWrite := func(request string) (crash, afterRequest bool) {
 		return slices.Contains([]string{
 			"update raftclusters/status", "patch statefulsets", "create jobs", "delete jobs",
 		}, request), true
@@ -200,7 +200,7 @@ func TestRecoveryWithCrashes(t *testing.T) {
 		t.Errorf("Jobs created the clusters %v, want only %s", created, r.Status.ClusterID)
 	}
 
-	for name, id := range c.suite.world.ids(c.namespace) {
+	for name, id := range c.suite.sim.memberIDs(c.namespace) {
 		if id == before[name] {
 			t.Errorf("%s kept its member ID %s, want a new ID", name, id)
 		}
@@ -220,7 +220,7 @@ func TestRecoveryOfLostDisks(t *testing.T) {
 	c.runOperator(t)
 	old := c.waitReady(t).Status.ClusterID
 	c.breakMajority()
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0", "demo-2"); err != nil {
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0", "demo-2"); err != nil {
 		t.Fatal(err)
 	}
 

@@ -37,22 +37,22 @@ var (
 
 const (
 	// clustersPerNamespace is the number of RaftClusters in each namespace.
-	together = 10
+	clustersPerNamespace = 10
 	// settleTime is how long the operator must have done nothing but poll to count as idle. It is longer than the poll
 	// interval.
-	settled = 12 * time.Second
+	settleTime = 12 * time.Second
 	// readInterval is the shortest interval at which the operator repeats a read.
 	readInterval = 10 * time.Second
 )
 
 // polledReads matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its
 // PodMonitor.
-var polled = regexp.MustCompile(` get \S+/(secrets/raftsman-ca\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
+var polledReads = regexp.MustCompile(` get \S+/(secrets/raftsman-ca\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
 
 // manyClusters is a set of RaftClusters that are managed by one operator in its own process.
 type manyClusters struct {
 	suite    *suite
-	operator *service
+	operator *operatorProcess
 	clusters []*cluster
 	timeout  time.Duration
 }
@@ -61,9 +61,9 @@ type manyClusters struct {
 // the same time, and while nothing happens. In the idle phase the operator must write nothing, and read little. Its
 // memory must always stay within the limit in the Helm chart.
 func TestManyClusters(t *testing.T) {
-	if *scaleClusters < 1 || *scaleIdle < settled {
+	if *scaleClusters < 1 || *scaleIdle < settleTime {
 		t.Fatalf("-scale.clusters is %d and -scale.idle %s: they must be at least 1 and %s",
-			*scaleClusters, *scaleIdle, settled)
+			*scaleClusters, *scaleIdle, settleTime)
 	}
 
 	w := &manyClusters{suite: shared.suite, timeout: time.Minute + time.Duration(*scaleClusters)*6*time.Second}
@@ -107,15 +107,15 @@ func TestManyClusters(t *testing.T) {
 			"A write by this test took up to %.1f s: "+
 			"above about 2 s, members on this machine answer too late, the status correctly reports this, "+
 			"and the test needs a less busy machine\n%s",
-			n, *scaleIdle, exactQuantile(idle.own, 1), strings.Join(idle.writes, "\n"))
+			n, *scaleIdle, exactQuantile(idle.ownWrites, 1), strings.Join(idle.writes, "\n"))
 	}
 
 	checkIdleReads(t, idle)
-	if limit := memoryLimitMiB(t); idle.most > limit {
-		t.Errorf("the operator has used up to %.0f MiB, and the chart limits it to %.0f MiB", idle.most, limit)
+	if limit := memoryLimitMiB(t); idle.peakMemory > limit {
+		t.Errorf("the operator has used up to %.0f MiB, and the chart limits it to %.0f MiB", idle.peakMemory, limit)
 	}
 
-	t.Logf("memory: at most %.0f MiB, the chart's limit is %.0f MiB", idle.most, memoryLimitMiB(t))
+	t.Logf("memory: at most %.0f MiB, the chart's limit is %.0f MiB", idle.peakMemory, memoryLimitMiB(t))
 	t.Logf("idle: %d writes, %d reads for clusters, %d renewals of the lease, all reads: %v",
 		len(idle.writes), len(idle.clusterReads), idle.renewals, idle.reads)
 }
@@ -128,7 +128,7 @@ func checkIdleReads(t *testing.T, idle cost) {
 
 	byObject := map[string]int{}
 	for _, read := range idle.clusterReads {
-		object := polled.FindString(read)
+		object := polledReads.FindString(read)
 		byObject[object]++
 		if object == "" || byObject[object] > limit {
 			t.Errorf("an unexpected or too frequent read for an idle cluster: %s", read)
@@ -181,15 +181,15 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 	if name == "start" {
 		return c // there are no RaftClusters yet, and the row shows the memory of an idle operator
 	}
-	if c.times.count() == 0 {
+	if c.reconcileTimes.count() == 0 {
 		t.Errorf("%s: no reconcile was counted: nothing was measured", name)
 	}
 
-	if p99 := c.times.quantile(0.99); p99 > scaleP99.Seconds() {
+	if p99 := c.reconcileTimes.quantile(0.99); p99 > scaleP99.Seconds() {
 		t.Errorf("%s: the 99th percentile of the reconcile duration is between %.2f s and %.2f s, the limit is %s; "+
 			"for writes by this test it is %.3f s: "+
 			"if that is high, stop other processes on this machine and measure again",
-			name, c.times.below(0.99), p99, *scaleP99, exactQuantile(c.own, 0.99))
+			name, c.reconcileTimes.below(0.99), p99, *scaleP99, exactQuantile(c.ownWrites, 0.99))
 	}
 
 	return c
@@ -199,9 +199,13 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 func (w *manyClusters) create(t *testing.T) {
 	t.Helper()
 	for i := range *scaleClusters {
-		c := &cluster{suite: w.suite, namespace: fmt.Sprintf("hundred-%d", i/together), name: fmt.Sprintf("demo-%d", i)}
-		if i%together == 0 {
-			if err := w.suite.makeNamespace(t.Context(), c.namespace); err != nil {
+		c := &cluster{
+			suite:     w.suite,
+			namespace: fmt.Sprintf("hundred-%d", i/clustersPerNamespace),
+			name:      fmt.Sprintf("demo-%d", i),
+		}
+		if i%clustersPerNamespace == 0 {
+			if err := w.suite.createNamespace(t.Context(), c.namespace); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -309,11 +313,11 @@ func (w *manyClusters) waitIdle(t *testing.T) {
 		}
 
 		from = to
-		reads := slices.DeleteFunc(seen.clusterReads, polled.MatchString)
+		reads := slices.DeleteFunc(seen.clusterReads, polledReads.MatchString)
 		if sent := slices.Concat(reads, seen.writes); len(sent) > 0 {
 			since, newest = time.Now(), sent[len(sent)-1]
 		}
-		if rest := time.Since(since); rest < settled {
+		if rest := time.Since(since); rest < settleTime {
 			return fmt.Errorf(
 				"it has been idle for only %.1f s: find out why it has sent this request: %s",
 				rest.Seconds(), newest)

@@ -15,12 +15,12 @@ import (
 
 // withFirstMember calls f with the simulated member in Pod 0, while holding the simulation's lock.
 func (c *cluster) withFirstMember(f func(*member)) {
-	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
+	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
 }
 
 // This test migrates from etcd with a Secret that is missing at first. The test plays the part of the first member,
 // which performs the copy. After the cut-over, the cluster opens to clients before the other members have joined.
-func TestMigration(t *testing.T) {
+func TestMigrationCutsOverOnRequest(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
 	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
 	c.runOperator(t)

@@ -40,7 +40,7 @@ func TestForbiddenNamespace(t *testing.T) {
 		Poll:            time.Second,
 		WatchNamespaces: []string{late.namespace, c.namespace},
 		Signer:          true, // without the permissions for it
-		Log:             funcr.New(func(prefix, args string) { c.journal.add(prefix + " " + args) }, funcr.Options{}),
+		Log:             funcr.New(func(prefix, args string) { c.logs.add(prefix + " " + args) }, funcr.Options{}),
 	}
 
 	m, err := controllers.NewManager(config, options)
@@ -48,7 +48,7 @@ func TestForbiddenNamespace(t *testing.T) {
 		t.Fatalf("NewManager: error = %v, want the advice to grant the role in %s", err, late.namespace)
 	}
 
-	if err := c.suite.makeNamespace(t.Context(), late.namespace); err != nil {
+	if err := c.suite.createNamespace(t.Context(), late.namespace); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { late.delete(t) })
@@ -103,14 +103,14 @@ func newManagerWithoutBackups(requests int64) error {
 }
 
 // The operator does not exit if it starts just before its CRDs are established.
-func TestLateCRD(t *testing.T) {
+func TestOperatorWaitsForLateCRD(t *testing.T) {
 	t.Parallel()
 	if err := newManagerWithoutBackups(2); err != nil {
 		t.Errorf("got %v, want the operator to wait for the CRD", err)
 	}
 }
 
-func TestMissingCRD(t *testing.T) {
+func TestOperatorReportsMissingCRD(t *testing.T) {
 	t.Parallel()
 	err := newManagerWithoutBackups(math.MaxInt64)
 	if err == nil || !strings.Contains(err.Error(), "RaftBackup does not exist: install the CRDs") {

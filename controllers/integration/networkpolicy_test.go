@@ -30,16 +30,16 @@ func TestNetworkPolicy(t *testing.T) {
 	// By default, the rules for clients and metrics admit all sources, which is safe only while TLS is required.
 	first := c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
 	c.waitReady(t)
-	c.waitSources(t, 1, 1, 0, 0)
+	c.waitPolicySourceCounts(t, 1, 1, 0, 0)
 	change("{replicas: 1, tls: {clients: Allow}}")
-	c.waitSources(t)
+	c.waitPolicySourceCounts(t)
 
 	// Under a default-deny policy, the members need a policy that admits each other, the operator and Jobs. It opens no
 	// client port.
 	c.create(t, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "deny"}})
-	c.waitSources(t, 1, 1, 1)
+	c.waitPolicySourceCounts(t, 1, 1, 1)
 	c.kubectl(t, "delete", "networkpolicy", "deny")
-	c.waitSources(t)
+	c.waitPolicySourceCounts(t)
 
 	change("{replicas: 1, tls: {clients: Require}}")
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
@@ -50,18 +50,18 @@ func TestNetworkPolicy(t *testing.T) {
 
 	// With the sources listed in the spec, every rule is restricted.
 	change(named)
-	c.waitSources(t, 1, 1, 1, 1, 1)
+	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
-	c.waitSources(t, 1, 1, 1, 1, 1)
+	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
 	change("{replicas: 1, networkPolicy: {enabled: false}}")
-	c.waitSources(t)
+	c.waitPolicySourceCounts(t)
 	change(named)
-	c.waitSources(t, 1, 1, 1, 1, 1)
+	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
 
 	// An operator without the option deletes the policy.
 	first.cancel()
 	c.runOperator(t)
-	c.waitSources(t)
+	c.waitPolicySourceCounts(t)
 
 	// A user's policy with the same name is kept.
 	c.create(t, &networkingv1.NetworkPolicy{
@@ -73,12 +73,12 @@ func TestNetworkPolicy(t *testing.T) {
 		Spec: networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}},
 	})
 	change("{replicas: 1, serviceTemplate: {metadata: {annotations: {a: b}}}}")
-	c.waitSources(t, 0)
+	c.waitPolicySourceCounts(t, 0)
 }
 
 // waitPolicySourceCounts waits until the members' NetworkPolicy has one ingress rule for each number in want, with that
 // many sources. A rule with 0 sources admits all. Without numbers, it waits until there is no policy.
-func (c *cluster) waitSources(t *testing.T, want ...int) {
+func (c *cluster) waitPolicySourceCounts(t *testing.T, want ...int) {
 	t.Helper()
 	err := wait(t.Context(), waitLimit, fmt.Sprintf("rules with %v sources", want), func() error {
 		policy := &networkingv1.NetworkPolicy{}

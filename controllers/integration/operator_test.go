@@ -38,7 +38,7 @@ type crashPlan struct {
 	// block, if set, is called before each request and may block it.
 	block func(label string)
 	// choose, if set, may select this request for the crash.
-	choose func(label string) (die, late bool)
+	choose func(label string) (die, afterRequest bool)
 }
 
 // decide returns the fate of one write request. If refused is true, the request is not sent. If lost is true, it is
@@ -58,8 +58,8 @@ func (f *crashPlan) decide(label string) (refused, lost bool) {
 		return true, false
 	}
 	if f.choose != nil {
-		if crash, late := f.choose(label); crash {
-			f.remaining, f.afterRequest = 0, late
+		if crash, afterRequest := f.choose(label); crash {
+			f.remaining, f.afterRequest = 0, afterRequest
 		}
 	}
 
@@ -241,9 +241,9 @@ func (s *suite) startOperator(
 	f.stop = cancel
 	f.mu.Unlock()
 	op := &operator{plan: f, cancel: cancel, done: make(chan error, 1)}
-	s.world.mu.Lock()
-	s.world.fuses[namespace] = f
-	s.world.mu.Unlock()
+	s.sim.mu.Lock()
+	s.sim.crashPlans[namespace] = f
+	s.sim.mu.Unlock()
 	go func() { op.done <- m.Start(ctx) }()
 	return op, nil
 }
@@ -271,7 +271,7 @@ func (o *operator) stop() error {
 // to op.done, because the cleanup receives from that channel again.
 func (c *cluster) runOperator(t *testing.T, change ...func(*controllers.Options)) *operator {
 	t.Helper()
-	op, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, c.journal, change...)
+	op, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, c.logs, change...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // The operator's probes are open to everyone, but its metrics need TLS and a token with the metrics reader role.
-func TestEndpoints(t *testing.T) {
+func TestOperatorMetricsRequireAToken(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	ports, err := freePorts(2)
 	if err != nil {

@@ -34,7 +34,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 		},
 	}
 
-	op, err := c.suite.startOperator(c.namespace, f, c.journal)
+	op, err := c.suite.startOperator(c.namespace, f, c.logs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 	if first.ClusterID == "" {
 		t.Fatalf("status after the bootstrap = %+v, want a persisted ClusterID", first)
 	}
-	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
+	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -74,7 +74,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 }
 
 // After the status is cleared, the members report their cluster ID, and the operator adopts it.
-func TestStatusLost(t *testing.T) {
+func TestLostStatusIsRebuiltFromMembers(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID

@@ -96,7 +96,7 @@ func TestRestoreInPlaceBadImage(t *testing.T) {
 	for _, cancel := range []bool{true, false} {
 		c.waitReason(t, api.ReasonPodBlocked, "ImagePullBackOff")
 		c.waitRestorePhase(t, api.PhaseRefused, "no member is ready with image raftsman:bad")
-		if err := c.suite.world.deletePods(t.Context(), c.namespace, "demo-0", "demo-1", "demo-2"); err != nil {
+		if err := c.suite.sim.deletePods(t.Context(), c.namespace, "demo-0", "demo-1", "demo-2"); err != nil {
 			t.Fatal(err)
 		}
 

@@ -26,7 +26,7 @@ func restoreResult(revision int64) admin.JobResult {
 
 // A restore fails for lack of space, and succeeds on a larger volume. The RaftCluster is then deleted and applied
 // again, and keeps the data on its volumes instead of restoring again.
-func TestRestore(t *testing.T) {
+func TestRestoreSucceedsAfterFailedAttempt(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
 	p := c.waitJob(t, "demo-restore")
@@ -106,7 +106,7 @@ func TestRestoreGrowsVolumes(t *testing.T) {
 
 // A running Job is replaced when the restore in the spec changes. Once the restore is complete, it can be removed from
 // the spec and added back, but it cannot select another state.
-func TestRestoreChanged(t *testing.T) {
+func TestChangedRestoreReplacesRunningJob(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
 	first := c.waitJob(t, "demo-restore")
@@ -132,10 +132,10 @@ func TestRestoreChanged(t *testing.T) {
 
 // The restored disk is lost before the cluster is initialized. The operator restores again, into a cluster with another
 // ID, and meanwhile the status does not report the lost restore.
-func TestRestoredMemberLost(t *testing.T) {
+func TestRestoreRepeatsAfterDiskLoss(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+"}}}")
 	c.runOperator(t)
-	p, w := c.waitJob(t, "demo-restore"), c.suite.world
+	p, w := c.waitJob(t, "demo-restore"), c.suite.sim
 	first := argument(p, "--cluster-id")
 	c.endJob(t, p, restoreResult(7))
 	w.mu.Lock()

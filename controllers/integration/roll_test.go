@@ -18,7 +18,7 @@ import (
 
 // After a template change, all Pods are replaced one by one. The leader's Pod is replaced last, after a leadership
 // transfer.
-func TestRoll(t *testing.T) {
+func TestRollingUpdateReplacesLeaderLast(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	leader := c.waitReady(t).Status.Leader
@@ -42,7 +42,7 @@ func TestRoll(t *testing.T) {
 		t.Errorf("Pods were replaced in the order %v, want the leader %s last", order, leader)
 	}
 
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) {
 		checkEqual(t, "number of leadership transfers", g.transfers, 1)
 	})
 
@@ -84,7 +84,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 	if err := c.apply(t.Context(), "{replicas: 3, image: 'localhost/raftsman:bad'}"); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 
 	c.waitReady(t)
 	c.checkMembers(t, 3)
-	c.checkSameMemberIDs(t, born)
+	c.checkSameMemberIDs(t, originalIDs)
 }
 
 // waitUnchanged waits until the status describes the current spec, and no client has written the RaftCluster for a
@@ -125,12 +125,12 @@ func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 
 // A scale-out exceeds its progress deadline. The status reports that, the operator keeps trying, and the scale-out
 // completes.
-func TestDeadline(t *testing.T) {
+func TestExceededProgressDeadlineIsReported(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 	slow := func(is bool) {
-		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.slow = is })
+		c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.slow = is })
 	}
 	slow(true)
 	if err := c.apply(t.Context(), "{replicas: 5, progressDeadline: 1800s}"); err != nil {
@@ -195,7 +195,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 }
 
 // An annotation on the RaftCluster triggers a rolling restart, like kubectl rollout restart for a Deployment.
-func TestRestartedAt(t *testing.T) {
+func TestAnnotationTriggersRollingRestart(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour }) // only the annotation triggers a reconcile
 	c.waitReady(t)

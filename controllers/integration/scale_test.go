@@ -25,7 +25,7 @@ func (c *cluster) scale(t *testing.T, replicas int) {
 
 // voters returns the names of the voters in the simulated Raft group.
 func (c *cluster) voters() (names []string) {
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) {
 		if g != nil {
 			names = g.voters()
 		}
@@ -36,7 +36,7 @@ func (c *cluster) voters() (names []string) {
 // membershipChanges returns the simulated group's membership changes so far. In each change, +NAME adds a learner,
 // ^NAME promotes a member, and -NAME removes a member.
 func (c *cluster) membershipChanges() (words []string) {
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { words = slices.Clone(g.changes) })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { words = slices.Clone(g.changes) })
 	return words
 }
 
@@ -79,7 +79,7 @@ func (c *cluster) compareMembers(t *testing.T, n int) error {
 		report("minAvailable = %d, want %d", got, want)
 	}
 
-	ids := c.suite.world.ids(c.namespace)
+	ids := c.suite.sim.memberIDs(c.namespace)
 	if len(ids) != n {
 		report("running members = %v, want %d", ids, n)
 	}
@@ -104,7 +104,7 @@ func (c *cluster) compareMembers(t *testing.T, n int) error {
 }
 
 // This test scales from three members to five and back with kubectl scale.
-func TestScale(t *testing.T) {
+func TestScaleOutAndInUseJointChanges(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
@@ -118,7 +118,7 @@ func TestScale(t *testing.T) {
 		t.Errorf("growing took the changes %q, want one that promotes two", grown[before:])
 	}
 	// Make the member with the highest ordinal the leader: leadership must move to a member that stays.
-	c.suite.world.withGroup(c.namespace, func(g *group, members map[string]*process) {
+	c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		g.leader = members["demo-4"].member.disk.member
 	})
 	c.scale(t, 3)
@@ -143,18 +143,18 @@ func TestElevenShrinkToFiveAndThree(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	c.checkMembers(t, 11)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
 	for _, n := range []int{5, 3} {
 		c.scale(t, n)
 		c.waitReady(t)
 		c.checkMembers(t, n)
-		c.checkSameMemberIDs(t, born)
+		c.checkSameMemberIDs(t, originalIDs)
 	}
 }
 
 // While a cluster is paused, the operator does not act on changes to its spec.
-func TestPaused(t *testing.T) {
+func TestPausedClusterIsNotChanged(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -182,7 +182,7 @@ func TestHibernateAndResume(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	born := c.suite.world.ids(c.namespace)
+	originalIDs := c.suite.sim.memberIDs(c.namespace)
 	c.scale(t, 0)
 	asleep := c.waitFor(t, "Hibernated", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionProgressing).Status == metav1.ConditionFalse &&
@@ -200,7 +200,7 @@ func TestHibernateAndResume(t *testing.T) {
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 
-	c.checkSameMemberIDs(t, born)
+	c.checkSameMemberIDs(t, originalIDs)
 }
 
 // TestEvenReplicas creates a cluster with four members.

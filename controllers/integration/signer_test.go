@@ -40,7 +40,7 @@ func needSigner(t *testing.T) {
 
 // signerReason returns the expected reason of AccessControlled for an operator that is started as a signer. The
 // operator falls back to Secrets if the API server is too old.
-func (s *suite) reasonOfSigner() string {
+func (s *suite) signerReason() string {
 	if s.noSigner != "" {
 		return api.ReasonSecrets
 	}
@@ -106,7 +106,7 @@ func (c *cluster) requestCertificate(t *testing.T, name, bundle string, annotati
 
 // waitCertificateResponse waits until the named request has a condition, checks its type and message, and returns the
 // certificate.
-func (c *cluster) waitAnswer(t *testing.T, name, answer, message string) []byte {
+func (c *cluster) waitCertificateResponse(t *testing.T, name, answer, message string) []byte {
 	t.Helper()
 	r := &certificatesv1.PodCertificateRequest{}
 	c.waitFor(t, "the request "+name+" is answered", func(*api.RaftCluster) bool {
@@ -176,15 +176,15 @@ func TestSigner(t *testing.T) {
 			"other, prefixes: [a]}]}", api.ReasonPodCertificates, "")
 	c.waitPending(t, "shop", "add it to spec.access")
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonPodCertificates, "")
-	cert := c.checkUser(t, c.waitAnswer(t, "shop", "Issued", ""), c.namespace, "shop")
+	cert := c.checkClientCertificate(t, c.waitCertificateResponse(t, "shop", "Issued", ""), c.namespace, "shop")
 	checkEqual(t, "certificate lifetime", cert.NotAfter.Sub(cert.NotBefore), 2*time.Hour)
 	checkEqual(t, "number of DNS names", len(cert.DNSNames), 0)
 	checkEqual(t, "number of extended key usages", len(cert.ExtKeyUsage), 1)
 
 	c.requestCertificate(t, "no-cluster", "another-bundle", nil)
-	c.waitAnswer(t, "no-cluster", "Denied", "does not specify a RaftCluster")
+	c.waitCertificateResponse(t, "no-cluster", "Denied", "does not specify a RaftCluster")
 	c.requestCertificate(t, "annotated", c.bundleName(), map[string]string{"raftsman.dev/user": "root"})
-	c.waitAnswer(t, "annotated", "Denied", "raftsman.dev/user is unknown")
+	c.waitCertificateResponse(t, "annotated", "Denied", "raftsman.dev/user is unknown")
 
 	c.waitBundle(t, 1)
 	c.kubectl(t, "annotate", "raftcluster", c.name, api.AnnotationRotateCAs+"=1")
@@ -201,7 +201,7 @@ func TestTwoSigners(t *testing.T) {
 	c := newCluster(t, "{replicas: 0, access: [{serviceAccount: local, prefixes: [a]}]}")
 	other := *c
 	other.namespace += "-other"
-	if err := c.suite.makeNamespace(t.Context(), other.namespace); err != nil {
+	if err := c.suite.createNamespace(t.Context(), other.namespace); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { other.delete(t) })
@@ -216,20 +216,20 @@ func TestTwoSigners(t *testing.T) {
 		api.AnnotationCluster: other.namespace + "/demo",
 	})
 	c.requestCertificate(t, "local", c.bundleName(), nil)
-	c.waitAnswer(t, "local", "Issued", "")
+	c.waitCertificateResponse(t, "local", "Issued", "")
 	c.waitBundle(t, 1)
 	if err := first.crash(); err != nil {
 		t.Fatal(err)
 	}
 	first.done <- nil
-	if log := c.journal.tail(4000); strings.Contains(log, "remote") {
+	if log := c.logs.tail(4000); strings.Contains(log, "remote") {
 		t.Error("the first operator has handled the request for a RaftCluster that it does not watch")
 	}
 	c.delete(t)
 
 	other.runOperator(t, asSigner)
 	other.waitBundle(t, 1)
-	cert := other.checkUser(t, c.waitAnswer(t, "remote", "Issued", ""), c.namespace, "remote")
+	cert := other.checkClientCertificate(t, c.waitCertificateResponse(t, "remote", "Issued", ""), c.namespace, "remote")
 	if life := cert.NotAfter.Sub(cert.NotBefore); life != time.Hour {
 		t.Errorf("the certificate has the lifetime %v, want the shortest that Kubernetes accepts", life)
 	}

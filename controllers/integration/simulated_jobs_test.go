@@ -56,7 +56,7 @@ func mountedMember(p *corev1.Pod) string {
 }
 
 // checkJobsExcludeMembers records a violation if any member has a Pod while a Job's Pod mounts a member's volume.
-func (w *simulation) checkJobs(pods []corev1.Pod) {
+func (w *simulation) checkJobsExcludeMembers(pods []corev1.Pod) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range pods {
@@ -67,8 +67,8 @@ func (w *simulation) checkJobs(pods []corev1.Pod) {
 		for j := range pods {
 			if p := &pods[j]; p.Namespace == job.Namespace && p.Labels[api.LabelCluster] == job.Labels[api.LabelJobOf] {
 				problem := fmt.Sprintf("the Pods %s and %s exist together in %s", job.Name, p.Name, p.Namespace)
-				if !slices.Contains(w.broken, problem) {
-					w.broken = append(w.broken, problem)
+				if !slices.Contains(w.violations, problem) {
+					w.violations = append(w.violations, problem)
 				}
 			}
 		}
@@ -133,7 +133,7 @@ func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 	}
 
 	ended := p.DeepCopy()
-	ended.Status = status(p, phase, "", corev1.ContainerState{Terminated: end}, false, metav1.Now())
+	ended.Status = kubeletStatus(p, phase, "", corev1.ContainerState{Terminated: end}, false, metav1.Now())
 	if err := c.suite.api.Status().Patch(t.Context(), ended, client.MergeFrom(p)); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 // createCluster changes the simulated disk of the named member as `raftsman restore` or `raftsman new-cluster` would.
 func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	t.Helper()
-	claim, w := &corev1.PersistentVolumeClaim{}, c.suite.world
+	claim, w := &corev1.PersistentVolumeClaim{}, c.suite.sim
 	if !c.exists(t, resource.ClaimName(name), claim) {
 		t.Fatalf("%s has no claim", name)
 	}

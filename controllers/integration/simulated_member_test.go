@@ -42,10 +42,10 @@ type group struct {
 	version string
 	// access holds the users. While rejectsAccess is true, they cannot be changed.
 	access        admin.Access
-	refusesAccess bool
+	rejectsAccess bool
 	// caughtUp holds the members that have caught up. While slow is true, no further member catches up.
-	caught map[string]bool
-	slow   bool
+	caughtUp map[string]bool
+	slow     bool
 	// changes lists the membership changes, in which +NAME adds a learner, ^NAME promotes a member and -NAME removes a
 	// member. transfers counts the requested leadership transfers.
 	changes   []string
@@ -145,7 +145,7 @@ func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 
 	for _, m := range g.members {
 		if up[m.ID] && !g.slow && rng.IntN(3) == 0 {
-			g.caught[m.ID] = true
+			g.caughtUp[m.ID] = true
 		}
 	}
 }
@@ -271,7 +271,7 @@ func (w *simulation) progress(g *group) []admin.Progress {
 		p := admin.Progress{
 			ID:     o.ID,
 			Active: up[o.ID],
-			Caught: up[o.ID] && g.caught[o.ID],
+			Caught: up[o.ID] && g.caughtUp[o.ID],
 			Mode:   "probe",
 			Match:  g.commit,
 		}
@@ -290,7 +290,7 @@ func (m *member) Bootstrap(_ context.Context, r admin.BootstrapRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 
-	m.w.forms = append(m.w.forms, r)
+	m.w.bootstrapRequests = append(m.w.bootstrapRequests, r)
 	switch {
 	case r.MemberID != m.disk.member:
 		return &admin.Error{Reason: admin.ReasonOtherMember, Message: "the first member is " + r.MemberID}
@@ -313,7 +313,7 @@ func (w *simulation) createGroup(id, name string, d *disk) {
 		committed: true,
 		leader:    d.member,
 		term:      1,
-		caught:    map[string]bool{d.member: true},
+		caughtUp:  map[string]bool{d.member: true},
 		members:   []admin.Member{{ID: d.member, Name: name, Suffrage: admin.SuffrageVoter}},
 	}
 }
@@ -391,7 +391,7 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 	for i := range next {
 		switch {
 		case slices.Contains(r.Promote, next[i].ID):
-			if next[i].Suffrage != admin.SuffrageLearner || !g.caught[next[i].ID] {
+			if next[i].Suffrage != admin.SuffrageLearner || !g.caughtUp[next[i].ID] {
 				return &admin.Error{Reason: admin.ReasonLagging, Message: next[i].ID}
 			}
 			next[i].Suffrage = admin.SuffrageIncoming
@@ -413,7 +413,8 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 	g.committed = false
 	g.changes = append(g.changes, words)
 	if !g.hasQuorum(m.w.reachableMembers(g)) {
-		m.w.broken = append(m.w.broken, fmt.Sprintf("the change%s causes the loss of the quorum of %s", words, g.id))
+		m.w.violations = append(m.w.violations,
+			fmt.Sprintf("the change%s causes the loss of the quorum of %s", words, g.id))
 	}
 
 	return nil

@@ -39,20 +39,20 @@ type simulation struct {
 	api     client.Client
 	objects cache.Cache
 
-	mu      sync.Mutex
-	rng     *rand.Rand
-	network [2]int                 // the second and third byte of the Pod addresses
-	hosts   int                    // the number of Pod addresses that have been assigned
-	disks   map[types.UID]*disk    // by claim
-	nodes   map[types.UID]string   // the node of each claim that a Pod has used
-	groups  map[string]*group      // by cluster ID
-	running map[types.UID]*process // by Pod
-	silent  map[string]bool        // the members, as NAMESPACE/POD, that neither respond nor are ready
-	hidden  map[string]bool        // the namespaces whose members stay ready, but do not respond to the operator
-	fuses   map[string]*crashPlan  // the plan of the latest operator in each namespace
-	forms   []admin.BootstrapRequest
+	mu                sync.Mutex
+	rng               *rand.Rand
+	network           [2]int                 // the second and third byte of the Pod addresses
+	hosts             int                    // the number of Pod addresses that have been assigned
+	disks             map[types.UID]*disk    // by claim
+	nodes             map[types.UID]string   // the node of each claim that a Pod has used
+	groups            map[string]*group      // by cluster ID
+	running           map[types.UID]*process // by Pod
+	unreachable       map[string]bool        // the members, as NAMESPACE/POD, that neither respond nor are ready
+	operatorCutOff    map[string]bool        // the namespaces whose members are ready but ignore the operator
+	crashPlans        map[string]*crashPlan  // the plan of the latest operator in each namespace
+	bootstrapRequests []admin.BootstrapRequest
 	// violations lists the violated invariants. TestMain fails if there are any.
-	broken       []string
+	violations   []string
 	incarnations uint64
 }
 
@@ -71,14 +71,14 @@ func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simula
 		objects: seen,
 		rng:     rng,
 		// Each Pod gets its own address in 127.0.0.0/8, so that all members can listen on the real admin port.
-		network: [2]int{1 + rng.IntN(200), rng.IntN(256)},
-		disks:   map[types.UID]*disk{},
-		nodes:   map[types.UID]string{},
-		groups:  map[string]*group{},
-		running: map[types.UID]*process{},
-		silent:  map[string]bool{},
-		hidden:  map[string]bool{},
-		fuses:   map[string]*crashPlan{},
+		network:        [2]int{1 + rng.IntN(200), rng.IntN(256)},
+		disks:          map[types.UID]*disk{},
+		nodes:          map[types.UID]string{},
+		groups:         map[string]*group{},
+		running:        map[types.UID]*process{},
+		unreachable:    map[string]bool{},
+		operatorCutOff: map[string]bool{},
+		crashPlans:     map[string]*crashPlan{},
 	}
 }
 
@@ -112,18 +112,18 @@ func (w *simulation) iterate(ctx context.Context) {
 
 	byName := map[types.NamespacedName]corev1.PersistentVolumeClaim{}
 	for _, c := range claims.Items {
-		w.volume(ctx, &c)
+		w.provisionVolume(ctx, &c)
 		w.modifyVolume(ctx, &c)
 		byName[client.ObjectKeyFromObject(&c)] = c
 	}
 
-	w.checkJobs(pods.Items)
+	w.checkJobsExcludeMembers(pods.Items)
 	there := map[types.UID]bool{}
 	for i := range pods.Items {
 		p := &pods.Items[i]
 		there[p.UID] = true
 		w.schedule(ctx, p, byName)
-		w.pod(ctx, p, byName[types.NamespacedName{Namespace: p.Namespace, Name: resource.ClaimName(p.Name)}])
+		w.runKubelet(ctx, p, byName[types.NamespacedName{Namespace: p.Namespace, Name: resource.ClaimName(p.Name)}])
 	}
 
 	w.mu.Lock()
@@ -216,7 +216,7 @@ func (w *simulation) schedule(
 }
 
 // runKubelet simulates the kubelet for one Pod.
-func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
+func (w *simulation) runKubelet(ctx context.Context, p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
 	w.mu.Lock()
 	process := w.running[p.UID]
 	w.mu.Unlock()
@@ -234,7 +234,7 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(
-			ctx, p, status(p, corev1.PodPending, "", corev1.ContainerState{
+			ctx, p, kubeletStatus(p, corev1.PodPending, "", corev1.ContainerState{
 				Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"},
 			}, false, metav1.Time{}))
 	case process == nil:
@@ -244,10 +244,10 @@ func (w *simulation) pod(ctx context.Context, p *corev1.Pod, claim corev1.Persis
 	default:
 		w.remount(ctx, p, process.member)
 		w.mu.Lock()
-		ready := process.member.servesClients() && !w.silent[p.Namespace+"/"+p.Name]
+		ready := process.member.servesClients() && !w.unreachable[p.Namespace+"/"+p.Name]
 		w.mu.Unlock()
 		w.writeStatus(
-			ctx, p, status(p, corev1.PodRunning, process.ip, corev1.ContainerState{
+			ctx, p, kubeletStatus(p, corev1.PodRunning, process.ip, corev1.ContainerState{
 				Running: &corev1.ContainerStateRunning{StartedAt: process.since},
 			}, ready, process.since))
 	}
@@ -262,7 +262,7 @@ func nodeOf(p *corev1.Pod) string {
 }
 
 // kubeletStatus returns the status that a kubelet reports for a Pod.
-func status(
+func kubeletStatus(
 	p *corev1.Pod,
 	phase corev1.PodPhase,
 	ip string,
@@ -347,7 +347,7 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 		*d = disk{}
 	}
 	if g := w.groups[d.cluster]; g != nil && g.recovered {
-		w.broken = append(w.broken, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s",
+		w.violations = append(w.violations, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s",
 			p.Namespace, p.Name, g.id))
 	}
 
@@ -394,10 +394,10 @@ func (w *simulation) handler(m *member) http.Handler {
 	real := admin.NewHandler(m)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w.mu.Lock()
-		silent := w.silent[m.namespace+"/"+m.name] || w.hidden[m.namespace]
-		f := w.fuses[m.namespace]
+		unreachable := w.unreachable[m.namespace+"/"+m.name] || w.operatorCutOff[m.namespace]
+		f := w.crashPlans[m.namespace]
 		w.mu.Unlock()
-		if silent {
+		if unreachable {
 			panic(http.ErrAbortHandler)
 		}
 		if r.Method == http.MethodGet || f == nil {
@@ -462,7 +462,7 @@ func (w *simulation) withGroup(namespace string, f func(g *group, members map[st
 }
 
 // memberIDs returns the IDs of the running members in the namespace, by Pod name.
-func (w *simulation) ids(namespace string) map[string]string {
+func (w *simulation) memberIDs(namespace string) map[string]string {
 	ids := map[string]string{}
 	w.withGroup(namespace, func(_ *group, members map[string]*process) {
 		for name, p := range members {
@@ -476,14 +476,14 @@ func (w *simulation) ids(namespace string) map[string]string {
 func (w *simulation) disconnect(namespace, pod string, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.silent[namespace+"/"+pod] = cut
+	w.unreachable[namespace+"/"+pod] = cut
 }
 
 // cutOffOperator cuts only the operator off from the members of a namespace, or connects it again.
 func (w *simulation) cutOffOperator(namespace string, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.hidden[namespace] = cut
+	w.operatorCutOff[namespace] = cut
 }
 
 // loseDisks deletes Pods and their claims, as an administrator does after the loss of a disk.
@@ -520,7 +520,7 @@ func describe(c *api.RaftCluster) string {
 }
 
 // trueConditions returns the sorted types of the conditions that are True.
-func conditions(c *api.RaftCluster) []string {
+func trueConditions(c *api.RaftCluster) []string {
 	var is []string
 	for _, cond := range c.Status.Conditions {
 		if cond.Status == metav1.ConditionTrue {

@@ -54,7 +54,7 @@ func (c *cluster) createNodes(t *testing.T, zones ...string) {
 	}
 }
 
-func TestMajorityOnOneNode(t *testing.T) {
+func TestMajorityOnOneNodeIsDegraded(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: only}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -66,7 +66,7 @@ func TestMajorityOnOneNode(t *testing.T) {
 
 // All members run in one zone, while a spare node is in another zone. Then a member becomes unreachable, and the status
 // blames its node, which is not ready.
-func TestZonesAndNodes(t *testing.T) {
+func TestZoneAndNodeProblemsAreReported(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north", "south")
 	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
@@ -76,7 +76,7 @@ func TestZonesAndNodes(t *testing.T) {
 	r := c.waitDegraded(t, api.ReasonMajorityInOneZone, "run in zone north")
 	checkEqual(t, "Zone of demo-2", r.Status.Members[2].Zone, "north")
 
-	c.suite.world.disconnect(c.namespace, "demo-2", true)
+	c.suite.sim.disconnect(c.namespace, "demo-2", true)
 	r = c.waitFor(t, "the node is named as the cause", func(r *api.RaftCluster) bool {
 		ready := condition(r, api.ConditionReady)
 		return ready.Reason == api.ReasonNodeNotReady &&
@@ -102,12 +102,12 @@ func TestRevertedEditIsRecorded(t *testing.T) {
 	c.waitEventMessage(t, api.EventEditReverted, "Service demo: kubectl-patch has changed spec.sessionAffinity")
 }
 
-func TestAlarm(t *testing.T) {
+func TestActiveAlarmIsDegraded(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.alarms = []string{"NOSPACE"} })
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.alarms = []string{"NOSPACE"} })
 	r := c.waitDegraded(t, api.ReasonAlarmActive, "the alarm NOSPACE: clear it with etcdctl alarm disarm")
 	checkEqual(t, "status.reason", r.Status.Reason, api.ReasonAlarmActive)
 }

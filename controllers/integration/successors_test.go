@@ -27,10 +27,10 @@ func (c *cluster) fillQuota(t *testing.T, hard, used string) {
 		"-p", "status: {hard: "+hard+", used: "+used+"}")
 }
 
-func (c *cluster) waitRefusedTemplate(t *testing.T, refusal string) {
+func (c *cluster) waitTemplateRejected(t *testing.T, invalidSpec string) {
 	t.Helper()
 	c.waitFor(t, "the template is refused", func(r *api.RaftCluster) bool {
-		return strings.Contains(condition(r, api.ConditionStalled).Message, refusal)
+		return strings.Contains(condition(r, api.ConditionStalled).Message, invalidSpec)
 	})
 }
 
@@ -48,7 +48,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 
 	c.setSpec(t, unsafe)
-	c.waitRefusedTemplate(t, violates)
+	c.waitTemplateRejected(t, violates)
 	if c.statefulSet(t).Generation != set.Generation || !maps.Equal(c.podUIDs(t), pods) {
 		t.Fatal("the StatefulSet or a Pod was changed for a template whose Pods are refused")
 	}
@@ -59,7 +59,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 
 	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce=restricted")
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	c.waitRefusedTemplate(t, violates)
+	c.waitTemplateRejected(t, violates)
 	if !maps.Equal(c.podUIDs(t), pods) {
 		t.Fatal("a member was stopped although its successor is refused")
 	}
@@ -69,7 +69,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 }
 
 // A restart waits while the quota is full, and proceeds once there is room for one more Pod.
-func TestQuotaAndSuccessors(t *testing.T) {
+func TestRestartWaitsForQuota(t *testing.T) {
 	const one = "{pods: 1, requests.memory: 128Mi}"
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
@@ -103,9 +103,9 @@ func TestPolicyKeepsStatefulSet(t *testing.T) {
 	c.waitReady(t)
 	before := c.statefulSet(t).UID
 
-	allow := c.policy(t, "Validating", "apps", "statefulsets", `
+	allow := c.installPolicy(t, "Validating", "apps", "statefulsets", `
   validations: [{expression: "request.operation != 'CREATE'", message: "needs an owner"}]`,
-		refusedWith("needs an owner"), trialSet(t))
+		rejectedWith("needs an owner"), trialStatefulSet(t))
 	c.setSpec(t, "{replicas: 1, storage: {size: 2Gi}}")
 	c.waitReason(t, api.ReasonRequestRefused, "needs an owner")
 	if set := c.statefulSet(t); set.UID != before || set.DeletionTimestamp != nil {
@@ -122,7 +122,7 @@ func TestLimitRangeKeepsMember(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 2Gi}}")
 	c.runOperator(t)
 	c.waitReady(t)
-	old := c.suite.world.ids(c.namespace)["demo-1"]
+	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 
 	limits := &corev1.LimitRange{}
 	limits.Namespace, limits.Name = c.namespace, "small"
@@ -143,12 +143,12 @@ func TestLimitRangeKeepsMember(t *testing.T) {
 }
 
 // rejectedWith returns an inForce function for installPolicy, which expects a rejection that contains text.
-func refusedWith(text string) func(error, client.Object) bool {
+func rejectedWith(text string) func(error, client.Object) bool {
 	return func(err error, _ client.Object) bool { return err != nil && strings.Contains(err.Error(), text) }
 }
 
 // No volume is expanded while the quota has room for expanding only two of three.
-func TestQuotaForAllVolumes(t *testing.T) {
+func TestExpansionNeedsQuotaForAllVolumes(t *testing.T) {
 	const used = "{requests.storage: 3Gi}"
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi}}")
 	c.runOperator(t)
@@ -167,7 +167,7 @@ func TestQuotaForAllVolumes(t *testing.T) {
 
 // A policy requires a label that was added after the StatefulSet's claim template was created. The claim of a replaced
 // member must still get that label.
-func TestNewLabelReachesTheSuccessorsClaim(t *testing.T) {
+func TestNewLabelReachesReplacementClaim(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -176,11 +176,11 @@ func TestNewLabelReachesTheSuccessorsClaim(t *testing.T) {
 
 	trial := &corev1.PersistentVolumeClaim{Spec: c.statefulSet(t).Spec.VolumeClaimTemplates[0].Spec}
 	trial.Namespace, trial.Name = c.namespace, "trial"
-	c.policy(t, "Validating", "", "persistentvolumeclaims", `
+	c.installPolicy(t, "Validating", "", "persistentvolumeclaims", `
   validations: [{expression: "object.metadata.?labels.cost.hasValue()", message: "needs cost"}]`,
-		refusedWith("needs cost"), trial)
+		rejectedWith("needs cost"), trial)
 
-	old := c.suite.world.ids(c.namespace)["demo-1"]
+	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationReplaceMember+"="+old)
 	c.waitReplaced(t, "demo-1", old)
 }

@@ -55,7 +55,7 @@ const gcPercent = 400
 type suite struct {
 	plane *controlPlane
 	api   client.WithWatch
-	world *simulation
+	sim   *simulation
 	used  usage
 	seen  history
 	seed  uint64
@@ -123,18 +123,18 @@ func withSuite(run func()) (err error) {
 		return err
 	}
 
-	s.world = newSimulation(s.api, objects, s.seed)
+	s.sim = newSimulation(s.api, objects, s.seed)
 	var live sync.WaitGroup
 	live.Go(func() { _ = objects.Start(ctx) })
-	live.Go(func() { s.world.run(ctx) })
+	live.Go(func() { s.sim.run(ctx) })
 	live.Go(func() { s.seen.watch(ctx, s.api) })
 	shared.suite = s
 	run()
 	incomplete := s.checkCoverage(ctx)
 	cancel()
 	live.Wait()
-	if len(s.world.broken) > 0 {
-		return fmt.Errorf("seed=%d: %s", s.seed, strings.Join(s.world.broken, "; "))
+	if len(s.sim.violations) > 0 {
+		return fmt.Errorf("seed=%d: %s", s.seed, strings.Join(s.sim.violations, "; "))
 	}
 
 	return incomplete
@@ -142,10 +142,10 @@ func withSuite(run func()) (err error) {
 
 // install applies the operator's own manifests: the CRDs, its roles and their bindings.
 func (s *suite) install(ctx context.Context) error {
-	if err := s.makeNamespace(ctx, "raftsman-system"); err != nil {
+	if err := s.createNamespace(ctx, "raftsman-system"); err != nil {
 		return err
 	}
-	if err := s.makeClasses(ctx); err != nil {
+	if err := s.createStorageClasses(ctx); err != nil {
 		return err
 	}
 
@@ -181,7 +181,7 @@ func (s *suite) install(ctx context.Context) error {
 }
 
 // createNamespace creates a namespace that enforces the restricted Pod Security Standard.
-func (s *suite) makeNamespace(ctx context.Context, name string) error {
+func (s *suite) createNamespace(ctx context.Context, name string) error {
 	return s.api.Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name:   name,
 		Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"},
@@ -298,7 +298,7 @@ func (s *history) statusesOf(c *cluster) []api.RaftCluster {
 type cluster struct {
 	suite           *suite
 	namespace, name string
-	journal         *logTail
+	logs            *logTail
 }
 
 // newCluster marks the test as parallel, and creates a namespace that is named after the test. If spec is not empty, it
@@ -307,18 +307,18 @@ func newCluster(t *testing.T, spec string) *cluster {
 	t.Helper()
 	t.Parallel()
 	s := shared.suite
-	c := &cluster{suite: s, name: "demo", journal: &logTail{}}
+	c := &cluster{suite: s, name: "demo", logs: &logTail{}}
 	c.namespace = strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(strings.TrimPrefix(t.Name(), "Test")))
 	c.namespace = c.namespace[:min(len(c.namespace), 60)]
 
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("seed=%d\n%s\n%s", s.seed, c.journal.tail(150), describe(c.get(t)))
+			t.Logf("seed=%d\n%s\n%s", s.seed, c.logs.tail(150), describe(c.get(t)))
 		}
 		c.delete(t)
 	})
 
-	if err := s.makeNamespace(t.Context(), c.namespace); err != nil {
+	if err := s.createNamespace(t.Context(), c.namespace); err != nil {
 		t.Fatal(err)
 	}
 	if spec != "" {

@@ -37,7 +37,7 @@ podTemplate:
 `
 
 // This test adds templates to a running cluster. They reach all objects, and then the operator stops writing.
-func TestTemplates(t *testing.T) {
+func TestTemplatesReachAllObjects(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -75,7 +75,7 @@ func TestCommonMetadata(t *testing.T) {
 	c.runOperator(t, func(o *controllers.Options) { o.CommonMetadata.Labels = map[string]string{"team": "platform"} })
 	c.waitReady(t)
 
-	c.policy(t, "Validating", "", "persistentvolumeclaims",
+	c.installPolicy(t, "Validating", "", "persistentvolumeclaims",
 		`  validations: [{expression: "object.metadata.?labels.team.hasValue()"}]`,
 		func(err error, _ client.Object) bool { return err != nil },
 		&corev1.PersistentVolumeClaim{Spec: claimSpec()})

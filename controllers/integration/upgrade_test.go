@@ -81,7 +81,7 @@ func (c *cluster) inOtherNamespace(t *testing.T, suffix string) *cluster {
 	t.Helper()
 	other := *c
 	other.namespace += suffix
-	if err := c.suite.makeNamespace(t.Context(), other.namespace); err != nil {
+	if err := c.suite.createNamespace(t.Context(), other.namespace); err != nil {
 		t.Fatal(err)
 	}
 

@@ -22,10 +22,10 @@ import (
 // invalidSpec is a spec that the API server must reject. before is the previous spec, if that matters, and message is
 // the part of the error that tells the user what to do. In spec, NAME- is replaced by the RaftCluster's name and a
 // dash.
-type refusal struct{ name, before, spec, message string }
+type invalidSpec struct{ name, before, spec, message string }
 
-func refusals() []refusal {
-	return []refusal{
+func invalidSpecs() []invalidSpec {
+	return []invalidSpec{
 		{"even", "", "{replicas: 4}", "replicas must be odd (or 0 to hibernate)"},
 		{"even by an edit", "{replicas: 3}", "{replicas: 2}", "choose an odd number or set allowEvenReplicas: true"},
 		{"negative", "", "{replicas: -1}", "should be greater than or equal to 0"},
@@ -277,12 +277,12 @@ func refusals() []refusal {
 }
 
 // invalidTemplates returns templates that set fields which the operator must own.
-func templateRefusals() []refusal {
+func invalidTemplates() []invalidSpec {
 	pod := func(fields string) string { return "{podTemplate: {spec: {" + fields + "}}}" }
 	member := func(fields string) string { return pod("containers: [{name: member, " + fields + "}]") }
 	service := func(fields string) string { return "{serviceTemplate: {spec: {" + fields + "}}}" }
 
-	return []refusal{
+	return []invalidSpec{
 		{"no grace", "", pod("terminationGracePeriodSeconds: 1"), "must be between 5 and 600"},
 		{"a Pod's account", "", pod("serviceAccountName: a"), "specify it in spec.serviceAccountName"},
 		{"the host's network", "", pod("hostNetwork: true"), "members find each other"},
@@ -333,7 +333,7 @@ func templateRefusals() []refusal {
 }
 
 // invalidAccessEntries returns spec.access entries that contradict themselves, each other or spec.tls.
-func accessRefusals() []refusal {
+func invalidAccessEntries() []invalidSpec {
 	const (
 		password    = "{user: a, prefixes: [a], password: {secretName: p}}"
 		certificate = "{user: a, prefixes: [a], certificate: {secretName: p}}"
@@ -342,7 +342,7 @@ func accessRefusals() []refusal {
 	allow := func(entries string) string { return with("clients: Allow", entries) }
 	secret := func(fields string) string { return allow("{user: root, certificate: {" + fields + "}}") }
 
-	return []refusal{
+	return []invalidSpec{
 		{"access for no one", "", allow("{prefixes: [a]}"), "either serviceAccount or user"},
 		{"access for two", "", allow("{user: a, serviceAccount: a, prefixes: [a]}"), "write two entries"},
 		{"access to nothing", "", allow("{user: a}"), "needs prefixes"},
@@ -373,9 +373,9 @@ func accessRefusals() []refusal {
 }
 
 // Invalid specs are rejected with a message that tells the user what to do.
-func TestRefusals(t *testing.T) {
+func TestInvalidSpecsAreRejected(t *testing.T) {
 	c := newCluster(t, "")
-	for i, r := range slices.Concat(refusals(), templateRefusals(), accessRefusals()) {
+	for i, r := range slices.Concat(invalidSpecs(), invalidTemplates(), invalidAccessEntries()) {
 		t.Run(r.name, func(t *testing.T) {
 			one := *c
 			one.name = fmt.Sprintf("refused-%d", i)
@@ -420,7 +420,7 @@ func TestAzureRejectsOptionsOfS3(t *testing.T) {
 	}
 }
 
-func TestDefaults(t *testing.T) {
+func TestEmptySpecGetsDefaults(t *testing.T) {
 	c := newCluster(t, "{}")
 	s := c.get(t).Spec
 	if s.Replicas == nil {
@@ -521,13 +521,13 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 }
 
 // The operator does not change a Service or a StatefulSet that has its name but another owner, and reports them.
-func TestNameInUse(t *testing.T) {
+func TestObjectsOfOtherOwnersAreReported(t *testing.T) {
 	c := newCluster(t, "")
 	other := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo"},
 		Spec:       corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}},
 	}
-	set, none := trialSet(t), int32(0)
+	set, none := trialStatefulSet(t), int32(0)
 	set.Namespace = c.namespace
 	set.Name = "demo"
 	set.Spec.Replicas = &none

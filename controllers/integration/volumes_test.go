@@ -22,8 +22,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// makeClasses creates a default StorageClass that allows volume expansion and one that does not.
-func (s *suite) makeClasses(ctx context.Context) error {
+// createStorageClasses creates a default StorageClass that allows volume expansion and one that does not.
+func (s *suite) createStorageClasses(ctx context.Context) error {
 	yes, no := true, false
 	return errors.Join(
 		s.api.Create(ctx, &storagev1.StorageClass{
@@ -43,7 +43,7 @@ func (s *suite) makeClasses(ctx context.Context) error {
 
 // provisionVolume simulates the provisioner and the resizer for one claim. The claim is bound at once, and expanded a
 // little later.
-func (w *simulation) volume(ctx context.Context, c *corev1.PersistentVolumeClaim) {
+func (w *simulation) provisionVolume(ctx context.Context, c *corev1.PersistentVolumeClaim) {
 	size := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	has := c.Status.Capacity[corev1.ResourceStorage]
 	w.mu.Lock()
@@ -67,7 +67,7 @@ func (w *simulation) volume(ctx context.Context, c *corev1.PersistentVolumeClaim
 func (c *cluster) podUIDs(t *testing.T) map[string]types.UID {
 	t.Helper()
 	all := map[string]types.UID{}
-	for name := range c.suite.world.ids(c.namespace) {
+	for name := range c.suite.sim.memberIDs(c.namespace) {
 		all[name] = c.pod(t, name).UID
 	}
 	return all
@@ -213,13 +213,13 @@ func TestVolumeExpansionRefused(t *testing.T) {
 
 // The status reports a member's filling disk before writes are rejected, without being rewritten for every change in
 // free space. The report disappears when there is space again.
-func TestDiskFillsUp(t *testing.T) {
+func TestLowDiskSpaceIsReported(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
 
 	leave := func(free int64, low bool) {
-		c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+		c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 			members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: free, SizeBytes: 1000, LowBytes: 100, Low: low}
 		})
 	}
@@ -248,21 +248,21 @@ func TestDiskFillsUp(t *testing.T) {
 }
 
 // An annotation requests the replacement of the leader. Only that member gets a new ID and a new volume.
-func TestReplaceAnnotation(t *testing.T) {
+func TestAnnotationReplacesOneMember(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	leader := c.waitReady(t).Status.Leader
-	born, claims := c.suite.world.ids(c.namespace), map[string]types.UID{}
+	originalIDs, claims := c.suite.sim.memberIDs(c.namespace), map[string]types.UID{}
 	for _, claim := range c.claims(t) {
 		claims[claim.Name] = claim.UID
 	}
 
-	c.kubectl(t, "annotate", "raftcluster/"+c.name, api.AnnotationReplaceMember+"="+born[leader])
-	c.waitReplaced(t, leader, born[leader])
+	c.kubectl(t, "annotate", "raftcluster/"+c.name, api.AnnotationReplaceMember+"="+originalIDs[leader])
+	c.waitReplaced(t, leader, originalIDs[leader])
 	c.checkMembers(t, 3)
-	for name, id := range c.suite.world.ids(c.namespace) {
-		if (id == born[name]) == (name == leader) {
-			t.Errorf("member ID of %s = %s after %s, want a new ID only for %s", name, id, born[name], leader)
+	for name, id := range c.suite.sim.memberIDs(c.namespace) {
+		if (id == originalIDs[name]) == (name == leader) {
+			t.Errorf("member ID of %s = %s after %s, want a new ID only for %s", name, id, originalIDs[name], leader)
 		}
 	}
 

@@ -25,15 +25,15 @@ import (
 // operatorProcess is the operator as it runs in production: the real binary, with the flags of the Helm chart and the
 // permissions of its ServiceAccount. It is a separate process, so that TestManyClusters can measure its memory and CPU
 // time.
-type service struct {
+type operatorProcess struct {
 	plane   *controlPlane
 	process *child
 	metrics string
-	pace    *writeLatency
+	latency *writeLatency
 }
 
 // startProgram builds the operator binary, starts it for all namespaces, and waits until it is elected and ready.
-func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, error) {
+func (s *suite) startProgram(ctx context.Context, flags ...string) (*operatorProcess, error) {
 	path := filepath.Join(s.plane.dir, "raftsman-operator")
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman-operator")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make image does, also under the race detector
@@ -63,8 +63,13 @@ func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, er
 		return nil, err
 	}
 
-	v := &service{plane: s.plane, process: process, metrics: "http://" + metrics + "/metrics", pace: &writeLatency{}}
-	go v.pace.run(ctx, s.api)
+	v := &operatorProcess{
+		plane:   s.plane,
+		process: process,
+		metrics: "http://" + metrics + "/metrics",
+		latency: &writeLatency{},
+	}
+	go v.latency.run(ctx, s.api)
 
 	return v, wait(ctx, time.Minute, "the operator's process is elected and ready", func() error {
 		if process.ended() {
@@ -85,10 +90,10 @@ func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, er
 func (s *suite) credentials(ctx context.Context) (string, error) {
 	seconds := int64((24 * time.Hour).Seconds())
 	token := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds}}
-	own := &corev1.ServiceAccount{
+	serviceAccount := &corev1.ServiceAccount{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "raftsman-system", Name: "raftsman-operator"},
 	}
-	if err := s.api.SubResource("token").Create(ctx, own, token); err != nil {
+	if err := s.api.SubResource("token").Create(ctx, serviceAccount, token); err != nil {
 		return "", fmt.Errorf("create a token for the operator: %w", err)
 	}
 	return s.plane.writeKubeconfig("operator", token.Status.Token)
@@ -159,33 +164,38 @@ func (p *writeLatency) durations() []float64 {
 }
 
 // measurement holds the counters of the operator process at one moment.
-type measure struct {
+type measurement struct {
 	at time.Time
 	// auditLogSize is the size of the API server's audit log.
-	logged int64
-	plane  *controlPlane
+	auditLogSize int64
+	plane        *controlPlane
 	// reconcileTimes holds the reconcile durations, and queueTimes the time spent in the work queue. failed is the
 	// number of reconciles that returned an error.
-	times, waits histogram
-	failed       float64
+	reconcileTimes, queueTimes histogram
+	failed                     float64
 	// ownWrites holds the durations of this test's own writes, in seconds.
-	own []float64
+	ownWrites []float64
 	// memory is the resident memory and peakMemory its maximum so far, both in MiB.
-	used         time.Duration
-	memory, most float64
+	cpuTime            time.Duration
+	memory, peakMemory float64
 }
 
-func (v *service) measure(ctx context.Context) (m measure, err error) {
+func (v *operatorProcess) measure(ctx context.Context) (m measurement, err error) {
 	text, err := fetch(ctx, v.metrics)
 	if err != nil {
 		return m, fmt.Errorf("read the operator's metrics: %w", err)
 	}
 
-	m = measure{at: time.Now(), logged: v.plane.auditLogSize(), plane: v.plane, own: v.pace.durations()}
-	if m.times, err = parseHistogram(text, "controller_runtime_reconcile_time_seconds"); err != nil {
+	m = measurement{
+		at:           time.Now(),
+		auditLogSize: v.plane.auditLogSize(),
+		plane:        v.plane,
+		ownWrites:    v.latency.durations(),
+	}
+	if m.reconcileTimes, err = parseHistogram(text, "controller_runtime_reconcile_time_seconds"); err != nil {
 		return m, err
 	}
-	if m.waits, err = parseHistogram(text, "workqueue_queue_duration_seconds"); err != nil {
+	if m.queueTimes, err = parseHistogram(text, "workqueue_queue_duration_seconds"); err != nil {
 		return m, err
 	}
 
@@ -209,35 +219,35 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 		return m, err
 	}
 
-	m.used = time.Duration(stat.CPUTime() * float64(time.Second))
+	m.cpuTime = time.Duration(stat.CPUTime() * float64(time.Second))
 	m.memory = float64(status.VmRSS) / (1 << 20)
-	m.most = float64(status.VmHWM) / (1 << 20)
+	m.peakMemory = float64(status.VmHWM) / (1 << 20)
 	return m, nil
 }
 
 // cost is the difference between two measurements.
 type cost struct {
-	took         time.Duration
-	times, waits histogram
-	failed       float64
-	own          []float64
-	used         time.Duration
-	memory, most float64
+	took                       time.Duration
+	reconcileTimes, queueTimes histogram
+	failed                     float64
+	ownWrites                  []float64
+	cpuTime                    time.Duration
+	memory, peakMemory         float64
 	requests
 }
 
-func costBetween(a, b measure) (cost, error) {
-	seen, err := b.plane.auditedRequests(a.logged, b.logged)
+func costBetween(a, b measurement) (cost, error) {
+	seen, err := b.plane.auditedRequests(a.auditLogSize, b.auditLogSize)
 	return cost{
-		took:     b.at.Sub(a.at),
-		times:    b.times.since(a.times),
-		waits:    b.waits.since(a.waits),
-		failed:   b.failed - a.failed,
-		own:      b.own[len(a.own):],
-		used:     b.used - a.used,
-		memory:   b.memory,
-		most:     b.most,
-		requests: seen,
+		took:           b.at.Sub(a.at),
+		reconcileTimes: b.reconcileTimes.since(a.reconcileTimes),
+		queueTimes:     b.queueTimes.since(a.queueTimes),
+		failed:         b.failed - a.failed,
+		ownWrites:      b.ownWrites[len(a.ownWrites):],
+		cpuTime:        b.cpuTime - a.cpuTime,
+		memory:         b.memory,
+		peakMemory:     b.peakMemory,
+		requests:       seen,
 	}, err
 }
 
@@ -255,12 +265,13 @@ func (c cost) row(name string) string {
 
 	load := 0.0
 	if c.took > time.Second {
-		load = c.used.Seconds() / c.took.Minutes()
+		load = c.cpuTime.Seconds() / c.took.Minutes()
 	}
 
 	return fmt.Sprintf("%-8s %7.1f %11.0f %7.0f %6.3f %6.3f %13.3f %16.3f %6.3f %7d %9d %6d %8.1f %9.1f %10.2f",
 		name, c.took.Seconds(),
-		c.times.count(), c.failed, c.times.quantile(0.5), c.times.quantile(0.99), c.waits.quantile(0.99),
-		exactQuantile(c.own, 0.5), exactQuantile(c.own, 0.99),
-		len(c.writes), c.renewals, reads, c.memory, c.most, load)
+		c.reconcileTimes.count(), c.failed,
+		c.reconcileTimes.quantile(0.5), c.reconcileTimes.quantile(0.99), c.queueTimes.quantile(0.99),
+		exactQuantile(c.ownWrites, 0.5), exactQuantile(c.ownWrites, 0.99),
+		len(c.writes), c.renewals, reads, c.memory, c.peakMemory, load)
 }
