@@ -270,7 +270,7 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 
 	c.scale(t, 5)
 	c.waitReady(t)
-	if strings.Contains(idle.tail(1000), "step=") {
+	if strings.Contains(idle.tail(1000), `"step"=`) {
 		t.Errorf("the second operator performed a step, want it idle while the first is the leader:\n%s", idle.tail(20))
 	}
 	if err := first.stop(); err != nil {
