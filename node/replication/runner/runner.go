@@ -183,11 +183,11 @@ func (r *Runner) Stop() {
 	r.storeChanged.Notify()
 }
 
-// Wait, called after Stop, waits until the main loop has exited and the log is no longer in use.
+// Wait waits until the main loop has exited and the log is no longer in use. Call it after Stop.
 func (r *Runner) Wait() { r.loops.Wait() }
 
-// WaitForStore, called after Stop, waits until the log is no longer in use, and then waits up to timeout until the
-// store is no longer in use. It returns false if the store is still in use. That can happen because Pebble may block a
+// WaitForStore waits until the log is no longer in use, and then waits up to timeout until the store is no longer in
+// use. Call it after Stop. It returns false if the store is still in use. That can happen because Pebble may block a
 // write indefinitely on a full disk, and cannot be closed in the meantime.
 func (r *Runner) WaitForStore(timeout time.Duration) bool {
 	r.Wait()

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// NamedRolePrefix, followed by the user's name, is the name of a NamedUser's role. This role is also what identifies
-// the user as managed, because etcd's snapshot format has no other place for such a flag.
+// NamedRolePrefix is followed by the user's name to form the name of a NamedUser's role. This role also identifies the
+// user as managed, because etcd's snapshot format has no other place for such a flag.
 const NamedRolePrefix = "raftsman:user:"
 
 // NamedUser is a user that the Kubernetes operator manages under a freely chosen name, rather than under
