@@ -44,7 +44,7 @@ func NewRepository(t testing.TB) Repository {
 // NewBackupKeys generates an encryption key pair for Repository.Keys.
 func NewBackupKeys(t testing.TB) format.Keys {
 	t.Helper()
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateHybridIdentity()
 	NoError(t, err)
 
 	file := filepath.Join(t.TempDir(), "identity")

@@ -66,7 +66,7 @@ func (s *suite) newDeployment(t *testing.T, namespace, name string) *deployment 
 	d := &deployment{cluster: s.inNamespace(t, namespace, name)}
 
 	text, readErr := os.ReadFile(filepath.Join(s.repo, "config/samples/production.yaml"))
-	identity, identityErr := age.GenerateX25519Identity()
+	identity, identityErr := age.GenerateHybridIdentity()
 	signingKey, _, signingErr := pki.NewSigningKey()
 	if err := errors.Join(readErr, identityErr, signingErr); err != nil {
 		t.Fatal(err)

@@ -221,8 +221,8 @@ func (b *backupTest) wantSource(restored *store) {
 }
 
 // newAgeKey writes a private key to the file key.txt in dir.
-func newAgeKey(t *testing.T, dir string) (key *age.X25519Identity, file string) {
-	key, err := age.GenerateX25519Identity()
+func newAgeKey(t *testing.T, dir string) (key *age.HybridIdentity, file string) {
+	key, err := age.GenerateHybridIdentity()
 	must(t, err)
 	file = filepath.Join(dir, "key.txt")
 	must(t, os.WriteFile(file, []byte("# a comment, as age-keygen writes it\n"+key.String()+"\n"), 0o600))
