@@ -16,7 +16,7 @@ import (
 //	db-2 is evicted                    db-2               RollingUpdate     False
 //	the new Pod db-2 is not ready      db-2               RollingUpdate     False (MemberStarting)
 //	db-1 fails in the meantime         db-2               RollingUpdate     True
-//	db-2 crashes, or cannot be run     db-2               RollingUpdate     True
+//	db-2 crashes                       db-2               RollingUpdate     True
 //	db-2 is ready                      none               RollingUpdate     False
 //
 // Invariants:
@@ -103,15 +103,28 @@ func (o Observation) hasFailedToStart(name string) bool {
 	switch {
 	case p.Terminating:
 		return false
+	case !p.CrashedAt.IsZero():
+		return true
 	case p.Report == nil:
-		return !p.CrashedAt.IsZero()
+		return false
 	case p.Report.State == admin.StateUnjoined: // an empty volume is normal only for a new member
 		m := o.Membership()
 		return m != nil && m.hasVoterNamed(name) && !m.has(p.Report.MemberID)
+	case !o.isMember(p):
+		return true
+	case p.unhealthy() == nil:
+		return false
 	}
 
-	// A learner is unhealthy until it has caught up.
-	return !o.isMember(p) || (p.isImpaired() && p.Report.Role != admin.RoleLearner)
+	// The leader can reach a new Pod only once DNS has its address, and the member must then catch up. Both can take
+	// long enough for the member to report itself unhealthy. If it already serves clients, its start is over.
+	switch p.unhealthy().Cause {
+	case admin.CauseStarting:
+		return false
+	case admin.CauseNoLeader, admin.CauseNetwork, admin.CauseLagging:
+		return p.Report.Ready
+	}
+	return true
 }
 
 // checkStartingMembers detects that the step is waiting only for members that its operation is starting. The status

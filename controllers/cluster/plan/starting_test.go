@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -112,5 +113,26 @@ func TestRollingUpdateDoesNotHideAnEarlierFailure(t *testing.T) {
 	}
 	if got := w.pods[2].revision; got != "r2" {
 		t.Errorf("revision of the unhealthy member's Pod = %s, want r2", got)
+	}
+}
+
+func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
+	for cause, wantFailed := range map[admin.Cause]bool{
+		admin.CauseStarting: false,
+		admin.CauseNoLeader: false,
+		admin.CauseNetwork:  false,
+		admin.CauseLagging:  false,
+		admin.CauseDisk:     true,
+		admin.CauseDiskFull: true,
+		admin.CauseStore:    true,
+	} {
+		seen := newStartedWorld(1).observe().seen
+		restarted := seen.Pods[2]
+		restarted.Report.Ready = false
+		restarted.Report.Unhealthy = &admin.Unhealthy{Cause: cause}
+
+		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+			t.Errorf("cause %s: hasFailedToStart = %v, want %v", cause, got, wantFailed)
+		}
 	}
 }
