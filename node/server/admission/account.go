@@ -45,7 +45,8 @@ const (
 )
 
 // Account tracks the memory that is charged to one connection, and is the handle through which the connection's
-// requests use the Controller's queues.
+// requests use the Controller's queues. The memory comes from the request memory, the pool that all clients share. It
+// counts towards the fair share of the user who owns the account.
 type Account struct {
 	controller *Controller
 	memory     *fair.Ticket
@@ -132,11 +133,11 @@ func (a *Account) Reserve(bytes int64) error {
 	return a.LogRejection(a.controller.memory.Reject(bytes))
 }
 
-// tryGrow reserves memory if it is available now.
+// tryGrow reserves memory if it is available now, and reports whether it did.
 //
-// The watch events of one revision are queued all at once, so they can overshoot into the headroom that is meant for
-// small requests. To compensate, a small request may exceed the limit by as much as the events hold, up to the size of
-// the response headroom.
+// There is one exception to the limit. The watch events of one revision are queued all at once, so they can overshoot
+// into the headroom that is meant for small requests. A small request then fails through no fault of its own. It may
+// therefore exceed the limit by as much as the events hold, up to the size of the response headroom.
 func (a *Account) tryGrow(r fair.Request) bool {
 	if a.memory.TryGrow(r) {
 		return true

@@ -27,7 +27,8 @@ const blockedAfter = 5 * time.Millisecond
 
 // Limits on the number of blocked reads, per processor.
 const (
-	// maxBlockedPerFlow applies to each flow (see package fair), that is, to one user's reads of one fair.Length.
+	// maxBlockedPerFlow applies to each flow. A user has one flow for each class of read duration (fair.Length), such
+	// as medium or long.
 	maxBlockedPerFlow = 1
 	// maxBlockedPerShortFlow applies to a user's short reads. It is higher because every list and transaction counts as
 	// short during its first step.

@@ -12,6 +12,10 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// A read needs one of a few processor slots for each step of its work. If a step takes longer than blockedAfter, the
+// read counts as blocked on the disk, and its processor goes to other work. The number of blocked reads is limited,
+// both per user and per member. These tests simulate slow steps on a fake clock.
+
 // coldStep is the duration of a step that misses the cache and blocks on the disk.
 const coldStep = 300 * time.Millisecond
 
@@ -44,6 +48,7 @@ func withSlowReads(t *testing.T, stepTime time.Duration, test func(*testing.T, *
 	})
 }
 
+// read simulates the work of a read. Each step takes stepTime, and then calls step, which may queue for a processor.
 func (r *slowReads) read(steps int, step func() error) (err error) {
 	r.begun.Add(1)
 	defer r.begun.Add(-1)
@@ -55,11 +60,13 @@ func (r *slowReads) read(steps int, step func() error) (err error) {
 	return err
 }
 
+// list simulates a Range request with the given number of slow steps.
 func (r *slowReads) list(a *Account, steps int) error {
 	memory := ResponseMemory{Account: a, Copies: 1}
 	return memory.Scan(r.ctx, func(_ func(int) error, step func() error) error { return r.read(steps, step) })
 }
 
+// stream simulates a RangeStream request with two slow steps per chunk.
 func (r *slowReads) stream(a *Account, chunks int) (err error) {
 	slot := a.Slot(r.ctx)
 	for i := 0; i < chunks && err == nil; i++ {
@@ -69,7 +76,8 @@ func (r *slowReads) stream(a *Account, chunks int) (err error) {
 	return err
 }
 
-// checkShortWork checks that every kind of short work waits for at most one time slice of the slow reads.
+// checkShortWork runs each kind of short work for the account, and checks that it is not held up by the slow reads. It
+// may wait only until a running read is marked as blocked, which takes blockedAfter. The check allows twice that.
 func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 	t.Helper()
 	nothing := func() error { return nil }
@@ -79,6 +87,7 @@ func (r *slowReads) checkShortWork(t *testing.T, a *Account) {
 		"stream":  func() error { return a.Slot(r.ctx).Run(nothing) },
 		"message": func() error { return a.MessageSlot(r.ctx).Run(nothing) },
 	} {
+		// Start each kind of work at a different point in the slow reads' steps.
 		<-time.After(r.stepTime / 3)
 		began := time.Now()
 		if err := work(); err != nil {
@@ -97,10 +106,12 @@ func TestShortWorkPassesSlowReads(t *testing.T) {
 		"lists":   (*slowReads).list,
 		"streams": (*slowReads).stream,
 	} {
+		// The steps are a little shorter than blockedAfter, longer than it, and far longer.
 		for _, stepTime := range []time.Duration{2 * timeSlice, 10 * time.Millisecond, coldStep} {
 			for _, reads := range []int{2, 20} {
 				test := func(t *testing.T, r *slowReads) {
 					a := open(t, r.Controller, alice)
+					// Start reads that outlast the test. Stagger them, so that their steps do not end at the same time.
 					for range reads {
 						r.all.Go(func() { _ = read(r, a, 1000) })
 						<-time.After(stepTime * 33 / 10)
@@ -127,11 +138,13 @@ func TestShortWorkPassesSlowReads(t *testing.T) {
 func TestShortWorkPassesColdShortReads(t *testing.T) {
 	withSlowReads(t, coldStep, func(t *testing.T, r *slowReads) {
 		a := open(t, r.Controller, alice)
+		// Six reads stay below the limit for one user, which is maxBlockedPerShortFlow for each of the two processors.
 		for range 6 {
 			r.all.Go(func() { _ = r.list(a, 1) })
 		}
 		r.checkShortWork(t, a)
 
+		// Now alice floods the member with lists of all lengths and with streams, and bob must not notice.
 		for i := range 1000 {
 			r.all.Go(func() { _ = r.list(a, 1+i%10) })
 			r.all.Go(func() { _ = r.stream(a, 10) })
@@ -150,6 +163,7 @@ func TestBlockedReadsAreBounded(t *testing.T) {
 			r.all.Go(func() { _ = r.list(a, 1) })
 		}
 
+		// Each processor has handed off maxBlockedPerMember reads, and is now occupied by one more.
 		<-time.After(time.Second)
 		if got, want := r.begun.Load(), (maxBlockedPerMember+1)*r.processors.Capacity(); got != want {
 			t.Errorf("%d reads have begun, want %d", got, want)

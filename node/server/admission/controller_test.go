@@ -19,6 +19,13 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// Two rules explain most numbers in these tests:
+//
+//   - Headroom. A reservation with a headroom of N must leave 1/N of its user's total free. One user can therefore fill
+//     89 % of the memory with streams, up to 94 % with responses, and up to 97 % with arriving requests.
+//   - Eviction. A user may evict connections of another user who holds more than twice as much. For this comparison,
+//     the usage of root counts 1/8, and the usage of unauthenticated clients counts 8 times.
+
 // limit is the size of the request memory in most tests.
 const limit = 64 << 20
 
@@ -63,6 +70,7 @@ func TestOneUserLeavesRoom(t *testing.T) {
 	for _, headroom := range []int64{headroomStream, headroomResponse, headroomArriving} {
 		before := q.Used()
 		fill(busy, headroom)
+		// The smallest step, from 94 % to 97 %, is still more than 2 % of the memory.
 		if got := q.Used() - before; got < limit/50 {
 			t.Errorf("reserved %d bytes with headroom 1/%d, want at least %d", got, headroom, limit/50)
 		}
@@ -86,12 +94,16 @@ func TestSharesOfMemory(t *testing.T) {
 		first, second fair.User
 		percent       int64 // share of the memory that the second user gets
 	}{
+		// Evictions stop when the weighted shares are 2:1. For equal classes, the second user then has about a third.
 		{alice, bob, 32},
+		// If the second user has a higher class, the real shares are 1:4.
 		{alice, root, 79},
 		{anonymous, alice, 79},
+		// If the second user has a lower class, the real shares are 16:1.
 		{root, alice, 6},
 		{alice, anonymous, 6},
 	} {
+		// The first user fills the memory, with half a percent on each connection.
 		q := newController(limit, 1000)
 		for range 200 {
 			// The last calls fail because the memory is full.
@@ -101,6 +113,7 @@ func TestSharesOfMemory(t *testing.T) {
 			}
 		}
 
+		// The second user reserves memory in small steps, until it may evict no more connections.
 		second := open(t, q, test.second)
 		for second.Reserve(limit/1000) == nil {
 		}
@@ -139,10 +152,12 @@ func TestSharesOfConnections(t *testing.T) {
 		first, second fair.User
 		kept          int // connections that the first user keeps
 	}{
+		// The shares are 2:1, 1:4 or 16:1, as in TestSharesOfMemory.
 		{alice, bob, 60},
 		{alice, root, 18},
 		{anonymous, alice, 18},
 		{alice, anonymous, 85},
+		// An ordinary user's new connections are rejected. Those of the other two users replace their old connections.
 		{alice, alice, slots},
 		{anonymous, anonymous, 0},
 		{root, root, 0},
@@ -223,6 +238,7 @@ func TestWaitingRequestDelaysEviction(t *testing.T) {
 		if !holder.isClosed() {
 			t.Error("the user who holds the memory was not evicted")
 		}
+		// A request for a quarter of the memory waits for evictAfter/4 plus one second before it causes an eviction.
 		if took < evictAfter/4 || took > evictAfter/2 {
 			t.Errorf("AwaitMessage took %v, want %v to %v", took, evictAfter/4, evictAfter/2)
 		}
@@ -252,6 +268,7 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 		for i := range 20 {
 			r := &ResponseMemory{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
 			all.Go(func() {
+				// Each response needs 60 % of the memory, so only one can be complete at a time.
 				if err := respond(t.Context(), r, limit/5*3); err != nil {
 					t.Errorf("response %d: error = %v, want nil", i, err)
 				}
@@ -269,6 +286,7 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 // must be rejected immediately, so that the others can succeed.
 func TestWaitingRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// About 30 requests fill the memory. Each response needs four times as much as its request.
 		const size = limit / 32
 		a := open(t, newController(limit, 1), alice)
 		requests := 0
@@ -292,6 +310,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 				succeeded++
 			}
 		}
+		// Waiting requests may hold 3/5 of the memory, so up to 19 can wait. The exact number is not important.
 		if succeeded < 8 {
 			t.Errorf("%d of %d requests succeeded, want at least 8", succeeded, requests)
 		}
@@ -306,11 +325,13 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 func TestEventsShareTheMemory(t *testing.T) {
 	q := newController(limit, 2)
 	a := open(t, q, alice)
+	// Events take a fifth of the memory.
 	q.ChargeEvents(limit / 5)
 	if !q.RoomForEvents() {
 		t.Error("RoomForEvents = false while most of the memory is free, want true")
 	}
 
+	// Requests take the rest. They cannot displace the events, but no further events may be queued.
 	fill(a, headroomArriving)
 	if got := a.memory.Held(); got > limit/5*4 {
 		t.Errorf("requests hold %d bytes in addition to the events, want at most %d", got, limit/5*4)
@@ -319,12 +340,14 @@ func TestEventsShareTheMemory(t *testing.T) {
 		t.Error("RoomForEvents = true while events and requests fill the memory, want false")
 	}
 
+	// The events leave, and requests take their memory too. A few new events must still be allowed.
 	q.ChargeEvents(-limit / 5)
 	fill(a, headroomArriving)
 	if !q.RoomForEvents() {
 		t.Error("RoomForEvents = false while no events are queued, want true")
 	}
 
+	// Those events overshoot the limit, because only 3 % was free. A small request must still be accepted.
 	q.ChargeEvents(limit / 20)
 	if err := open(t, q, alice).Reserve(1000); err != nil {
 		t.Errorf("small request after events overshot the limit: error = %v, want nil", err)
@@ -381,9 +404,11 @@ func TestListenerOpensAndClosesAccounts(t *testing.T) {
 }
 
 // TestEvictionBlocksNoRequest checks that a request which fits does not need the controller's lock. That lock can be
-// held for a long time, because a single call may evict thousands of connections.
+// held for a long time, because a single call may evict thousands of connections. The test first demonstrates such a
+// call, and then holds the lock itself.
 func TestEvictionBlocksNoRequest(t *testing.T) {
 	const connections = 20_000
+	// Alice's idle connections fill the memory, except for the headroom that they must leave.
 	c := newController(connections*ConnectionBytes/15*16, connections+1)
 	for range connections {
 		open(t, c, alice)
@@ -467,6 +492,7 @@ func TestLongWorkSharesProcessors(t *testing.T) {
 		if err != nil {
 			t.Errorf("the second user's scan: error = %v, want nil", err)
 		}
+		// Alone, the scan would take 100 steps of 1 ms. Allow twice that, plus 10 %.
 		if took > 220*time.Millisecond {
 			t.Errorf("the second user's scan took %v, want at most 220ms", took)
 		}
@@ -491,6 +517,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 		processors := c.processors.Capacity()
 
 		var reading atomic.Int64
+		// scan runs a read of the given number of 1 ms steps, and checks that it starts at most maxAttempts times.
 		scan := func(steps, maxAttempts int) {
 			r := ResponseMemory{Account: a, Copies: 1}
 			attempts := 0
@@ -514,14 +541,17 @@ func TestShortScanPassesLongScans(t *testing.T) {
 				t.Errorf("read of %d steps took %d attempts, want at most %d", steps, attempts, maxAttempts)
 			}
 		}
+		// A long read that runs alone is never restarted.
 		scan(30, 1)
 
+		// Under load, a read may restart when it is reclassified as medium work, and again as long work.
 		var all sync.WaitGroup
 		for range 50 * processors {
 			all.Go(func() { scan(30, 3) })
 		}
 		<-time.After(300 * time.Millisecond) // about a fifth of the long reads finish in this time
 
+		// A read without steps waits only for a running time slice to end.
 		began := time.Now()
 		scan(0, 1)
 		if took := time.Since(began); took > 2*timeSlice {
@@ -532,7 +562,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 }
 
 // TestOrderOfScans checks that a read overtakes a backlog of longer reads, whether those are longer in steps or in
-// bytes.
+// bytes. A read is short if it ends before its first step, medium up to mediumSteps and mediumBytes, and long beyond.
 func TestOrderOfScans(t *testing.T) {
 	type list struct{ steps, bytes int }
 	small := list{0, 100}
@@ -566,6 +596,7 @@ func TestOrderOfScans(t *testing.T) {
 				ended <- l
 			}
 
+			// Let half of the backlog finish, so that the remaining reads have been classified.
 			for range backlog {
 				go scan(x.backlog)
 			}
@@ -573,6 +604,7 @@ func TestOrderOfScans(t *testing.T) {
 				<-ended
 			}
 
+			// The last read must finish after a few of the remaining reads per processor, not after all 50.
 			go scan(x.last)
 			for earlier := range backlog/2 + 1 {
 				if <-ended == x.last && earlier > 4*processors {
@@ -587,10 +619,12 @@ func TestOrderOfScans(t *testing.T) {
 func TestSocketsAreNotPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 1), alice)
+		// This write is larger than the write queue, and is never released.
 		if _, err := a.AdmitWrite(t.Context(), limit, 0); err != nil {
 			t.Fatal(err)
 		}
 
+		// The server echoes everything, so the connection is used in both directions.
 		client, server := net.Pipe()
 		defer client.Close()
 		c := newConn(server)
@@ -611,6 +645,7 @@ func TestSocketsAreNotPaced(t *testing.T) {
 // TestBusyUsersKeepTheirConnections checks that users with similar loads wait for each other instead of evicting each
 // other, however long the backlog is, as long as responses are being read. Each user can still add a watcher.
 func TestBusyUsersKeepTheirConnections(t *testing.T) {
+	// In both loads, the responses need at least ten times the memory, and each takes half a second to read.
 	for _, load := range []struct{ users, requests, bytes int }{{3, 300, limit / 50}, {30, 1, limit / 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newController(limit, 100)
@@ -627,6 +662,7 @@ func TestBusyUsersKeepTheirConnections(t *testing.T) {
 					})
 				}
 
+				// Add the watcher once the user's responses are holding memory or waiting for it.
 				synctest.Wait()
 				all.Go(func() error {
 					_, err := a.AwaitWatcherMemory(t.Context(), 1000)

@@ -132,8 +132,9 @@ func (r *HTTPCall) AddUnsent(bytes int64) {
 	r.unsent = append(r.unsent, bytes)
 }
 
-// BeginEncoding waits for a processor slot if a response of the given size is large. The caller converts the response
-// and must call EndEncoding before it writes to the client. Both methods do nothing if r is nil.
+// BeginEncoding waits for a processor slot if a response of the given size is large, because converting it to JSON
+// takes CPU time. The caller converts the response and must call EndEncoding before it writes to the client, which may
+// block. Both methods do nothing if r is nil.
 func (r *HTTPCall) BeginEncoding(bytes int) {
 	if r != nil && bytes > LargeMessageBytes {
 		_ = r.slot.Step() // the request has been executed, so send the response even without a slot
@@ -220,6 +221,8 @@ func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.httpCall.messageBytes += bodyCopies*int64(n) + b.decodedGrowth(p[:n])
 
+	// messageBytes restarts at 0 for each message of a stream, whereas b.charged never shrinks. A message is therefore
+	// charged only for what it needs beyond the largest earlier message.
 	if cost := b.httpCall.messageBytes - b.charged; cost > 0 {
 		if full := b.httpCall.charge(b.ctx, &b.httpCall.bodyBytes, cost); full != nil {
 			return 0, full

@@ -19,6 +19,8 @@ import (
 // requests on one connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// The large header doubles the cost of a request to a little over 2*httpOverhead, so two requests fit, but not
+		// three.
 		q := newController(ConnectionBytes+5*httpOverhead, 1)
 		served := 0
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
@@ -47,13 +49,16 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 	})
 }
 
-// TestDecodedJSONIsCharged checks that a body is charged for its estimated decoded size before the decoder sees it.
+// TestDecodedJSONIsCharged checks that a body is charged for its estimated decoded size before the decoder sees it. All
+// bodies fit in the 4 MiB of request memory as text.
 func TestDecodedJSONIsCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for body, want := range map[string]error{
-			`{"compare":[` + strings.Repeat(`{},`, 20_000):        ErrFull,
-			`{"peerURLs":[` + strings.Repeat(`"",`, 100_000):      ErrFull,
-			strings.Repeat(`{"success":[{"request_txn":`, 2000):   ErrFull,
+			// Many list elements, or deep nesting, exceed the memory once they are decoded.
+			`{"compare":[` + strings.Repeat(`{},`, 20_000):      ErrFull,
+			`{"peerURLs":[` + strings.Repeat(`"",`, 100_000):    ErrFull,
+			strings.Repeat(`{"success":[{"request_txn":`, 2000): ErrFull,
+			// A long key does not grow when it is decoded, and neither does a stream of lease renewals.
 			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): nil,
 			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
 		} {
@@ -77,6 +82,8 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 // TestBufferedMessagesAreCharged reads ahead, as gRPC does, from a client that sends one byte at a time. The memory
 // must run out if and only if the handler does not receive the messages.
 func TestBufferedMessagesAreCharged(t *testing.T) {
+	// The message is a gRPC prefix and three bytes. Each unreceived message is charged bufferOverhead (128 bytes), so
+	// all of them together exceed the 4 MiB of request memory.
 	const message, messages = "\x00\x00\x00\x00\x03abc", 50_000
 
 	synctest.Test(t, func(t *testing.T) {
@@ -126,6 +133,7 @@ func TestEvictionCancelsRequests(t *testing.T) {
 		c.account.Store(account)
 		ctx := ConnContext(t.Context(), c)
 
+		// The limit is one connection, so alice's connection evicts the unauthenticated one.
 		open(t, q, alice)
 		synctest.Wait()
 		if ctx.Err() == nil {
@@ -147,6 +155,7 @@ func TestStreamIsChargedForOneMessage(t *testing.T) {
 		before := q.Used()
 		httpCall := HTTPCallOf(r.Context())
 		for i := range messages {
+			// Do what the gateway does for each message: read it, and wait until the gRPC handler has received it.
 			_, err := io.CopyN(io.Discard, r.Body, messageBytes)
 			httpCall.NoteReceived()
 			err = errors.Join(err, httpCall.AwaitReceived(ctx))

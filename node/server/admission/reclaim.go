@@ -20,8 +20,8 @@ const (
 	// stalledAfter is how long a stream must have made no progress before it may be ended to free its memory.
 	stalledAfter = 3 * time.Second
 	// evictAfter delays evictions for a waiting request, because the other user's responses are probably being sent and
-	// will free memory soon. A request for a fraction f of the request memory causes an eviction after it has been
-	// first in its flow for f*evictAfter plus one second.
+	// will free memory soon. The delay grows with the request: it is one second plus evictAfter times the request's
+	// fraction of the request memory. For example, a request for a quarter of the memory waits 1 s + 2.5 s.
 	evictAfter = 10 * time.Second
 )
 
@@ -80,6 +80,8 @@ func (c *Controller) reclaimMemory() {
 	stalls := c.stalls()
 	stalls, _ = c.endStalls(stalls, c.reclaim.rejected.Swap(0))
 
+	// A flow is a FIFO queue of one user's waiting requests of a similar size. Only its first request can be admitted
+	// next, so memory is reclaimed for that request.
 	for _, s := range c.memory.FlowHeads() {
 		missing := c.memory.Missing(s.User, s.Request)
 		var covered bool
@@ -119,8 +121,11 @@ func (c *Controller) stalls() (all []StalledStream) {
 }
 
 // endStalls ends streams from the front of stalls until they free the missing bytes. It returns the remaining streams,
-// and whether enough was freed. If all the streams together would free less than half of the missing bytes, it ends
-// none. That test also counts the memory of queued watch events, because any of the streams may be holding them up.
+// and whether enough was freed.
+//
+// Ending streams is pointless if it frees only a small part of what is missing, so endStalls ends none unless they
+// cover at least half. The memory of queued watch events counts towards that half, because any of the streams may be
+// keeping those events in memory.
 func (c *Controller) endStalls(stalls []StalledStream, missing int64) (rest []StalledStream, covered bool) {
 	count, half := 0, missing/2
 	for ; count < len(stalls) && missing > 0; count++ {
@@ -178,9 +183,10 @@ func (a *Account) mayBeAdministrator(more int64) bool {
 func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 
 // largerUserLocked chooses the user to evict connections from, when requester needs more units of a resource. holds
-// returns a user's current usage. The result is the user with the highest usage, weighted by class, or nil if that
-// usage is at most twice what requester would hold. Users with similar loads must wait for each other instead of
-// disconnecting each other.
+// returns a user's current usage. The result is the user with the highest usage, weighted by class.
+//
+// Users with similar loads must wait for each other instead of disconnecting each other. The result is therefore nil
+// unless that usage is more than twice what requester would hold.
 func (c *Controller) largerUserLocked(requester fair.User, more int64, holds func(*user) int64) (largest *user) {
 	own := c.mu.users[requester]
 	if own == nil { // the user's last connection has closed

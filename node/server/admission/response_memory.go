@@ -61,7 +61,8 @@ var errNoRoom = errors.New("no room for the next part of the response")
 // releases all of it, waits for a larger amount, and builds the response again from the start.
 type ResponseMemory struct {
 	Account *Account
-	// Copies is the factor by which the response size is multiplied when it is charged.
+	// Copies is the factor by which the response size is multiplied when it is charged. It is 1 for gRPC, and higher
+	// for a response that is also converted to JSON.
 	Copies int64
 	// RequestBytes is the memory that the request itself holds.
 	RequestBytes int64
@@ -98,7 +99,8 @@ func (r *ResponseMemory) Build(ctx context.Context, build func(reserve func(byte
 // after each part of its work, and must return an error from step just like an error from reserve. Scan may restart
 // read, so read must be safe to call more than once.
 //
-// Every read starts in its user's flow for short work, and moves to another flow when it turns out to be longer:
+// Reads wait for a processor in flows, which are FIFO queues. Each user has separate flows for short, medium and long
+// work, so that short reads overtake long ones. A read starts as short work, and moves on if it turns out to be longer:
 //
 //	a list of 3 keys                           finishes before its first step
 //	a list of 200 KB                           continues as medium work

@@ -19,7 +19,8 @@ const LargeMessageBytes = 16 << 10
 // by a thousand time slices.
 //
 // The request calls Step before each part of its work, and Release when it has finished or has to wait for something
-// else. A Slot is not safe for concurrent use.
+// else. Slots wait for a processor in flows, which are FIFO queues. Each user has one flow for each expected duration
+// of the work (fair.Length), so that short work overtakes long work. A Slot is not safe for concurrent use.
 type Slot struct {
 	ctx        context.Context
 	controller *Controller
@@ -98,6 +99,7 @@ func (c *Controller) SetApplying(working bool) {
 // Step must be called before each part of the work. It waits for a processor if the slot holds none or its time slice
 // is over. The error matches ErrFull or is the context's error.
 func (s *Slot) Step() (err error) {
+	// While the block timer is running, the slot holds a processor, so there is nothing to do within its time slice.
 	if s.detector.started && time.Since(s.since) < timeSlice {
 		return nil // some reads call Step for every key, which is too often to reset a timer
 	}
@@ -193,8 +195,8 @@ func (s *Slot) endSlice() {
 }
 
 // waitForProcessor throttles library code that may block at any point, and so cannot hold a Slot. It waits for a
-// processor, and starts a goroutine that releases the processor. That goroutine runs immediately on an idle member. On
-// a busy member it runs once the caller has blocked.
+// processor, and then releases the processor from a new goroutine. On an idle member, that goroutine runs immediately.
+// On a busy member no CPU is free for it until the caller blocks, so the caller keeps the processor while it computes.
 func (a *Account) waitForProcessor() {
 	slot := a.MessageSlot(context.Background())
 	_ = slot.Step() // after a timeout, the caller continues without a processor
@@ -239,6 +241,7 @@ const (
 // error matches ErrFull or is the context's error.
 func (a *Account) AdmitWrite(ctx context.Context, bytes, work int) (*fair.Ticket, error) {
 	writes := a.controller.writes
+	// Express all three limits in bytes. For example, a tiny write still costs 1/maxWrites of the capacity.
 	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/MaxWriteWork)
 
 	ticket := writes.Ticket(a.User())

@@ -12,6 +12,10 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
+// This file checks the latency that a Queue provides under overload, on a fake clock. Hundreds of simulated clients
+// keep the queue full with jobs of one size, and the test measures how long a single job of the other size takes. The
+// queues are random variations of the three that package admission uses.
+
 // partTime is how long a job holds the resource for each of its parts.
 const partTime = time.Millisecond
 
@@ -43,6 +47,9 @@ type resource struct {
 	short, long job
 }
 
+// randomResources returns the three queues with random sizes. For the processors, a long job has many parts. For memory
+// and writes, it has a large cost of 1/24 to 1/2 of the capacity. A short job costs over 16 times less, which puts it
+// into another size class, and so into another of its user's FIFO queues (flows).
 func randomResources(random *rand.Rand) []resource {
 	const bytes = 1 << 20
 	large := int64(bytes / (2 + random.IntN(23)))
@@ -66,12 +73,12 @@ func randomResources(random *rand.Rand) []resource {
 	}}
 }
 
-// timeBehind returns how long the measured job of user "0" takes while the given number of clients, spread over the
-// given number of users, run the repeated job in a loop. The queue is full at the start, and the measured job arrives
-// last.
+// timeBehind returns how long the measured job of user "0" takes under load. The load consists of the given number of
+// clients, which are spread over the given number of users, including "0", and run the repeated job in a loop.
 func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients int) (took time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(r.name, r.capacity, "units")
+		// Keep the queue full until all clients are waiting, so that the measured job arrives last.
 		blocker := q.Ticket(User{})
 		blocker.Add(r.capacity)
 
@@ -108,14 +115,17 @@ func TestShortAndLongWork(t *testing.T) {
 		for _, r := range randomResources(random) {
 			users := 1 + random.IntN(3)
 			clients := 200 + random.IntN(500)
-			round := time.Duration(2*users+1) * partTime // the time in which every flow is served once
+			// round is the longest that one part of the measured job may take. Its flow has only half of user 0's
+			// share, so every user may be served twice before it. The part itself takes one more partTime.
+			round := time.Duration(2*users+1) * partTime
 
 			if took := timeBehind(t, r, r.short, r.long, users, clients); took > round {
 				t.Errorf("seed %d, %+v: short work took %v, want at most %v", seed, r, took, round)
 			}
 
 			// A queue with a strict capacity does not hold capacity back for a waiting request, because that would
-			// delay short work. Limit the flood so that the long job still fits.
+			// delay short work. Limit the flood so that the long job still fits, with an eighth to spare for its
+			// headroom.
 			if r.long.Headroom > 0 {
 				clients = min(clients, int((r.capacity*7/8-r.long.Cost)/r.short.Cost))
 			}

@@ -142,9 +142,12 @@ type kind struct {
 	length   Length
 }
 
-// kindOf returns the kind of r. Small sizes share coarse size classes for the following reason. With a strict capacity,
-// requests of a smaller class can keep taking the capacity that a larger request is waiting for. With coarse classes,
-// it takes hundreds of concurrent requests to do that.
+// kindOf returns the kind of r, which includes its size class. Above 1/16 of the capacity, each class spans a factor of
+// two. Below that, each class spans a factor of 16.
+//
+// The small classes are coarse to prevent starvation. With a strict capacity, requests of a smaller class can keep
+// taking the capacity that a larger request is waiting for. With coarse classes, it takes hundreds of concurrent
+// requests to do that.
 //
 //	fraction of the capacity   1/4096 to 1/256   to 1/16   to 1/8   to 1/4   to 1/2
 //	size class                 -2                -1        1        2        3
@@ -166,7 +169,8 @@ type waiter struct {
 
 func (f *flow) first() *waiter { return f.waiters.Front().Value.(*waiter) }
 
-// finishTimeLocked returns the virtual finish time of the flow's first request.
+// finishTimeLocked returns the virtual finish time of the flow's first request. The request's cost is multiplied by the
+// weight of the user's class, and by the user's number of flows, because those flows split one share.
 func (q *Queue) finishTimeLocked(f *flow) int64 {
 	return f.clock + f.user.Class.Weigh(f.first().Cost)*q.mu.flowCounts[f.user]
 }
@@ -233,6 +237,7 @@ func (q *Queue) Held(user User) int64 {
 	return q.mu.held[user]
 }
 
+// missingLocked implements the two rules in Request.Headroom. Without a headroom, a single free unit is enough.
 func (q *Queue) missingLocked(user User, r Request) int64 {
 	needed := int64(1)
 	if r.Headroom > 0 {

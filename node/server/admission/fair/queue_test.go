@@ -19,7 +19,7 @@ type batch struct {
 }
 
 // admissionOrder adds the batches to a full queue, frees the queue, and returns the concatenated user names in the
-// order in which the requests were admitted.
+// order in which the requests were admitted. The queue has a capacity of 1, so it admits one request at a time.
 func admissionOrder(t *testing.T, batches ...batch) (names string) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1, "bytes")
@@ -47,12 +47,17 @@ func admissionOrder(t *testing.T, batches ...batch) (names string) {
 }
 
 // TestOrderFollowsCostAndClass checks that users are served in proportion to their class, and inversely to their costs.
+// Each key is the expected order, with one letter per admitted request. Ties go to the user who has queued first.
 func TestOrderFollowsCostAndClass(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	for want, batches := range map[string][]batch{
-		"ababaaa":        {{a, 5, 1}, {b, 2, 1}},
-		"bbbabbbbaa":     {{a, 3, 4}, {b, 7, 1}},
-		"rrrrrrrarrra":   {{a, 2, 1}, {User{"r", System}, 10, 1}},
+		// Equal costs: the users alternate.
+		"ababaaa": {{a, 5, 1}, {b, 2, 1}},
+		// A request of a costs as much as four requests of b.
+		"bbbabbbbaa": {{a, 3, 4}, {b, 7, 1}},
+		// A System user gets eight admissions for each admission of a Normal user.
+		"rrrrrrrarrra": {{a, 2, 1}, {User{"r", System}, 10, 1}},
+		// A Normal user gets eight admissions for each admission of a Background user.
 		"aaaaaaaazaaaaz": {{a, 12, 1}, {User{"z", Background}, 2, 1}},
 	} {
 		if got := admissionOrder(t, batches...); got != want {
@@ -62,7 +67,8 @@ func TestOrderFollowsCostAndClass(t *testing.T) {
 }
 
 // TestFlowsDivideTheShare checks that a user cannot get a larger share by sending requests of several kinds. The costs
-// 63 and 64 fall into different size classes.
+// 63 and 64 fall into different size classes, so user a waits in two FIFO queues (flows), and user b in one. User b
+// must still get about half of the admissions, not a third.
 func TestFlowsDivideTheShare(t *testing.T) {
 	a, b := User{"a", Normal}, User{"b", Normal}
 	got := admissionOrder(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
@@ -75,6 +81,8 @@ func TestFlowsDivideTheShare(t *testing.T) {
 // request of the same user.
 func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// Once 500 bytes are free, the request for 400 fits, but the earlier request for 600 never does. A headroom
+		// makes the capacity a strict limit.
 		q := New("test", 1000, "bytes")
 		holder := q.Ticket(User{})
 		holder.Add(1000)
@@ -101,7 +109,8 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	})
 }
 
-// TestInvariants checks the invariants in the package doc after each of many random calls.
+// TestInvariants makes random calls on ten tickets, and checks the queue's bookkeeping after each call; see
+// checkInvariants.
 func TestInvariants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
@@ -120,7 +129,8 @@ func TestInvariants(t *testing.T) {
 			r := Request{
 				Cost:     random.Int64N(300),
 				Headroom: 8 << random.IntN(2),
-				Timeout:  time.Duration(random.IntN(100)),
+				// The timeout is in nanoseconds, and the fake clock advances by 1 ns per call.
+				Timeout: time.Duration(random.IntN(100)),
 			}
 			switch random.IntN(6) {
 			case 0:
@@ -142,6 +152,8 @@ func TestInvariants(t *testing.T) {
 	})
 }
 
+// checkInvariants checks that the total usage and each user's usage equal the sums of their tickets, that the capacity
+// is not exceeded, and that no request that could be admitted next is waiting although it fits.
 func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 	var total int64
 	held := map[User]int64{}

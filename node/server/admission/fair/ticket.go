@@ -58,6 +58,8 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
 
+	// If no request is waiting, the job continues immediately. A blocked ticket has already released its cost, so it
+	// must take that back first. Any other ticket still holds its cost, and releases it only if it has to queue.
 	switch {
 	case t.blockedIn != nil:
 		t.unblockLocked()

@@ -27,7 +27,8 @@ type conn struct {
 	net.Conn
 	account         *admission.Account
 	maxMessageBytes int
-	writing         atomic.Bool
+	// writing is true while gRPC's writer is inside Write, where a client that does not read blocks it.
+	writing atomic.Bool
 
 	// These fields are used only by the reading goroutine.
 	in           *bufio.Reader
@@ -100,10 +101,12 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		case c.unread > 0:
 			n, err = c.in.Read(b[:min(len(b), c.unread)])
 			c.unread -= n
+		// At a frame boundary, pending resets go first. If there are any, the next iteration returns them.
 		case !c.injectResets():
 			err = c.nextFrame()
 		}
 
+		// A timeout that stream.reset has caused only wakes this loop, and must not reach gRPC.
 		if err != nil && os.IsTimeout(err) && c.wasWoken() {
 			err = nil
 		}
@@ -230,6 +233,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// sentLocked handles a frame that the server sends. A reset or the trailers end the stream, and a DATA frame may
+// complete messages.
 func (c *conn) sentLocked(f frame) {
 	switch {
 	case f.kind == frameReset, f.kind == frameHeaders && f.flags&flagEndStream != 0:

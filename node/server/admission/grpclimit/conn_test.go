@@ -28,6 +28,10 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// testLimit is the size of the request memory.
+// These tests run a gRPC server with a small request memory on a fake clock. Most of them use rawClient to misbehave at
+// the level of HTTP/2 frames, and then compare the memory that admission control has charged with what is expected.
+
 const testLimit = 2 << 20
 
 func asUser(net.Conn) fair.User { return fair.User{Class: fair.Normal} }
@@ -166,13 +170,15 @@ func (c *rawClient) grant(id, bytes uint32) {
 	_ = c.WriteWindowUpdate(id, bytes)
 }
 
-// sendPart sends all but the last byte of a message of the given size, in frames of frameSize bytes.
+// sendPart sends all but the last byte of a message of the given size, in frames of frameSize bytes. The server must
+// therefore keep the message in memory.
 func (c *rawClient) sendPart(id uint32, size, frameSize int) {
 	for part := range slices.Chunk(append(prefix(size), make([]byte, size-1)...), frameSize) {
 		_ = c.WriteData(id, false, part)
 	}
 }
 
+// prefix returns the gRPC prefix of an uncompressed message of the given size. prefix(0) is a complete, empty message.
 func prefix(size int) []byte { return binary.BigEndian.AppendUint32([]byte{0}, uint32(size)) }
 
 // TestShareOfConnection opens twice as many streams as fit in the memory. The server must end the excess streams and
@@ -190,11 +196,14 @@ func TestShareOfConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *server) {
+				// room is an upper bound for the number of streams that fit.
 				c, room := s.dialRaw(t), testLimit/x.memory
 				for range 2 * room {
 					x.send(c)
 				}
 
+				// The streams that were accepted must take a substantial part of the memory, but not more than all of
+				// it.
 				s.checkUsed(t, testLimit/3, testLimit)
 				if open := c.opened - c.ended.Load() - c.resets.Load(); open > room {
 					t.Errorf("%d streams are open, want at most %d", open, room)
@@ -203,6 +212,7 @@ func TestShareOfConnection(t *testing.T) {
 					t.Error("the server closed the connection, want only streams to be ended")
 				}
 
+				// Resetting all streams must release all memory. Client streams have odd IDs.
 				for i := range c.opened {
 					_ = c.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
 				}
@@ -216,6 +226,7 @@ func TestShareOfConnection(t *testing.T) {
 // TestStalledStreams checks that a stream may wait for its client indefinitely, but is ended when its memory is needed.
 // The connection's other streams continue, unless the client does not read from the connection at all.
 func TestStalledStreams(t *testing.T) {
+	// unreadConnection allows the server to send a large response, but stops reading from the socket.
 	unreadConnection := func(c *rawClient) uint32 {
 		c.stopReading.Store(true)
 		id := c.open(pb.Watch_Watch_FullMethodName)
@@ -238,10 +249,13 @@ func TestStalledStreams(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *server) {
+				// The renewal stream is healthy, and shows later whether the connection has survived.
 				c := s.dialRaw(t)
 				renewals := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
 				stall(c)
 				<-time.After(time.Hour)
+				// After an hour, the stalled stream still holds its memory. The smallest case is the unfinished
+				// request.
 				s.checkUsed(t, testLimit/9, testLimit)
 
 				// Another connection now needs nearly all of the memory.
@@ -251,6 +265,8 @@ func TestStalledStreams(t *testing.T) {
 					t.Fatal(err)
 				}
 
+				// Exactly the stalled stream must have been reset. A client that does not read loses its connection
+				// instead.
 				synctest.Wait()
 				err := c.WriteData(renewals, false, prefix(0))
 				onlyStreamReset := err == nil && c.resets.Load() == 1
@@ -271,11 +287,14 @@ func TestChargeEndsWithResponse(t *testing.T) {
 		id := c.open(pb.Watch_Watch_FullMethodName)
 		synctest.Wait()
 
+		// The response takes half of the memory, so a second message of the same size has to wait for it.
 		other, _ := s.controller.Open(asUser(nil), nil)
 		defer other.Close()
 		admitted := make(chan error, 1)
 		go func() { admitted <- other.AwaitMessage(t.Context(), responseBytes) }()
 
+		// Read an eighth every 2 s, which is too often to count as stalled. The ninth round reads the message's
+		// framing.
 		for range 9 {
 			<-time.After(2 * time.Second)
 			if len(admitted) > 0 {
@@ -299,8 +318,10 @@ func TestLongStreamLeaksNoMemory(t *testing.T) {
 		c := s.dialRaw(t)
 		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
 		for range 2000 {
+			// The message has two bytes: the tag of field 1, the lease ID, and the value 0.
 			_ = c.WriteDataPadded(id, false, append(prefix(2), 1<<3, 0), make([]byte, 10))
 		}
+		// Only the stream's fixed overhead remains, with up to 1 KiB for its headers.
 		s.checkUsed(t, requestOverhead, requestOverhead+streamOverhead+1<<10)
 	})
 }
@@ -325,6 +346,7 @@ func TestConcurrentLargeRequests(t *testing.T) {
 				switch status.Code(err) {
 				case codes.OK:
 					succeeded.Add(1)
+				// A rejection is expected for some of the requests.
 				case codes.ResourceExhausted:
 				default:
 					t.Errorf("Put: error = %v, want nil or ResourceExhausted", err)
@@ -346,6 +368,8 @@ func TestConcurrentLargeRequests(t *testing.T) {
 // FuzzFrames sends arbitrary frames on open streams, and checks that no memory leaks. It also checks that the scanner
 // finds the same frames regardless of how the input is split.
 func FuzzFrames(f *testing.F) {
+	// A frame is its length (3 bytes), type, flags, stream ID (4 bytes) and payload. The first seed completes a request
+	// on stream 1 and resets stream 3. The second has an empty frame, and a frame with more padding than payload.
 	f.Add([]byte{
 		0, 0, 5, frameData, flagEndStream, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, frameReset, 0, 0, 0, 0, 3, 0, 0, 0, 8,
 	})
@@ -362,6 +386,7 @@ func FuzzFrames(f *testing.F) {
 			t.Errorf("frames when scanning byte by byte = %v, want %v as when scanning all at once", split, whole)
 		}
 
+		// withServer does the leak check when it stops the server.
 		withServer(t, func(t *testing.T, s *server) {
 			c := s.dialRaw(t)
 			c.open(pb.KV_Put_FullMethodName)
@@ -440,6 +465,7 @@ func TestFramesAreNotPooled(t *testing.T) {
 	withServer(t, func(t *testing.T, s *server) {
 		c := s.dialRaw(t)
 		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
+		// An unfinished message fills three quarters of the memory. Resetting its stream must free most of that.
 		c.sendPart(id, testLimit/4*3, maxFrameBytes)
 		synctest.Wait()
 		runtime.GC()

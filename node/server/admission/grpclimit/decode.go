@@ -110,6 +110,7 @@ func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
 		switch {
 		case kind == protowire.StartGroupType: // the API has no groups, but the decoder recurses to skip them
 			growth += levelBytes
+		// The decoder keeps an unknown field as raw bytes, so it does not grow.
 		case field == nil:
 		case field.Message() != nil:
 			growth, depth = growth+admission.MessageBytes, max(depth, len(levels))
@@ -134,6 +135,7 @@ func (e *encodedFields) next() (field protoreflect.FieldDescriptor, kind protowi
 	number, kind, tagBytes := protowire.ConsumeTag(e.rest)
 	valueBytes := 0
 	switch {
+	// A malformed tag is handled below. A group's start and end are only tags, without a value.
 	case tagBytes < 0, kind == protowire.StartGroupType, kind == protowire.EndGroupType:
 	case kind == protowire.BytesType:
 		content, valueBytes = protowire.ConsumeBytes(e.rest[tagBytes:])

@@ -71,7 +71,8 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 }
 
 // TestDecodedSizeIsCharged sends requests that fit in the small memory while encoded, but not once decoded. They must
-// be rejected with the small memory and accepted with the large memory.
+// be rejected with the small memory and accepted with the large memory. Each request grows in a different way: by many
+// messages, by the decoder's stack, or by many list elements.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 2 << 20, 64 << 20
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {

@@ -24,8 +24,9 @@ func page(sizes ...int) *pb.RangeResponse {
 	return r
 }
 
-// TestEncodeInChunks checks that the encoding round-trips, that the chunks waste little capacity, and that the large
-// parts are removed from the original message.
+// TestEncodeInChunks checks encode, which writes a large message into buffers of about chunkBytes, and empties the
+// message as it goes so that the data is not in memory twice. The value sizes lie around the chunk size, where buffers
+// are most likely to be left half empty.
 func TestEncodeInChunks(t *testing.T) {
 	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
 		txn := &pb.TxnResponse{Succeeded: true}
@@ -52,6 +53,7 @@ func TestEncodeInChunks(t *testing.T) {
 			t.Fatalf("encode %s: %v", name, err)
 		}
 
+		// The chunks must decode to the original message.
 		got := m.ProtoReflect().New().Interface()
 		if err := proto.Unmarshal(chunks.Materialize(), got); err != nil {
 			t.Errorf("%s: Unmarshal: error = %v, want nil", name, err)
@@ -59,6 +61,7 @@ func TestEncodeInChunks(t *testing.T) {
 			t.Errorf("%s: the decoded message differs from the original", name)
 		}
 
+		// Unused capacity is not charged to the client, so it must stay below an eighth.
 		capacity := 0
 		for _, chunk := range chunks {
 			capacity += cap(chunk.ReadOnlyData())
@@ -69,6 +72,7 @@ func TestEncodeInChunks(t *testing.T) {
 		if capacity > size+size/8 {
 			t.Errorf("%s: total chunk capacity = %d, want at most %d", name, capacity, size+size/8)
 		}
+		// Of a large message, only a few scalar fields may remain.
 		if size > 2*chunkBytes && proto.Size(m) > 100 {
 			t.Errorf("%s: the original message still has %d bytes, want at most 100", name, proto.Size(m))
 		}
@@ -80,6 +84,7 @@ func TestEncodeInChunks(t *testing.T) {
 func TestLargeValuesAreNotCopied(t *testing.T) {
 	for size, wantShared := range map[int]bool{largeValueBytes / 2: false, largeValueBytes: true} {
 		m := page(slices.Repeat([]int{size}, 500)...)
+		// Any of the values would do. The message is large enough to be encoded in chunks.
 		value := m.Kvs[7].Value
 		chunks, err := encode(m, proto.Size(m))
 		if err != nil {

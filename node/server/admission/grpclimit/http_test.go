@@ -35,6 +35,7 @@ func TestCallsOverHTTPAreCharged(t *testing.T) {
 		method string
 		body   []byte
 	}{
+		// The first body announces 1 MiB but sends only a part. The second consists of empty messages.
 		"unfinished message": {pb.KV_Put_FullMethodName, append(prefix(1<<20), make([]byte, 20_000)...)},
 		"unread messages":    {pb.Watch_Watch_FullMethodName, bytes.Repeat(prefix(0), 1000)},
 	} {
@@ -50,6 +51,7 @@ func TestCallsOverHTTPAreCharged(t *testing.T) {
 				runtime.GC() // it takes two collections to empty the sync.Pools of earlier tests
 				before := liveAfterCollection()
 
+				// Start calls that stay open, and measure the average growth of the heap and of the charge.
 				for range calls {
 					body, client := io.Pipe()
 					defer client.Close()

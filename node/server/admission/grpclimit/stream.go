@@ -18,9 +18,12 @@ const (
 	itemOverhead = 64
 )
 
-// stream tracks the memory that is charged for one HTTP/2 stream: a fixed overhead, the incoming frames that the
-// handler has not finished with, and the outgoing messages that have not been written. It exists from the stream's
-// headers until the server sends the status or either side resets the stream. It is also the request's context.
+// stream tracks the memory that is charged for one HTTP/2 stream. It exists from the stream's headers until the server
+// sends the status or either side resets the stream. It is also the request's context.
+//
+// The charge has three parts: a fixed overhead, the incoming frames that the handler has not finished with, and the
+// outgoing messages that have not been written. The overhead prepays some incoming frames, and only the excess is
+// charged separately. For example, with 1 KiB prepaid, frames of 3 KiB add 2 KiB to the charge.
 type stream struct {
 	context.Context
 	cancel context.CancelFunc
@@ -39,8 +42,9 @@ type stream struct {
 	incomplete bool      // a unary request is still arriving
 	progress   time.Time // when the client last sent or read data, or the server started waiting for it
 	abandoned  bool      // either side has reset the stream
-	rejection  error
-	ended      chan struct{} // closed when the stream ends; nil unless the reader is waiting for that
+	// rejection is the reason why a unary request got no memory. It is set before begun is closed.
+	rejection error
+	ended     chan struct{} // closed when the stream ends; nil unless the reader is waiting for that
 }
 
 type unsentMessage struct {
@@ -228,6 +232,7 @@ func (s *stream) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// If the stream has already ended, there is nothing to do.
 	switch {
 	case c.mu.streams[s.id] == nil:
 	case s.abandoned:
