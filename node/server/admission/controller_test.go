@@ -437,7 +437,14 @@ func TestEvictionBlocksNoRequest(t *testing.T) {
 // TestFullWriteQueue fills the write queue in three ways: by the number of writes, by bytes and by work. The next write
 // must be rejected after the timeout, and the log must mention the user and the limit.
 func TestFullWriteQueue(t *testing.T) {
-	for _, write := range []struct{ bytes, work, fit int }{{1, 0, maxWrites}, {600 << 10, 0, 2}, {1, MaxWriteWork, 1}} {
+	for _, write := range []struct {
+		bytes, work int
+		fit         int // how many such writes the queue admits
+	}{
+		{bytes: 1, fit: maxWrites},
+		{bytes: 600 << 10, fit: 2}, // the queue holds 1 MiB, and the last admitted write may exceed that
+		{bytes: 1, work: MaxWriteWork, fit: 1},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			var logged string
 			c := newController(limit, 1)
@@ -451,8 +458,8 @@ func TestFullWriteQueue(t *testing.T) {
 				}
 			}
 
-			if took := time.Since(began); took != 5*time.Second {
-				t.Errorf("%+v: the last write was rejected after %v, want 5s", write, took)
+			if took := time.Since(began); took != c.cfg.WriteTimeout {
+				t.Errorf("%+v: the last write was rejected after %v, want %v", write, took, c.cfg.WriteTimeout)
 			}
 			if !strings.Contains(logged, "alice") || !strings.Contains(logged, "queue for writes") {
 				t.Errorf("%+v: log = %q, want it to mention the user and the queue", write, logged)
@@ -565,13 +572,15 @@ func TestShortScanPassesLongScans(t *testing.T) {
 // bytes. A read is short if it ends before its first step, medium up to mediumSteps and mediumBytes, and long beyond.
 func TestOrderOfScans(t *testing.T) {
 	type list struct{ steps, bytes int }
-	small := list{0, 100}
-	medium := list{2, 200_000}
+	small := list{steps: 0, bytes: 100}
+	medium := list{steps: 2, bytes: 200_000}
+	manySteps := list{steps: 60}
+	manyBytes := list{steps: 2, bytes: 5_000_000}
 
 	for _, x := range []struct{ backlog, last list }{
-		{list{60, 0}, medium},
-		{list{2, 5_000_000}, medium},
-		{medium, small},
+		{backlog: manySteps, last: medium},
+		{backlog: manyBytes, last: medium},
+		{backlog: medium, last: small},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newController(1<<40, 1)
@@ -646,7 +655,10 @@ func TestSocketsAreNotPaced(t *testing.T) {
 // other, however long the backlog is, as long as responses are being read. Each user can still add a watcher.
 func TestBusyUsersKeepTheirConnections(t *testing.T) {
 	// In both loads, the responses need at least ten times the memory, and each takes half a second to read.
-	for _, load := range []struct{ users, requests, bytes int }{{3, 300, limit / 50}, {30, 1, limit / 3}} {
+	for _, load := range []struct{ users, requests, bytes int }{
+		{users: 3, requests: 300, bytes: limit / 50},
+		{users: 30, requests: 1, bytes: limit / 3},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newController(limit, 100)
 			var all errgroup.Group

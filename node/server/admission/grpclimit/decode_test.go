@@ -75,17 +75,13 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 // messages, by the decoder's stack, or by many list elements.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 2 << 20, 64 << 20
+	// A protobuf tag is the field number, shifted by three bits, and the wire type. TxnRequest has no field 9.
+	const startGroup, endGroup = 9<<3 | 3, 9<<3 | 4
+	groups := append(bytes.Repeat([]byte{startGroup}, 5000), bytes.Repeat([]byte{endGroup}, 5000)...)
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {
 		for range depth {
 			r = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: r}}}}
 		}
-		return r
-	}
-
-	// raw returns a message that is sent as exactly the given bytes.
-	raw := func(encoded []byte) proto.Message {
-		r := &pb.TxnRequest{}
-		r.ProtoReflect().SetUnknown(encoded)
 		return r
 	}
 
@@ -95,7 +91,7 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 			"compares":    &pb.TxnRequest{Compare: slices.Repeat([]*pb.Compare{{}}, 20_000)},
 			"nested puts": nest(&pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, 55_000)}, 2),
 			"depth":       nest(&pb.TxnRequest{}, 2000),
-			"groups":      raw(append(bytes.Repeat([]byte{9<<3 | 3}, 5000), bytes.Repeat([]byte{9<<3 | 4}, 5000)...)),
+			"groups":      rawTxn(groups),
 			"strings":     &pb.MemberAddRequest{PeerURLs: make([]string, 100_000)},
 			"numbers":     &pb.WatchCreateRequest{Filters: make([]pb.WatchCreateRequest_FilterType, 500_000)},
 		} {
@@ -107,12 +103,38 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 				t.Errorf("%s, %s, large memory: error = %v, want nil", method, name, err)
 			}
 		}
+	}
+}
 
-		compares := bytes.Repeat([]byte{1<<3 | 2, 0}, 20_000)
-		if err := sendThroughLimiter(t, small, method, &pb.PutRequest{Value: compares}); err != nil {
+// rawTxn returns a transaction that is sent as exactly the given bytes.
+func rawTxn(encoded []byte) proto.Message {
+	r := &pb.TxnRequest{}
+	r.ProtoReflect().SetUnknown(encoded)
+	return r
+}
+
+// emptyCompares returns the encoding of a transaction with n empty compares. Each is the tag of field 1 and the
+// length 0.
+func emptyCompares(n int) []byte { return bytes.Repeat([]byte{1<<3 | 2, 0}, n) }
+
+// TestValuesAreNotChargedAsMessages checks that a value is opaque. As a transaction, the same bytes would not fit in
+// the memory.
+func TestValuesAreNotChargedAsMessages(t *testing.T) {
+	for _, method := range []string{"unary", "stream"} {
+		if err := sendThroughLimiter(t, 2<<20, method, &pb.PutRequest{Value: emptyCompares(20_000)}); err != nil {
 			t.Errorf("%s, value that looks like nested messages: error = %v, want nil", method, err)
 		}
-		if err := sendThroughLimiter(t, large, method, raw(compares[:1001])); status.Code(err) != codes.Internal {
+	}
+}
+
+// TestTruncatedRequestIsRejected checks that a request that ends in the middle of a field gets the same code as in
+// plain gRPC.
+func TestTruncatedRequestIsRejected(t *testing.T) {
+	encoded := emptyCompares(501)
+	truncated := rawTxn(encoded[:len(encoded)-1])
+
+	for _, method := range []string{"unary", "stream"} {
+		if err := sendThroughLimiter(t, 64<<20, method, truncated); status.Code(err) != codes.Internal {
 			t.Errorf("%s, truncated request: error = %v, want code Internal", method, err)
 		}
 	}
