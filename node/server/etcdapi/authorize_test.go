@@ -14,8 +14,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// laggingMember is a fake member whose auth state lags behind the log. It has applied state, and advances to committed
-// at its next barrier, read or write. Every user who exists in the state may do everything.
+// laggingMember is a fake member whose auth state lags behind the log. The field state is what it has applied, and it
+// advances to the field committed at its next barrier, read or write. Every user who exists in the state may do
+// everything.
 type laggingMember struct {
 	Services
 	state, committed *auth.State
@@ -45,8 +46,9 @@ func (m *laggingMember) Propose(_ context.Context, c command.Command) (kv.Result
 
 func authDisabled() Auth { return &laggingMember{state: auth.New(), committed: auth.New()} }
 
-// TestRequestsDuringAuthChanges checks requests that race with a change to the auth state. It also covers etcd issue
-// 22065: the store must not be accessed for an unauthorized caller.
+// TestRequestsDuringAuthChanges sends a request as user "u" to a member that has not yet applied the latest auth
+// change. The outcome must follow the committed state. The test also checks how the store is accessed, because an
+// unauthorized caller must not reach it (etcd issue 22065).
 func TestRequestsDuringAuthChanges(t *testing.T) {
 	enabled := func(roles ...auth.Role) *auth.State {
 		s, err := auth.New().Apply(&auth.Change{
@@ -76,8 +78,10 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		request          func(*Services, context.Context, command.Command) (kv.Result, error)
 		state, committed *auth.State
-		accesses         []string
-		err              error
+		// A proposal is recorded as its caller, which is "" while the member believes that authentication is disabled.
+		// If it has been enabled in the meantime, that proposal fails, and is repeated as "u" if that user exists.
+		accesses []string
+		err      error
 	}{
 		"write while disabled":      {write, off, off, []string{""}, nil},
 		"write during enabling":     {write, off, with, []string{"", "u"}, nil},

@@ -13,8 +13,8 @@ import (
 
 // This file connects request handlers to admission control. A read reserves memory and a processor slot as it goes. A
 // write cannot do that, because all members must apply it identically. Instead, it is proposed with a budget
-// (command.Limits) for the keys that it may visit and the size of its response, and is retried with a larger budget if
-// it exceeds that.
+// (command.Limits), and is retried with a larger budget if it exceeds that. The budget has two parts: Work, the number
+// of keys that the write may visit, and ResponseBytes, the size of its response.
 
 // The initial limits for a write, which are enough for nearly all writes. Each retry multiplies the exceeded limit by
 // up to limitGrowth, so all rejected attempts together cost little compared with the final attempt.
@@ -41,6 +41,7 @@ func streamWithinBudget(
 	var reserved int64
 	defer func() { account.Release(reserved) }()
 
+	// The stream calls reserve before it reads a chunk. The new chunk's memory replaces the previous chunk's.
 	reserve := func(bytes int) error {
 		slot.Release()
 		account.Release(reserved)
@@ -61,15 +62,19 @@ func streamWithinBudget(
 	})
 }
 
-// writeWithinBudget proposes a transaction with limits that the admission queues have capacity for. The queues charge a
-// write for its limits rather than for its actual cost, so only one write at a time gets generous limits. A command
-// that exceeds its limits changes nothing, and is proposed again with larger limits. For example, deleting 500 KB with
-// prev_kv takes these attempts:
+// writeWithinBudget proposes a transaction, and repeats it with larger limits for as long as it exceeds them. A
+// rejected attempt changes nothing.
 //
-//	as the only such write     1.5 MiB: applied
-//	among other such writes    16 KiB: rejected    128 KiB: rejected    1 MiB: applied
+// Generous limits would avoid the repetitions. However, the admission queues charge a write for its limits rather than
+// for its actual cost, so only a few such writes would fit. A write therefore gets generous limits only if no other
+// write with limits is in progress (see raiseLimits). For example, a range deletion that returns 500 KB of previous
+// values is proposed with these response limits:
+//
+//	alone                       about half of the request memory: applied
+//	among other such writes     16 KiB: rejected    128 KiB: rejected    1 MiB: applied
 func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Result, error) {
 	c := command.Command{Txn: t}
+	// A small transaction touches only a few single keys. It needs no work limit, so Work stays 0.
 	if !t.IsSmall() {
 		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
 	}
@@ -91,6 +96,8 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 			return kv.Result{}, err
 		}
 
+		// The attempt with the highest work limit is the last one. It sets FreePass, which exempts deleted ranges and
+		// the first two scans of each key from that limit, so that a prefix of any size can be deleted.
 		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
 		res, err := s.services.propose(ctx, c)
 		switch {
@@ -104,7 +111,8 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 }
 
-// raiseLimits gives a command generous limits, but leaves half of each queue for other requests.
+// raiseLimits gives a command generous limits, but leaves half of the memory and of the write queue for other requests.
+// It raises the response limit only if it can reserve that memory immediately.
 func (s *kvServer) raiseLimits(c *command.Command, memory *admission.ResponseMemory) {
 	bytes := memory.MaxSize() / 2
 	if c.Txn.IsSmall() { // each operation returns at most one value

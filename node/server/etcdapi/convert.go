@@ -125,8 +125,14 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []command.Op, err error) {
 
 // fromCompare converts a compare. ok is false if the compare always succeeds and can be dropped.
 //
-// Invalid enum values behave as in etcd. An unknown target is treated as equal to whatever it is compared with. A
-// compare with an unknown result operator succeeds, unless it compares the value of a key that does not exist.
+// The store knows only valid enum values, so a compare with an invalid value is replaced by a valid compare that has
+// the same outcome as in etcd:
+//
+//	result operator   target    outcome in etcd              replacement
+//	unknown           VALUE     succeeds if the key exists   version != 0
+//	unknown           other     succeeds                     dropped
+//	EQUAL             unknown   succeeds                     dropped
+//	other             unknown   fails                        version == -1
 func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // version != 0 means the key exists
 		exists := command.Compare{
@@ -213,6 +219,7 @@ func toDelete(r *kv.DeleteResult, h *pb.ResponseHeader) *pb.DeleteRangeResponse 
 
 func toTxn(r *kv.Result, h *pb.ResponseHeader) *pb.TxnResponse {
 	t := txnConverter{now: r.Revision, end: r.Revision}
+	// A transaction that writes creates exactly one revision, so the store was at the previous revision before it.
 	if slices.ContainsFunc(r.Responses, wrote) {
 		t.now--
 	}

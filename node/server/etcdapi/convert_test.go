@@ -10,6 +10,7 @@ import (
 )
 
 // TestUnknownCompares checks that compares with an unknown target or result have the same outcome as in etcd.
+// fromCompare must drop such a compare if it always succeeds, and otherwise replace it with an equivalent valid one.
 func TestUnknownCompares(t *testing.T) {
 	key := []byte("k")
 	never := command.Compare{Key: key, Target: command.CompareVersion, Result: command.CompareEqual, Number: -1}
@@ -45,7 +46,8 @@ func TestUnknownCompares(t *testing.T) {
 	}
 }
 
-// TestKeysOnlyReturnsMetadata checks that a keys_only range returns all metadata of its keys, as etcd documents.
+// TestKeysOnlyReturnsMetadata checks that keys without values, as a keys_only range returns them, keep all their
+// metadata in the response, even inside a nested transaction.
 func TestKeysOnlyReturnsMetadata(t *testing.T) {
 	found := &kv.RangeResult{KVs: []kv.KeyValue{{
 		Key:            []byte("k"),

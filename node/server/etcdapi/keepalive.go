@@ -49,6 +49,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	failed := make(chan error, 1)
 	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
 
+	// Only the stream's first batch takes into account a renewal that failed on an earlier stream; see failedRenewal.
 	earlier := s.failed.Load()
 	for {
 		select {
@@ -211,6 +212,14 @@ func (s *leaseServer) renewInTime(
 
 // awaitFailover is called when a renewal has already taken minRenewalTime. It waits until the client should try another
 // member, and returns the error that ends the stream. It returns nil if ctx ends first.
+//
+// Ending the stream can save a lease, but only if the client opens a new stream. The rule therefore depends on the
+// client. The stream ends once the renewal has waited long enough and the condition holds:
+//
+//	client                         has waited        condition
+//	reopens streams                lateRenewalTime   this member rejects new keep-alive streams
+//	the same, with a short lease   lateRenewalTime   this member has lost the leader
+//	any                            request timeout   this member has lost the leader
 func (s *leaseServer) awaitFailover(ctx context.Context, ids []int64, earlier *failedRenewal) error {
 	// after returns a channel that fires once the renewal has waited for the given total time. It fires immediately if
 	// an earlier renewal has already waited that long in vain.

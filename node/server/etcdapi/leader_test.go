@@ -24,6 +24,10 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
+// These tests cover serveOrForward, with which a follower passes a request to the leader. The follower is a fake whose
+// view of the leader the test sets. Tests that need real connections run gRPC servers as leaders. The others use
+// addresses such as 127.0.0.1:1, where nothing listens, only to identify a leader.
+
 // fakeFollower is a fake member that knows only the leader's address.
 type fakeFollower struct {
 	Services
@@ -33,6 +37,7 @@ type fakeFollower struct {
 	stopping chan struct{}
 }
 
+// leadership is a period in which the follower's view of the leader does not change. leaderCtx is canceled at its end.
 type leadership struct {
 	leaderCtx context.Context
 	end       context.CancelFunc
@@ -151,7 +156,8 @@ func promote(ctx context.Context, l *leaderConn) (string, error) {
 }
 
 // TestForwardingFollowsLeader checks that requests to one leader share a connection, that a pending change fails with
-// "leader changed" when the leader changes, and that requests wait while no leader is known.
+// "leader changed" when the leader changes, and that requests wait while no leader is known. Leader a answers only when
+// the test releases a request, and leader b answers immediately.
 func TestForwardingFollowsLeader(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -349,11 +355,11 @@ func (fakeLeaseLeader) LeaseTimeToLive(
 }
 
 // TestLeaseRequestsLeaveHungLeader checks that a forwarded lease request moves to the next leader as soon as that
-// leader is known, even on a keep-alive stream that is already in use. The previous leader either hangs (it accepts
-// connections but never responds) or is not listening. A request must also be retried if its connection is closed, as
-// happens when the TLS mode changes.
+// leader is known, even on a keep-alive stream that is already in use. It also checks that a request is retried if its
+// connection is closed, as happens when the TLS mode changes.
 func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	t.Parallel()
+	// Nothing ever accepts from this listener, so connections to it succeed but get no response.
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -394,16 +400,20 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 			"old leader hangs":         hung.Addr().String(),
 			"old leader not listening": "127.0.0.1:1",
 		} {
+			// Establish a connection, and for keep-alives a stream, to the working leader.
 			f.setLeader(address)
 			if ttl, err := request(); ttl != 7 || err != nil {
 				t.Fatalf("%s returns the TTL %d (error %v), want 7", name, ttl, err)
 			}
 
+			// Close that connection. The next request must reconnect.
 			(*f.dialed.Load()).Close()
 			if ttl, err := request(); ttl != 7 || err != nil {
 				t.Fatalf("%s after the connection was closed = %d, %v; want TTL 7", name, ttl, err)
 			}
 
+			// Send a request to the broken leader, and announce the working leader a little later. The request must
+			// follow long before it would time out.
 			f.setLeader(before)
 			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
 			began := time.Now()
@@ -488,6 +498,7 @@ func TestRenewalWaitsAtLastLeader(t *testing.T) {
 		event func(*fakeFollower)
 		want  time.Duration
 	}{
+		// The renewal stays with the same leader, so only the client's own timeout ends it.
 		"the leader returns":   {func(f *fakeFollower) { f.setLeader("127.0.0.1:1") }, clientTimeout},
 		"another member leads": {func(f *fakeFollower) { f.setLeader("127.0.0.1:2") }, time.Second},
 		"this member leads":    {win, time.Second},
@@ -505,6 +516,7 @@ func TestRenewalWaitsAtLastLeader(t *testing.T) {
 
 			began := time.Now()
 			local := func() (time.Duration, error) { return 0, outcome.ErrNotLeader }
+			// remote stands for a leader that never answers. It returns how long the renewal was allowed to wait.
 			remote := func(ctx context.Context, _ *grpc.ClientConn) (time.Duration, error) {
 				f.setLeader("")
 				time.AfterFunc(time.Second, func() { c.event(f) })

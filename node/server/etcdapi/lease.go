@@ -152,10 +152,12 @@ func (s *leaseServer) LeaseTimeToLive(
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
 	remote := remoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
 	out, err := serveOrForward(ctx, s.leader, repeatable, local, remote)
+	// A granted TTL of 0 means that the lease does not exist.
 	if err != nil || !r.GetKeys() || out.GetGrantedTTL() == 0 {
 		return out, err
 	}
 
+	// If the leader is ahead, catch up, so that the keys are at least as recent as its response.
 	if kv.Revision(out.GetHeader().GetRevision()) > s.services.Header().Revision {
 		if err := s.services.CatchUp(ctx); err != nil {
 			return nil, err

@@ -48,12 +48,14 @@ func TestChosenLeaseIDs(t *testing.T) {
 		if r.GetID() <= 0 {
 			t.Fatalf("lease ID = %d, want a positive ID", r.GetID())
 		}
+		// Sequential IDs would be easy to guess. Two random IDs are practically never this close.
 		if distance := max(r.GetID()-last, last-r.GetID()); distance < 1<<20 {
 			t.Fatalf("lease ID %x follows %x, want a distance of at least 1<<20", r.GetID(), last)
 		}
 		last = r.GetID()
 	}
 
+	// An ID that the client specifies is proposed only once, even if it is taken.
 	_, err := s.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 5, ID: last})
 	if err == nil {
 		t.Error("LeaseGrant with an ID that is taken succeeded, want an error")

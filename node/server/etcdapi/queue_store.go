@@ -76,6 +76,7 @@ func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func
 			return context.Cause(ctx)
 		case err != nil:
 			return err
+		// Events were missed, so the caller must read the queue again. r.Err is nil unless the watcher has failed.
 		case r.Canceled, r.Large != nil:
 			return r.Err
 		}

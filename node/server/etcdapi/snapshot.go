@@ -28,9 +28,9 @@ import (
 // maxSortBytes is the maximum memory that one snapshot uses to sort keys. Beyond that, it sorts on disk.
 const maxSortBytes = 64 << 20
 
-// A snapshot is sent in blobs of a sixteenth of its reserved memory, but at most maxBlobBytes. Compared with etcd's 32
-// KiB blobs, this saves the member and the client a tenth of their CPU time. Including its header, the largest message
-// stays below 1 MiB, which is the largest buffer that a Go client reuses.
+// The file is sent in pieces, which etcd calls blobs. A blob has a sixteenth of the snapshot's reserved memory, but at
+// most maxBlobBytes. Compared with etcd's 32 KiB blobs, this saves the member and the client a tenth of their CPU time.
+// Including its header, the largest message stays below 1 MiB, which is the largest buffer that a Go client reuses.
 const (
 	blobMemoryDivisor = 16
 	maxBlobBytes      = 1023 << 10
@@ -132,6 +132,8 @@ type snapshotStream struct {
 }
 
 // describe adds a backup description to the stream's header metadata, if the client is a backup that has requested one.
+// The client does that by listing revisions in its metadata; see backup.Describe. abandoned lists the clusters that a
+// restore has replaced.
 func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export, abandoned []string) error {
 	ctx := s.out.Context()
 	var revisions []int64

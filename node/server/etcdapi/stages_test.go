@@ -31,8 +31,9 @@ func (d *slowDisk) Propose(context.Context, command.Command) (kv.Result, error) 
 	return kv.Result{}, nil
 }
 
-// TestSlowRequestIsLoggedWithItsStages sends one request that takes 299 ms and one that takes 450 ms. Only the second
-// is slow enough to be logged, with the time that it spent in each stage and without its key.
+// TestSlowRequestIsLoggedWithItsStages sends two puts through the interceptors. Each waits 50 ms for admission and then
+// for the disk, which makes 299 ms and 450 ms in total. Only the second reaches the threshold of 300 ms. It must be
+// logged with the time that it spent in each stage, and without its key.
 func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string
@@ -43,6 +44,8 @@ func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
 		a := &intercept.Authorizer{Users: services, Audit: intercept.NewAudit(logr.Discard())}
 		info := &grpc.UnaryServerInfo{FullMethod: pb.KV_Put_FullMethodName}
 
+		// The call chain is: the observer, which logs; waitForMemory; the authorizer, which ends the admission stage;
+		// propose.
 		propose := func(ctx context.Context, _ any) (any, error) { return services.propose(ctx, command.Command{}) }
 		waitForMemory := func(ctx context.Context, request any) (any, error) {
 			<-time.After(50 * time.Millisecond)

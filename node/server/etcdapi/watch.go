@@ -78,6 +78,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			// etcd's Go client would drop the reason of a cancellation. After Unavailable it logs in and resumes.
 			err = status.Error(codes.Unavailable, "raftsman: the stream has no valid token: log in and watch again")
 		}
+		// If more events are already queued for this watcher, add them to the same message.
 		if err == nil && r.HasSuccessor() {
 			w.Extend(&r, batches.nextLimit(all.account.SpareBytes()))
 		}
@@ -100,12 +101,13 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-// needsLogin reports whether r cancels a watcher that could continue if the client logged in again.
+// needsLogin reports whether r cancels a running watcher that could continue if the client logged in again. That is the
+// case for every auth error, with one exception: a user who has lost a permission gains nothing from a login, and that
+// user's other watchers must not be interrupted.
 //
-// Normally that is not the case for a user who has lost a permission, and that user's other watchers must not be
-// interrupted. However, a client cannot get a token while authentication is disabled. A stream that was opened then has
-// no user, or only the certificate's user. A denial on that stream says nothing about the user that the client has a
-// password for.
+// The exception applies only if authentication was enabled when the stream was opened. Before that, a client cannot get
+// a token, so its stream has no user, or only the certificate's user. A denial on such a stream says nothing about the
+// user that the client has a password for.
 func needsLogin(r *watch.Response, openedWithAuth bool) bool {
 	lostPermission := openedWithAuth && errors.Is(r.Err, auth.ErrDenied)
 	return !r.Created && auth.IsRefusal(r.Err) && !lostPermission
@@ -121,6 +123,7 @@ func (s *Services) watchAuthorizer(caller auth.Caller) func(keys auth.Range) err
 	return func(keys auth.Range) error {
 		state := s.AuthState()
 		current := caller
+		// Number is the version of the user's credentials. Adopt the current one if the password is still the same.
 		if u := state.User(caller.Name); u != nil && u.Hash != "" && u.Hash == opened.User.Hash {
 			current.Number = u.Number
 		}

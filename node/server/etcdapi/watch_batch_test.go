@@ -6,7 +6,9 @@ import (
 	"time"
 )
 
-// TestWatchBatchSize checks that batches grow only for a fast client, and only as far as the spare memory allows.
+// TestWatchBatchSize checks the size up to which a watch stream with a backlog combines events into one message. The
+// size must grow only for a client that reads each message within promptBatchTime, and only as far as the member's
+// spare memory allows. A size of 0 means that no events are added.
 func TestWatchBatchSize(t *testing.T) {
 	for name, c := range map[string]struct {
 		sendTime time.Duration
@@ -21,6 +23,7 @@ func TestWatchBatchSize(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := watchBatcher{maxBytes: maxWatchBatch}
 			largest := 0
+			// Ten rounds are enough to double from minWatchBatch to maxWatchBatch.
 			for range 10 {
 				largest = max(largest, b.nextLimit(c.spare))
 				<-time.After(c.sendTime)

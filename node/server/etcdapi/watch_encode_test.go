@@ -16,7 +16,9 @@ import (
 func TestWatchEncoding(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	flag := func() bool { return rng.IntN(2) == 0 }
+	// Half of the numbers are 0, which protobuf omits. The others have any sign and any varint length.
 	number := func() int64 { return int64(rng.Uint64()) >> rng.IntN(64) * rng.Int64N(2) }
+	// Lengths range from 0 to 32 KiB, so that length prefixes of one to three bytes occur.
 	content := func() []byte {
 		b := make([]byte, rng.IntN(1<<rng.IntN(16)))
 		for i := range b {
@@ -29,9 +31,10 @@ func TestWatchEncoding(t *testing.T) {
 			Key:            content(),
 			Value:          content(),
 			CreateRevision: kv.Revision(number()),
-			ModRevision:    kv.Revision(number() | 1),
-			Version:        number(),
-			Lease:          number(),
+			// A real key always has a nonzero mod revision, and the encoder relies on that.
+			ModRevision: kv.Revision(number() | 1),
+			Version:     number(),
+			Lease:       number(),
 		}
 	}
 
@@ -59,6 +62,7 @@ func TestWatchEncoding(t *testing.T) {
 		want := generatedResponse(h, r)
 		want.Fragment = flag()
 
+		// Encode the response as watchServer.send does. nextFragment predicts the size of the events.
 		head := appendHead(nil, h, r)
 		encoded, err := appendEvents(head, nil, r.Events, r.Request)
 		_, reserved := nextFragment(r.Events, r.Request, 1<<30)

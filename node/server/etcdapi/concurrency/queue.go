@@ -155,6 +155,7 @@ func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
 
+	// If the holder is unknown or has changed, find the current holder and try again.
 	for {
 		if holder.key != nil {
 			if r, err := leave(ctx, q.store, own, holder.isCurrent()...); err != nil || r.GetSucceeded() {
@@ -219,6 +220,8 @@ func (q *queue) positionOf(ctx context.Context, own ticket) (position, error) {
 	v := q.store.View()
 	defer v.Close()
 
+	// The keys arrive in key order, not in queue order. Among those that are older than own, find the oldest and the
+	// newest.
 	p := position{revision: v.Revision()}
 	exists := false
 	err := q.eachTicket(ctx, v, func(key []byte, created kv.Revision) {
