@@ -99,11 +99,13 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 		// The attempt with the highest work limit is the last one. It sets FreePass, which exempts deleted ranges and
 		// the first two scans of each key from that limit, so that a prefix of any size can be deleted.
 		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
+		canRaiseWork := c.Limits.Work > 0 && !c.Limits.FreePass
+
 		res, err := s.services.propose(ctx, c)
 		switch {
 		case errors.Is(err, limit.ErrResponseBytes):
 			c.Limits.ResponseBytes = nextResponseBytes(memory, c.Limits.ResponseBytes)
-		case errors.Is(err, limit.ErrWork) && c.Limits.Work > 0 && !c.Limits.FreePass:
+		case errors.Is(err, limit.ErrWork) && canRaiseWork:
 			c.Limits.Work = min(limitGrowth*c.Limits.Work, s.limits.TxnWork)
 		default:
 			return res, err

@@ -105,20 +105,22 @@ func (s *maintenanceServer) awaitSnapshotState(ctx context.Context) error {
 		return s.services.awaitReadable(ctx, false)
 	}
 
+	// Try to catch up with the leader, but continue if that fails for lack of a quorum.
 	waiting, cancel := context.WithTimeout(ctx, snapshotQuorumTimeout)
 	defer cancel()
-	unconfirmed := s.services.CatchUp(waiting)
+	confirmedByQuorum := s.services.CatchUp(waiting) == nil
 
-	if err := cmp.Or(ctx.Err(), s.services.awaitReadable(ctx, true)); err != nil {
+	// Fail only if the client has gone, or if this member may not even serve its local state.
+	if err := cmp.Or(ctx.Err(), s.services.awaitReadable(ctx, serializableRead)); err != nil {
 		return err
 	}
 
 	isLearner := errors.Is(s.services.Serving(), outcome.ErrLearner)
-	if unconfirmed != nil || isLearner {
+	if !confirmedByQuorum || isLearner {
 		logging.Warn(s.services.Log, "sending a snapshot of this member's own state, which may lack the latest writes",
 			"revision", int64(s.services.Header().Revision),
 			"learner", isLearner,
-			"confirmedByQuorum", unconfirmed == nil)
+			"confirmedByQuorum", confirmedByQuorum)
 	}
 	return nil
 }

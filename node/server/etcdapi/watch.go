@@ -44,8 +44,8 @@ type watchers struct {
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, a second goroutine
 // sends the responses.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
-	const serializable = true // a watch guarantees the order of events, but not that they are recent
-	if err := s.services.awaitReadable(stream.Context(), serializable); err != nil {
+	// A watch guarantees the order of events, but not that they are recent.
+	if err := s.services.awaitReadable(stream.Context(), serializableRead); err != nil {
 		return err
 	}
 

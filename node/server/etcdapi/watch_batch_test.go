@@ -17,7 +17,7 @@ func TestWatchBatchSize(t *testing.T) {
 	}{
 		"a fast client":   {10 * time.Millisecond, 1 << 30, maxWatchBatch},
 		"a slow client":   {time.Second, 1 << 30, 0},
-		"little memory":   {10 * time.Millisecond, 4 << 20, 256 << 10},
+		"little memory":   {10 * time.Millisecond, 4 << 20, (4 << 20) / spareMemoryParts},
 		"no spare memory": {10 * time.Millisecond, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {

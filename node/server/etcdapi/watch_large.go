@@ -80,6 +80,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 
 	head := appendHead(nil, s.services.Header(), r)
 	var events []byte
+	const moreFollow, isLast = true, false
 	send := func(more bool) error {
 		size := len(head) + len(events) + flagBytes
 		return grpclimit.SendEncoded(stream, size, func(b []byte, _ *admission.Slot) ([]byte, error) {
@@ -94,7 +95,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 		full := len(events) > 0 && len(events)+eventBytes(e, prev) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
 			slot.Release()
-			if err := send(true); err != nil {
+			if err := send(moreFollow); err != nil {
 				return err
 			}
 			events = events[:0]
@@ -107,7 +108,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 		return err
 	}
 
-	return send(false)
+	return send(isLast)
 }
 
 // sendWhole sends a large revision as one message. It reads the revision twice: first to measure the message, and again
