@@ -137,6 +137,7 @@ type call struct {
 	responses *io.PipeReader
 	writer    *responseWriter
 
+	// manyRequests is true for a client stream, such as a watch.
 	manyRequests bool
 	body         *streamBody             // the HTTP body that the requests come from, for a streaming request
 	cancel       context.CancelCauseFunc // always set if body is set
@@ -180,6 +181,7 @@ func (c *call) RecvMsg(m any) error {
 		return err
 	}
 
+	// Converting a large response to JSON needs a processor slot. The code that writes the JSON releases it.
 	admission.HTTPCallOf(c.ctx).BeginEncoding(len(data))
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "decode the answer: %v", err)

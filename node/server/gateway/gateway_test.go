@@ -134,6 +134,7 @@ func TestCallerIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// The token must reach the service. The other two headers try to change the call's content type and address.
 		r.Header.Set("Authorization", "token")
 		r.Header.Set("Grpc-Metadata-Content-Type", "text/plain")
 		r.Header.Set("X-Forwarded-For", "192.0.2.1")
@@ -161,6 +162,7 @@ func TestCallerIdentity(t *testing.T) {
 // affect a slow response, or the body of a watch.
 func TestSlowBody(t *testing.T) {
 	const timeout = 50 * time.Millisecond
+	// The handler reads the body, works for longer than the read timeout, and responds with the error that it got.
 	slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, err := io.Copy(io.Discard, r.Body)
 		if err == nil {
@@ -194,6 +196,7 @@ func TestSlowBody(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// Send the first byte of the body "{}" now, and the second byte after x.rest.
 		_, err = fmt.Fprintf(c,
 			"POST %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{", x.path)
 		if err != nil {
@@ -228,6 +231,7 @@ func TestInProcessCallsEnd(t *testing.T) {
 		t.Errorf("call to an unknown service: error = %v, want code Unimplemented", err)
 	}
 
+	// watch opens a stream, and waits for its first response, so that the handler is known to be running.
 	watch := func(ctx context.Context) pb.Watch_WatchClient {
 		t.Helper()
 		w, err := pb.NewWatchClient(c).Watch(ctx)
@@ -287,6 +291,7 @@ func TestSplitRoutesByFirstBytes(t *testing.T) {
 	for _, x := range []struct {
 		begins string
 		to     net.Listener
+		// PROPFIND shares its first two letters with the HTTP/2 preface.
 	}{{"PRI * HTTP/2.0\r\n", s.GRPC()}, {"PROPFIND / HTTP/1.1\r\n", s.HTTP()}, {"GET / HTTP/1.1\r\n", s.HTTP()}} {
 		client, err := net.Dial("tcp", address.String())
 		if err != nil {
@@ -310,8 +315,7 @@ func TestSplitRoutesByFirstBytes(t *testing.T) {
 	}
 }
 
-// TestSplitClosesConnections checks that a silent client is disconnected, and so is a client that has not been accepted
-// yet when the port closes.
+// TestSplitClosesSilentConnection checks that a client that sends nothing is disconnected after the timeout.
 func TestSplitClosesConnections(t *testing.T) {
 	_, address := newSplitter(t, 10*time.Millisecond)
 	silent, err := net.Dial("tcp", address.String())

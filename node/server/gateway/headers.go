@@ -19,14 +19,19 @@ const (
 	readAheadBytes = 4 << 10
 )
 
-// meteredConn charges the memory for a request's headers to admission control while they are being read, until a
-// handler takes over the request. This is needed because parsed headers take up to twenty times their size, and
-// admission.Handler only sees them if the client ever completes them.
+// meteredConn charges the memory for a request's headers to admission control while they are being read. This is needed
+// because parsed headers take up to twenty times their size, and admission.Handler only sees them if the client ever
+// completes them.
+//
+// Until the headers are complete, every byte that is read adds to the charge. After that, admission.Handler charges the
+// headers and the body. Only the end of the last read then stays charged here, because net/http may have read ahead
+// into the next request's headers.
 type meteredConn struct {
 	net.Conn
 	account *admission.Account // if nil, nothing is charged
 
-	mu       sync.Mutex
+	mu sync.Mutex
+	// handling is true while a handler is serving a request whose headers are complete.
 	handling bool
 	held     int64 // estimated memory for the bytes read so far
 	lastRead int64 // the part of held that may belong to the next request

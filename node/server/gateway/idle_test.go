@@ -55,6 +55,7 @@ func dialPrepared(t *testing.T, useHTTP2 bool) (*http.ClientConn, weak.Pointer[[
 	return conn, <-markers
 }
 
+// beginRequest sends a request, and returns once the response headers have arrived.
 func beginRequest(t *testing.T, conn *http.ClientConn, path string) {
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://member"+path, nil)
 	response, err := conn.RoundTrip(request)
@@ -65,7 +66,7 @@ func beginRequest(t *testing.T, conn *http.ClientConn, path string) {
 }
 
 // TestClosedConnectionIsFreed closes an HTTP/2 connection during a request, and checks that the server frees it before
-// the idle timeout.
+// the idle timeout. net/http's own idle timer would keep the connection's buffers alive until then; see idleCloser.
 func TestClosedConnectionIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, marker := dialPrepared(t, true)
@@ -81,11 +82,14 @@ func TestClosedConnectionIsFreed(t *testing.T) {
 	})
 }
 
+// TestOnlyIdleConnectionsAreClosed checks that the idle timeout closes a connection whose requests have finished, but
+// not a connection with a running request.
 func TestOnlyIdleConnectionsAreClosed(t *testing.T) {
 	for _, useHTTP2 := range []bool{false, true} {
 		for path, want := range map[string]bool{"/": true, "/stream": false} {
 			synctest.Test(t, func(t *testing.T) {
 				conn, _ := dialPrepared(t, useHTTP2)
+				// The first request finishes and starts the idle timer. The second request must stop that timer.
 				beginRequest(t, conn, "/")
 				<-time.After(testIdleTimeout / 2)
 				beginRequest(t, conn, path)

@@ -53,6 +53,7 @@ type Options struct {
 
 // Handler returns the client port's HTTP handler. It fails only if it cannot register etcd's services.
 func Handler(o Options) (http.Handler, error) {
+	// Build the JSON gateway from the inside out: the gRPC server, the translation from JSON, limits and WebSocket.
 	server := admission.ChargeMessages(o.GRPC) // not needed for a WebSocket, which sends one message at a time
 	jsonHandler, err := newJSONHandler(inProcessConn{server})
 	if err != nil {
@@ -234,7 +235,8 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 }
 
 // deadlineWriter is a response writer that fails if the client takes longer than timeout to read progressBytes. It also
-// tells admission control when a response has been written.
+// releases what admission control holds for a response: the processor slot before the response is written, and the
+// memory afterwards.
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout  time.Duration
@@ -253,6 +255,8 @@ func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Dura
 }
 
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
+	// The response is now fully encoded. Give back the processor slot that call.RecvMsg took for the conversion to
+	// JSON, because the write below may block on a slow client.
 	w.httpCall.EndEncoding()
 	w.written = true
 

@@ -35,6 +35,7 @@ func TestMessageIsOneChunk(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// In the chunked encoding, the body begins with the size of the first chunk in hexadecimal.
 	var size int
 	if _, err := fmt.Fscanf(wire, "%x", &size); err != nil || size != len(message) {
 		t.Errorf("size of the first chunk = %d (error %v), want %d", size, err, len(message))
@@ -49,6 +50,8 @@ func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := net.Pipe()
 		defer client.Close()
+		// The client reads progressBytes twice per timeout, which renews the deadline, and stops halfway through the
+		// data.
 		go func() {
 			for range partsRead {
 				<-time.After(pause)

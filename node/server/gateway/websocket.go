@@ -162,6 +162,7 @@ func (s *socket) forwardResponses(stream *call) error {
 // deadline during a large write.
 func (s *socket) write(field string, value any) error {
 	text, err := s.json.Marshal(map[string]any{field: value})
+	// Give back the processor slot that call.RecvMsg took for the conversion, because the write may block.
 	s.httpCall.EndEncoding()
 	if err != nil {
 		return err
