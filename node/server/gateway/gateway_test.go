@@ -316,7 +316,7 @@ func TestSplitRoutesByFirstBytes(t *testing.T) {
 }
 
 // TestSplitClosesSilentConnection checks that a client that sends nothing is disconnected after the timeout.
-func TestSplitClosesConnections(t *testing.T) {
+func TestSplitClosesSilentConnection(t *testing.T) {
 	_, address := newSplitter(t, 10*time.Millisecond)
 	silent, err := net.Dial("tcp", address.String())
 	if err != nil {
@@ -327,7 +327,11 @@ func TestSplitClosesConnections(t *testing.T) {
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("Read by a silent client: error = %v, want io.EOF", err)
 	}
+}
 
+// TestCloseEndsUnacceptedConnection checks that closing either listener closes the other one, and disconnects a client
+// that is still waiting to be accepted.
+func TestCloseEndsUnacceptedConnection(t *testing.T) {
 	s, address := newSplitter(t, testTimeout)
 	waiting, err := net.Dial("tcp", address.String())
 	if err != nil {

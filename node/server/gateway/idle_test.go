@@ -69,7 +69,8 @@ func beginRequest(t *testing.T, conn *http.ClientConn, path string) {
 // the idle timeout. net/http's own idle timer would keep the connection's buffers alive until then; see idleCloser.
 func TestClosedConnectionIsFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		conn, marker := dialPrepared(t, true)
+		const useHTTP2 = true
+		conn, marker := dialPrepared(t, useHTTP2)
 		beginRequest(t, conn, "/stream")
 		_ = conn.Close()
 
