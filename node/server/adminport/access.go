@@ -105,6 +105,8 @@ func toRole(u admin.User) (auth.Role, error) {
 // request could produce.
 const modifiedDigest = "modified"
 
+// accessStatus is the inverse of toManaged. It converts the stored users back to the operator's form and returns their
+// digest. The digest is modifiedDigest if that is impossible, for example because a permission is not for a prefix.
 func accessStatus(state *auth.State) *admin.AccessStatus {
 	managed, intact := state.Managed(pki.ServiceAccountPrefix)
 	all := managed.Named
@@ -117,6 +119,7 @@ func accessStatus(state *auth.State) *admin.AccessStatus {
 		u := admin.User{Name: stored.Name, PasswordHash: stored.Hash}
 		for _, p := range stored.Permissions {
 			prefix := p.Key
+			// The permission for all keys is stored with a special key, which stands for the empty prefix.
 			if p == auth.OnPrefix(p.Access, "") {
 				prefix = ""
 			}

@@ -24,6 +24,8 @@ func postTo(h http.Handler, url, body string) {
 	h.ServeHTTP(httptest.NewRecorder(), r)
 }
 
+// TestAnonymousCallsAreAuditedAtBoundedRate checks that only callers with a certificate can cause unlimited audit
+// lines.
 func TestAnonymousCallsAreAuditedAtBoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 100
@@ -32,6 +34,8 @@ func TestAnonymousCallsAreAuditedAtBoundedRate(t *testing.T) {
 		h := Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), nil, log)
 
 		for url, want := range map[string]int{
+			// Calls to an unknown host name are rejected, and calls to an IP address succeed. The two have separate
+			// rate limits, so each gets a full burst.
 			"http://rebound.example/": logging.BurstLines,
 			"http://10.0.0.1/":        logging.BurstLines,
 			"https://10.0.0.1/":       calls,
@@ -47,6 +51,8 @@ func TestAnonymousCallsAreAuditedAtBoundedRate(t *testing.T) {
 	})
 }
 
+// TestLargeRequestNeedsCertificate checks that a body above maxAnonymousBytes can be read only if the caller has a
+// certificate.
 func TestLargeRequestNeedsCertificate(t *testing.T) {
 	var err error
 	read := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })

@@ -69,8 +69,8 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 	})
 }
 
-// RequireCertificate rejects callers without a client certificate whenever isRequired returns true. The error suggests
-// the flag in otherwise as an alternative to a certificate.
+// RequireCertificate rejects callers without a client certificate whenever isRequired returns true. otherwise is the
+// name of a flag, which the error suggests as an alternative to a certificate.
 func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isAnonymous(r) && isRequired() {

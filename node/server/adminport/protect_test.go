@@ -17,15 +17,18 @@ import (
 )
 
 // TestProtect checks that calls from web pages are rejected, and that every call logs exactly one audit line of bounded
-// length.
+// length. Requests with an https URL have the operator's certificate. The member behind the port answers status
+// requests, and rejects changes with 409.
 func TestProtect(t *testing.T) {
 	member := UnusableMember{Identity: Identity{TLS: func() *admin.TLS { return nil }}, Problem: "damaged"}
 	operator := pki.Identity{Cluster: "demo", Role: pki.RoleOperator}
 	for _, c := range []struct {
 		method, url, origin string
 		code                int
-		audit               string
+		// audit is a substring of the expected audit line.
+		audit string
 	}{
+		// A successful status request is logged at debug level.
 		{
 			"GET",
 			"http://10.0.0.1:2382/v1/status",
@@ -34,12 +37,16 @@ func TestProtect(t *testing.T) {
 			`"level"=1 "msg"="audit" "caller"="anonymous" "remote"="192.0.2.1:1234" "call"="GET /v1/status" ` +
 				`"result"="ok"`,
 		},
+		// Without TLS, only IP addresses and known host names are accepted, which prevents DNS rebinding. A rejection
+		// is logged at info level. With TLS, any name is accepted.
 		{"GET", "http://[::1]:2382/v1/status", "", 200, `"ok"`},
 		{"GET", "http://Member.example/v1/status", "", 200, `"ok"`},
 		{"GET", "http://rebound.example/v1/status", "", 403, `"level"=0`},
 		{"GET", "https://any.example/v1/status", "", 200, `"caller"="` + operator.String()},
+		// Cross-origin requests are rejected, with or without TLS.
 		{"POST", "http://10.0.0.1/v1/change", "http://page.example", 403, "web pages"},
 		{"POST", "https://10.0.0.1/v1/change", "http://page.example", 403, "web pages"},
+		// A change is logged with the start of its body. Long bodies and long paths are truncated.
 		{"POST", "https://10.0.0.1/v1/change", "", 409, `"result"="NotJoined: damaged" "request"="{\"index\":7}`},
 		{"GET", "http://10.0.0.1/" + strings.Repeat("x", 9000), "", 404, `"result"="Not Found"`},
 	} {
@@ -70,6 +77,8 @@ func TestProtect(t *testing.T) {
 	}
 }
 
+// TestAuditLineHasNoPasswordHash checks that hashes are redacted, even one that is so long that the logged part of the
+// request ends in the middle of it.
 func TestAuditLineHasNoPasswordHash(t *testing.T) {
 	whole := admin.User{Name: "shop", PasswordHash: "secret"}
 	cut := admin.User{Name: "bank", PasswordHash: strings.Repeat("secret", maxAuditBytes)}

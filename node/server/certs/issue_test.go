@@ -9,16 +9,20 @@ import (
 	"time"
 )
 
-// TestIssueChecksTheCAs checks that Issue rejects unusable CAs with the reason, and then leaves no files behind.
+// TestIssueChecksTheCAs copies a directory that Create has written, damages it or lets it age, and then issues new
+// one-hour certificates from it. Issue must reject unusable CAs with the reason, and then leave no files behind.
 func TestIssueChecksTheCAs(t *testing.T) {
 	own, other := newFixture(t), newFixture(t)
 
 	for name, c := range map[string]struct {
+		// age is the time since Create, and missing is a path to delete.
 		age     time.Duration
 		missing string
 		foreign []string // files to replace with those of another cluster
 		want    string   // substring of the error; empty for success
 	}{
+		// Only the CAs matter. They must outlast the new certificates, so 61 minutes are enough, but 59 are not. The
+		// error then suggests a lifetime of fifty-something minutes.
 		"expired certificates": {age: 2 * time.Hour},
 		"just enough time":     {age: CALifetime - 61*time.Minute},
 		"expiring CAs":         {age: CALifetime - 59*time.Minute, want: "set --lifetime below 5"},

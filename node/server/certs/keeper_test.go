@@ -30,7 +30,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// fixture is a Keeper for a fresh set of certificates from Create, with a fake clock and a captured log.
+// fixture is a Keeper for a fresh set of certificates from Create, with a fake clock and a captured log. The
+// certificates are valid for one hour. A second fixture serves as a cluster with other CAs.
 type fixture struct {
 	*Keeper
 	t     *testing.T
@@ -155,6 +156,7 @@ func TestClientModes(t *testing.T) {
 		{Admin, "Disable", false, false, true}, {Admin, "Allow", false, false, true},
 		{Admin, "Require", false, false, true},
 	} {
+		// Use the certificate that the port expects. Create names its subdirectories after the roles.
 		holder := DirClient
 		if role := c.port.role(); role != "" {
 			holder = string(role)
@@ -183,6 +185,7 @@ func TestSingleFiles(t *testing.T) {
 		Client: f.options.Files(Client),
 	}
 
+	// The metrics port requires the client port's certificates, unless PlainMetrics is set.
 	for _, o.PlainMetrics = range []bool{false, true} {
 		check(f.load(o))
 		if _, err := f.connect(Metrics, nil); (err == nil) != o.PlainMetrics {
@@ -193,16 +196,21 @@ func TestSingleFiles(t *testing.T) {
 		}
 	}
 
+	// The admin port presents the peer certificate, but trusts only its own CA. must fails if a client is rejected.
 	must(f.connect(Admin, other.clientFrom(DirOperator)))
 	if _, err := f.connect(Admin, f.clientFrom(DirOperator)); err == nil {
 		t.Error("the admin port accepted a certificate from the peer CA, want it to trust only its own CA")
 	}
 
+	// The client port accepts TLS 1.2.
 	old := f.clientFrom(DirClient)
 	old.MaxVersion = tls.VersionTLS12
 	must(f.connect(Client, old))
 }
 
+// TestReloadClosesForbiddenConnections opens one connection of each kind, and then tightens the files step by step.
+// Each reload must close exactly the connections that it forbids. Adding a CA closes none, and removing a CA closes
+// those that it signed.
 func TestReloadClosesForbiddenConnections(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	f.update(pki.FileClientMode, "Allow")
@@ -297,6 +305,7 @@ func TestReloadReportsEndlessWriter(t *testing.T) {
 func TestReloadDuringHandshake(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	slow := f.clientFrom(DirMember)
+	// The client calls this hook in the middle of the handshake, after the server has chosen its policy.
 	slow.VerifyConnection = func(tls.ConnectionState) error {
 		f.update(pki.FileMemberCA, other.read(pki.FileMemberCA))
 		return nil
@@ -304,6 +313,7 @@ func TestReloadDuringHandshake(t *testing.T) {
 	if _, err := f.connect(Peer, slow); err == nil {
 		t.Error("the handshake succeeded although its CA was removed in the meantime, want an error")
 	}
+	// The reload also warns that this member's own certificate is no longer signed by a trusted CA.
 	f.wantLogged("no valid member CA", 1)
 }
 
@@ -349,6 +359,7 @@ func TestUnusableFiles(t *testing.T) {
 		{pki.FileServerCert, strings.Repeat("x", maxFileBytes+1), "larger than"},
 		{pki.FileClientMode, "", "[Disable Allow Require]"},
 	} {
+		// Break the file and reload twice, which must log the problem only once. Also try to start with the file.
 		good := f.read(c.file)
 		f.update(c.file, c.text)
 		f.Reload(f.t.Context())
@@ -365,6 +376,7 @@ func TestUnusableFiles(t *testing.T) {
 		}
 
 		f.wantLogged("cannot reload", i+1)
+		// Clients can still connect, and restoring the file clears the problem.
 		must(f.connect(Client, f.clientFrom(DirClient)))
 		f.update(c.file, good)
 		if f.Status().Problem != "" {
@@ -392,12 +404,15 @@ func TestUnusablePeerFileErrorHasFlag(t *testing.T) {
 func TestStatusListsPlainClients(t *testing.T) {
 	f := newFixture(t)
 	f.update(pki.FileClientMode, "Allow")
+	// Address 1 has two open connections, and address 2 has disconnected. Addresses 3 and 4 must not be listed, because
+	// one uses TLS, and the other the metrics port.
 	must(f.connectFrom(1, Client, nil))
 	must(f.connectFrom(1, Client, nil))
 	must(f.connectFrom(2, Client, nil)).Close()
 	must(f.connectFrom(3, Client, anonymous()))
 	must(f.connectFrom(4, Metrics, nil))
 
+	// Each entry is address=connections. The second round runs after plainRetention.
 	for _, want := range []string{"127.0.0.1=2 127.0.0.2=0 ", "127.0.0.1=2 "} {
 		got := ""
 		for _, c := range f.Status().PlainClients {
@@ -412,6 +427,7 @@ func TestStatusListsPlainClients(t *testing.T) {
 		f.clock = f.clock.Add(plainRetention + time.Second)
 	}
 
+	// More clients than the list can hold connect and disconnect.
 	for i := range byte(2 * maxPlainClients) {
 		must(f.connectFrom(10+i, Client, nil)).Close()
 	}
@@ -422,6 +438,8 @@ func TestStatusListsPlainClients(t *testing.T) {
 	}
 }
 
+// TestFailedHandshakesAreLogged causes three failures in each of two log intervals. All six must be counted, but only
+// the first of each interval is logged, with the reason and the certificate's subject.
 func TestFailedHandshakesAreLogged(t *testing.T) {
 	f := newFixture(t)
 	for range 2 {
@@ -438,6 +456,8 @@ func TestFailedHandshakesAreLogged(t *testing.T) {
 	}
 }
 
+// TestCreateWritesUsableFilesOnce checks that the operator certificate from Create works on the admin port, that keys
+// are private, and that a second Create does not overwrite them.
 func TestCreateWritesUsableFilesOnce(t *testing.T) {
 	f := newFixture(t)
 	must(f.connect(Admin, must(OperatorConfig(CredentialFiles(filepath.Join(f.dir, DirOperator))))))
@@ -469,6 +489,7 @@ func TestFallbackCertificate(t *testing.T) {
 		f.update(keyFile, string(pair.Key))
 		f.update(certFile, string(pair.Cert))
 	}
+	// presented returns the common name of the certificate that the port presents to a client that asks for host.
 	presented := func(port Port, host string) string {
 		names := make(chan string, 1)
 		config := f.clientFrom(DirClient)
@@ -508,6 +529,7 @@ func TestFallbackCertificate(t *testing.T) {
 // is logged once.
 func TestWarningBeforeExpiry(t *testing.T) {
 	f := newFixture(t)
+	// The warning begins in the last sixth of the one-hour lifetime, and automatic renewals happen before that.
 	f.clock = f.clock.Add(40 * time.Minute)
 	f.Reload(f.t.Context())
 	if warning := f.Status().Expiring; warning != "" {

@@ -21,6 +21,7 @@ func TestTLSMetricsFollowFiles(t *testing.T) {
 	if err := certs.Create(dir, "demo", []string{"localhost"}, now, time.Hour); err != nil {
 		t.Fatal(err)
 	}
+	// Configure only the peer port's files, so that the client port has no certificate.
 	files := certs.Options{Dir: filepath.Join(dir, certs.DirMember)}.Files(certs.Peer)
 	keeper, err := certs.Load(t.Context(), certs.Options{Peer: files}, time.Now, logr.Discard())
 	if err != nil {
@@ -30,6 +31,7 @@ func TestTLSMetricsFollowFiles(t *testing.T) {
 	r := metrics.NewRegistry()
 	keeper.RegisterMetrics(r)
 
+	// check verifies the flag for failed reloads, and that the expiry times are still those of the original files.
 	check := func(reloadFailed float64) {
 		t.Helper()
 		got := metricstest.Scrape(t, r)

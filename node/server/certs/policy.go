@@ -13,6 +13,9 @@ import (
 )
 
 // policy specifies who may connect to one port, according to one version of the files. It is immutable.
+//
+// The peer and admin ports require a role, member or operator, which a certificate states in its identity (a URI; see
+// pki.Identity). For the client and metrics ports, Port.role returns "".
 type policy struct {
 	port Port
 	mode pki.Mode // ModeDisable for a port without a certificate
@@ -73,6 +76,8 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	}
 
 	if port.role() != "" {
+		// The member's own certificate must identify a member or, if ordinary certificates are allowed, have no
+		// identity.
 		id, named := pki.IdentityOf(p.chain[0])
 		if id.Role != pki.RoleMember && (named || !o.OrdinaryPeers) {
 			return nil, fmt.Errorf("%s: the certificate does not identify a member: issue it with the URI %v",
@@ -81,9 +86,12 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		p.cluster = id.Cluster
 		p.names = o.PeerNames
 
+		// A member's own certificate must identify a member, or, if ordinary certificates are allowed, have no
+		// identity.
 		// If this member's certificate has an identity, its CA can also issue operator certificates, so the admin port
 		// need not accept ordinary certificates.
 		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
+		// An admin port with its own CA is not configured only with etcd's flags.
 		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
 	}
 

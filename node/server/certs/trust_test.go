@@ -23,6 +23,7 @@ func TestRenewedCAKeepsConnections(t *testing.T) {
 	client.Certificates = []tls.Certificate{must(tls.X509KeyPair(leaf.Cert, leaf.Key))}
 	c := must(f.connect(Client, client))
 
+	// Renew the CA: sign its certificate again with the same key and a later start date.
 	f.clock = f.clock.Add(time.Minute)
 	pair := must(tls.X509KeyPair(ca.Cert, ca.Key))
 	pair.Leaf.NotBefore = f.clock
@@ -32,6 +33,7 @@ func TestRenewedCAKeepsConnections(t *testing.T) {
 		t.Error("renewing the CA closed the connection, want it to stay open")
 	}
 
+	// Replace it with a CA that has the same name but a new key.
 	f.update(pki.FileClientCA, string(must(pki.NewCA("company", f.clock, time.Hour)).Cert))
 	if isOpen(c) {
 		t.Error("the connection stayed open after its CA was replaced by one with a new key, want it closed")

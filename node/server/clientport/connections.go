@@ -17,10 +17,12 @@ import (
 	"raftsman.dev/node/server/gate"
 )
 
-// This file applies the states of package gate to client connections. The member must send GOAWAY when it leaves a
-// state, but grpc-go sends GOAWAY only when a server stops or a connection reaches its maximum age. The port therefore
-// creates a new gRPC server each time it enters Serving or CutOff, and stops that server gracefully when the state
-// ends.
+// This file applies the states of package gate to client connections. The port accepts gRPC connections in Serving, and
+// in CutOff, where the member is unhealthy but knows of no better member. When such a state ends, the member must send
+// an HTTP/2 GOAWAY frame, which makes the clients reconnect.
+//
+// grpc-go sends GOAWAY only when a server stops or a connection reaches its maximum age. The port therefore creates a
+// new gRPC server each time it enters Serving or CutOff, and stops that server gracefully when the state ends.
 
 const (
 	// cutOffConnectionAge is how long a client may stay connected to a member that is cut off. It is short because a

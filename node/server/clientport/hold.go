@@ -42,7 +42,8 @@ func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
 		decided <- errors.Join(err, conn.SetReadDeadline(time.Now())) // interrupts the read below
 	}()
 
-	// If the client sends more than the limit, the connection keeps waiting without being read.
+	// The read ends in one of three ways: the gate has decided, which causes a deadline error; the client has gone; or
+	// the client has sent maxHeldBytes. In the last case, the connection keeps waiting without being read.
 	early, err := io.ReadAll(io.LimitReader(conn, maxHeldBytes))
 	stillWaits := errors.Is(err, os.ErrDeadlineExceeded) || len(early) == maxHeldBytes
 	if !stillWaits {

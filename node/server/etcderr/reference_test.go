@@ -20,6 +20,8 @@ func TestReferenceListsEveryError(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The page documents an error either in a section, whose heading is the message and which has a line "gRPC code",
+	// or in a table row that begins with the message and the code. Both patterns capture the message and the code.
 	section := regexp.MustCompile("(?ms)^### `([^`]+)`$.*?gRPC code:\\*\\* `(\\w+)`")
 	row := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| `(\\w+)` \\|")
 	documented := map[string]string{}

@@ -36,6 +36,7 @@ func (g *Gate) AwaitAccept(ctx context.Context) error {
 	elapsed, left := roundAt(time.Since(g.mu.since))
 	g.mu.Unlock()
 
+	// The context of a signal is canceled while the signal is raised, so this means that connections are accepted.
 	if accepts.Err() != nil {
 		return nil
 	}

@@ -40,15 +40,16 @@ type Config struct {
 }
 
 // Gate tracks whether a member serves its clients or makes them fail over to other members, and ends running calls
-// accordingly. The package doc describes the states. A Gate is safe for concurrent use.
+// accordingly. It is in one of four states: Starting, Serving, Away (the member is unhealthy, and clients must use
+// other members) or CutOff (like Away, but no other member is known to be serving). A Gate is safe for concurrent use.
 type Gate struct {
 	cfg     Config
 	state   atomic.Int32  // a State
 	started chan struct{} // closed when the state Starting ends
 	accepts signal        // raised while the state accepts connections
 
-	// Raising one of these signals ends the running calls of one kind.
-	// clusterCalls need an up-to-date store, leaderCalls need only the leader, and slowRenewals backs LeaderLost.
+	// Raising one of the next three signals ends the running calls of one kind. clusterCalls need an up-to-date store,
+	// and leaderCalls need only the leader. slowRenewals ends no calls itself; see LeaderLost.
 	clusterCalls signal
 	leaderCalls  signal
 	lastingCalls signal // calls that clients may never retry; see mustStayOpen
@@ -114,6 +115,10 @@ func (g *Gate) Update() {
 		g.mu.since = time.Now()
 	}
 
+	// End running calls only once the clients have had time to receive GOAWAY, so that they retry on another
+	// connection. The more a call depends on this member, the sooner it ends: calls that need the store always, calls
+	// that need only the leader if that is unreachable, and calls that clients never retry only if the member rejects
+	// everything.
 	drained := state == CutOff || (state == Away && time.Since(g.mu.since) >= drainTime)
 	g.clusterCalls.set(drained)
 	g.leaderCalls.set(drained && (!verdict.ReachesLeader || now.rejectsAll()))

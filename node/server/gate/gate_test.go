@@ -18,7 +18,8 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// The health verdicts that the tests use.
+// The health verdicts that the tests use. An unhealthy member keeps its clients if all members are slow. It sends them
+// away (makes them fail over) if it has no contact with the other members, or if those serve better.
 var (
 	healthy     = &health.Verdict{ReachesLeader: true}
 	allAreSlow  = &health.Verdict{Unhealthy: &admin.Unhealthy{}}
@@ -26,6 +27,9 @@ var (
 	othersServe = &health.Verdict{Unhealthy: noContact.Unhealthy, OthersServe: true, ReachesLeader: true}
 )
 
+// TestTransitions checks the state machine. The inputs are, in order: the health verdict, the error with which the
+// member rejects requests, whether it has caught up, and the time in the current state. A period is one second, and a
+// learner stays in Starting for three periods.
 func TestTransitions(t *testing.T) {
 	for name, c := range map[string]struct {
 		from   State
@@ -79,7 +83,8 @@ func startGate(t *testing.T) (*Gate, *voter) {
 }
 
 // TestWhichCallsEnd takes a member through faults of increasing severity, and checks which fault ends each kind of
-// running call. A write that has started must not get the error that makes clients retry it.
+// running call. The call must end with ErrUseOtherMember, and not with ErrWriteElsewhere, which would make a client
+// repeat a write that may have been applied.
 func TestWhichCallsEnd(t *testing.T) {
 	const (
 		slowDisk = "a slow disk"
@@ -92,6 +97,7 @@ func TestWhichCallsEnd(t *testing.T) {
 		member voter
 	}{
 		{"a fault of all members", voter{verdict: allAreSlow}},
+		// When the gate first enters Away, it sends GOAWAY but ends no calls. It does that at the next update.
 		{"the moment of GOAWAY", voter{verdict: othersServe}},
 		{slowDisk, voter{verdict: othersServe}},
 		{cutOff, voter{verdict: noContact}},
@@ -100,6 +106,7 @@ func TestWhichCallsEnd(t *testing.T) {
 		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
 	}
 
+	// These two kinds of client are known to reopen their streams, so their watches may be ended early.
 	goClient := metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")
 	requiresLeader := metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 
@@ -140,7 +147,8 @@ func TestWhichCallsEnd(t *testing.T) {
 				t.Errorf("%s with metadata %v was ended by %s, want %s", c.method, c.client, got, c.want)
 			}
 
-			// During a partition, new calls are rejected unless they do not need the cluster.
+			// New calls during a partition are rejected, except for snapshots, which need only the local store, and
+			// watches of clients that might not retry. The channel of a rejected call already holds its error.
 			*member = voter{verdict: noContact}
 			g.Update()
 			isPlainWatch := c.method == pb.Watch_Watch_FullMethodName && c.client == nil
@@ -149,6 +157,7 @@ func TestWhichCallsEnd(t *testing.T) {
 				t.Errorf("new call of %s during a partition: rejected = %v, want %v", c.method, rejected, wantRejected)
 			}
 
+			// Once the member has recovered, new calls run again.
 			*member = voter{verdict: healthy}
 			g.Update()
 			if len(beginCall(ctx, g, c.method)) > 0 {
@@ -172,8 +181,9 @@ func beginCall(ctx context.Context, g *Gate, method string) <-chan error {
 	return ended
 }
 
-// TestRoundsOfAway follows a client with a single endpoint through a 30 s fault. In each round, its first connection is
-// closed and its second is held until the round ends.
+// TestRoundsOfAway follows a client with a single endpoint through a 30 s fault. In the state Away, the gate handles
+// new connections in rounds that grow from minRound to maxRound. In each round, the client's first connection is
+// closed. Its second is held until the round ends, and is then asked to reconnect, or is served if the fault is over.
 func TestRoundsOfAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, member := startGate(t)

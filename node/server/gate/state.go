@@ -66,6 +66,8 @@ func (s State) next(f stateInputs, period time.Duration) State {
 		return Serving
 	case f.verdict.OthersServe:
 		return Away
+	// No other member is known to serve. CutOff is entered only through Away, which first moves the clients that have
+	// other endpoints.
 	case s == CutOff, s == Away && f.lasted >= closingTime:
 		return CutOff
 	}

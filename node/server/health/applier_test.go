@@ -9,7 +9,8 @@ import (
 )
 
 // TestSlowApplierFailsLivenessOnlyIfStuck checks that a member with a slow applier is restarted only if a restart may
-// help.
+// help. Busy is how long the applier has worked on its current entry, and Stalled is how long it has not written to the
+// store. Replaying means that the entry was already in the log at startup, so a restart has not helped with it.
 func TestSlowApplierFailsLivenessOnlyIfStuck(t *testing.T) {
 	const long = 6 * time.Minute
 	for name, c := range map[string]struct {

@@ -121,8 +121,9 @@ type assessor struct {
 	caughtUp    bool          // from the previous observation
 	commit      raft.Index    // from the previous observation
 	uncommitted time.Duration // how long the entry after commit has been waiting to be committed
-	behind      time.Duration // how long other members have been serving better, capped at unreadyPeriods
-	last        Verdict
+	// How long other members have been serving better while this one is slow; see decideOnClients.
+	behind time.Duration
+	last   Verdict
 }
 
 // limit returns the wait at which a member becomes unhealthy.
@@ -201,8 +202,17 @@ func (a *assessor) assess(o observation) Verdict {
 }
 
 // decideOnClients decides whether an unhealthy member with the given wait is ready, and whether it sends its clients
-// away. It advances a.behind while other members serve better. The member is unready while a.behind is positive, and
-// starts to send its clients away once a.behind has reached unreadyPeriods.
+// away.
+//
+// Sending clients away fails their running requests, so it is worthwhile only if the fault lasts and other members do
+// better. The timer a.outperformed measures how long that has been the case. For example, with a period of 1 s, a
+// stalled disk and healthy peers:
+//
+//	wait   timer   result
+//	3 s    starts  the member is unready, so it gets no new clients
+//	7 s    4 s     the timer has reached unreadyPeriods, and the member sends its clients away
+//
+// Both results last until the timer is back at 0.
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
 	isVoter := o.voters().Has(o.status.Self)
 	othersServe := a.othersAreBetter(o, a.period)
@@ -255,6 +265,7 @@ func (a *assessor) othersAreBetter(o observation, threshold time.Duration) bool 
 	better, others := 0, 0
 	for id, p := range o.peers {
 		switch {
+		// Learners, and peers without a recent report, count for neither side.
 		case !o.voters().Has(id) || !a.inContact(o, p):
 		case p.Contact.Wait < threshold || muchCloser(p):
 			better++
@@ -325,6 +336,8 @@ func starting() admin.Unhealthy {
 // diagnose returns the cause of a member's bad health, which is the earliest stage at which its requests are stuck.
 func diagnose(o observation) admin.Unhealthy {
 	s := o.status
+	// A read first needs an answer from the leader, and then the store must catch up. A stage gets the blame if it has
+	// been stuck for more than half as long as the read.
 	awaitsLeaderAnswer := o.confirmation > o.read/2
 	switch {
 	case s.IsDiverged():

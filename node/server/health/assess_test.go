@@ -11,6 +11,16 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
+// These tests feed observations to an assessor with a period of 1 s, so each call to assess stands for a quarter of a
+// second. A member's "wait" is the age of its oldest unfinished probe read, and peers report their own waits. The rules
+// are:
+//
+//   - At a wait of 3 s, the member is unhealthy.
+//   - If most other voters wait less than 1 s, or are silent and may form a quorum, the member also becomes unready.
+//   - If that lasts for another 4 s, the member sends its clients away, which makes them fail over.
+//
+// The zero transport.Contact is a silent peer, whose state is unknown. A stopped peer is known to serve no clients.
+
 // reportsWait returns a recent report from a peer whose requests wait for d.
 func reportsWait(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
 
@@ -50,6 +60,7 @@ func TestClientsStayWhenQuorumReturns(t *testing.T) {
 	a := assessor{period: time.Second}
 	a.settle(follower(time.Minute, stopped, stopped))
 
+	// The peers are back and already fast. This member's read completes two checks later.
 	for i, read := range []time.Duration{time.Minute, time.Minute, 0, 0, 0, 0, 0} {
 		if v := a.assess(follower(read, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
 			t.Errorf("check %d: SendsClientsAway = true, want false", i)
@@ -57,12 +68,16 @@ func TestClientsStayWhenQuorumReturns(t *testing.T) {
 	}
 }
 
+// TestClientsLeaveOnlyForBetterMember checks, for a lasting situation, whether the member is unhealthy and whether it
+// sends its clients away.
 func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	const long = 4 * time.Second
 	fast := reportsWait(0)
 	slow := reportsWait(2 * time.Second)
 	silent := transport.Contact{}
 	stopped := transport.Contact{Stopped: true}
+	// These peers wait as long as this member, and are 1 s away from it. The first kind is close to its own quorum, so
+	// the slow link is this member's. The second kind is far from every member.
 	farFromThis := transport.Contact{Recent: true, Wait: long, RoundTrip: time.Second}
 	farFromAll := farFromThis
 	farFromAll.QuorumRoundTrip = time.Second
@@ -99,7 +114,7 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 }
 
 // TestSlowLeaderSendsRenewalsAway checks that a slow leader stops serving lease renewals, while an equally slow
-// follower keeps serving them.
+// follower keeps serving them. A member serves renewals while ReachesLeader is true.
 func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	o := follower(4*time.Second, reportsWait(0), reportsWait(0))
 	a := assessor{period: time.Second}
@@ -115,7 +130,8 @@ func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 }
 
 // TestRenewalsMoveWhileAllLinksAreSlow checks when renewals fail over if every link has a round trip of 0.7 s. The
-// leader then normally waits 0.7 s, and a follower 1.4 s.
+// leader then normally waits 0.7 s, and a follower 1.4 s. Renewals must move only if both other members wait less than
+// half as long as this member, and less than 2 s.
 func TestRenewalsMoveWhileAllLinksAreSlow(t *testing.T) {
 	const roundTrip = 700 * time.Millisecond
 
@@ -157,6 +173,7 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 func TestShortStallsKeepClients(t *testing.T) {
 	for _, others := range []transport.Contact{reportsWait(0), {}} {
 		a := assessor{period: time.Second}
+		// The stalls follow each other directly, and the short ones must not add up.
 		for _, stall := range []time.Duration{6 * time.Second, 6 * time.Second, 8 * time.Second} {
 			for age := time.Duration(0); age <= stall; age += time.Second / checksPerPeriod {
 				v := a.assess(follower(age, others, others))
@@ -176,6 +193,7 @@ func TestShortStallsKeepClients(t *testing.T) {
 func TestRepeatedPartitionsKeepClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	for check := range 20 * checksPerPeriod {
+		// The peers are silent, except for one check every 4 s. That contact must restart the 4 s timer.
 		others := transport.Contact{}
 		if check%(4*checksPerPeriod) == 0 {
 			others = reportsWait(time.Minute)
@@ -229,9 +247,12 @@ func TestPausedMemberKeepsClients(t *testing.T) {
 	}
 }
 
+// TestSlowCommitCountsOnlyWithSlowReads checks that an entry that stays uncommitted does not make the member unhealthy
+// by itself, because it may just be large. Once reads are slow too, the entry's age counts as the member's wait.
 func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	a := assessor{period: time.Second}
 	o := follower(0, reportsWait(0), reportsWait(0))
+	// Entry 1 is in the log, but is never committed.
 	o.status.Last = 1
 	for range 5 {
 		if v := a.settle(o); v.Unhealthy != nil {
@@ -264,6 +285,8 @@ func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
 	}
 }
 
+// TestDiagnosisFindsCause starts from a read that has waited 3 s, and adds the symptom of each cause. Only the two
+// causes that concern the leader may stop lease renewals.
 func TestDiagnosisFindsCause(t *testing.T) {
 	for want, change := range map[admin.Cause]func(*observation){
 		admin.CauseLagging:  func(*observation) {},
@@ -289,8 +312,8 @@ func TestDiagnosisFindsCause(t *testing.T) {
 	}
 }
 
-// TestFullDiskThatBlocksTheLog checks that the cause is Disk, not DiskFull, because admin.Status.DiskFails depends on
-// that.
+// TestFullDiskThatBlocksTheLog checks that a full disk that blocks log writes has the cause Disk, not DiskFull. Such a
+// member acknowledges nothing, and admin.Status.DiskFails must report that.
 func TestFullDiskThatBlocksTheLog(t *testing.T) {
 	o := follower(3*time.Second, reportsWait(0), reportsWait(0))
 	o.logWrite = o.read
@@ -300,6 +323,8 @@ func TestFullDiskThatBlocksTheLog(t *testing.T) {
 	}
 }
 
+// TestMessageNamesObstacles checks that the message lists the voters b and c if they cannot be dialed, grouped by the
+// reason. Leader 2 is b, and leader 0 means that none is known.
 func TestMessageNamesObstacles(t *testing.T) {
 	const (
 		none    = transport.ObstacleNone
@@ -355,6 +380,7 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 		}
 		a.settle(follower(3*time.Second, reportsWait(others), reportsWait(others)))
 
+		// Each read ages from 0 to its duration. The member must stay unhealthy, and keep its decision about clients.
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
 			for i := range seconds*checksPerPeriod + 1 {
 				v := check(time.Duration(i) * time.Second / checksPerPeriod)
@@ -392,14 +418,20 @@ func TestHealthyWithFirstRead(t *testing.T) {
 	}
 }
 
+// TestDelayIsRoundTripToNearestQuorum checks the delay by which Raft chooses the best leader. The round trips are in
+// nanoseconds.
 func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 	at := func(d time.Duration) transport.Contact { return transport.Contact{Recent: true, RoundTrip: d} }
 	down := transport.Contact{}
 	for want, o := range map[time.Duration]observation{
-		0:               follower(0),
-		1:               follower(0, at(200), at(1)),
-		200:             follower(0, at(200), down),
-		20:              follower(0, at(40), at(10), at(30), at(20)),
+		// The only member is its own quorum.
+		0: follower(0),
+		// With three members, the nearest connected peer completes a quorum.
+		1:   follower(0, at(200), at(1)),
+		200: follower(0, at(200), down),
+		// With five members, the second nearest peer does.
+		20: follower(0, at(40), at(10), at(30), at(20)),
+		// A member that sends its clients away reports the unhealthy limit, however short its round trips are.
 		3 * time.Second: follower(time.Minute, at(1), at(1)),
 	} {
 		a := assessor{period: time.Second}
@@ -410,6 +442,8 @@ func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 	}
 }
 
+// TestSuspensionCountsAsOnePeriod checks that a process that was suspended during a probe does not count the whole
+// suspension as its wait, because it can serve its clients again.
 func TestSuspensionCountsAsOnePeriod(t *testing.T) {
 	p := probe{period: time.Second}
 	p.began.Store(new(time.Now().Add(-time.Minute)))

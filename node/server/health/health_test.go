@@ -104,6 +104,8 @@ func TestMembersWithoutStoreStayAlive(t *testing.T) {
 	)
 }
 
+// TestRestrictHidesReasons checks that a client without a certificate gets only the overall result of the probes. Here,
+// any request with an https URL counts as having a certificate.
 func TestRestrictHidesReasons(t *testing.T) {
 	m := unreadyMember()
 	hasTLS := func(state *tls.ConnectionState) bool { return state != nil }
@@ -121,6 +123,7 @@ func TestRestrictHidesReasons(t *testing.T) {
 	)
 }
 
+// TestProfilesOnlyOnRequest checks that the probe endpoints do not include the profiler, and that Profiles serves it.
 func TestProfilesOnlyOnRequest(t *testing.T) {
 	pages := pagesOf(unreadyMember())
 	checkExchanges(t, pages, exchange{"GET /debug/pprof/goroutine", 404, "404 page not found"})

@@ -35,6 +35,8 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 	faults := newFaultLog(log, a.limit())
 	interval := r.period / checksPerPeriod
 	lastCheck := time.Now()
+	// Check immediately when the first read succeeds. firstRead is then set to nil, which also records that the member
+	// has caught up.
 	firstRead := reads.succeeded
 	for {
 		select {
@@ -109,8 +111,9 @@ type probe struct {
 	request   func(context.Context) error
 	succeeded chan struct{} // optional; signaled without blocking after each success
 
-	began    atomic.Pointer[time.Time] // start of the first attempt since the last success; nil before that attempt
-	last     atomic.Int64              // how long the last success took, in nanoseconds
+	began atomic.Pointer[time.Time] // start of the first attempt since the last success; nil before that attempt
+	last  atomic.Int64              // how long the last success took, in nanoseconds
+	// measured is the previous result of measure.
 	measured time.Duration
 }
 

@@ -61,7 +61,7 @@ func (m *auditedMember) flood(name, method string, result error) int {
 }
 
 // TestUnauthenticatedCallsAreAuditedAtBoundedRate checks that no method lets an unauthenticated caller flood the log.
-// This includes callers that cancel their calls, which are never denied because the member cannot confirm the denial.
+// The caller has either no certificate, or one whose name is not a user.
 func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
@@ -69,10 +69,13 @@ func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 			name        string
 		}{{false, ""}, {true, ""}, {true, "no user"}} {
 			for method := range rules {
+				// A caller can also cancel its calls. The member confirms a denial by catching up with the log, so such
+				// a call fails with the context's error and is never recorded as denied.
 				for _, result := range []error{nil, context.Canceled} {
 					m := newAuditedMember(t, c.authEnabled)
 					m.catchUpErr = result
 
+					// A successful login proves the caller's identity, so it is always logged.
 					loggedIn := method == pb.Auth_Authenticate_FullMethodName && result == nil
 					if lines := m.flood(c.name, method, result); lines > logging.BurstLines && !loggedIn {
 						t.Errorf("%+v, %s with result %v: logged %d lines, want at most %d",
@@ -89,12 +92,15 @@ func TestUnauthenticatedCallsAreAuditedAtBoundedRate(t *testing.T) {
 func TestFloodHidesNoChange(t *testing.T) {
 	for _, authEnabled := range []bool{false, true} {
 		m := newAuditedMember(t, authEnabled)
+		// Each method has its own rate limit, so a flood of one method must not hide another.
 		m.flood("", pb.Auth_AuthStatus_FullMethodName, nil)
 		if m.flood("", pb.Auth_AuthEnable_FullMethodName, nil) == 0 {
 			t.Error("AuthEnable was not logged after a flood of AuthStatus calls")
 		}
 
 		for method, r := range rules {
+			// Exhaust the method's rate limit anonymously. Every call by root must still be logged, unless the method
+			// is not audited, or is open to anyone and so does not verify that the caller is root.
 			m.flood("", method, context.Canceled)
 			if !r.audited || r.callers == anyCaller {
 				continue
@@ -107,6 +113,7 @@ func TestFloodHidesNoChange(t *testing.T) {
 			}
 		}
 
+		// Successful logins are logged even though the loop has exhausted the limit of that method too.
 		if lines := m.flood("", pb.Auth_Authenticate_FullMethodName, nil); lines != floodCalls {
 			t.Errorf("successful logins: logged %d lines, want %d", lines, floodCalls)
 		}

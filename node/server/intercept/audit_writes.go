@@ -148,6 +148,8 @@ func (a *Audit) logWrites(ctx context.Context, method string, writes []write, re
 	}
 
 	log := a.log
+	// Below alwaysLoggedKeys, log only deletions of several keys, with a rate limit. If the outcome is unknown, there
+	// is no count, so judge by the request: several operations, a range or a lease may delete several keys.
 	if !a.AllWrites && deleted < alwaysLoggedKeys {
 		mayDeleteSeveral := len(writes) > 1 || len(writes[0].end) > 0 || writes[0].verb == "revoke"
 		relevant := deleted > 1 || (unknown && mayDeleteSeveral)

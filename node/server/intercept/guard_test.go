@@ -16,6 +16,7 @@ import (
 // it fails after the grace period, or immediately if the leader has been missing for a long time.
 func TestRequestWaitsForElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// The leader becomes known when the context election ends.
 		election, cancel := context.WithTimeout(t.Context(), electionGrace/5)
 		defer cancel()
 
@@ -24,7 +25,8 @@ func TestRequestWaitsForElection(t *testing.T) {
 			t.Error("awaitLeader during a short election = false, want true")
 		}
 
-		// From here on, no leader is ever elected.
+		// From here on, no leader is ever elected. Requests wait until two periodic checks have found no leader, which
+		// proves that a whole election timeout has passed.
 		election = t.Context()
 		for _, want := range []time.Duration{electionGrace, electionGrace, 0} {
 			began := time.Now()
@@ -45,6 +47,7 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changed := make(chan struct{})
 		g := NewGuard(func() (bool, <-chan struct{}) { return false, changed })
+		// The guard cancels this context to end the open streams. The first outage stops one check short of that.
 		streams := g.leaderLost
 		for range missedLimit - 1 {
 			g.CheckLeader()
@@ -53,6 +56,7 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 		close(changed) // a leader was elected, and then exited
 		changed = make(chan struct{})
 
+		// In the second outage, a request must wait for the election again instead of failing immediately.
 		began := time.Now()
 		g.awaitLeader(t.Context())
 		if waited := time.Since(began); waited != electionGrace {

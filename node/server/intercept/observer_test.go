@@ -54,6 +54,7 @@ func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 // TestWaitInQueueIsLoggedAsAdmission checks that a read that waits for memory is not logged as if the store were slow.
 func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// The memory is taken for 3 s. The call reads for 1 s, and then waits for the remaining 2 s.
 		memory := fair.New("memory", 1, "bytes")
 		holder := memory.Ticket(fair.User{Name: "other"})
 		holder.Add(1)
@@ -113,12 +114,15 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 		a := NewAudit(logTo(&lines))
 		record := func(method string, err error) { a.record(t.Context(), method, rules[method], nil, err) }
 
+		// An allowed read is not logged. Of the 100 denied reads, the first BurstLines (20) are logged, and 80 omitted.
 		record(pb.KV_Range_FullMethodName, nil)
 		for range 100 {
 			record(pb.KV_Range_FullMethodName, fmt.Errorf("read: %w", auth.ErrDenied))
 		}
+		// These two calls have rate limits of their own.
 		record(pb.Auth_Authenticate_FullMethodName, login.ErrFailed)
 		record(pb.Auth_UserAdd_FullMethodName, nil)
+		// After a second, one more denied read may be logged, and its line reports the omitted ones.
 		<-time.After(time.Second)
 		record(pb.KV_Range_FullMethodName, auth.ErrNoUser)
 
@@ -131,6 +135,7 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 			}
 		}
 
+		// The metric counts every denial, whether it was logged or not.
 		r := metrics.NewRegistry()
 		a.RegisterMetrics(r)
 		expectReasons(t, r, map[string]float64{"permission_denied": 100, "wrong_password": 1, "no_user": 1})
@@ -155,6 +160,7 @@ func TestRejectionsByReason(t *testing.T) {
 func expectReasons(t *testing.T, r *metrics.Registry, want map[string]float64) {
 	t.Helper()
 	for series, got := range metricstest.Scrape(t, r) {
+		// A series looks like name{reason="no_user"}.
 		reason := strings.Split(series, `"`)[1]
 		if got != want[reason] {
 			t.Errorf("%s = %g, want %g", series, got, want[reason])

@@ -18,8 +18,8 @@ type authDisabled struct{ intercept.Users }
 
 func (authDisabled) AuthState() *auth.State { return auth.New() }
 
-// TestEveryMethodHasARule checks that the rule table matches the registered methods exactly. It guards against etcd's
-// CVE-2026-33413.
+// TestEveryMethodHasARule checks that the table of access rules matches the registered gRPC methods exactly, so that no
+// method is added without deciding who may call it. It guards against etcd's CVE-2026-33413.
 func TestEveryMethodHasARule(t *testing.T) {
 	server := grpc.NewServer()
 	defer server.Stop()

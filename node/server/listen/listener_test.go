@@ -13,6 +13,7 @@ import (
 // testTimeout limits every wait in the tests.
 const testTimeout = 10 * time.Second
 
+// open returns a listener on a loopback port. Unless o has a handshake, every connection is trusted immediately.
 func open(t *testing.T, o Options) *Listener {
 	t.Helper()
 	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, time.Hour)
@@ -67,6 +68,7 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	first, firstServer := connect(t, l)
 	second, _ := connect(t, l)
 	third, thirdServer := connect(t, l)
+	// Traffic in either direction counts as use, so this leaves the second connection as the longest-idle one.
 	sendByte(t, first, firstServer) // the server received data
 	sendByte(t, thirdServer, third) // the server sent data
 	fourth, fourthServer := connect(t, l)
@@ -77,6 +79,7 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	if _, err := second.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("Read on the longest-idle connection: error = %v, want io.EOF", err)
 	}
+	// The other three connections must still work.
 	sendByte(t, first, firstServer)
 	sendByte(t, third, thirdServer)
 	sendByte(t, fourth, fourthServer)
@@ -104,6 +107,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 		accepted <- c
 	}()
 
+	// The port is full, so the late connection must wait, and the active connection must keep working.
 	sendByte(t, client, server)
 	select {
 	case <-accepted:
@@ -111,6 +115,7 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 	case <-time.After(20 * time.Millisecond):
 	}
 
+	// Closing the active connection frees its slot.
 	if err := server.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -129,6 +129,7 @@ func divide(limit uint64) (Descriptors, error) {
 			"raise the hard limit of open files (ulimit -n, LimitNOFILE= in systemd)", limit, minDescriptors)
 	}
 
+	// Each part gets a fraction of the limit, within fixed bounds, and the client port gets what is left.
 	n := int(min(limit, 1<<20))
 	d := Descriptors{
 		Peer:    clamp(n/16, 24, 256),

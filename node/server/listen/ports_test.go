@@ -15,6 +15,7 @@ func TestDivideDescriptors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// The client port also needs descriptors for a quarter more connections, which it has not served yet.
 		client := d.Client + d.Client/4
 		sum := client + d.Peer + d.Metrics + d.Admin + d.Store + internalDescriptors
 		if sum > int(limit) {

@@ -95,7 +95,13 @@ func (p *slots) removeLocked(c *conn) {
 	delete(p.mu.trusted, c)
 }
 
-// nextToCloseLocked returns the connection to evict next, and how much longer that connection is protected.
+// nextToCloseLocked returns the connection to evict next, and how much longer that connection is protected. It chooses,
+// in this order:
+//
+//  1. an untrusted connection, if there are at least minUntrusted of them or no trusted ones
+//  2. the longest-idle trusted connection, if it has been idle for Options.Idle
+//  3. an untrusted connection, if there is one
+//  4. the longest-idle trusted connection, after a wait
 func (p *slots) nextToCloseLocked() (next *conn, wait time.Duration) {
 	if len(p.mu.untrusted) >= minUntrusted || len(p.mu.trusted) == 0 {
 		return p.nextUntrustedLocked(byConnections), 0
@@ -114,6 +120,7 @@ func (p *slots) nextToCloseLocked() (next *conn, wait time.Duration) {
 	return next, max(wait, 0)
 }
 
+// byConnections and byBytes are weights for nextUntrustedLocked.
 func byConnections(int) int { return 1 }
 func byBytes(bytes int) int { return bytes }
 

@@ -16,8 +16,11 @@ func mustListenUnix(t *testing.T, path string) net.Listener {
 	return l
 }
 
+// TestOnlyStaleSocketsAreReplaced checks that listening replaces a socket file that a killed process has left behind,
+// but neither a socket that is in use nor a regular file.
 func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 	t.Chdir(t.TempDir())
+	// Close a listener without removing its file, as a killed process would.
 	killed := mustListenUnix(t, "socket").(unixListener).Listener.(*net.UnixListener)
 	killed.SetUnlinkOnClose(false)
 	_ = killed.Close()
@@ -37,6 +40,8 @@ func TestOnlyStaleSocketsAreReplaced(t *testing.T) {
 	}
 }
 
+// TestUnixClientCannotChooseItsAddress binds the client to a socket file whose name looks like an IP address. The
+// server must not report that name, because the address determines the client's resource share and its audit lines.
 func TestUnixClientCannotChooseItsAddress(t *testing.T) {
 	t.Chdir(t.TempDir())
 	l := mustListenUnix(t, "socket")

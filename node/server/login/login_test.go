@@ -23,6 +23,10 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
+// There are two kinds of token. A "simple" token is signed with the cluster's replicated token key and the user's
+// password hash, and each use extends its lifetime. A "jwt" token is signed with a configured key, and has a fixed
+// lifetime.
+
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -40,6 +44,7 @@ type fixture struct {
 func newFixture(token string) *fixture {
 	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
 	f.start(token)
+	// SetManaged is the operator's way to enable authentication. It also creates the user root.
 	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
 		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(nil, "p"))})
 	return f
@@ -60,6 +65,7 @@ func (f *fixture) login() string {
 	return must(f.Login(f.state, "u", "p"))
 }
 
+// accepts reports whether a request with the token would be authenticated in the current state.
 func (f *fixture) accepts(token string) bool {
 	caller, _ := f.Verify(f.state, token)
 	_, err := f.state.RightsOf(caller)
@@ -79,12 +85,15 @@ func keyOptions(t *testing.T, key crypto.Signer) (private, public string) {
 
 func ecKey() crypto.Signer { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
 
+// TestJWTSurvivesOtherAuthChanges checks, for each family of signing methods, that a token stays valid until it
+// expires, even if users and roles change in the meantime.
 func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 	rsaKey := must(rsa.GenerateKey(rand.Reader, 2048))
 	for method, key := range map[string]crypto.Signer{
 		"RS256": rsaKey,
 		"PS384": rsaKey,
 		"ES256": ecKey(),
+		// HMAC uses the bytes of the key file as its secret, so any file works.
 		"HS512": ecKey(),
 		"EdDSA": ed25519.NewKeyFromSeed(make([]byte, 32)),
 	} {
@@ -97,6 +106,7 @@ func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 			auth.Change{Op: auth.AddRole, Role: "r"},
 			auth.Change{Op: auth.GrantRole, User: "u", Role: "r"},
 		)
+		// Verify on a member that has only the public key. HMAC has no public key.
 		if method != "HS512" {
 			f.start("jwt,sign-method=" + method + public)
 		}
@@ -113,6 +123,8 @@ func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 	}
 }
 
+// TestTokenEndsWithItsUser checks the changes that invalidate a token, both on the member that has cached the token and
+// on another member. The changes reuse the same password hash and token key, so a signature check is not enough.
 func TestTokenEndsWithItsUser(t *testing.T) {
 	private, _ := keyOptions(t, ecKey())
 	for _, kind := range []string{"simple", "jwt,sign-method=ES256" + private} {
@@ -143,6 +155,8 @@ func TestTokenEndsWithItsUser(t *testing.T) {
 	}
 }
 
+// TestSimpleTokenExpiresWithoutUse uses a token twice just before it would expire, which extends it each time, and then
+// leaves it unused for its whole lifetime.
 func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
 	f := newFixture("simple")
 	token := f.login()
@@ -154,6 +168,8 @@ func TestSimpleTokenExpiresWithoutUse(t *testing.T) {
 	}
 }
 
+// TestSimpleTokenNeedsTheTokenKey issues a token in one auth state, and verifies it in another. The token key is set
+// when authentication is enabled.
 func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 	f := newFixture("simple")
 	f.change(auth.Change{Op: auth.Disable})
@@ -162,6 +178,7 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 		return must(disabled.Apply(&auth.Change{Op: auth.Enable, TokenKey: key}))
 	}
 
+	// While authentication stays enabled, a change to the managed users must not replace the token key.
 	managed := auth.Change{
 		Op:       auth.SetManaged,
 		TokenKey: "b",
@@ -186,6 +203,8 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 	}
 }
 
+// TestForgedTokens checks that a token is rejected if any one of its ingredients is wrong or missing. The case "valid"
+// shows that the tokens are otherwise built correctly.
 func TestForgedTokens(t *testing.T) {
 	f := newFixture("simple")
 	key, later := simpleKey(f.state, f.state.User("u")), f.clock.Unix()+9
@@ -203,12 +222,13 @@ func TestForgedTokens(t *testing.T) {
 		"no expiry":     sign(jwt.SigningMethodHS256, key, "u", nil),
 		"other key":     sign(jwt.SigningMethodHS256, []byte("p"), "u", later),
 		"only the hash": sign(jwt.SigningMethodHS256, []byte(f.state.User("u").Hash), "u", later),
-		"no password":   sign(jwt.SigningMethodHS256, []byte(f.state.TokenKey()), "root", later),
-		"other user":    sign(jwt.SigningMethodHS256, key, "root", later),
-		"empty key":     sign(jwt.SigningMethodHS256, []byte{}, "root", later),
-		"other method":  sign(jwt.SigningMethodHS512, key, "u", later),
-		"no signature":  sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
-		"empty":         "",
+		// Root has no password hash, so its signing key would be the token key alone.
+		"no password":  sign(jwt.SigningMethodHS256, []byte(f.state.TokenKey()), "root", later),
+		"other user":   sign(jwt.SigningMethodHS256, key, "root", later),
+		"empty key":    sign(jwt.SigningMethodHS256, []byte{}, "root", later),
+		"other method": sign(jwt.SigningMethodHS512, key, "u", later),
+		"no signature": sign(jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "u", later),
+		"empty":        "",
 	} {
 		if got, want := f.accepts(token), name == "valid"; got != want {
 			t.Errorf("%s: accepted = %t, want %t", name, got, want)
@@ -258,6 +278,7 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
+// TestInvalidSettings checks that New rejects invalid settings. Each key is a substring of the expected error.
 func TestInvalidSettings(t *testing.T) {
 	private, _ := keyOptions(t, ecKey())
 	_, otherPublic := keyOptions(t, ecKey())

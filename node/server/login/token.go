@@ -105,7 +105,8 @@ func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	return claims{caller: auth.Caller{Name: u.Name, Number: u.Number}, expires: p.ExpiresAt.Time}, nil
 }
 
-// keyFor returns the key for verifying a token whose claims, h, have not been verified yet.
+// keyFor returns the key for verifying a token whose claims, h, have not been verified yet. A token's revision must be
+// at least its user's Number, which is raised to invalidate the user's tokens, and at most the current auth revision.
 func (s *Service) keyFor(state *auth.State, h holder) (any, error) {
 	u := state.User(h.User)
 	switch {

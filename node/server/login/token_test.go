@@ -26,8 +26,11 @@ func allocatedBy(f func()) int {
 // of the token, however large its JSON would be once decoded.
 func TestForgedTokenCostsLittleMemory(t *testing.T) {
 	const copies, fixedBytes = 4, 48 << 10
+	// A JWT is header.claims.signature. part encodes a header or claims with the given JSON fields, including the dot.
 	part := func(fields string) string { return base64.RawURLEncoding.EncodeToString([]byte("{"+fields+"}")) + "." }
 
+	// These JSON values are expensive to decode: deeply nested, or with many elements. The largest depth is just below
+	// the JSON decoder's own limit of 10,000.
 	var values []string
 	for _, n := range []int{100, 500, 1000, 3000, 9990} {
 		values = append(values,
@@ -44,6 +47,7 @@ func TestForgedTokenCostsLittleMemory(t *testing.T) {
 		valid := strings.SplitAfter(f.login(), ".")
 
 		for _, value := range values {
+			// Replace the header or the claims of a valid token, and keep its signature.
 			for place, token := range map[string]string{
 				"header":   part(`"alg":`+value) + valid[1] + valid[2],
 				"audience": valid[0] + part(`"aud":`+value) + valid[2],
@@ -63,6 +67,8 @@ func TestForgedTokenCostsLittleMemory(t *testing.T) {
 	}
 }
 
+// TestSimpleTokenOfLongestName checks that the limits on a token's length and brackets, which protect against forged
+// tokens, still admit the worst valid user names.
 func TestSimpleTokenOfLongestName(t *testing.T) {
 	for _, letter := range []string{"<", "[", "{"} { // "<" is escaped as six bytes in JSON
 		f := newFixture("simple")
