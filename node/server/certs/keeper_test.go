@@ -145,16 +145,23 @@ func TestClientModes(t *testing.T) {
 	for _, c := range []struct {
 		port                        Port
 		mode                        string
-		plain, anonymous, certified bool
+		plain, anonymous, certified bool // which clients are accepted: without TLS, without and with a certificate
 	}{
-		{Client, "Disable", true, false, false}, {Client, "Allow\n", true, true, true},
-		{Client, "Require", false, false, true},
-		{Metrics, "Disable", true, true, true}, {Metrics, "Allow", true, true, true},
-		{Metrics, "Require", false, true, true},
-		{Peer, "Disable", false, false, true}, {Peer, "Allow", false, false, true},
-		{Peer, "Require", false, false, true},
-		{Admin, "Disable", false, false, true}, {Admin, "Allow", false, false, true},
-		{Admin, "Require", false, false, true},
+		{port: Client, mode: "Disable", plain: true},
+		{Client, "Allow\n", true, true, true}, // a trailing newline in the file is ignored
+		{port: Client, mode: "Require", certified: true},
+
+		// The kubelet's probes use TLS without a certificate, in every mode.
+		{Metrics, "Disable", true, true, true},
+		{Metrics, "Allow", true, true, true},
+		{port: Metrics, mode: "Require", anonymous: true, certified: true},
+
+		{port: Peer, mode: "Disable", certified: true},
+		{port: Peer, mode: "Allow", certified: true},
+		{port: Peer, mode: "Require", certified: true},
+		{port: Admin, mode: "Disable", certified: true},
+		{port: Admin, mode: "Allow", certified: true},
+		{port: Admin, mode: "Require", certified: true},
 	} {
 		// Use the certificate that the port expects. Create names its subdirectories after the roles.
 		holder := DirClient
@@ -472,8 +479,10 @@ func TestCreateWritesUsableFilesOnce(t *testing.T) {
 	if mode := must(os.Stat(f.path(pki.FileMemberKey))).Mode(); mode != 0o600 {
 		t.Errorf("mode of a key file = %v, want 0600", mode)
 	}
+}
 
-	err = Create(f.dir+"2", "a/b", []string{"a"}, f.clock, time.Hour)
+func TestCreateRejectsInvalidClusterName(t *testing.T) {
+	err := Create(filepath.Join(t.TempDir(), "certs"), "a/b", []string{"a"}, time.Now(), time.Hour)
 	if !strings.Contains(fmt.Sprint(err), "--cluster") {
 		t.Errorf("Create with a slash in the cluster name: error = %v, want it to mention --cluster", err)
 	}

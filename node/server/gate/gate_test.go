@@ -31,25 +31,28 @@ var (
 // member rejects requests, whether it has caught up, and the time in the current state. A period is one second, and a
 // learner stays in Starting for three periods.
 func TestTransitions(t *testing.T) {
+	const caughtUp, catchingUp = true, false
+	learner := outcome.ErrLearner
+
 	for name, c := range map[string]struct {
 		from   State
 		inputs stateInputs
 		want   State
 	}{
-		"a long catch-up":        {Starting, stateInputs{othersServe, nil, false, time.Hour}, Starting},
-		"a cluster that forms":   {Starting, stateInputs{healthy, outcome.ErrNotOpen, true, time.Hour}, Starting},
-		"a voter has caught up":  {Starting, stateInputs{healthy, nil, true, 0}, Serving},
-		"a new learner":          {Starting, stateInputs{healthy, outcome.ErrLearner, true, time.Second}, Starting},
-		"a learner that stays":   {Starting, stateInputs{healthy, outcome.ErrLearner, true, 3 * time.Second}, Serving},
-		"all are slow":           {Serving, stateInputs{allAreSlow, nil, true, time.Hour}, Serving},
-		"a state that differs":   {Serving, stateInputs{allAreSlow, outcome.ErrDiverged, true, 0}, Away},
-		"the contact is lost":    {Serving, stateInputs{noContact, nil, true, time.Hour}, Away},
-		"clients are moving":     {Away, stateInputs{noContact, nil, true, drainTime}, Away},
-		"clients have moved":     {Away, stateInputs{noContact, nil, true, closingTime}, CutOff},
-		"others still serve":     {Away, stateInputs{othersServe, nil, true, time.Hour}, Away},
-		"still no contact":       {CutOff, stateInputs{noContact, nil, true, 0}, CutOff},
-		"the contact returns":    {CutOff, stateInputs{othersServe, nil, true, 0}, Away},
-		"the partition has gone": {CutOff, stateInputs{healthy, nil, true, 0}, Serving},
+		"a long catch-up":        {Starting, stateInputs{othersServe, nil, catchingUp, time.Hour}, Starting},
+		"a cluster that forms":   {Starting, stateInputs{healthy, outcome.ErrNotOpen, caughtUp, time.Hour}, Starting},
+		"a voter has caught up":  {Starting, stateInputs{healthy, nil, caughtUp, 0}, Serving},
+		"a new learner":          {Starting, stateInputs{healthy, learner, caughtUp, time.Second}, Starting},
+		"a learner that stays":   {Starting, stateInputs{healthy, learner, caughtUp, 3 * time.Second}, Serving},
+		"all are slow":           {Serving, stateInputs{allAreSlow, nil, caughtUp, time.Hour}, Serving},
+		"a state that differs":   {Serving, stateInputs{allAreSlow, outcome.ErrDiverged, caughtUp, 0}, Away},
+		"the contact is lost":    {Serving, stateInputs{noContact, nil, caughtUp, time.Hour}, Away},
+		"clients are moving":     {Away, stateInputs{noContact, nil, caughtUp, drainTime}, Away},
+		"clients have moved":     {Away, stateInputs{noContact, nil, caughtUp, closingTime}, CutOff},
+		"others still serve":     {Away, stateInputs{othersServe, nil, caughtUp, time.Hour}, Away},
+		"still no contact":       {CutOff, stateInputs{noContact, nil, caughtUp, 0}, CutOff},
+		"the contact returns":    {CutOff, stateInputs{othersServe, nil, caughtUp, 0}, Away},
+		"the partition has gone": {CutOff, stateInputs{healthy, nil, caughtUp, 0}, Serving},
 	} {
 		if got := c.from.next(c.inputs, time.Second); got != c.want {
 			t.Errorf("%s: next state after %d = %d, want %d", name, c.from, got, c.want)

@@ -82,25 +82,30 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	farFromAll := farFromThis
 	farFromAll.QuorumRoundTrip = time.Second
 
+	type result struct{ unhealthy, away bool }
+	healthy := result{}
+	keepsClients := result{unhealthy: true}
+	sendsAway := result{unhealthy: true, away: true}
+
 	for name, c := range map[string]struct {
 		observation
-		unhealthy, away bool
+		result
 	}{
-		"an election":              {follower(2*time.Second, silent, fast), false, false},
-		"others serve":             {follower(long, fast, fast), true, true},
-		"cut from the leader":      {follower(long, silent, fast), true, true},
-		"cut from all":             {follower(long, silent, silent), true, true},
-		"two of five are cut off":  {follower(long, silent, silent, silent, slow), true, true},
-		"only the leader is fast":  {follower(long, fast, slow), true, false},
-		"one has recovered first":  {follower(time.Minute, fast, reportsWait(long)), true, false},
-		"its own link is slow":     {follower(long, farFromThis, farFromThis), true, true},
-		"all links are slow":       {follower(long, farFromAll, farFromAll), true, false},
-		"all are slow":             {follower(long, slow, slow), true, false},
-		"all are unhealthy":        {follower(time.Minute, reportsWait(long), reportsWait(long)), true, false},
-		"the others have stopped":  {follower(long, stopped, stopped), true, false},
-		"one is silent, one down":  {follower(long, silent, stopped), true, false},
-		"another member restarted": {follower(long, stopped, reportsWait(transport.MaxWait)), true, false},
-		"the only member":          {follower(long), true, false},
+		"an election":              {follower(2*time.Second, silent, fast), healthy},
+		"others serve":             {follower(long, fast, fast), sendsAway},
+		"cut from the leader":      {follower(long, silent, fast), sendsAway},
+		"cut from all":             {follower(long, silent, silent), sendsAway},
+		"two of five are cut off":  {follower(long, silent, silent, silent, slow), sendsAway},
+		"only the leader is fast":  {follower(long, fast, slow), keepsClients},
+		"one has recovered first":  {follower(time.Minute, fast, reportsWait(long)), keepsClients},
+		"its own link is slow":     {follower(long, farFromThis, farFromThis), sendsAway},
+		"all links are slow":       {follower(long, farFromAll, farFromAll), keepsClients},
+		"all are slow":             {follower(long, slow, slow), keepsClients},
+		"all are unhealthy":        {follower(time.Minute, reportsWait(long), reportsWait(long)), keepsClients},
+		"the others have stopped":  {follower(long, stopped, stopped), keepsClients},
+		"one is silent, one down":  {follower(long, silent, stopped), keepsClients},
+		"another member restarted": {follower(long, stopped, reportsWait(transport.MaxWait)), keepsClients},
+		"the only member":          {follower(long), keepsClients},
 	} {
 		a := assessor{period: time.Second}
 		v := a.settle(c.observation)
