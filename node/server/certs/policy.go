@@ -86,12 +86,10 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		p.cluster = id.Cluster
 		p.names = o.PeerNames
 
-		// A member's own certificate must identify a member, or, if ordinary certificates are allowed, have no
-		// identity.
 		// If this member's certificate has an identity, its CA can also issue operator certificates, so the admin port
 		// need not accept ordinary certificates.
 		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
-		// An admin port with its own CA is not configured only with etcd's flags.
+		// etcd has no flag for a separate admin CA, so an admin port that has one is exempt from etcd's checks.
 		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
 	}
 
