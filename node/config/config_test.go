@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 )
 
-// TestValidate checks that each invalid setting is rejected with an error that mentions its flag.
+// TestValidate changes a valid configuration in one way per case, and checks that each invalid setting is rejected with
+// an error that mentions its flag.
 func TestValidate(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
@@ -35,6 +36,7 @@ func TestValidate(t *testing.T) {
 			c.LowSpaceBytes = 1
 			c.OutOfSpaceBytes = 2
 		}, "--low-space-bytes"},
+		// Without a certificate, a port may listen on a non-loopback address only with Insecure.
 		"plain clients beyond loopback": {func(c *Config) { c.ListenClient = "10.0.0.1:1" }, "--listen-client-urls"},
 		"plain peers beyond loopback":   {func(c *Config) { c.ListenPeer = "host:1" }, "--listen-peer-urls is not"},
 		"plain metrics everywhere":      {func(c *Config) { c.ListenMetrics = ":1" }, "--listen-metrics-urls is not"},

@@ -92,9 +92,11 @@ func (c *Config) bootstrapDelay() time.Duration {
 func (c *Config) defaultInitialCluster() error {
 	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
 	switch {
+	// The operator or discovery provides the cluster, so the list stays empty.
 	case c.Managed || c.Discover != "":
 	case address == "" || !isBeyondLoopback(address):
 		c.InitialCluster = Alone(c.Name)
+	// The member already belongs to a cluster, so it needs no list.
 	case c.hasCluster():
 	case c.AsEtcd:
 		c.InitialCluster = Alone(c.Name)
@@ -128,6 +130,7 @@ func (c *Config) validateInitialCluster() error {
 	addresses := map[string]bool{}
 	for _, x := range c.InitialCluster {
 		host, port, err := net.SplitHostPort(x.Address)
+		// A single member needs no reachable address if Advertise is going to fill it in, or if it is invoked as etcd.
 		isAlone := len(c.InitialCluster) == 1 && (x.Address == "" || c.AsEtcd)
 		isReachable := err == nil && !isUnspecified(host) && port != "0"
 

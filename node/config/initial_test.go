@@ -7,17 +7,22 @@ import (
 	"time"
 )
 
+// TestSetInitialCluster parses and validates values of --initial-cluster for a member with the name a and no data.
 func TestSetInitialCluster(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config
 		text string
 		want string // the resulting InitialCluster, or a substring of the error
 	}{
+		// Without the flag, the member forms a cluster alone, with an address that is filled in later. That default
+		// applies neither under the operator or with discovery, nor at a non-loopback address.
 		{Config{}, "", "a="},
 		{Config{Managed: true}, "", ""},
 		{Config{Discover: "peers:2380"}, "", ""},
 		{Config{ListenPeer: "10.0.0.1:1"}, "", "--initial-cluster is missing"},
+		// The members are sorted by name.
 		{Config{ListenPeer: "10.0.0.1:1"}, "b=http://b:1,a=http://a:1", "a=a:1,b=b:1"},
+		// Invalid lists.
 		{Config{}, "b=http://b:1", "does not list this member"},
 		{Config{}, "a=http://a:1,a=http://b:1", "name a twice"},
 		{Config{}, "a=http://a:1,b=http://a:1", "address a:1 twice"},
@@ -40,6 +45,8 @@ func TestSetInitialCluster(t *testing.T) {
 	}
 }
 
+// TestInitialClusterSetsAddressAndDelay checks that the member advertises its own address from the list, and how long
+// it waits for an existing cluster before it bootstraps. A single member that other machines can reach waits longer.
 func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
 	for text, want := range map[string]Config{
 		"a=http://a:1,b=http://b:1": {AdvertisePeer: "a:1", BootstrapDelay: dialDelay},

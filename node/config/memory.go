@@ -63,6 +63,7 @@ const programBytes = 24 << 20
 // SizesFor derives the sizes from the memory that the process may use.
 func SizesFor(memory int64) Sizes {
 	memory = max(memory, MinMemory)
+	// share returns 1/part of the memory that the program itself does not need, but at most maximum.
 	share := func(part, maximum int64) int64 { return min((memory-programBytes)/part, maximum) }
 
 	return Sizes{

@@ -10,6 +10,8 @@ import (
 	"github.com/go-logr/logr"
 )
 
+// TestFaultBeginsRemindsAndEnds reports a fault every second for 40 s. It must be logged when it begins, once more
+// after 30 s, when its message changes, and when it ends. Clearing a fault that is not present logs nothing.
 func TestFaultBeginsRemindsAndEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		withoutTime := func(_ []string, a slog.Attr) slog.Attr {

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestSelectLimit checks that the cgroup's limit takes precedence unless it exceeds the machine's memory.
+// TestSelectLimit checks that the cgroup's limit takes precedence unless it exceeds the machine's memory. Go's limit is
+// 82 % of a cgroup's limit. Without one, Memory is a quarter of the machine's memory, and Go's limit is 90 % of it.
 func TestSelectLimit(t *testing.T) {
 	const machine = 8000 << 20
 	for name, test := range map[string]struct {
@@ -44,6 +45,7 @@ func TestMeasure(t *testing.T) {
 
 // TestGOMEMLIMITComesFirst checks that GOMEMLIMIT takes precedence over all other limits.
 func TestGOMEMLIMITComesFirst(t *testing.T) {
+	// Set Go's limit as GOMEMLIMIT would, and restore the previous limit afterwards.
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(100 << 20))
 	got, err := Measure()
 	if err != nil {
