@@ -19,8 +19,8 @@ func TestOverlappingScrapesShareValues(t *testing.T) {
 			return nil, nil
 		})}
 
-		// scrape starts a scrape and checks the total number of gathers. Calling the result ends the scrape.
-		scrape := func(when string, want int) (done func()) {
+		// startScrape starts a scrape and checks the total number of gathers. Calling the result ends the scrape.
+		startScrape := func(when string, want int) (done func()) {
 			t.Helper()
 			_, done, err := s.Gather()
 			if err != nil {
@@ -32,13 +32,17 @@ func TestOverlappingScrapesShareValues(t *testing.T) {
 			return done
 		}
 
-		scrape("at first", 1)()
-		endUnread := scrape("after a complete scrape", 2)
-		scrape("during another scrape", 2)()
+		// The values of a finished scrape are not reused, but those of a running scrape are.
+		endFirst := startScrape("at first", 1)
+		endFirst()
+		endOld := startScrape("after a complete scrape", 2)
+		endOverlapping := startScrape("during another scrape", 2)
+		endOverlapping()
 
+		// The running scrape becomes too old to share. When it ends, it must not discard the newer scrape's values.
 		<-time.After(2 * sharedFor)
-		scrape("during an old scrape", 3)
-		endUnread()
-		scrape("after the end of the old scrape", 3)
+		startScrape("during an old scrape", 3)
+		endOld()
+		startScrape("after the end of the old scrape", 3)
 	})
 }
