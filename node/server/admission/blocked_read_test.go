@@ -25,7 +25,7 @@ type slowReads struct {
 	ctx      context.Context
 	stepTime time.Duration
 	all      sync.WaitGroup
-	begun    atomic.Int64 // number of reads in progress
+	running  atomic.Int64 // number of reads in progress
 }
 
 // withSlowReads runs test on a fake clock. Afterwards it cancels the reads and checks that they released everything.
@@ -50,8 +50,8 @@ func withSlowReads(t *testing.T, stepTime time.Duration, test func(*testing.T, *
 
 // read simulates the work of a read. Each step takes stepTime, and then calls step, which may queue for a processor.
 func (r *slowReads) read(steps int, step func() error) (err error) {
-	r.begun.Add(1)
-	defer r.begun.Add(-1)
+	r.running.Add(1)
+	defer r.running.Add(-1)
 
 	for i := 0; i < steps && err == nil; i++ {
 		<-time.After(r.stepTime)
@@ -120,7 +120,7 @@ func TestShortWorkPassesSlowReads(t *testing.T) {
 
 					r.checkShortWork(t, a)
 					r.checkShortWork(t, open(t, r.Controller, bob))
-					if n := r.begun.Load(); n < 2 || n > 4 {
+					if n := r.running.Load(); n < 2 || n > 4 {
 						t.Errorf("%d long reads are open, want one or two for each processor", n)
 					}
 				}
@@ -165,7 +165,7 @@ func TestBlockedReadsAreBounded(t *testing.T) {
 
 		// Each processor has handed off maxBlockedPerMember reads, and is now occupied by one more.
 		<-time.After(time.Second)
-		if got, want := r.begun.Load(), (maxBlockedPerMember+1)*r.processors.Capacity(); got != want {
+		if got, want := r.running.Load(), (maxBlockedPerMember+1)*r.processors.Capacity(); got != want {
 			t.Errorf("%d reads have begun, want %d", got, want)
 		}
 	})
@@ -181,7 +181,7 @@ func TestComputationKeepsItsProcessor(t *testing.T) {
 		}
 
 		<-time.After(time.Second / 2)
-		if got := r.begun.Load(); got != r.processors.Capacity() {
+		if got := r.running.Load(); got != r.processors.Capacity() {
 			t.Errorf("%d password checks are running, want %d (one per processor)", got, r.processors.Capacity())
 		}
 	})

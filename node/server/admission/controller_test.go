@@ -245,8 +245,8 @@ func TestWaitingRequestDelaysEviction(t *testing.T) {
 	})
 }
 
-// respond slowly builds a response of the given size in 100 parts, and then releases its memory.
-func respond(ctx context.Context, r *ResponseMemory, bytes int) error {
+// buildResponse slowly builds a response of the given size in 100 parts, and then releases its memory.
+func buildResponse(ctx context.Context, r *ResponseMemory, bytes int) error {
 	defer r.Release()
 	parts := func(add func(int) error) (err error) {
 		for i := 0; i < 100 && err == nil; i++ {
@@ -269,7 +269,7 @@ func TestResponsesWaitForEachOther(t *testing.T) {
 			r := &ResponseMemory{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
 			all.Go(func() {
 				// Each response needs 60 % of the memory, so only one can be complete at a time.
-				if err := respond(t.Context(), r, limit/5*3); err != nil {
+				if err := buildResponse(t.Context(), r, limit/5*3); err != nil {
 					t.Errorf("response %d: error = %v, want nil", i, err)
 				}
 			})
@@ -298,7 +298,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 		results := make(chan error)
 		for range requests {
 			go func() {
-				err := respond(t.Context(), &ResponseMemory{Account: a, Copies: 1, RequestBytes: size}, 4*size)
+				err := buildResponse(t.Context(), &ResponseMemory{Account: a, Copies: 1, RequestBytes: size}, 4*size)
 				a.Release(size)
 				results <- err
 			}()

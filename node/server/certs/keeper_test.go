@@ -65,8 +65,9 @@ func during(action func()) pause {
 func (f *fixture) path(name string) string { return filepath.Join(f.dir, DirMember, name) }
 func (f *fixture) read(name string) string { return string(must(os.ReadFile(f.path(name)))) }
 
-// update overwrites a file and reloads. It resets the modification time, so that only the contents reveal the change.
-func (f *fixture) update(name, text string) {
+// writeAndReload overwrites a file and reloads. It resets the modification time, so that only the contents reveal the
+// change.
+func (f *fixture) writeAndReload(name, text string) {
 	check(os.WriteFile(f.path(name), []byte(text), 0o600))
 	check(os.Chtimes(f.path(name), time.Unix(1, 0), time.Unix(1, 0)))
 	f.Reload(f.t.Context())
@@ -169,7 +170,7 @@ func TestClientModes(t *testing.T) {
 			holder = string(role)
 		}
 
-		f.update(pki.FileClientMode, c.mode)
+		f.writeAndReload(pki.FileClientMode, c.mode)
 		var got []bool
 		for _, config := range []*tls.Config{nil, anonymous(), f.clientFrom(holder)} {
 			_, err := f.connect(c.port, config)
@@ -220,7 +221,7 @@ func TestSingleFiles(t *testing.T) {
 // those that it signed.
 func TestReloadClosesForbiddenConnections(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
-	f.update(pki.FileClientMode, "Allow")
+	f.writeAndReload(pki.FileClientMode, "Allow")
 
 	open := map[string]net.Conn{
 		"plain client":     must(f.connect(Client, nil)),
@@ -243,7 +244,7 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		{pki.FileClientCA, other.read(pki.FileClientCA) + f.read(pki.FileClientCA), nil},
 		{pki.FileClientCA, other.read(pki.FileClientCA), []string{"client", "scraper"}},
 	} {
-		f.update(step.file, step.text)
+		f.writeAndReload(step.file, step.text)
 		for name, c := range open {
 			if want := !slices.Contains(step.closes, name); isOpen(c) != want {
 				t.Errorf("step %d: connection of the %s: open = %v, want %v", i, name, isOpen(c), want)
@@ -265,7 +266,7 @@ func TestReloadWaitsForWriter(t *testing.T) {
 
 	finishWrite := sync.OnceFunc(func() { check(os.WriteFile(f.path(pki.FileClientCA), []byte(bundle), 0o600)) })
 	f.settle = during(finishWrite)
-	f.update(pki.FileClientCA, firstHalf)
+	f.writeAndReload(pki.FileClientCA, firstHalf)
 
 	if !isOpen(client) {
 		t.Error("the reload closed the connection of a client whose CA is in the second half of the bundle")
@@ -297,7 +298,7 @@ func TestReloadReportsEndlessWriter(t *testing.T) {
 		f.clock = f.clock.Add(settleTime)
 		check(os.Chtimes(f.path(pki.FileClientMode), f.clock, f.clock))
 	})
-	f.update(pki.FileClientMode, "Allow")
+	f.writeAndReload(pki.FileClientMode, "Allow")
 
 	s := f.Status()
 	if s.Digest != digest {
@@ -314,7 +315,7 @@ func TestReloadDuringHandshake(t *testing.T) {
 	slow := f.clientFrom(DirMember)
 	// The client calls this hook in the middle of the handshake, after the server has chosen its policy.
 	slow.VerifyConnection = func(tls.ConnectionState) error {
-		f.update(pki.FileMemberCA, other.read(pki.FileMemberCA))
+		f.writeAndReload(pki.FileMemberCA, other.read(pki.FileMemberCA))
 		return nil
 	}
 	if _, err := f.connect(Peer, slow); err == nil {
@@ -356,7 +357,7 @@ func TestDialPeerVerifies(t *testing.T) {
 // keeps the previous files.
 func TestUnusableFiles(t *testing.T) {
 	f := newFixture(t)
-	f.update(pki.FileClientMode, "Require")
+	f.writeAndReload(pki.FileClientMode, "Require")
 	digest := f.Status().Digest
 	for i, c := range []struct{ file, text, want string }{
 		{pki.FileMemberCert, "garbage", "no certificate found"},
@@ -368,7 +369,7 @@ func TestUnusableFiles(t *testing.T) {
 	} {
 		// Break the file and reload twice, which must log the problem only once. Also try to start with the file.
 		good := f.read(c.file)
-		f.update(c.file, c.text)
+		f.writeAndReload(c.file, c.text)
 		f.Reload(f.t.Context())
 		_, err := load(t.Context(), f.options, time.Now, f.settle, f.log)
 		s := f.Status()
@@ -385,7 +386,7 @@ func TestUnusableFiles(t *testing.T) {
 		f.wantLogged("cannot reload", i+1)
 		// Clients can still connect, and restoring the file clears the problem.
 		must(f.connect(Client, f.clientFrom(DirClient)))
-		f.update(c.file, good)
+		f.writeAndReload(c.file, good)
 		if f.Status().Problem != "" {
 			t.Errorf("after restoring %s: Problem = %q, want none", c.file, f.Status().Problem)
 		}
@@ -410,7 +411,7 @@ func TestUnusablePeerFileErrorHasFlag(t *testing.T) {
 // disconnected clients for plainRetention, and has a bounded size.
 func TestStatusListsPlainClients(t *testing.T) {
 	f := newFixture(t)
-	f.update(pki.FileClientMode, "Allow")
+	f.writeAndReload(pki.FileClientMode, "Allow")
 	// Address 1 has two open connections, and address 2 has disconnected. Addresses 3 and 4 must not be listed, because
 	// one uses TLS, and the other the metrics port.
 	must(f.connectFrom(1, Client, nil))
@@ -495,8 +496,8 @@ func TestFallbackCertificate(t *testing.T) {
 	ca := must(pki.NewCA("company", f.clock, time.Hour))
 	issue := func(name, certFile, keyFile string, hosts ...string) {
 		pair := must(ca.Issue(pki.Leaf{CommonName: name, Hosts: hosts, Server: true}, f.clock, time.Hour))
-		f.update(keyFile, string(pair.Key))
-		f.update(certFile, string(pair.Cert))
+		f.writeAndReload(keyFile, string(pair.Key))
+		f.writeAndReload(certFile, string(pair.Cert))
 	}
 	// presented returns the common name of the certificate that the port presents to a client that asks for host.
 	presented := func(port Port, host string) string {
@@ -528,7 +529,7 @@ func TestFallbackCertificate(t *testing.T) {
 		}
 	}
 
-	f.update(pki.FileFallbackCert, "")
+	f.writeAndReload(pki.FileFallbackCert, "")
 	if got := presented(Client, "localhost"); got != "own" {
 		t.Errorf("after the fallback was removed, the port presents %q, want \"own\"", got)
 	}

@@ -16,7 +16,7 @@ import (
 func TestRenewedCAKeepsConnections(t *testing.T) {
 	f := newFixture(t)
 	ca := must(pki.NewCA("company", f.clock, time.Hour))
-	f.update(pki.FileClientCA, string(ca.Cert))
+	f.writeAndReload(pki.FileClientCA, string(ca.Cert))
 
 	leaf := must(ca.Issue(pki.Leaf{CommonName: "root", Client: true}, f.clock, time.Hour))
 	client := anonymous()
@@ -28,13 +28,13 @@ func TestRenewedCAKeepsConnections(t *testing.T) {
 	pair := must(tls.X509KeyPair(ca.Cert, ca.Key))
 	pair.Leaf.NotBefore = f.clock
 	renewed := must(x509.CreateCertificate(rand.Reader, pair.Leaf, pair.Leaf, pair.Leaf.PublicKey, pair.PrivateKey))
-	f.update(pki.FileClientCA, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: renewed})))
+	f.writeAndReload(pki.FileClientCA, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: renewed})))
 	if !isOpen(c) {
 		t.Error("renewing the CA closed the connection, want it to stay open")
 	}
 
 	// Replace it with a CA that has the same name but a new key.
-	f.update(pki.FileClientCA, string(must(pki.NewCA("company", f.clock, time.Hour)).Cert))
+	f.writeAndReload(pki.FileClientCA, string(must(pki.NewCA("company", f.clock, time.Hour)).Cert))
 	if isOpen(c) {
 		t.Error("the connection stayed open after its CA was replaced by one with a new key, want it closed")
 	}

@@ -38,7 +38,7 @@ func (s *authServer) header() *pb.ResponseHeader {
 
 // read returns a linearizable view of the users and roles, after checking the caller's rights in it with permits.
 func (s *authServer) read(ctx context.Context, permits func(auth.Rights) error) (*auth.State, error) {
-	if err := s.services.awaitReadable(ctx, false); err != nil {
+	if err := s.services.awaitReadable(ctx, linearizableRead); err != nil {
 		return nil, err
 	}
 	state := s.services.AuthState()
@@ -96,7 +96,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 
 // AuthStatus reports whether authentication is enabled. As in etcd, it rejects only callers with an invalid token.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	if err := s.services.awaitReadable(ctx, false); err != nil {
+	if err := s.services.awaitReadable(ctx, linearizableRead); err != nil {
 		return nil, err
 	}
 	state := s.services.AuthState()

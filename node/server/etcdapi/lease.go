@@ -85,7 +85,7 @@ const (
 
 // LeaseLeases lists the leases in this member's local state.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if err := s.services.awaitReadable(ctx, true); err != nil {
+	if err := s.services.awaitReadable(ctx, serializableRead); err != nil {
 		return nil, err
 	}
 
@@ -142,7 +142,7 @@ func (s *leaseServer) LeaseTimeToLive(
 	ctx context.Context,
 	r *pb.LeaseTimeToLiveRequest,
 ) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := s.services.awaitReadable(ctx, true); err != nil {
+	if err := s.services.awaitReadable(ctx, serializableRead); err != nil {
 		return nil, err
 	}
 

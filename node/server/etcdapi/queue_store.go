@@ -30,7 +30,7 @@ func (s queueStore) Header(revision kv.Revision) *pb.ResponseHeader {
 }
 
 func (s queueStore) AwaitReadable(ctx context.Context) error {
-	return s.services.awaitReadable(ctx, false)
+	return s.services.awaitReadable(ctx, linearizableRead)
 }
 
 func (s queueStore) View() *kv.View { return s.services.View() }

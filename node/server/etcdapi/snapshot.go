@@ -102,7 +102,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 // survived, so these clients are also served without a quorum.
 func (s *maintenanceServer) awaitSnapshotState(ctx context.Context) error {
 	if len(metadata.ValueFromIncomingContext(ctx, etcdclient.MetadataLinearizable)) > 0 {
-		return s.services.awaitReadable(ctx, false)
+		return s.services.awaitReadable(ctx, linearizableRead)
 	}
 
 	// Try to catch up with the leader, but continue if that fails for lack of a quorum.

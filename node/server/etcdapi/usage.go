@@ -48,7 +48,7 @@ func (s *usageServer) serve(stream grpc.ServerStream) error {
 	if err != nil {
 		return err
 	}
-	if err := s.services.awaitReadable(ctx, true); err != nil {
+	if err := s.services.awaitReadable(ctx, serializableRead); err != nil {
 		return err
 	}
 

@@ -122,8 +122,8 @@ type assessor struct {
 	commit      raft.Index    // from the previous observation
 	uncommitted time.Duration // how long the entry after commit has been waiting to be committed
 	// How long other members have been serving better while this one is slow; see decideOnClients.
-	behind time.Duration
-	last   Verdict
+	outperformed time.Duration
+	last         Verdict
 }
 
 // limit returns the wait at which a member becomes unhealthy.
@@ -185,7 +185,7 @@ func (a *assessor) assess(o observation) Verdict {
 	}
 
 	if v.Unhealthy == nil {
-		a.behind = 0
+		a.outperformed = 0
 	} else {
 		a.decideOnClients(&v, o, wait)
 	}
@@ -224,28 +224,28 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 
 	// Start counting only when the wait reaches the limit. A member that is still recovering from one stall then gets
 	// the full grace time for the next stall.
-	hasBegun := wait >= a.limit() || a.behind > 0
+	reachedLimit := wait >= a.limit() || a.outperformed > 0
 
 	// A long gap between checks counts as only one period, because a process that was suspended can serve again.
 	step := min(o.elapsed, a.period)
-	due := a.behind == unreadyPeriods*a.period
+	graceIsOver := a.outperformed == unreadyPeriods*a.period
 	switch {
-	case !isVoter || !hasBegun || !stillSlow:
-		a.behind = 0
+	case !isVoter || !reachedLimit || !stillSlow:
+		a.outperformed = 0
 	case othersServe || othersMayServe:
-		a.behind = min(a.behind+step, unreadyPeriods*a.period)
+		a.outperformed = min(a.outperformed+step, unreadyPeriods*a.period)
 	case o.status.Leader == 0:
-		a.behind = 0 // the peers are reachable, and are waiting for the same election
+		a.outperformed = 0 // the peers are reachable, and are waiting for the same election
 	case wait < a.limit():
 		// Count down only if this member is making progress. While it is stuck, the count just pauses, because the
 		// peers' reports may be stale on a bad link.
-		a.behind = max(a.behind-step, 0)
+		a.outperformed = max(a.outperformed-step, 0)
 	}
 
-	begins := due && wait >= a.limit()
-	v.Unhealthy.SendsClientsAway = a.behind > 0 && (begins || a.last.SendsClientsAway())
+	startsSendingAway := graceIsOver && wait >= a.limit()
+	v.Unhealthy.SendsClientsAway = a.outperformed > 0 && (startsSendingAway || a.last.SendsClientsAway())
 	v.OthersServe = v.Unhealthy.SendsClientsAway && othersServe
-	if a.behind > 0 || o.read >= a.timeout() {
+	if a.outperformed > 0 || o.read >= a.timeout() {
 		v.unready = v.Unhealthy.Message
 	}
 }

@@ -45,8 +45,8 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 	return o
 }
 
-// settle repeats an observation for longer than unreadyPeriods, and returns the final verdict.
-func (a *assessor) settle(o observation) Verdict {
+// assessUntilStable repeats an observation for longer than unreadyPeriods, and returns the final verdict.
+func (a *assessor) assessUntilStable(o observation) Verdict {
 	for range unreadyPeriods * checksPerPeriod {
 		a.assess(o)
 	}
@@ -58,7 +58,7 @@ func (a *assessor) settle(o observation) Verdict {
 func TestClientsStayWhenQuorumReturns(t *testing.T) {
 	stopped := transport.Contact{Stopped: true}
 	a := assessor{period: time.Second}
-	a.settle(follower(time.Minute, stopped, stopped))
+	a.assessUntilStable(follower(time.Minute, stopped, stopped))
 
 	// The peers are back and already fast. This member's read completes two checks later.
 	for i, read := range []time.Duration{time.Minute, time.Minute, 0, 0, 0, 0, 0} {
@@ -108,7 +108,7 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		"the only member":          {follower(long), keepsClients},
 	} {
 		a := assessor{period: time.Second}
-		v := a.settle(c.observation)
+		v := a.assessUntilStable(c.observation)
 		if got := v.Unhealthy != nil; got != c.unhealthy {
 			t.Errorf("%s: unhealthy = %v (%+v), want %v", name, got, v.Unhealthy, c.unhealthy)
 		}
@@ -123,13 +123,13 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
 	o := follower(4*time.Second, reportsWait(0), reportsWait(0))
 	a := assessor{period: time.Second}
-	if !a.settle(o).ReachesLeader {
+	if !a.assessUntilStable(o).ReachesLeader {
 		t.Error("slow follower: ReachesLeader = false, want true")
 	}
 
 	o.status.Leader = o.status.Self
 	o.status.Role = raft.RoleLeader
-	if a.settle(o).ReachesLeader {
+	if a.assessUntilStable(o).ReachesLeader {
 		t.Error("slow leader: ReachesLeader = true, want false")
 	}
 }
@@ -168,7 +168,7 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	}
 
 	a := assessor{period: time.Second}
-	if a.settle(o).OthersServe {
+	if a.assessUntilStable(o).OthersServe {
 		t.Error("OthersServe = true although the peers wait just as long, want false")
 	}
 }
@@ -218,7 +218,7 @@ func TestSlowMemberKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
 	a.assess(follower(3*time.Second, reportsWait(0), reportsWait(0)))
 
-	if v := a.settle(follower(2*time.Second, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
+	if v := a.assessUntilStable(follower(2*time.Second, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
 		t.Error("SendsClientsAway = true although the member still serves reads, want false")
 	}
 }
@@ -227,7 +227,7 @@ func TestSlowMemberKeepsClients(t *testing.T) {
 // member that recovers last.
 func TestLastToRecoverKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
-	a.settle(follower(time.Minute, reportsWait(time.Minute), reportsWait(time.Minute)))
+	a.assessUntilStable(follower(time.Minute, reportsWait(time.Minute), reportsWait(time.Minute)))
 
 	for i := range unreadyPeriods * checksPerPeriod {
 		if v := a.assess(follower(time.Minute, reportsWait(0), reportsWait(0))); v.SendsClientsAway() {
@@ -247,7 +247,7 @@ func TestPausedMemberKeepsClients(t *testing.T) {
 	}
 
 	a := assessor{period: time.Second}
-	if v := a.settle(o); v.SendsClientsAway() {
+	if v := a.assessUntilStable(o); v.SendsClientsAway() {
 		t.Error("SendsClientsAway = true although the peers are just as slow, want false")
 	}
 }
@@ -260,7 +260,7 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	// Entry 1 is in the log, but is never committed.
 	o.status.Last = 1
 	for range 5 {
-		if v := a.settle(o); v.Unhealthy != nil {
+		if v := a.assessUntilStable(o); v.Unhealthy != nil {
 			t.Fatalf("with a slow commit but fast reads: Unhealthy = %+v, want nil", v.Unhealthy)
 		}
 	}
@@ -276,9 +276,9 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
 	silent, slow := transport.Contact{}, reportsWait(time.Minute)
 	a := assessor{period: time.Second}
-	a.settle(follower(time.Minute, silent, silent))
+	a.assessUntilStable(follower(time.Minute, silent, silent))
 
-	stuck := a.settle(follower(time.Minute, slow, slow))
+	stuck := a.assessUntilStable(follower(time.Minute, slow, slow))
 	if !stuck.SendsClientsAway() {
 		t.Error("while the member is stuck: SendsClientsAway = false, want true")
 	}
@@ -383,7 +383,7 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 		check := func(read time.Duration) Verdict {
 			return a.assess(follower(read, reportsWait(others), reportsWait(others)))
 		}
-		a.settle(follower(3*time.Second, reportsWait(others), reportsWait(others)))
+		a.assessUntilStable(follower(3*time.Second, reportsWait(others), reportsWait(others)))
 
 		// Each read ages from 0 to its duration. The member must stay unhealthy, and keep its decision about clients.
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
@@ -440,7 +440,7 @@ func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 		3 * time.Second: follower(time.Minute, at(1), at(1)),
 	} {
 		a := assessor{period: time.Second}
-		a.settle(o)
+		a.assessUntilStable(o)
 		if got := a.delay(o); got != want {
 			t.Errorf("delay = %v, want %v", got, want)
 		}

@@ -26,19 +26,19 @@ func TestEveryMethodHasARule(t *testing.T) {
 	defer etcdapi.Register(server, etcdapi.Services{}, etcdapi.Limits{})()
 
 	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
-	unused := intercept.MethodsWithRule()
+	unmatchedRules := intercept.MethodsWithRule()
 	for service, info := range server.GetServiceInfo() {
 		for _, m := range info.Methods {
 			method := "/" + service + "/" + m.Name
-			if !unused[method] {
+			if !unmatchedRules[method] {
 				t.Errorf("%s has no rule: add one to rules.go", method)
 			}
-			delete(unused, method)
+			delete(unmatchedRules, method)
 		}
 	}
 
-	if len(unused) > 0 {
-		t.Errorf("rules for unregistered methods = %v, want none", unused)
+	if len(unmatchedRules) > 0 {
+		t.Errorf("rules for unregistered methods = %v, want none", unmatchedRules)
 	}
 }
 

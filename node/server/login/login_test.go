@@ -43,15 +43,15 @@ type fixture struct {
 
 func newFixture(token string) *fixture {
 	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
-	f.start(token)
+	f.restart(token)
 	// SetManaged is the operator's way to enable authentication. It also creates the user root.
 	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
 		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(nil, "p"))})
 	return f
 }
 
-// start replaces the service with a new one that has empty caches, like the service on another member.
-func (f *fixture) start(token string) {
+// restart replaces the service with a new one that has empty caches, like the service on another member.
+func (f *fixture) restart(token string) {
 	f.Service = must(New(Config{Token: token, BcryptCost: 4, Now: func() time.Time { return f.clock }}))
 }
 
@@ -108,7 +108,7 @@ func TestJWTSurvivesOtherAuthChanges(t *testing.T) {
 		)
 		// Verify on a member that has only the public key. HMAC has no public key.
 		if method != "HS512" {
-			f.start("jwt,sign-method=" + method + public)
+			f.restart("jwt,sign-method=" + method + public)
 		}
 
 		f.clock = f.clock.Add(defaultTTL - time.Second)
@@ -147,7 +147,7 @@ func TestTokenEndsWithItsUser(t *testing.T) {
 				t.Errorf("%s: the cached token was accepted after %v, want it rejected", kind, ops)
 			}
 
-			f.start(kind)
+			f.restart(kind)
 			if f.accepts(token) {
 				t.Errorf("%s: another member accepted the token after %v, want it rejected", kind, ops)
 			}
@@ -195,7 +195,7 @@ func TestSimpleTokenNeedsTheTokenKey(t *testing.T) {
 		"Enable not applied yet": {enabled("a"), disabled, ErrNewer},
 		"managed users changed":  {enabled("a"), must(enabled("a").Apply(&managed)), nil},
 	} {
-		f.start("simple")
+		f.restart("simple")
 		f.state = c.issuer
 		if _, err := f.Verify(c.verifier, f.login()); !errors.Is(err, c.err) {
 			t.Errorf("%s: Verify: error = %v, want %v", name, err, c.err)
