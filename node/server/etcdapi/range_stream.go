@@ -95,24 +95,3 @@ func fromStreamedRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	}
 	return q, nil
 }
-
-// Compact removes the history before a revision. If the request has physical set, Compact also waits until this member
-// has deleted the compacted versions.
-func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	if err := s.services.Serving(); err != nil {
-		return nil, err
-	}
-
-	compaction := &command.Compaction{Revision: kv.Revision(r.GetRevision())}
-	res, err := s.services.propose(ctx, command.Command{Compact: compaction})
-	if err != nil {
-		return nil, err
-	}
-
-	if r.GetPhysical() {
-		if err := s.services.AwaitPurged(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return &pb.CompactionResponse{Header: header(s.services, res.Revision)}, nil
-}
