@@ -172,6 +172,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 		name string
 		err  error
 	}
+
 	// Send ten requests to leader a, and let it answer nine.
 	responses := make(chan answer, 10)
 	for range 10 {
@@ -192,6 +193,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 	if n, m := a.accepts.Load(), a.requests.Load(); n != 1 || m != 10 {
 		t.Fatalf("the leader got %d connections and %d requests, want 1 and 10", n, m)
 	}
+
 	// The leader changes, so the outcome of the tenth request is unknown.
 	f.setLeader(addressB)
 	if got := <-responses; !errors.Is(got.err, rpctypes.ErrGRPCLeaderChanged) {
@@ -200,6 +202,7 @@ func TestForwardingFollowsLeader(t *testing.T) {
 	if name, err := promote(ctx, l); name != "b" || err != nil {
 		t.Fatalf("the response comes from %q (error %v), want the new leader b", name, err)
 	}
+
 	// Without a leader, a request waits until a leader is known.
 	f.setLeader("")
 	go func() {
@@ -246,6 +249,7 @@ func TestForwardingEnds(t *testing.T) {
 	defer cancel()
 
 	a, address := newFakeLeader(t, "a")
+
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
 
@@ -359,12 +363,14 @@ func (fakeLeaseLeader) LeaseTimeToLive(
 // connection is closed, as happens when the TLS mode changes.
 func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	t.Parallel()
+
 	// Nothing ever accepts from this listener, so connections to it succeed but get no response.
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer hung.Close()
+
 	good, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -383,6 +389,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	defer toLeader.close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	for name, request := range map[string]func() (int64, error){
 		"LeaseKeepAlive": func() (int64, error) {
 			ttls, err := s.renewOrForward(ctx, toLeader, []int64{1})

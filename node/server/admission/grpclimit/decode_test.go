@@ -75,9 +75,11 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 // messages, by the decoder's stack, or by many list elements.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 2 << 20, 64 << 20
+
 	// A protobuf tag is the field number, shifted by three bits, and the wire type. TxnRequest has no field 9.
 	const startGroup, endGroup = 9<<3 | 3, 9<<3 | 4
 	groups := append(bytes.Repeat([]byte{startGroup}, 5000), bytes.Repeat([]byte{endGroup}, 5000)...)
+
 	nest := func(r *pb.TxnRequest, depth int) *pb.TxnRequest {
 		for range depth {
 			r = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: r}}}}
