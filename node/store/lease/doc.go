@@ -11,9 +11,10 @@
 //  1. The argument now comes from a monotonic clock of this process that is not faster than real time. It is read after
 //     the event that the call reports, such as the arrival of a keep-alive or the application of an entry.
 //  2. Renew is called for a request only after a ReadIndex round, started after the request arrived, has confirmed this
-//     member's leadership. The result of Renew counts only if the store has applied everything that was committed at
-//     that time, or if the lease exists and no unapplied entry revokes it. The second case means that a lagging store
-//     does not delay normal renewals.
+//     member's leadership. The Lessor must also be up to date about the lease, so the caller uses Renew's result in
+//     only two cases. Either the store has applied everything that was committed at the time of that round. Or the
+//     store lags, but it already has the lease, and no unapplied entry revokes the lease. The second case keeps a
+//     lagging store from delaying normal renewals.
 //  3. BeginTerm is called after the term's no-op entry is applied, and ApplyChanges has received all earlier changes.
 //  4. The result of Work is proposed only by this member, and never forwarded. The command has no effect unless its
 //     entry has the term in which it was decided. It also has no effect on leases granted by entries that this member
@@ -57,16 +58,25 @@
 // # Freezes
 //
 // While the CORRUPT alarm is active, the store is frozen (kv.Store.Frozen) and rejects expiries, so the Lessor proposes
-// none. Manager.Renew rejects renewals once the leader has applied the alarm, so the duration of a freeze must not
-// count against a lease. A freeze does not restart the TTL either, because a cut-over to a new cluster that fails
-// repeatedly would then keep a dead client's lock forever. A lease of 10 s that was renewed at 0, and frozen from 3 to
-// 60, expires at 67.
+// none. Clients cannot renew their leases either, because Manager.Renew rejects renewals once the leader has applied
+// the alarm. A lease's timer therefore stops during a freeze: a lease of 10 s that was renewed at 0, and frozen from 3
+// to 60, expires at 67.
+//
+// The timer does not restart with the full TTL, because freezes can repeat. For example, a migration to a new cluster
+// freezes the old cluster on purpose, and unfreezes it if the attempt fails. If each attempt restarted the TTL, a dead
+// client could keep its lock forever.
 //
 // # Maximum delay of expiry
 //
 // If the leader calls Work on time, Work returns a lease as soon as its expiry time, rounded up to Options.Granularity,
-// has passed, unless Options.InFlight or Options.BatchInterval limits the rate. A leader change delays the expiry by at
-// most one Pause, as in etcd, plus either the TTL or Options.CheckpointInterval and the time to commit a checkpoint. A
-// lease that is renewed more often than Options.CheckpointInterval causes no checkpoints, unless its renewals are
+// has passed, unless Options.InFlight or Options.BatchInterval limits the rate.
+//
+// A leader change delays the expiry by at most the sum of two times:
+//
+//   - One Options.Pause, which gives clients time to find the new leader, as in etcd.
+//   - The time that the lease had used up but the log does not show. Without a checkpoint, this is at most the TTL.
+//     With checkpoints, it is at most Options.CheckpointInterval plus the time to commit one.
+//
+// A lease that is renewed more often than Options.CheckpointInterval causes no checkpoints, unless its renewals are
 // delayed.
 package lease

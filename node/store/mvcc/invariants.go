@@ -10,6 +10,16 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
+// The store keeps the same information in several kinds of rows (key-value pairs of the storage engine). This file
+// checks that they agree. The kinds are:
+//   - Version rows: one for each put or deletion of a key. They are sorted by key, and the versions of one key newest
+//     first. A key is live if its newest version is a put.
+//   - History blocks: the same changes as events, in revision order. Garbage collection (GC) finds the rows to remove
+//     only through these events.
+//   - Value rows, which hold large values, and attachment rows, which list the keys of each lease.
+//   - Region rows: the key counts of each region, which is a contiguous part of the key space. A tree in memory mirrors
+//     these rows, and the range cache holds the live keys of frequently scanned regions.
+
 // ErrInvariant matches every error from CheckInvariants other than a read error.
 var ErrInvariant = errors.New("the rows of the store are inconsistent")
 
@@ -17,8 +27,17 @@ func violated(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvariant, fmt.Sprintf(format, args...))
 }
 
-// CheckInvariants checks the invariants of gc.go, partial.go, region.go and range_cache.go. It reads all rows, and its
-// memory grows with their number.
+// CheckInvariants checks that:
+//   - No event or version is newer than the view's revision.
+//   - Every version is either the newest version of a live key, or will be removed by GC because of a stored event. Any
+//     other version would stay forever.
+//   - There is one value row for each version with a separated value, one attachment row for each live key with a
+//     lease, and no other such row.
+//   - The stored regions match the region tree, their key counts match the version rows, and the range cache holds
+//     exactly the live keys of the cached regions.
+//   - State.UsedBytes is the total size of the history blocks, versions and values.
+//
+// It reads all rows, and its memory grows with their number.
 func (v *View) CheckInvariants() error {
 	c := rowCheck{View: v, removable: map[string]bool{}, needed: map[string]bool{}}
 	for _, step := range []func() error{c.events, c.versions, c.references, v.checkRegions} {
@@ -47,7 +66,8 @@ func (s *Snapshot) checkIfSmall() error {
 	return nil
 }
 
-// rowCheck cross-checks the different kinds of rows. Its maps are keyed by row key.
+// rowCheck cross-checks the different kinds of rows in three passes, each of which uses the results of the previous
+// one: checkEvents, checkVersions and checkReferences. Its maps are keyed by row key.
 type rowCheck struct {
 	*View
 	removable map[string]bool // version rows that a stored event will remove
@@ -55,7 +75,8 @@ type rowCheck struct {
 	usedBytes int64
 }
 
-// events reads the history, and records which versions garbage collection will remove.
+// checkEvents reads the history, and records which versions GC will remove: the version that each event replaced, and
+// each deletion itself.
 func (c *rowCheck) events() error {
 	return eachBlock(c.snap, eventPosition{}, func(last eventPosition, block []byte) error {
 		if last.revision > c.State.Revision {
@@ -73,7 +94,7 @@ func (c *rowCheck) events() error {
 	})
 }
 
-// versions checks that every version is current or removable, and records the rows that it refers to.
+// checkVersions checks that every version is live or removable, and records the rows that it refers to.
 func (c *rowCheck) versions() error {
 	var laterKey []byte
 	return engine.EachRowOfKind(c.snap, "the versions", KindVersion, func(row, value []byte) error {
@@ -86,6 +107,8 @@ func (c *rowCheck) versions() error {
 			return err
 		}
 
+		// The versions of a key arrive newest first, so a row is the newest version if the previous row had another
+		// key. A Version of 0 denotes a deletion.
 		present := kv.Version > 0 && (laterKey == nil || !bytes.Equal(kv.Key, laterKey))
 		switch {
 		case at > c.State.Revision:
@@ -108,7 +131,7 @@ func (c *rowCheck) versions() error {
 	})
 }
 
-// references checks that exactly the needed value rows and attachment rows exist.
+// checkReferences checks that exactly the needed value rows and attachment rows exist.
 func (c *rowCheck) references() error {
 	for _, kind := range []byte{KindAttached, KindValue} {
 		err := engine.EachRowOfKind(c.snap, "values and attachments", kind, func(row, _ []byte) error {
@@ -156,6 +179,7 @@ func (v *View) checkRegions() error {
 	return nil
 }
 
+// checkKeysOf scans the keys of reg, and compares them with the region's counters and its range cache entry.
 func (v *View) checkKeysOf(reg *region) error {
 	var found rangeEntry
 	err := NewReader(v.snap).scanVersions(reg.Lo, reg.Hi, func(kv *KeyValue) error {
@@ -172,7 +196,8 @@ func (v *View) checkKeysOf(reg *region) error {
 		return violated("region %q has %d keys, but %d are counted", reg.Lo, len(found.kvs), reg.live)
 	}
 
-	// A key and a revision identify a value.
+	// A cache entry is valid only from the revision entry.since on, so an older view cannot check it. Values need not
+	// be compared, because a key and a revision identify a value.
 	same := func(a, b *KeyValue) bool { return bytes.Equal(a.Key, b.Key) && a.Meta() == b.Meta() }
 	entry := reg.slot.entry.Load()
 	if entry != nil && entry.since <= v.State.Revision && !slices.EqualFunc(entry.kvs, found.kvs, same) {
@@ -181,7 +206,8 @@ func (v *View) checkKeysOf(reg *region) error {
 	return nil
 }
 
-// checkRangeCacheLocked checks the range cache against the newest regions, without reading the database.
+// checkRangeCacheLocked checks that each cache entry belongs to a region of the newest tree and has that region's
+// number of keys, and that the cache's byte count is exact and within its limit. It does not read the database.
 func (s *Store) checkRangeCacheLocked() error {
 	total := 0
 	for element := s.ranges.slots.Front(); element != nil; element = element.Next() {

@@ -9,7 +9,8 @@ import (
 )
 
 // A watcher that has lost its read permission is canceled when users or roles change, and when a snapshot is installed.
-// It is also canceled before it would receive a later event, even if the hub has not been told of the change yet.
+// It is also canceled before it would receive a later event, even if the hub has not been told of the change yet. A
+// second watcher, which needs no permission, is not affected.
 func TestLostPermission(t *testing.T) {
 	event := kv.KeyValue{Key: []byte("k"), Version: 1}
 	for name, then := range map[string]func(*fixture){

@@ -47,7 +47,8 @@ func (c *stressTest) write(rng *rand.Rand, revisions int) {
 	}
 }
 
-// runClient creates watchers of all kinds and reads until a progress response confirms that it has received everything.
+// runClient creates watchers of all kinds and checks each response against the store. It keeps one progress request
+// open, and stops when a progress response (ID -1) shows that it has received the writer's last revision.
 func (c *stressTest) runClient(ctx context.Context, seed uint64) error {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	cl := newClient(c.hub, c.store)
@@ -130,6 +131,8 @@ func TestConcurrentWatchers(t *testing.T) {
 	defer cancel()
 
 	c := &stressTest{store: newStore(), written: make(chan struct{})}
+	// The memory limits are small, so that watchers often fall behind and have to read the store's history. The hub is
+	// created without its goroutine, so that the internal limits can be changed before the goroutine starts.
 	c.hub = NewStepped(Options{
 		History:          c.store.view,
 		Revision:         1,
@@ -140,7 +143,9 @@ func TestConcurrentWatchers(t *testing.T) {
 		Rand:             rand.New(rand.NewPCG(1, 1)),
 	})
 
-	c.hub.limits.reservedBytes = 100 // smaller than any event, so full queues turn all events into a Large
+	// While the queues are full, the hub replaces events above reservedBytes by placeholders, and the client reads the
+	// events from the store. Every event is larger than 100 bytes, so this path is used often.
+	c.hub.limits.reservedBytes = 100
 	// Never end a stream as unread, because this test ticks much faster than its clients read.
 	c.hub.limits.unreadTicks = math.MaxInt64
 	c.hub.running.Go(c.hub.pump.run)
@@ -163,6 +168,7 @@ func TestConcurrentWatchers(t *testing.T) {
 
 	c.write(rand.New(rand.NewPCG(0, 0)), 1500)
 	all.Wait()
+	// Close is idempotent, and releases everything.
 	c.hub.Close()
 	c.hub.Close()
 	if _, err := c.hub.Stream().Watch(ctx, Request{}); !errors.Is(err, ErrClosed) {

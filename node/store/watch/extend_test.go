@@ -2,8 +2,12 @@ package watch
 
 import "testing"
 
-// wantExtended takes the next response, extends it to at most the given number of small events, and compares it with
-// want. The format is "watcherID@revision key=value/modRevision(previousValue/modRevision) ...".
+// Stream.Extend appends a watcher's later queued responses to the response that was just taken, so that a backlog is
+// sent in fewer messages. The hub normally joins small responses already when it queues them. These tests turn that off
+// with joinBytes = 0, so that each revision is queued as a separate response.
+
+// wantExtended takes the next response, extends it to at most maxEvents small events, and compares it with want. The
+// format is "watcherID@revision key=value/modRevision(previousValue/modRevision) ...". The ID -1 denotes progress.
 func (f *fixture) wantExtended(events int, want string) {
 	f.Helper()
 	f.runUntilIdle()
@@ -31,6 +35,7 @@ func TestExtendJoinsUpToProgress(t *testing.T) {
 	f.runUntilIdle()
 	f.write(put(2, "d"))
 
+	// Watcher 0 stops at its limit of two events. Watcher 1 has room for more, but "d" comes after the progress.
 	f.wantExtended(2, "0@4 k001=a/2 k001=b/4(a/2)")
 	f.wantExtended(9, "1@7 k002=a/3 k002=b/5 k002=c/7")
 	f.wantResponses("0@6 k001=c/6(b/4)", "-1@7", "1@8 k002=d/8")
@@ -51,6 +56,8 @@ func TestExtendKeepsLaterEvents(t *testing.T) {
 	f.write(put(1, "b"))
 	f.runUntilIdle()
 
+	// Write "c" while Extend looks up a previous version. With the default limits, the hub tries to append the new
+	// event to a response that is still queued.
 	f.hub.limits = defaultLimits()
 	f.store.onLookup = func() {
 		f.store.onLookup = nil
@@ -70,9 +77,12 @@ func TestExtendStopsBeforeCompactedValue(t *testing.T) {
 	for _, value := range []string{"a", "b", "c", "d"} {
 		f.write(put(1, value))
 	}
+	// The fake store returns the events of even revisions without their values. The value "c" of revision 4 therefore
+	// has to be read when it is sent, while "b" of revision 3 is complete.
 	f.watch(Request{Key: key(1), Start: 3})
 	f.wantExtended(9, "0@5 created")
 
+	// The hub keeps compacted history readable for keptTicks. Wait until it has let go.
 	f.hub.Publish(f.store.compact(5))
 	f.tick(keptTicks + 1)
 	f.wantExtended(9, "0@3 k001=b/3")
@@ -92,6 +102,7 @@ func TestExtendedResponseGetsMoreTime(t *testing.T) {
 	f.wantExtended(3, "0@4 k001=a/2 k001=a/3 k001=a/4")
 	f.wantExtended(1, "0@5 k001=a/5") // sending this response blocks until the large message is read
 
+	// One response may wait for unreadTicks. The large message joins three, so it gets three times as long.
 	f.tick(3 * int(f.hub.limits.unreadTicks))
 	if f.stream.unreadBytes() > 0 {
 		t.Error("the stream counts as unread within the time for three responses")

@@ -10,8 +10,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// fullHub is a hub whose shared queue memory is filled with large events. The queues belong to many streams whose
-// clients do not read. Each stream caught up separately, so each has its own copy of the event.
+// All streams' queues share a memory limit, Options.QueueBytes. These tests check that clients that stop reading can
+// neither exceed that limit nor block other clients. While the queues are full, each stream can still queue a few small
+// events in its own reserve of 16 KiB. A larger event is queued as a placeholder (a Large), and read from the store
+// when it is sent.
+
+// fullHub is a hub whose shared queue memory is filled with one large event, of key 1 at revision 2. The queues belong
+// to many streams whose clients do not read. Each stream caught up separately, so the first ten have their own copy of
+// the event, which fills the memory. The other streams have placeholders.
 type fullHub struct {
 	*fixture
 	unread []*Stream
@@ -76,6 +82,8 @@ func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 // memory.
 func TestUnreadStreamsAreBounded(t *testing.T) {
 	f := newFullHub(t)
+	// In each round, check the limit and write another large event. The queues may exceed the limit by one event, and
+	// by a placeholder for each stream and round.
 	for range 3 {
 		for _, s := range f.unread {
 			if queued := f.hub.Stats().QueuedBytes; queued > fullBytes+largeValue+3*unreadCount*eventOverhead {
@@ -117,6 +125,7 @@ func TestSmallEventsPassFullQueues(t *testing.T) {
 		}
 	}
 
+	// The revisions so far are 1 to 52.
 	for range 200 { // more than fits in the stream's reserve at once
 		f.write(put(2, string(make([]byte, 1000))))
 	}
@@ -161,6 +170,7 @@ func TestUnreadStreamsEndOnlyForOthers(t *testing.T) {
 		return n
 	}
 
+	// Small events fit in the reader's reserve, so no stream ends, however long the others stay unread.
 	f.tick(100)
 	f.write(put(1, string(make([]byte, largeValue))), put(2, "small"))
 	f.events(reader)
@@ -169,6 +179,8 @@ func TestUnreadStreamsEndOnlyForOthers(t *testing.T) {
 		t.Fatalf("%d streams have ended while the reader only got small events, want 0", n)
 	}
 
+	// A large event for the reader does not fit. The hub ends unread streams until half of the memory is free. Each of
+	// the ten copies is slightly more than a tenth of the memory, so this takes six streams.
 	f.write(put(2, string(make([]byte, largeValue))))
 	f.tick(1)
 	if n := countEnded(); n != 6 {

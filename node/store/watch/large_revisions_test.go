@@ -10,6 +10,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// One revision can have more events, or larger previous versions, than the hub may hold in memory. Above
+// limits.revisionBytes, the hub queues a placeholder (a Large) instead of the events, and the stream's reader gets them
+// from the store with Stream.ReadLarge. If the revision is compacted in the meantime, the hub keeps a store snapshot
+// open for keptTicks. In the requests below, an End of {0} means all keys from Key on.
+
 const (
 	largeKeys    = 100
 	previousSize = 10_000
@@ -18,7 +23,8 @@ const (
 	messageBytes = 20 * previousSize
 )
 
-// deleteLarge writes large values, calls watch to add watchers, and deletes all values in one revision.
+// deleteLargeValues writes largeKeys values of previousSize bytes, calls watch to add watchers, and deletes all values
+// in one revision. Together, the deleted values are five times as large as messageBytes.
 func deleteLarge(t *testing.T, watch func(*fixture)) *fixture {
 	f := newFixture(t, Options{StreamBytes: cachedBytes, QueueBytes: messageBytes})
 	var puts, deletions []kv.KeyValue
@@ -67,6 +73,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 		}
 	})
 
+	// The limit is one stream's cache of previous versions, plus the events themselves, which the streams share.
 	maxBytes := int64(cachedBytes + largeKeys*(eventOverhead+len(key(0))+len(streams)*pointerBytes))
 	for _, s := range streams {
 		if n := f.readPrevious(s); n != largeKeys {
@@ -85,6 +92,8 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	var few *Stream
 	f := deleteLarge(t, func(f *fixture) {
+		// Watcher 0 needs all deleted values, which is too much. Watcher 1 needs none, and the watcher of the stream
+		// few needs only ten.
 		f.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
 		f.watch(Request{Key: key(0), End: []byte{0}})
 		few = f.hub.Stream()
@@ -96,6 +105,7 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 
 	f.write(put(1, "later"))
 	canceled := false
+	// Read all five responses: two creations, watcher 0's cancellation, and watcher 1's two revisions.
 	for range 5 {
 		f.runUntilIdle()
 		r, ok, err := f.stream.take()
@@ -122,7 +132,7 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	}
 }
 
-// deleteMany creates the watchers, and then deletes so many keys in one revision that the hub queues a placeholder (a
+// deleteManyKeys creates the watchers, and then deletes so many keys in revision 3 that the hub queues a placeholder (a
 // Large) instead of the events.
 func deleteMany(t *testing.T, watchers ...Request) *fixture {
 	f := newFixture(t, Options{})
@@ -180,6 +190,7 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 // The events of a large revision are not queued. The watcher of one key receives its event as usual.
 func TestLargeRevisionIsNotQueued(t *testing.T) {
 	f := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
+	// The queue holds one placeholder and one event, each of about eventOverhead bytes, instead of 81 events.
 	if queued := f.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
 		t.Errorf("QueuedBytes = %d, want at most %d", queued, 3*eventOverhead)
 	}
@@ -272,7 +283,8 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 	}
 }
 
-// All watchers wait for an iteration of the pump, so its work must not be the product of watchers and events.
+// All watchers wait while the hub distributes one round of events, so the work of a round must not be the product of
+// watchers and events. Here n watchers with different ranges each cover all n written keys.
 func TestWorkOfIterationIsBounded(t *testing.T) {
 	const n = 3000
 	var puts []kv.KeyValue
@@ -299,6 +311,7 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 			f.runUntilIdle()
 			f.hub.Publish(f.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
 
+			// Run one round directly, to get at its count of matched (event, watcher) pairs.
 			r := groupRead{hub: f.hub, pump: &f.hub.pump, group: f.hub.pump.synced}
 			if err := r.spans(f.hub.mu.ring.spans); err != nil {
 				t.Fatal(err)
@@ -313,6 +326,8 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 	}
 }
 
+// The hub normally keeps a snapshot open for a queued revision that was compacted. It must not do so while disk space
+// is low, because the snapshot prevents the compaction from freeing space.
 func TestNoHistoryIsKeptOnFullDisk(t *testing.T) {
 	for _, low := range []bool{false, true} {
 		f := deleteMany(t, Request{Key: key(0), End: []byte{0}})

@@ -9,6 +9,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A lookup is a random read of the store, for an event's previous version or large value. Each stream runs the lookups
+// for its own queue, several at a time, and starts them before the client asks for the events ("reading ahead").
+// client.watch takes the store's current revision and compact revision, followed by the request.
+
 // A watcher with PrevKV that starts 500 revisions behind catches up, although each lookup of a previous version takes 5
 // ms and there are 1,000 writes per second. It never delays a watcher that needs no lookups.
 func TestWatchersOnSlowDisk(t *testing.T) {
@@ -81,6 +85,7 @@ func TestLookupsOverlapWithSending(t *testing.T) {
 			}
 
 			if !closeEarly {
+				// The client is busy for a second, which is enough for all lookups. The rest must then arrive at once.
 				<-time.After(time.Second)
 				resumed := time.Now()
 				if err := c.receive(t, writes); err != nil || time.Since(resumed) > 0 {
@@ -113,6 +118,7 @@ func (c *client) receive(t *testing.T, events int) error {
 	return nil
 }
 
+// If two streams need the previous version of the same event, it is read only once.
 func TestStreamsShareLookups(t *testing.T) {
 	f := newFixture(t, Options{})
 	f.write(put(1, "a"))
@@ -140,6 +146,8 @@ func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
 		f.write(put(1, "a"))
 	}
 
+	// Both watchers share the same events. Only the first needs previous versions, but the second is read first, and so
+	// runs the lookups.
 	f.watch(Request{Key: key(1), Start: 2, PrevKV: true})
 	plain := newClient(f.hub, f.store)
 	plain.watch(t, 4, 0, Request{Key: key(1), Start: 2})

@@ -18,10 +18,15 @@ import (
 
 // This file contains the helpers for the watch tests: a fake store, and a client that checks every response against the
 // fake store's complete list of events.
+//
+// The fake store never forgets an event, so it is the oracle. For each watcher, the client tracks the next revision
+// that the watcher needs (an expectation). A response at revision R must contain exactly the matching events from that
+// revision up to R. A progress notification at R is correct only if there are no such events. A cancellation needs a
+// reason that the store confirms.
 
 // store is a fake store. It keeps all events ever written, and a compact revision that limits which can be read.
 type store struct {
-	onLookup func() // may be nil
+	onLookup func() // if not nil, called during each VersionAt, to delay or interrupt it
 
 	mu struct {
 		sync.Mutex
@@ -157,6 +162,7 @@ func (s *store) view() History {
 func (v *view) Revision() kv.Revision  { return v.revision }
 func (v *view) Compacted() kv.Revision { return v.compacted }
 
+// Uncompact always succeeds, because the fake store has no garbage collection.
 func (v *view) Uncompact(to kv.Revision) { v.compacted = min(v.compacted, to) }
 
 func (v *view) Close() error {
@@ -166,7 +172,8 @@ func (v *view) Close() error {
 	return nil
 }
 
-// BareEvents leaves out the values of every other revision.
+// BareEvents leaves out the values of even revisions, as the real store does for large values, so that the hub has to
+// look them up.
 func (v *view) BareEvents(from kv.Revision, f func(kv.Event) bool) error {
 	return v.events(from, func(e kv.Event) bool {
 		if len(e.KV.Value) > 0 && e.KV.ModRevision%2 == 0 {
@@ -184,6 +191,8 @@ func separated(e kv.Event) kv.Event {
 	row = binary.AppendUvarint(row, uint64(len(e.KV.Value)))
 	row = binary.LittleEndian.AppendUint64(row, e.KV.ValueSum())
 
+	// AppendEvent cannot encode a reference. Encode a deletion instead, whose last byte is the length 0 of its empty
+	// row, and replace that byte with the row built above.
 	e.KV.Version = 0 // a deletion ends with an empty row
 	block := mvcc.AppendEvent(nil, 0, &e)
 	block = append(append(block[:len(block)-1], byte(len(row))), row...)
@@ -223,6 +232,7 @@ func (v *view) events(from kv.Revision, f func(kv.Event) bool) error {
 	return nil
 }
 
+// RevisionEvents may start before the event first, as the real store starts at a block boundary.
 func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error {
 	var stop error
 	number := uint32(0)
@@ -350,6 +360,7 @@ func (c *client) check(r Response) error {
 	case x == nil:
 		return fmt.Errorf("response for watcher %d, which does not exist: %+v", r.ID, r)
 	case r.Created:
+		// If the test did not know the revision at creation, a watcher without a start revision learns it here.
 		if x.created == 0 && x.request.Start == 0 {
 			x.next = r.Revision + 1
 		}
@@ -368,6 +379,7 @@ func (c *client) check(r Response) error {
 		return fmt.Errorf("watcher %d got a progress notification that it did not request", r.ID)
 	}
 
+	// The response is a progress notification for this watcher.
 	return c.checkDelivered(x, r.Revision)
 }
 
@@ -388,6 +400,8 @@ func (c *client) readLarge(r *Response) error {
 	return err
 }
 
+// checkCanceled checks that the cancellation has a valid reason: the client asked for it, the watcher's next revision
+// is compacted, or that revision is too large.
 func (c *client) checkCanceled(x *expectation, r Response) error {
 	delete(c.live, x.id)
 	_, compacted := c.store.revisions()
@@ -430,6 +444,7 @@ func (c *client) checkTooLarge(x *expectation, r Response) error {
 	return nil
 }
 
+// checkEvents checks that r has exactly the watcher's next events, and that its revision is that of its last event.
 func (c *client) checkEvents(x *expectation, r Response) error {
 	if x.stale {
 		return fmt.Errorf("watcher %d got events, although its start revision was compacted", x.id)
@@ -456,6 +471,8 @@ func (c *client) checkEvents(x *expectation, r Response) error {
 	return nil
 }
 
+// checkPrevious checks the previous version of e. It may be missing if e's revision has been compacted, but it must
+// never be wrong.
 func (c *client) checkPrevious(x *expectation, e *Event, all []kv.Event) error {
 	if !x.request.PrevKV {
 		return nil
@@ -498,6 +515,7 @@ func (c *client) checkDelivered(x *expectation, r kv.Revision) error {
 	return nil
 }
 
+// checkProgress checks a progress response for the whole stream, which applies to every established watcher.
 func (c *client) checkProgress(r Response) error {
 	switch {
 	case r.Created || r.Canceled || len(r.Events) > 0:
@@ -546,6 +564,7 @@ func (c *client) read(t *testing.T, n int) int {
 			return i
 		}
 
+		// Vary the size limit, so that responses are sometimes joined and sometimes not.
 		c.stream.Extend(&r, c.got%4*1000)
 		if err := c.check(r); err != nil {
 			t.Fatal(err)
@@ -558,7 +577,8 @@ func newClient(h *Hub, s *store) *client {
 	return &client{stream: h.Stream(), store: s, live: map[int64]*expectation{}}
 }
 
-// watch creates a watcher. The caller must not publish changes during the call.
+// watch creates a watcher. published and compacted are the current and compact revisions that the hub knows. The caller
+// must not publish changes during the call.
 func (c *client) watch(t *testing.T, published kv.Revision, compacted kv.Revision, r Request) int64 {
 	t.Helper()
 	id, err := c.stream.Watch(context.Background(), r)
@@ -591,7 +611,8 @@ func put(i int, value string) kv.KeyValue { return kv.KeyValue{Key: key(i), Valu
 
 func del(i int) kv.KeyValue { return kv.KeyValue{Key: key(i)} }
 
-// randomRequest returns a random request.
+// randomRequest returns a request for one key or a range among the first keys keys. It starts now, or at a revision
+// before, near or after the given one.
 func randomRequest(rng *rand.Rand, keys int, revision kv.Revision) Request {
 	r := Request{
 		Key:      key(rng.IntN(keys)),

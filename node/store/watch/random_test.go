@@ -14,7 +14,8 @@ import (
 )
 
 // world is a deterministic simulation of a hub, a fake store and several clients. The test decides at random when the
-// hub runs an iteration, when a batch is published, and when a client reads.
+// hub runs an iteration, when a batch is published, and when a client reads. Each client checks every response against
+// the fake store's complete list of events (see client.check), so the actions below need no checks of their own.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -30,6 +31,8 @@ type world struct {
 	total       map[string]int
 }
 
+// newWorld creates a world with random, very small limits, so that a few hundred steps fill the queues, make watchers
+// fall behind, and produce revisions that count as too large.
 func newWorld(t *testing.T, seed uint64) *world {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	w := &world{
@@ -76,6 +79,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
+// write adds a batch of up to four revisions with up to five changes each to the store, without publishing it.
 func (w *world) write() {
 	var revisions [][]kv.KeyValue
 	for range 1 + w.rng.IntN(4) {
@@ -140,6 +144,7 @@ func (w *world) client() *client { return w.clients[w.rng.IntN(len(w.clients))] 
 
 func (w *world) watch() {
 	c := w.client()
+	// Watch would block, and with it the whole simulation, if too many created and canceled responses were unread.
 	if c.stream.mu.controls >= maxControls-1 {
 		c.read(w.t, 1000)
 	}
@@ -178,7 +183,8 @@ func (w *world) reopen() {
 	w.clients[i] = newClient(w.hub, w.store)
 }
 
-// replaceEnded replaces the clients whose streams the hub has ended.
+// replaceEnded replaces the clients whose streams the hub has ended because they were not read. client.read opens the
+// new stream.
 func (w *world) replaceEnded() {
 	for _, c := range w.clients {
 		if c.stream.mu.err != nil {
@@ -227,11 +233,13 @@ func (w *world) step() {
 	}
 }
 
-// checkQueuedBytes checks the size of all queues together, and counts how often they are full.
+// checkQueuedBytes checks the size of all queues together, and counts how often they are full. The queues may exceed
+// Options.QueueBytes by one revision, and by two reserves for each stream: one in its queue and one being sent.
 func (w *world) checkQueuedBytes() {
 	// The size of the largest revision that world.write generates, including previous versions.
 	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
 	references := w.total["watches"] * eventOverhead // each watcher's reference to that revision
+	// A reserve holds at least one placeholder. The hub also charges a pointer for each event in it.
 	reserve := max(w.hub.limits.reservedBytes, eventOverhead) * (eventOverhead + pointerBytes) / eventOverhead
 	maxBytes := w.hub.opts.QueueBytes + revision + int64(references+2*reserve*len(w.clients))
 	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
@@ -278,6 +286,7 @@ func (w *world) checkEnd() {
 
 	w.runUntilIdle()
 	for i, c := range w.clients {
+		// A progress request stays open while one of the stream's watchers has a start revision in the future.
 		future := false
 		for id, x := range c.live {
 			future = future || x.request.Start > w.published
@@ -308,6 +317,7 @@ func (w *world) checkEnd() {
 		w.t.Errorf("RingBytes = %d, want at most %d", got, w.hub.opts.RingBytes)
 	}
 
+	// Close all streams, and check that the hub forgets them.
 	for _, c := range w.clients {
 		c.closeErr = ErrClosed
 		c.stream.Close()
@@ -356,6 +366,7 @@ func TestWatchersAgainstModel(t *testing.T) {
 		})
 	}
 
+	// The test proves little unless the random steps have reached the interesting situations often enough.
 	t.Logf("in %d worlds: %v", worlds, total)
 	for _, what := range []string{
 		"events", "compacted", "switches", "watches", "steps with full queues", "canceled at a large revision",
