@@ -40,7 +40,7 @@ func violated(format string, args ...any) error {
 // It reads all rows, and its memory grows with their number.
 func (v *View) CheckInvariants() error {
 	c := rowCheck{View: v, removable: map[string]bool{}, needed: map[string]bool{}}
-	for _, step := range []func() error{c.events, c.versions, c.references, v.checkRegions} {
+	for _, step := range []func() error{c.checkEvents, c.checkVersions, c.checkReferences, v.checkRegions} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ type rowCheck struct {
 
 // checkEvents reads the history, and records which versions GC will remove: the version that each event replaced, and
 // each deletion itself.
-func (c *rowCheck) events() error {
+func (c *rowCheck) checkEvents() error {
 	return eachBlock(c.snap, eventPosition{}, func(last eventPosition, block []byte) error {
 		if last.revision > c.State.Revision {
 			return violated("an event of revision %d is visible at revision %d", last.revision, c.State.Revision)
@@ -95,8 +95,8 @@ func (c *rowCheck) events() error {
 }
 
 // checkVersions checks that every version is live or removable, and records the rows that it refers to.
-func (c *rowCheck) versions() error {
-	var laterKey []byte
+func (c *rowCheck) checkVersions() error {
+	var previousRowKey []byte
 	return engine.EachRowOfKind(c.snap, "the versions", KindVersion, func(row, value []byte) error {
 		at, err := RevisionOf(row)
 		if err != nil {
@@ -109,30 +109,31 @@ func (c *rowCheck) versions() error {
 
 		// The versions of a key arrive newest first, so a row is the newest version if the previous row had another
 		// key. A Version of 0 denotes a deletion.
-		present := kv.Version > 0 && (laterKey == nil || !bytes.Equal(kv.Key, laterKey))
+		newest := previousRowKey == nil || !bytes.Equal(kv.Key, previousRowKey)
+		live := newest && kv.Version > 0
 		switch {
 		case at > c.State.Revision:
 			return violated("version %d of key %q is visible at revision %d", at, kv.Key, c.State.Revision)
-		case !present && !c.removable[string(row)]:
+		case !live && !c.removable[string(row)]:
 			return violated("no event will remove version %d of key %q", at, kv.Key)
 		}
 
 		if kv.separated() {
 			c.needed[string(ValueRow(nil, at, kv.Key))] = true
 		}
-		if present && kv.Lease != 0 {
+		if live && kv.Lease != 0 {
 			c.needed[string(AttachedRow(nil, kv.Lease, kv.Key))] = true
 		}
 
 		meta := kv.Meta()
 		c.usedBytes += meta.location().rowBytes(kv.Key)
-		laterKey = bytes.Clone(kv.Key)
+		previousRowKey = bytes.Clone(kv.Key)
 		return nil
 	})
 }
 
 // checkReferences checks that exactly the needed value rows and attachment rows exist.
-func (c *rowCheck) references() error {
+func (c *rowCheck) checkReferences() error {
 	for _, kind := range []byte{KindAttached, KindValue} {
 		err := engine.EachRowOfKind(c.snap, "values and attachments", kind, func(row, _ []byte) error {
 			if !c.needed[string(row)] {
@@ -163,18 +164,18 @@ func (v *View) checkRegions() error {
 		stored = []*region{{}}
 	}
 
-	total := int64(0)
+	wantKeysBefore := int64(0) // live keys in the regions checked so far
 	for _, want := range stored {
-		reg, before := v.index.locate(want.Lo)
-		sameKeys := bytes.Equal(reg.Lo, want.Lo) && bytes.Equal(reg.Hi, want.Hi)
-		sameNumbers := reg.live == want.live && reg.deleted == want.deleted && reg.lastDeletion == want.lastDeletion
-		if !sameKeys || !sameNumbers || before != total {
-			return violated("region %v after %d keys is stored as %v after %d", *reg, before, *want, total)
+		reg, keysBefore := v.index.locate(want.Lo)
+		sameBounds := bytes.Equal(reg.Lo, want.Lo) && bytes.Equal(reg.Hi, want.Hi)
+		sameCounters := reg.live == want.live && reg.deleted == want.deleted && reg.lastDeletion == want.lastDeletion
+		if !sameBounds || !sameCounters || keysBefore != wantKeysBefore {
+			return violated("region %v after %d keys is stored as %v after %d", *reg, keysBefore, *want, wantKeysBefore)
 		}
 		if err := v.checkKeysOf(reg); err != nil {
 			return err
 		}
-		total += reg.live
+		wantKeysBefore += reg.live
 	}
 	return nil
 }

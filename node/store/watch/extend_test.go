@@ -8,12 +8,13 @@ import "testing"
 
 // wantExtended takes the next response, extends it to at most maxEvents small events, and compares it with want. The
 // format is "watcherID@revision key=value/modRevision(previousValue/modRevision) ...". The ID -1 denotes progress.
-func (f *fixture) wantExtended(events int, want string) {
+func (f *fixture) wantExtended(maxEvents int, want string) {
 	f.Helper()
 	f.runUntilIdle()
 	r := f.next()
 
-	f.stream.Extend(&r, events*(eventOverhead+20))
+	const keyAndValueBytes = 20 // enough for the events of these tests
+	f.stream.Extend(&r, maxEvents*(eventOverhead+keyAndValueBytes))
 	if got := describe(r); got != want {
 		f.Errorf("extended response:\ngot   %q\nwant  %q", got, want)
 	}
