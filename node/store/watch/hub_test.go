@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// never makes store.write put all events into one block.
-func never() bool { return false }
+// oneBlock makes store.write put all events into one block.
+func oneBlock() bool { return false }
 
 // fixture is a hub with one stream, on a fake store. The hub has no goroutine: the test runs its iterations.
 type fixture struct {
@@ -41,7 +41,7 @@ func (f *fixture) runUntilIdle() {
 	f.Fatal("the pump still has work after 10,000 iterations")
 }
 
-func (f *fixture) write(changes ...kv.KeyValue) { f.hub.Publish(f.store.write(never, changes)) }
+func (f *fixture) write(changes ...kv.KeyValue) { f.hub.Publish(f.store.write(oneBlock, changes)) }
 
 func (f *fixture) watch(r Request) int64 {
 	f.Helper()
@@ -144,7 +144,7 @@ func wantBehind(t *testing.T, h *Hub, want int) {
 
 func wantNoOpenViews(t *testing.T, s *store) {
 	t.Helper()
-	if got := s.opened(); got != 0 {
+	if got := s.openViews(); got != 0 {
 		t.Errorf("%d store snapshots are open, want 0", got)
 	}
 }
@@ -267,7 +267,7 @@ func TestStoreSwitch(t *testing.T) {
 	f.write(put(1, "a"))
 	f.wantResponses("0@1 created", "1@1 created", "0@2 k001=a/2")
 	for _, v := range []string{"b", "c"} {
-		f.store.write(never, []kv.KeyValue{put(1, v)})
+		f.store.write(oneBlock, []kv.KeyValue{put(1, v)})
 	}
 
 	f.hub.Publish(kv.Changes{Revision: 4, Switched: true})
@@ -276,7 +276,7 @@ func TestStoreSwitch(t *testing.T) {
 	f.runUntilIdle()
 	f.hub.Tick(time.Unix(1e6, 0))
 	f.wantResponses("0@4 k001=b/3 k001=c/4")
-	f.store.write(never, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
+	f.store.write(oneBlock, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
 	f.store.compact(6)
 	f.hub.Publish(kv.Changes{Revision: 7, Compacted: 6, Switched: true})
 	f.wantResponses("0@7 canceled compacted 6", "1@6 k001=e/6", "-1@7")

@@ -25,7 +25,7 @@ const (
 
 // deleteLargeValues writes largeKeys values of previousSize bytes, calls watch to add watchers, and deletes all values
 // in one revision. Together, the deleted values are five times as large as messageBytes.
-func deleteLarge(t *testing.T, watch func(*fixture)) *fixture {
+func deleteLargeValues(t *testing.T, watch func(*fixture)) *fixture {
 	f := newFixture(t, Options{StreamBytes: cachedBytes, QueueBytes: messageBytes})
 	var puts, deletions []kv.KeyValue
 	for i := range largeKeys {
@@ -61,7 +61,7 @@ func (f *fixture) readPrevious(s *Stream) (events int) {
 // sent, and every watcher receives all of them.
 func TestPreviousVersionsAreBounded(t *testing.T) {
 	var streams []*Stream
-	f := deleteLarge(t, func(f *fixture) {
+	f := deleteLargeValues(t, func(f *fixture) {
 		for range 3 {
 			s := f.hub.Stream()
 			_, err := s.Watch(context.Background(), Request{Key: key(0), End: []byte{0}, PrevKV: true, Fragment: true})
@@ -91,7 +91,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 // nothing later. A watcher that matches only a small part of the same revision receives that part.
 func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 	var few *Stream
-	f := deleteLarge(t, func(f *fixture) {
+	f := deleteLargeValues(t, func(f *fixture) {
 		// Watcher 0 needs all deleted values, which is too much. Watcher 1 needs none, and the watcher of the stream
 		// few needs only ten.
 		f.watch(Request{Key: key(0), End: []byte{0}, PrevKV: true})
@@ -134,7 +134,7 @@ func TestTooLargeRevisionCancelsWatcher(t *testing.T) {
 
 // deleteManyKeys creates the watchers, and then deletes so many keys in revision 3 that the hub queues a placeholder (a
 // Large) instead of the events.
-func deleteMany(t *testing.T, watchers ...Request) *fixture {
+func deleteManyKeys(t *testing.T, watchers ...Request) *fixture {
 	f := newFixture(t, Options{})
 	f.hub.limits.revisionBytes = 5 * eventOverhead
 	var puts, deletions []kv.KeyValue
@@ -189,7 +189,7 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 
 // The events of a large revision are not queued. The watcher of one key receives its event as usual.
 func TestLargeRevisionIsNotQueued(t *testing.T) {
-	f := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
+	f := deleteManyKeys(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
 	// The queue holds one placeholder and one event, each of about eventOverhead bytes, instead of 81 events.
 	if queued := f.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
 		t.Errorf("QueuedBytes = %d, want at most %d", queued, 3*eventOverhead)
@@ -219,7 +219,7 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 // If a large revision is still queued long after it was compacted, the watcher is canceled and receives no later
 // events. A client that does not read thus cannot keep a snapshot open.
 func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
-	f := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
+	f := deleteManyKeys(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
 	f.write(put(1, "later"))
 	f.runUntilIdle()
 	f.hub.Publish(f.store.compact(4))
@@ -258,7 +258,7 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 			c.watch(t, 2, 0, Request{Key: key(0), End: []byte{0}, PrevKV: true})
 			f.runUntilIdle()
 
-			changes := f.store.write(never, deletions)
+			changes := f.store.write(oneBlock, deletions)
 			if when == "only in the store" {
 				changes.Blocks = nil
 			}
@@ -275,8 +275,8 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 			f.runUntilIdle()
 			c.read(t, 10)
 			f.runUntilIdle()
-			if c.got != keys+1 {
-				t.Errorf("received %d events, want %d", c.got, keys+1)
+			if c.eventsReceived != keys+1 {
+				t.Errorf("received %d events, want %d", c.eventsReceived, keys+1)
 			}
 			wantNoOpenViews(t, f.store)
 		})
@@ -309,7 +309,7 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 				f.watch(test.request)
 			}
 			f.runUntilIdle()
-			f.hub.Publish(f.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
+			f.hub.Publish(f.store.write(oneBlock, slices.Collect(slices.Chunk(puts, test.perRevision))...))
 
 			// Run one round directly, to get at its count of matched (event, watcher) pairs.
 			r := groupRead{hub: f.hub, pump: &f.hub.pump, group: f.hub.pump.synced}
@@ -330,7 +330,7 @@ func TestWorkOfIterationIsBounded(t *testing.T) {
 // is low, because the snapshot prevents the compaction from freeing space.
 func TestNoHistoryIsKeptOnFullDisk(t *testing.T) {
 	for _, low := range []bool{false, true} {
-		f := deleteMany(t, Request{Key: key(0), End: []byte{0}})
+		f := deleteManyKeys(t, Request{Key: key(0), End: []byte{0}})
 		f.hub.opts.LowOnSpace = func() bool { return low }
 		f.hub.Publish(f.store.compact(3))
 		f.runUntilIdle()

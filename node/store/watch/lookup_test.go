@@ -25,7 +25,7 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 		s := newStore()
 		s.onLookup = func() { <-time.After(5 * time.Millisecond) }
 		for range behind {
-			s.write(never, []kv.KeyValue{put(1, "old")})
+			s.write(oneBlock, []kv.KeyValue{put(1, "old")})
 		}
 
 		h := New(Options{History: s.view, Revision: 1 + behind})
@@ -40,7 +40,7 @@ func TestWatchersOnSlowDisk(t *testing.T) {
 
 		for i := range writes {
 			<-time.After(time.Millisecond)
-			h.Publish(s.write(never, []kv.KeyValue{put(1, "new")}))
+			h.Publish(s.write(oneBlock, []kv.KeyValue{put(1, "new")}))
 			written := time.Now()
 			if err := quick.receive(t, i+1); err != nil || time.Since(written) > 0 {
 				t.Errorf("watcher without PrevKV, write %d: delay %v, error %v; want neither",
@@ -72,7 +72,7 @@ func TestLookupsOverlapWithSending(t *testing.T) {
 			s := newStore()
 			s.onLookup = func() { <-time.After(time.Millisecond) }
 			for range writes {
-				s.write(never, []kv.KeyValue{put(1, strings.Repeat("v", 1000))})
+				s.write(oneBlock, []kv.KeyValue{put(1, strings.Repeat("v", 1000))})
 			}
 
 			h := New(Options{History: s.view, Revision: 1 + writes})
@@ -106,7 +106,7 @@ func TestLookupsOverlapWithSending(t *testing.T) {
 
 // receive reads and checks responses until the client has received the given total number of events.
 func (c *client) receive(t *testing.T, events int) error {
-	for c.got < events {
+	for c.eventsReceived < events {
 		r, err := c.stream.Next(t.Context())
 		if err != nil {
 			return err

@@ -33,7 +33,7 @@ type store struct {
 		all       []kv.Event
 		revision  kv.Revision
 		compacted kv.Revision
-		open      int
+		openViews int
 		lookups   int
 		err       error // returned by reads
 	}
@@ -132,10 +132,10 @@ func (s *store) lookups() int {
 	return s.mu.lookups
 }
 
-func (s *store) opened() int {
+func (s *store) openViews() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.open
+	return s.mu.openViews
 }
 
 // view is a snapshot of the store.
@@ -149,7 +149,7 @@ type view struct {
 func (s *store) view() History {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.open++
+	s.mu.openViews++
 	return &view{
 		store:     s,
 		all:       s.mu.all,
@@ -168,7 +168,7 @@ func (v *view) Uncompact(to kv.Revision) { v.compacted = min(v.compacted, to) }
 func (v *view) Close() error {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()
-	v.store.mu.open--
+	v.store.mu.openViews--
 	return nil
 }
 
@@ -303,13 +303,13 @@ func matchesRequest(r *Request, e *kv.Event) bool {
 
 // expectation tracks which responses one watcher must still receive.
 type expectation struct {
-	id          int64
-	request     Request
-	next        kv.Revision // lower revisions have certainly been delivered or are not requested
-	created     kv.Revision // the revision of its created response; 0 is unknown
-	createdSeen bool        // the created response has arrived
-	canceled    bool        // by the client
-	stale       bool        // its start revision was already compacted when it was created
+	id             int64
+	request        Request
+	next           kv.Revision // lower revisions have certainly been delivered or are not requested
+	createdAt      kv.Revision // the revision of its created response; 0 is unknown
+	createdSeen    bool        // the created response has arrived
+	canceled       bool        // by the client
+	startCompacted bool        // its start revision was already compacted when it was created
 }
 
 // expected returns the events that the watcher has to receive from its next revision up to r.
@@ -328,14 +328,14 @@ func (x *expectation) expected(all []kv.Event, r kv.Revision) []kv.Event {
 
 // client reads one stream and checks every response.
 type client struct {
-	stream       *Stream
-	store        *store
-	live         map[int64]*expectation
-	requestedAt  kv.Revision // the published revision at its last progress request
-	lastProgress kv.Revision // the revision of the last progress response
-	got          int         // events received
-	compacted    int         // watchers canceled because of a compaction
-	large        int         // watchers canceled with ErrTooLarge
+	stream            *Stream
+	store             *store
+	live              map[int64]*expectation
+	requestedAt       kv.Revision // the published revision at its last progress request
+	lastProgress      kv.Revision // the revision of the last progress response
+	eventsReceived    int
+	canceledCompacted int
+	canceledTooLarge  int
 	// deferred counts the events whose previous version was deferred.
 	deferred int
 	closeErr error // set if the test has closed the stream on purpose
@@ -361,11 +361,11 @@ func (c *client) check(r Response) error {
 		return fmt.Errorf("response for watcher %d, which does not exist: %+v", r.ID, r)
 	case r.Created:
 		// If the test did not know the revision at creation, a watcher without a start revision learns it here.
-		if x.created == 0 && x.request.Start == 0 {
+		if x.createdAt == 0 && x.request.Start == 0 {
 			x.next = r.Revision + 1
 		}
-		if x.createdSeen || (x.created > 0 && r.Revision != x.created) {
-			return fmt.Errorf("watcher %d created at %d, want once and at %d", r.ID, r.Revision, x.created)
+		if x.createdSeen || (x.createdAt > 0 && r.Revision != x.createdAt) {
+			return fmt.Errorf("watcher %d created at %d, want once and at %d", r.ID, r.Revision, x.createdAt)
 		}
 		x.createdSeen = true
 		return nil
@@ -407,7 +407,7 @@ func (c *client) checkCanceled(x *expectation, r Response) error {
 	_, compacted := c.store.revisions()
 	switch {
 	case r.Err != nil:
-		c.large++
+		c.canceledTooLarge++
 		return c.checkTooLarge(x, r)
 	case r.CompactRevision == 0 && !x.canceled:
 		return fmt.Errorf("watcher %d was canceled without a reason", x.id)
@@ -415,7 +415,7 @@ func (c *client) checkCanceled(x *expectation, r Response) error {
 		return fmt.Errorf("watcher %d canceled with CompactRevision %d, want one above its next revision %d, up to %d",
 			x.id, r.CompactRevision, x.next, compacted)
 	case r.CompactRevision > 0:
-		c.compacted++
+		c.canceledCompacted++
 	}
 
 	return nil
@@ -446,7 +446,7 @@ func (c *client) checkTooLarge(x *expectation, r Response) error {
 
 // checkEvents checks that r has exactly the watcher's next events, and that its revision is that of its last event.
 func (c *client) checkEvents(x *expectation, r Response) error {
-	if x.stale {
+	if x.startCompacted {
 		return fmt.Errorf("watcher %d got events, although its start revision was compacted", x.id)
 	}
 
@@ -467,7 +467,7 @@ func (c *client) checkEvents(x *expectation, r Response) error {
 	}
 
 	x.next = r.Revision + 1
-	c.got += len(expected)
+	c.eventsReceived += len(expected)
 	return nil
 }
 
@@ -565,7 +565,7 @@ func (c *client) read(t *testing.T, n int) int {
 		}
 
 		// Vary the size limit, so that responses are sometimes joined and sometimes not.
-		c.stream.Extend(&r, c.got%4*1000)
+		c.stream.Extend(&r, c.eventsReceived%4*1000)
 		if err := c.check(r); err != nil {
 			t.Fatal(err)
 		}
@@ -587,11 +587,11 @@ func (c *client) watch(t *testing.T, published kv.Revision, compacted kv.Revisio
 	}
 
 	x := &expectation{
-		id:      id,
-		request: r,
-		next:    r.Start,
-		created: published,
-		stale:   r.Start > 0 && r.Start < compacted,
+		id:             id,
+		request:        r,
+		next:           r.Start,
+		createdAt:      published,
+		startCompacted: r.Start > 0 && r.Start < compacted,
 	}
 	if r.Start == 0 {
 		x.next = published + 1

@@ -27,8 +27,8 @@ type world struct {
 	clients     []*client
 	keys        int
 	now         time.Time
-	iterations  int // counted by runUntilIdle
-	total       map[string]int
+	iterations  int            // counted by runUntilIdle
+	coverage    map[string]int // how often each situation occurred
 }
 
 // newWorld creates a world with random, very small limits, so that a few hundred steps fill the queues, make watchers
@@ -42,7 +42,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		published: 1,
 		keys:      2 + rng.IntN(30),
 		now:       time.Unix(1e9, 0),
-		total:     map[string]int{},
+		coverage:  map[string]int{},
 	}
 
 	w.hub = NewStepped(Options{
@@ -137,7 +137,7 @@ func (w *world) installSnapshot() {
 	revision, compacted := w.store.revisions()
 	w.unpublished = append(w.unpublished, kv.Changes{Revision: revision, Compacted: compacted, Switched: true})
 	w.publish()
-	w.total["switches"]++
+	w.coverage["switches"]++
 }
 
 func (w *world) client() *client { return w.clients[w.rng.IntN(len(w.clients))] }
@@ -153,7 +153,7 @@ func (w *world) watch() {
 		r.ID = id
 	}
 	c.watch(w.t, w.published, w.compacted, r)
-	w.total["watches"]++
+	w.coverage["watches"]++
 }
 
 func (w *world) cancel() {
@@ -189,7 +189,7 @@ func (w *world) replaceEnded() {
 	for _, c := range w.clients {
 		if c.stream.mu.err != nil {
 			c.read(w.t, 1)
-			w.total["unread streams"]++
+			w.coverage["unread streams"]++
 		}
 	}
 }
@@ -238,7 +238,7 @@ func (w *world) step() {
 func (w *world) checkQueuedBytes() {
 	// The size of the largest revision that world.write generates, including previous versions.
 	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
-	references := w.total["watches"] * eventOverhead // each watcher's reference to that revision
+	references := w.coverage["watches"] * eventOverhead // each watcher's reference to that revision
 	// A reserve holds at least one placeholder. The hub also charges a pointer for each event in it.
 	reserve := max(w.hub.limits.reservedBytes, eventOverhead) * (eventOverhead + pointerBytes) / eventOverhead
 	maxBytes := w.hub.opts.QueueBytes + revision + int64(references+2*reserve*len(w.clients))
@@ -246,7 +246,7 @@ func (w *world) checkQueuedBytes() {
 		w.t.Fatalf("%d bytes are queued, want at most %d", queued, maxBytes)
 	}
 	if !w.hub.hasRoom() {
-		w.total["steps with full queues"]++
+		w.coverage["steps with full queues"]++
 	}
 }
 
@@ -304,10 +304,10 @@ func (w *world) checkEnd() {
 			w.t.Errorf("stream %d: last progress = %d, want at least %d", i, c.lastProgress, c.requestedAt)
 		}
 
-		w.total["events"] += c.got
-		w.total["compacted"] += c.compacted
-		w.total["canceled at a large revision"] += c.large
-		w.total["deferred previous versions"] += c.deferred
+		w.coverage["events"] += c.eventsReceived
+		w.coverage["compacted"] += c.canceledCompacted
+		w.coverage["canceled at a large revision"] += c.canceledTooLarge
+		w.coverage["deferred previous versions"] += c.deferred
 	}
 
 	wantBehind(w.t, w.hub, 0)
@@ -360,7 +360,7 @@ func TestWatchersAgainstModel(t *testing.T) {
 				w.checkQueuedBytes()
 			}
 			w.checkEnd()
-			for what, n := range w.total {
+			for what, n := range w.coverage {
 				total[what] += n
 			}
 		})
