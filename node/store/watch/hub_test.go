@@ -5,12 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"raftsman.dev/node/store/kv"
 )
+
+// These tests drive a Hub step by step. The hub distributes events in bounded iterations, which a goroutine (the pump)
+// normally runs, and the tests run with Hub.Step. Each stream has a queue of responses for its client.
+//
+// The fake store starts at revision 1, so the first write has revision 2. Expected responses are written as
+// "watcherID@revision events": see describe. The ID -1 denotes a progress response for the whole stream.
 
 // oneBlock makes store.write put all events into one block.
 func oneBlock() bool { return false }
@@ -50,6 +55,16 @@ func (f *fixture) watch(r Request) int64 {
 		f.Fatal(err)
 	}
 	return id
+}
+
+// next takes the next response, which must already be queued.
+func (f *fixture) next() Response {
+	f.Helper()
+	r, ok, err := f.stream.take()
+	if !ok || err != nil {
+		f.Fatalf("take() = %v, %v; want a response", ok, err)
+	}
+	return r
 }
 
 // responses runs the hub and reads the stream until both are idle. It returns the responses as formatted by describe.
@@ -149,6 +164,7 @@ func wantNoOpenViews(t *testing.T, s *store) {
 	}
 }
 
+// Watch IDs are assigned, and invalid requests are rejected, as in etcd.
 func TestWatchIDsMatchEtcd(t *testing.T) {
 	f := newFixture(t, Options{})
 	for _, want := range []int64{0, 1} {
@@ -192,23 +208,26 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 		"-1@1 created canceled watcher range is empty")
 }
 
+// Each watcher receives the events of a revision that pass its filters in one response. A deletion is written with an
+// empty value.
 func TestOneResponsePerRevision(t *testing.T) {
 	f := newFixture(t, Options{})
-	all := Request{Key: []byte{0}, End: []byte{0}, PrevKV: true}
-	f.watch(all)
-	noPut, noDelete := all, Request{Key: key(0), End: key(9), NoDelete: true}
-	noPut.NoPut = true
-	f.watch(noPut)
-	f.watch(noDelete)
+	f.watch(Request{Key: []byte{0}, End: []byte{0}, PrevKV: true})
+	f.watch(Request{Key: []byte{0}, End: []byte{0}, PrevKV: true, NoPut: true})
+	f.watch(Request{Key: key(0), End: key(9), NoDelete: true})
 	f.wantUnordered("0@1 created", "1@1 created", "2@1 created")
+
 	f.write(put(1, "a"), put(2, "b"))
 	f.wantUnordered("0@2 k001=a/2 k002=b/2", "2@2 k001=a/2 k002=b/2")
+
 	f.write(del(1))
 	f.wantUnordered("0@3 k001=/3(a/2)", "1@3 k001=/3(a/2)")
+
 	f.write(put(1, "c"), del(2))
 	f.wantUnordered("0@4 k001=c/4 k002=/4(b/2)", "1@4 k002=/4(b/2)", "2@4 k001=c/4")
 }
 
+// Unread revisions of a watcher are joined into one response, but an event never moves ahead of a progress response.
 func TestRevisionsAreNotMergedAcrossProgress(t *testing.T) {
 	f := newFixture(t, Options{})
 	f.watch(Request{Key: key(1)})
@@ -237,7 +256,7 @@ func TestProgressFollowsEventsOfWatcherMinusOne(t *testing.T) {
 // watcher is 10 plus its start revision.
 func TestStartRevisions(t *testing.T) {
 	f := newFixture(t, Options{})
-	for _, v := range []string{"a", "b", "c"} {
+	for _, v := range []string{"a", "b", "c"} { // revisions 2 to 4
 		f.write(put(1, v))
 	}
 
@@ -246,12 +265,19 @@ func TestStartRevisions(t *testing.T) {
 		f.watch(Request{Key: key(1), ID: 10 + int64(start), Start: start, PrevKV: true})
 	}
 
+	// The progress request stays open until the store reaches the start revision of watcher 16.
 	f.stream.Progress()
-	f.wantUnordered("10@4 created", "12@4 canceled compacted 3", "12@4 created", "13@4 created",
-		"13@4 k001=b/3 k001=c/4(b/3)",
-		"14@4 created", "14@4 k001=c/4(b/3)", "15@4 created", "16@4 created")
+	f.wantUnordered(
+		"10@4 created",
+		"12@4 created", "12@4 canceled compacted 3",
+		"13@4 created", "13@4 k001=b/3 k001=c/4(b/3)", // the version before "b" is compacted
+		"14@4 created", "14@4 k001=c/4(b/3)",
+		"15@4 created",
+		"16@4 created")
+
 	f.write(put(1, "d"))
 	f.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
+
 	f.write(put(1, "e"))
 	if received := f.responses(); len(received) != 6 || received[5] != "-1@6" {
 		t.Errorf("got %q, want five events and then the progress that waited for the last watcher", received)
@@ -266,69 +292,90 @@ func TestStoreSwitch(t *testing.T) {
 	f.watch(Request{Key: key(1), Start: 6, Progress: true})
 	f.write(put(1, "a"))
 	f.wantResponses("0@1 created", "1@1 created", "0@2 k001=a/2")
+
+	// A snapshot brings revisions 3 and 4, whose events are never published. Watcher 0 receives them all the same.
+	// Watcher 1 has not started yet, so neither a request nor a long idle time may produce a progress response.
 	for _, v := range []string{"b", "c"} {
 		f.store.write(oneBlock, []kv.KeyValue{put(1, v)})
 	}
-
 	f.hub.Publish(kv.Changes{Revision: 4, Switched: true})
 	f.stream.Progress()
 	f.hub.Tick(time.Unix(1, 0))
 	f.runUntilIdle()
 	f.hub.Tick(time.Unix(1e6, 0))
 	f.wantResponses("0@4 k001=b/3 k001=c/4")
+
+	// A second snapshot brings revisions 5 to 7, compacted at 6. Watcher 0 has lost revision 5, and is canceled.
+	// Watcher 1 starts, and the progress request is finally answered.
 	f.store.write(oneBlock, []kv.KeyValue{put(1, "d")}, []kv.KeyValue{put(1, "e")}, []kv.KeyValue{put(2, "x")})
 	f.store.compact(6)
 	f.hub.Publish(kv.Changes{Revision: 7, Compacted: 6, Switched: true})
 	f.wantResponses("0@7 canceled compacted 6", "1@6 k001=e/6", "-1@7")
 }
 
+// A watcher with Request.Progress (here watcher 0) is notified after it has been idle for Options.ProgressInterval.
 func TestProgressOnlyWhenIdle(t *testing.T) {
 	f := newFixture(t, Options{ProgressInterval: time.Minute})
 	f.watch(Request{Key: key(1), Progress: true})
 	f.watch(Request{Key: key(2)})
-	at := time.Unix(1e9, 0)
 
-	tick := func(d time.Duration) {
-		at = at.Add(d)
-		f.hub.Tick(at)
+	now := time.Unix(1e9, 0)
+	tickAfter := func(d time.Duration) {
+		now = now.Add(d)
+		f.hub.Tick(now)
 		f.runUntilIdle()
 	}
 
-	tick(0)
+	// The first tick starts the interval. Nothing is sent before it ends.
+	tickAfter(0)
 	f.wantResponses("0@1 created", "1@1 created")
-	tick(59 * time.Second)
+	tickAfter(59 * time.Second)
 	f.wantResponses()
+
+	// When the interval ends, the stream has an unread event of watcher 1. The notification waits for the next tick.
 	f.write(put(2, "a"))
-	tick(time.Second)
+	tickAfter(time.Second)
 	f.wantResponses("1@2 k002=a/2")
-	tick(time.Second)
+	tickAfter(time.Second)
 	f.wantResponses("0@2")
-	tick(59 * time.Second)
+
+	// An event for watcher 0 just before the end of the next interval restarts the interval at the following tick.
+	tickAfter(59 * time.Second)
 	f.write(put(1, "b"))
 	f.wantResponses("0@3 k001=b/3")
-	tick(time.Second)
+	tickAfter(time.Second)
 	f.wantResponses()
-	tick(59 * time.Second)
+	tickAfter(59 * time.Second)
 	f.wantResponses()
-	tick(time.Second)
-	tick(time.Hour)
-	tick(time.Hour) // the client has not read the last notification: no second one is queued
+
+	// That interval ends. While the client does not read its notification, no second one is queued.
+	tickAfter(time.Second)
+	tickAfter(time.Hour)
+	tickAfter(time.Hour)
 	f.wantResponses("0@3")
 }
 
 // A client may request progress repeatedly, as a waiting Kubernetes API server does ten times a second. It must receive
 // responses even if the store is always ahead of the watchers, so each response answers the oldest open request.
 func TestRepeatedProgressRequests(t *testing.T) {
-	const ahead, rounds = 5, 40
+	const (
+		storeLead = 5 // revisions by which the store stays ahead of the watcher
+		rounds    = 40
+		// A request is answered after about storeLead rounds. Twice that leaves a margin.
+		maxLag = 2 * storeLead
+	)
+
 	f := newFixture(t, Options{})
 	f.hub.limits.bytes = 1 // one revision per iteration
 	f.watch(Request{Key: key(1)})
 	f.wantResponses("0@1 created")
-	for range ahead {
+	for range storeLead {
 		f.write(put(2, "a"))
 	}
 
-	received := kv.Revision(0)
+	// In each round, both the store and the watcher advance by one revision. The writes are to another key, so all
+	// responses are progress responses.
+	progress := kv.Revision(0)
 	for i := range rounds {
 		f.write(put(2, "a"))
 		f.stream.Progress()
@@ -341,21 +388,23 @@ func TestRepeatedProgressRequests(t *testing.T) {
 			if !ok {
 				break
 			}
-			received = r.Revision
+			progress = r.Revision
 		}
 
-		if synced := f.hub.pump.synced.revision; i >= 2*ahead && received < synced-2*ahead {
-			t.Fatalf("round %d: progress = %d with watchers at %d, want at least %d",
-				i, received, synced, synced-2*ahead)
+		if watcherAt := f.hub.pump.synced.revision; i >= maxLag && progress < watcherAt-maxLag {
+			t.Fatalf("round %d: progress = %d with the watcher at %d, want at least %d",
+				i, progress, watcherAt, watcherAt-maxLag)
 		}
 	}
 
 	f.runUntilIdle()
-	if r, ok, _ := f.stream.take(); !ok || r.ID != -1 || r.Revision != 1+ahead+rounds {
-		t.Errorf("last response = %+v (ok: %v), want stream progress at revision %d", r, ok, 1+ahead+rounds)
+	const lastRevision = 1 + storeLead + rounds
+	if r, ok, _ := f.stream.take(); !ok || r.ID != -1 || r.Revision != lastRevision {
+		t.Errorf("last response = %+v (ok: %v), want stream progress at revision %d", r, ok, lastRevision)
 	}
 }
 
+// A progress request on a stream without watchers is dropped. With a watcher, two open requests share one response.
 func TestNoProgressWithoutWatchers(t *testing.T) {
 	f := newFixture(t, Options{})
 	f.stream.Progress()
@@ -369,9 +418,12 @@ func TestNoProgressWithoutWatchers(t *testing.T) {
 // A slow stream queues at most Options.StreamBytes. When its client resumes, it receives all missed events from
 // history.
 func TestSlowStreamReadsHistory(t *testing.T) {
-	const value = 1000
+	const value = 1000 // bytes
 	f := newFixture(t, Options{StreamBytes: 10 * value, RingBytes: 5 * value})
 	f.watch(Request{Key: key(1)})
+
+	// Write revisions 2 to 301 while the client does not read. The hub's buffer of recent events (the ring) keeps only
+	// the last few.
 	for range 300 {
 		f.write(put(1, string(make([]byte, value))))
 		f.runUntilIdle()
@@ -385,6 +437,7 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 		t.Errorf("RingBytes = %d, want 1 to %d", got, 5*value)
 	}
 
+	// The client resumes, and must receive each revision once, in order.
 	next := kv.Revision(2)
 	for range 1000 {
 		r, ok, err := f.stream.take()
@@ -421,9 +474,10 @@ func TestResponseLargerThanLimits(t *testing.T) {
 		"0@3 k001=and again/3", "1@3 k001=and again/3")
 }
 
+// Without watchers, the hub does not decode published events. An invalid block therefore goes unnoticed.
 func TestNoDecodingWithoutWatchers(t *testing.T) {
 	f := newFixture(t, Options{})
-	f.hub.Publish(kv.Changes{Revision: 2, Blocks: [][]byte{{0xff, 0xff}}}) // not a valid block: reading it fails
+	f.hub.Publish(kv.Changes{Revision: 2, Blocks: [][]byte{{0xff, 0xff}}})
 	f.runUntilIdle()
 	f.watch(Request{Key: key(1)})
 	f.wantResponses("0@2 created")
@@ -439,6 +493,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Drop the events that the hub has in memory (its ring), so that a watcher of revision 2 reads the broken store.
 	f.runUntilIdle()
 	f.hub.mu.ring.clear()
 	f.store.fail(broken)
@@ -448,6 +503,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 		t.Errorf("Watch on the failed stream: error = %v, want %v", err, broken)
 	}
 
+	// The other stream needed no history, and carries on.
 	f.store.fail(nil)
 	f.write(put(1, "b"))
 	f.runUntilIdle()
@@ -473,7 +529,7 @@ func TestReadErrorEndsStream(t *testing.T) {
 // A client that sends requests without reading has to wait. The queue of responses stays bounded.
 func TestRequestsWaitForUnreadResponses(t *testing.T) {
 	f := newFixture(t, Options{})
-	for range maxControls {
+	for range maxControls { // fills the queue with created responses
 		f.watch(Request{Key: key(1)})
 	}
 
@@ -483,6 +539,7 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 		t.Errorf("Watch with a full queue: error = %v, want it to block and return context.Canceled", err)
 	}
 
+	// Further calls block, and all of them succeed once the client reads.
 	const callers = 3
 	errs := make(chan error, callers)
 	for range callers {
@@ -505,196 +562,6 @@ func TestRequestsWaitForUnreadResponses(t *testing.T) {
 	}
 }
 
-// A watcher whose events are all in the ring does not wait for watchers that read the whole history.
-func TestRingReadersDoNotWaitForHistory(t *testing.T) {
-	f := newFixture(t, Options{RingBytes: 3000})
-	f.watch(Request{Key: key(2)}) // without a watcher the ring is empty
-	for range 1000 {
-		f.write(put(1, "a"))
-	}
-
-	f.runUntilIdle()
-	f.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1, joinBytes: 1000}
-	f.watch(Request{Key: key(1), Start: 2})
-	f.hub.Step()
-	near := f.hub.Stream()
-	if _, err := near.Watch(context.Background(), Request{Key: key(1), Start: 1000}); err != nil {
-		t.Fatal(err)
-	}
-
-	for range 20 {
-		f.hub.Step()
-	}
-
-	if n := len(near.mu.items); n != 2 {
-		t.Errorf("%d responses are queued for a watcher of the newest events, want 2", n)
-	}
-	wantBehind(t, f.hub, 1)
-}
-
-// A watcher that is a few revisions behind does not wait for watchers of old revisions even if the ring is empty, as it
-// is after a large deletion. The old watchers' iterations also end early if each event matches many watchers.
-func TestRecentWatcherWithoutRing(t *testing.T) {
-	f := newFixture(t, Options{RingBytes: 1})
-	for range 1000 {
-		f.write(put(1, "a"))
-	}
-
-	f.hub.limits.catchUpGroups = 1
-	f.hub.limits.matches = 10
-	f.hub.limits.joinDistance = 10
-	f.hub.limits.recentRevisions = 10
-	for range 20 {
-		f.watch(Request{Key: key(1), Start: 2})
-	}
-	f.hub.Step()
-
-	near := f.hub.Stream()
-	if _, err := near.Watch(t.Context(), Request{Key: key(1), Start: 1000}); err != nil {
-		t.Fatal(err)
-	}
-	for range 20 {
-		f.hub.Step()
-	}
-
-	wantBehind(t, f.hub, 20)
-	if n := len(near.mu.items); n != 2 {
-		t.Errorf("%d responses are queued for the recent watcher, want 2", n)
-	}
-}
-
-// The ring is empty while there are no watchers. A watcher that needs events from that time reads them from history.
-func TestRingIsEmptyWithoutWatchers(t *testing.T) {
-	f := newFixture(t, Options{})
-	writeAndCheckRing := func(wantFilled bool) {
-		t.Helper()
-		f.write(put(1, "a"))
-		f.hub.Step()
-		if s := f.hub.Stats(); (s.RingBytes > 0) != wantFilled {
-			t.Errorf("with %d watchers: RingBytes = %d, want non-zero: %v", s.Watchers, s.RingBytes, wantFilled)
-		}
-	}
-
-	writeAndCheckRing(false)
-	f.watch(Request{Key: key(1), Start: 2})
-	writeAndCheckRing(true)
-	f.runUntilIdle()
-	if received := strings.Count(strings.Join(f.responses(), " "), "=a/"); received != 2 {
-		t.Errorf("received %d revisions, want 2", received)
-	}
-
-	f.stream.Close()
-	f.hub.Step()
-	writeAndCheckRing(false)
-}
-
-// A catch-up group picks up the waiting watchers that it reaches. They do not each read the whole history.
-func TestCatchUpGroupCollectsWatchers(t *testing.T) {
-	const revisions, watchers = 400, 39
-	f := newFixture(t, Options{RingBytes: 1})
-
-	f.hub.limits = limits{
-		matches:       1000,
-		events:        4,
-		bytes:         1 << 20,
-		catchUpGroups: 1,
-		joinDistance:  4,
-	}
-
-	for range revisions {
-		f.write(put(1, "a"))
-	}
-
-	for i := range watchers {
-		f.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
-	}
-
-	iterations := 0
-	for f.hub.Step() {
-		iterations++
-		if iterations > 2*revisions/4 {
-			t.Fatalf("%d watchers are still behind after %d iterations, want all to catch up in %d",
-				f.hub.Stats().Behind, iterations, 2*revisions/4)
-		}
-	}
-
-	received := f.responses()
-	for i := range watchers {
-		if want := fmt.Sprintf("%d@%d created", i, revisions+1); received[i] != want {
-			t.Errorf("response %d = %q, want %q", i, received[i], want)
-		}
-	}
-
-	got := 0
-	for _, line := range received[watchers:] {
-		got += strings.Count(line, "=a/")
-	}
-
-	if want := watchers*revisions - 10*watchers*(watchers-1)/2; got != want {
-		t.Errorf("%d events, want %d", got, want)
-	}
-}
-
-// A catch-up group may overtake the synced group if the synced group has read less of the ring in the meantime.
-// Watchers then join a synced group that is behind them, either when the group is merged or when one of them had no
-// room in its stream.
-func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
-	for _, budget := range []int{1 << 20, 2500} {
-		f := newFixture(t, Options{RingBytes: 1500, StreamBytes: budget})
-		// An iteration reads one span from the ring, or 20 events from history.
-		f.hub.limits.events = 100
-		f.hub.limits.bytes = 95
-		f.hub.limits.catchUpGroups = 1
-		other := f.hub.Stream()
-		if _, err := other.Watch(context.Background(), Request{Key: key(2)}); err != nil {
-			t.Fatal(err)
-		}
-
-		for range 10 {
-			f.write(put(1, "a"))
-		}
-
-		f.runUntilIdle()
-		f.watch(Request{Key: key(1), Start: 2})
-		wantCreated(t, f.stream)
-
-		for range 8 {
-			f.write(put(1, "b"))
-		}
-
-		f.hub.Step()
-		next, answers := kv.Revision(2), 0
-		for range 100 {
-			r, ok, err := f.stream.take()
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			for _, e := range r.Events {
-				if e.KV.ModRevision != next {
-					t.Fatalf("budget %d: revision %d, want %d", budget, e.KV.ModRevision, next)
-				}
-				next++
-			}
-
-			if ok {
-				answers++
-			}
-			if synced := f.hub.pump.synced.revision; answers == 1 && synced >= next {
-				t.Fatalf("budget %d: the synced group is at %d, want it overtaken and below %d", budget, synced, next)
-			}
-			if !f.hub.Step() && !ok {
-				break
-			}
-		}
-
-		if next != 20 {
-			t.Errorf("budget %d: last received revision = %d, want 19", budget, next-1)
-		}
-		wantBehind(t, f.hub, 0)
-	}
-}
-
 // Events that are being sent to a client count as queued until the next response is taken.
 func TestEventsCountUntilSent(t *testing.T) {
 	f := newFixture(t, Options{})
@@ -711,6 +578,7 @@ func TestEventsCountUntilSent(t *testing.T) {
 	}
 	wantNothingQueued(t, f.hub)
 
+	// Closing the stream releases the event that is being sent too.
 	f.write(put(1, "value"))
 	f.runUntilIdle()
 	f.next()

@@ -153,16 +153,6 @@ func deleteManyKeys(t *testing.T, watchers ...Request) *fixture {
 	return f
 }
 
-// next takes the next response, which must already be queued.
-func (f *fixture) next() Response {
-	f.Helper()
-	r, ok, err := f.stream.take()
-	if !ok || err != nil {
-		f.Fatalf("take() = %v, %v; want a response", ok, err)
-	}
-	return r
-}
-
 // Large previous versions make a revision large only for the watchers that receive them.
 func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 	f := newFixture(t, Options{})
