@@ -157,9 +157,12 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 		return p
 	}
 
+	// has reports whether the key k is in p's range. An End of "\x00" means no upper bound.
 	has := func(p Permission, k string) bool { return k == p.Key || (k > p.Key && (p.End == "\x00" || k < p.End)) }
 	base := mustApply(t, exampleState(t), Change{Op: AddRole, Role: "s"}, Change{Op: GrantRole, User: "u", Role: "s"})
 	for range 500 {
+		// Give u's two roles up to eight random permissions. A later grant for the same role and range replaces the
+		// earlier one.
 		s, granted := base, map[[3]string]Permission{}
 		for range rng.IntN(9) {
 			role, p := []string{"r", "s"}[rng.IntN(2)], random()
@@ -169,6 +172,7 @@ func TestRangesAgainstSingleKeys(t *testing.T) {
 		rights, _ := s.RightsOf(Caller{Name: "u"})
 		for range 30 {
 			request := random()
+			// The request must be denied if it covers a key for which the permissions together lack some of its access.
 			denied := slices.ContainsFunc(keys, func(k string) bool {
 				missing := request.Access
 				for _, p := range granted {
@@ -213,6 +217,8 @@ func TestWhatInvalidatesAToken(t *testing.T) {
 	}
 }
 
+// SetManaged replaces the users and roles with the operator's prefix. It undoes manual changes to them, and removes
+// only the deleted roles from other users.
 func TestSetManagedKeepsOtherUsers(t *testing.T) {
 	s := mustApply(t, exampleState(t), managed(true, "s:a", "s:b"),
 		Change{Op: GrantRole, User: "u", Role: "s:a"}, Change{Op: GrantRole, User: "u", Role: "s:b"},
@@ -228,6 +234,7 @@ func TestSetManagedKeepsOtherUsers(t *testing.T) {
 	}
 }
 
+// The encodings of a state and of a change are pinned. The spaces in the expected strings only separate the fields.
 func TestFormatIsFrozen(t *testing.T) {
 	change := Change{
 		Op:         SetManaged,

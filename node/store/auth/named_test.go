@@ -69,6 +69,7 @@ func TestNamedUsersAreRepaired(t *testing.T) {
 	}
 }
 
+// When root is no longer a named user, it loses the password that the operator had set, but keeps its role.
 func TestRootKeepsItsRoleAndLosesItsPassword(t *testing.T) {
 	s := mustApply(t, exampleState(t), named(NamedUser{Name: Root, Hash: "h"}))
 	if root := s.User(Root); root.Hash != "h" || root.NoPassword || !root.HasRole(Root) {
@@ -81,6 +82,7 @@ func TestRootKeepsItsRoleAndLosesItsPassword(t *testing.T) {
 	}
 }
 
+// A named user must not have the prefix of the managed roles, the users must be sorted, and their permissions valid.
 func TestInvalidNamedUsers(t *testing.T) {
 	for _, c := range []Change{
 		named(NamedUser{Name: "s:a"}),

@@ -21,10 +21,14 @@ func cpuTime(t *testing.T) int64 {
 	return usage.Utime.Nano() + usage.Stime.Nano()
 }
 
+// inner returns a nested transaction with the given branches.
 func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }
 
-// TestDuplicateWriteRules checks each of etcd's rules against writing a key twice in one transaction.
+// TestDuplicateWriteRules checks each of etcd's rules against writing a key twice in one transaction. A key may be put
+// only once, and not be both put and deleted, unless the writes are in opposite branches. As a quirk, a nested put may
+// be followed by a delete in a later nested transaction.
 func TestDuplicateWriteRules(t *testing.T) {
+	// p puts the key k, d deletes it, and all deletes a range that includes it. q puts another key.
 	p, q := putOf([]byte("k")), putOf([]byte("q"))
 	d := deleteOf([]byte("k"))
 	all := Op{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}
@@ -65,8 +69,8 @@ func TestDuplicateWriteRules(t *testing.T) {
 	}
 }
 
-// wide returns a transaction of n writes in nested transactions: first puts, then deletes of ranges that cover all of
-// them.
+// wide returns a valid transaction of n writes that is expensive to check. Its first nested transaction puts distinct
+// keys in a scattered order, and the second deletes ranges that overlap those keys and each other.
 func wide(n int) Txn {
 	const each = 64
 	var t Txn

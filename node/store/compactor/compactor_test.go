@@ -39,7 +39,8 @@ func TestParseRetention(t *testing.T) {
 	}
 }
 
-// Every revision stays readable for its period, and not for much longer.
+// Every revision stays readable for its period, and not for much longer. The compactor samples the revision ten times
+// per period, so it keeps at most a tenth more history, and 11 samples.
 func TestHistoryByTime(t *testing.T) {
 	retention := Retention{Period: 100 * time.Second}
 	h := revisionHistory{retention: retention}

@@ -38,18 +38,21 @@ func TestBranchNotTakenIsFree(t *testing.T) {
 	s := newTestStore(t)
 	s.wantLastError(nil, commandOf(numberedPuts("p", 100, make([]byte, 10_000))...))
 
+	// The success branch is a put, which fits in the smallest limits. The failure branch reads 1 MB.
 	c := withLimits(Limits{Work: 1, ResponseBytes: 1}, putOf([]byte("x")))
 	c.Txn.Failure = readAllKeys().Success
 	s.wantLastError(nil, c)
 
-	// The compare fails now that x exists, so the range is executed.
+	// The compare (version of x equals 0) fails now that x exists, so the range is executed.
 	c.Limits.Work = 1000
 	c.Txn.Compares = []Compare{{Key: []byte("x")}}
 	s.wantLastError(limit.ErrResponseBytes, c)
 }
 
-// A range needs memory only for the keys that it returns, both in a read and in a logged transaction.
+// A range needs memory only for the keys that it returns, both in a read and in a logged transaction. The store has 100
+// large values and, as its last key, a small one. Each case gives the most memory that its range may need.
 func TestRangesHoldOnlyTheirResult(t *testing.T) {
+	// keyBytes is a generous allowance for one key and its metadata.
 	const valueBytes, keyBytes = 10_000, 300
 	s := newTestStore(t)
 	s.wantLastError(nil, commandOf(numberedPuts("p", 100, make([]byte, valueBytes))...), commandOf(putOf([]byte("pz"))))
@@ -60,6 +63,7 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 	}{
 		"the last key, which is small": {
 			RangeRequest{Limit: 1, Order: SortDescend},
+			// While it sorts, a range counts up to LargeValueBytes of a value that it may still drop.
 			command.LargeValueBytes + keyBytes,
 		},
 		"the first key": {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
@@ -82,6 +86,8 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 		test.Key, test.End = []byte("p"), []byte("q")
 		c := withLimits(Limits{ResponseBytes: test.bytes}, Op{Range: &test.RangeRequest})
 
+		// The read must reserve at least its result and at most the case's bytes. The logged transaction has these
+		// bytes as its response limit, and must not be rejected.
 		reserved := 0
 		res, err := s.ReadWithin(t.Context(), c.Txn, Budget{Reserve: func(bytes int) error {
 			reserved += bytes
@@ -96,9 +102,11 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 	}
 }
 
-// Every kind of long read calls Budget.Step, and stops at its error. A short read does not call it.
+// A long read calls Budget.Step from time to time, so that its caller can pause or stop it. Every kind of long read
+// does so, and stops at Step's error. A short read does not call it.
 func TestLongReadsTakeSteps(t *testing.T) {
 	s := newTestStore(t)
+	// Each of the prefixes p, large and gone takes more than one step to read. The keys of p have a lease.
 	leased := numberedPuts("p", 2*mvcc.StepWork, nil)
 	for _, op := range leased {
 		op.Put.Lease = 1
@@ -115,6 +123,7 @@ func TestLongReadsTakeSteps(t *testing.T) {
 		_, err := s.ReadWithin(ctx, Txn{Success: ops}, b)
 		return err
 	}
+	// A short read succeeds, although every Step would fail.
 	must(t, read(rangeOn("p99", 0)))
 
 	_, hashErr := s.HashKeys(ctx, 0, b)
@@ -150,6 +159,8 @@ func TestMaxBatchBytes(t *testing.T) {
 	defer mustClose(t, a)
 	defer mustClose(t, b)
 
+	// Apply returns the results of one batch, which may cover only some of the entries. Each entry takes at least 1
+	// MiB, and a batch may have up to twice maxBatchBytes.
 	for rest := log; len(rest) > 0; {
 		got := mustApply(t, a, rest)
 		if len(got) == 0 || len(got) > 2*maxBatchBytes>>20 {
@@ -166,7 +177,8 @@ func TestMaxBatchBytes(t *testing.T) {
 		t.Errorf("hash after full batches = %s, want %s as after single entries", x, y)
 	}
 
-	// A batch must not end early before it has applied the membership change.
+	// A batch must not end early before it has applied the membership change. Pass 100 more such entries, with a
+	// membership change at the 40th, far beyond the size limit.
 	c := Command{
 		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: n + 1},
 		Floor: n + 1,

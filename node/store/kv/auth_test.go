@@ -23,15 +23,20 @@ type authStep struct {
 }
 
 // authSteps returns a log in which the user u may read the prefix r, write the prefix w, and do both with the prefix b.
+// The steps that are named after a CVE repeat ways around etcd's permission checks.
 func authSteps() []authStep {
 	txn := func(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
 	put := func(key string, lease int64) Op { return Op{Put: &PutRequest{Key: []byte(key), Lease: lease}} }
+	// nested hides t two levels deep, in a branch that is never taken, next to a permitted put. Permissions must be
+	// checked there too.
 	nested := func(t Txn) Command { return txn(put("w", 0), Op{Txn: &Txn{Failure: []Op{{Txn: &t}}}}) }
 	inner := func(op Op) Command { return nested(txn(op).Txn) }
+	// A revocation with a term is the leader's expiry, which needs no caller. With the term 0 it is a client's request.
 	revoke := func(term uint64, id int64) Command {
 		return Command{Revoke: &Revocation{Term: term, AppliedIndex: 99, Leases: []int64{id}}}
 	}
 
+	// access enables authentication, and sets the permissions of u.
 	access := func(all ...auth.Permission) Command {
 		return Command{
 			Auth: &auth.Change{
@@ -149,6 +154,7 @@ func TestStateHashCoversUsers(t *testing.T) {
 	}
 }
 
+// The encodings are pinned. The spaces in the expected strings only separate the fields.
 func TestEncodingOfCallersAndAuthChanges(t *testing.T) {
 	for want, c := range map[string]Command{
 		"02 01 02 03 00 0175 07 00000000 03 0a 0c": {
@@ -171,7 +177,8 @@ func TestEncodingOfCallersAndAuthChanges(t *testing.T) {
 	}
 }
 
-// With authentication enabled, only root's commands that add no data may use the last free disk space.
+// Store.Repairs reports whether a command may use the last free disk space. With authentication enabled, only root's
+// commands that add no data may.
 func TestOnlyRootRepairs(t *testing.T) {
 	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
 	defer s.Close()

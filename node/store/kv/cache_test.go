@@ -39,6 +39,8 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		t.Fatalf("the first puts of 500 keys read the database %d times, want once each", first)
 	}
 
+	// Change the keys in every way: overwrite, delete by range and by key, and create again. Neither that nor a flush
+	// may cause another lookup.
 	for i := range 500 {
 		apply(put(i))
 	}
@@ -64,6 +66,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		t.Fatalf("later puts read the database %d times, want 0", *lookups-first)
 	}
 
+	// Every key was put three times. The deleted keys have restarted at version 1, and were then put once more.
 	for i, version := range map[int]int64{
 		0:   3,
 		7:   2,

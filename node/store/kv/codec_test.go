@@ -25,6 +25,7 @@ func testGoldenState(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", g.options("s"))
 	defer mustClose(t, s)
 
+	// The log has three puts, a deletion, the command that opens the store to clients, and a membership.
 	open := Command{ID: CommandID{Origin: 2, Incarnation: 1, Seq: 1}, Open: true}
 	del := Command{
 		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: 4},
@@ -50,6 +51,8 @@ func testGoldenState(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
+	// The rows are length-prefixed, in key order: the cluster version (V), the history block (h), the versions (k), the
+	// applied row (ma), two deduplication windows (n) and the region (s). The package doc has their formats.
 	const want = "01560102" + "0d6800000000000000050000000024" +
 		"020162000502020100760101630005030301007601016400050404010076010162020200" +
 		"0c6b620001fffffffffffffffa00" + "0c6b620001fffffffffffffffd050202010076" +
@@ -95,10 +98,12 @@ func TestDecodersAllocateWithTheirInput(t *testing.T) {
 	c := sample()
 	complete := c.AppendTo(nil)
 	for i := range 4000 {
+		// Truncate a valid command, and end it with random varints, which the decoders may take for lengths.
 		b := bytes.Clone(complete[:1+rng.IntN(len(complete))])
 		for range 1 + rng.IntN(3) {
 			b = append(b[:rng.IntN(len(b)+1)], binary.AppendUvarint(nil, rng.Uint64()>>rng.IntN(64))...)
 		}
+		// Half of the inputs get a supported version, so that the decoder reads past the first byte.
 		if len(b) > 0 && i%2 == 0 {
 			b[0] = byte(version.First)
 		}
@@ -116,12 +121,14 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
+// decodeAll passes b to the decoders of commands and rows, and ignores the results.
 func decodeAll(b []byte) {
 	_, _ = command.Decode(b)
 	_, _ = decodeMeta(b, version.Supported())
 	_ = mvcc.EachEvent(b, func(Event) bool { return true })
 	_, _ = decodeWindow(b)
 	_ = mvcc.CheckRow(mvcc.VersionRow(nil, []byte("a"), 2), b)
+	// The key of a window row has 9 bytes.
 	_, _, _ = decodeWindowRow(b[:min(len(b), 9)], b[min(len(b), 9):])
 }
 

@@ -24,6 +24,8 @@ func testReadsDuringApply(t *testing.T, g testEngine) {
 		readers.Go(func() { readConcurrently(t, s, reader, &done) })
 	}
 
+	// The store ahead applies every entry. In even rounds s applies them too, and in odd rounds it receives them as a
+	// snapshot.
 	ahead := mustOpen(t, "ahead", g.options("ahead"))
 	index := uint64(0)
 	for round := range 6 {
@@ -123,6 +125,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 	s := mustOpen(t, "s", smallOptions(fs))
 	var applier sync.WaitGroup
 
+	// Write about 800 KB, far more than the memtables hold.
 	applier.Go(func() {
 		for i := uint64(1); i <= 200; i++ {
 			if _, err := s.Apply(puts(i, i, letter, string(noise(4000))), 0, nil); err != nil {
@@ -131,6 +134,8 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		}
 	})
 
+	// There is no signal for "Apply is blocked". Instead, read until 20 rounds in a row have succeeded while the same
+	// commit was unfinished. A read that waits for the disk makes the test hang.
 	deadline := time.Now().Add(30 * time.Second)
 	for rounds := 0; rounds < 20; { // 20 rounds of reads during the same commit
 		before := s.Applied().Index

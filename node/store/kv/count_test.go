@@ -141,6 +141,7 @@ func TestCountIsCheap(t *testing.T) {
 		return got
 	}
 
+	// A count scans the two regions at the ends of its range. A page may scan two more, in addition to its keys.
 	all := RangeRequest{Key: []byte("key-"), End: []byte("key."), CountOnly: true}
 	page := RangeRequest{Key: numbered(1234), End: []byte("key."), Limit: 50}
 	last := RangeRequest{Key: all.Key, End: all.End, Limit: 1, Order: SortDescend}
@@ -152,6 +153,7 @@ func TestCountIsCheap(t *testing.T) {
 		t.Error("page: More = false, want true")
 	}
 
+	// A streamed page has the same cost.
 	v := s.View()
 	defer mustClose(t, v)
 
@@ -167,6 +169,7 @@ func TestCountIsCheap(t *testing.T) {
 		t.Errorf("stream: visited %d rows, want at most %d", rows, 50+4*size)
 	}
 
+	// After three changes, a count at the earlier revision needs only a few more rows, for the events since then.
 	at := s.Revision()
 	mustApply(t, s, []Entry{w.entry(deleteOf(numbered(77)), deleteOf(numbered(15_000)), putOf([]byte("key-000100a")))})
 	check("count after a change", all, n-1, 0, 2*size)
@@ -188,6 +191,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 		readers.Go(func() { countConcurrently(t, s, uint64(reader), &done) })
 	}
 
+	// The store ahead applies every entry. In every third round, s receives the entries as a snapshot instead.
 	rng, w := rand.New(rand.NewPCG(1, 5)), &entryBuilder{}
 	for round := range 6 {
 		for range 60 {
@@ -196,6 +200,7 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 				i := rng.IntN(300)
 				part := Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + rng.IntN(12))}}
 				ops := []Op{putOf(numbered(i)), putOf(numbered(i)), deleteOf(numbered(i)), part}
+				// Of 16 operations, 10 are puts, 5 delete a key and 1 deletes a range.
 				entries = append(entries, w.entry(ops[min(rng.IntN(16)/5, 3)]))
 			}
 

@@ -13,9 +13,9 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// powerCut simulates a power loss just before the n-th write operation on a disk. It keeps a copy of the disk as it
-// would be found afterwards, and records up to which index the store had received entries and had reported them as
-// durable.
+// powerCut simulates a power loss just before the n-th write operation on a disk. The store keeps running, but powerCut
+// takes a copy of the disk as it would be found afterwards. It also records the two log indexes between which the
+// recovered store must be: the last that the store had reported as durable, and the last that it had received.
 type powerCut struct {
 	options func() Options // options for the store on this disk
 	mu      struct {
@@ -89,6 +89,8 @@ type scenario struct {
 	stop   uint64 // the last entry before the snapshot
 }
 
+// newScenario generates a random log of 450 entries. It applies the log to a store without faults, to get the snapshot
+// and the final hash.
 func newScenario(t *testing.T, seed uint64) *scenario {
 	st := &scenario{
 		modelTest: &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()},
@@ -210,7 +212,7 @@ func (st *scenario) install(s *Store, p *powerCut) error {
 }
 
 // checkRecovery opens the store after the loss of power. It must contain at least the entries reported as durable, and
-// at most those it had received.
+// at most those it had received. After the rest of the log is applied, it must have the scenario's final hash.
 func (st *scenario) checkRecovery(found Options, reportedDurable, received uint64, cutAt int) {
 	t := st.t
 	s, err := Open("top/store", found)
@@ -241,6 +243,7 @@ func (st *scenario) checkRecovery(found Options, reportedDurable, received uint6
 func TestPowerLoss(t *testing.T) {
 	for _, seed := range seeds.Of(t, 1) {
 		st := newScenario(t, seed)
+		// A first run without a power loss counts the writes.
 		complete := newPowerCut(seed, 0)
 		if err := st.run(complete); err != nil {
 			t.Fatal(err)
@@ -283,6 +286,7 @@ func TestPowerLossWhileOpening(t *testing.T) {
 	var mu sync.Mutex
 	var found []*vfs.MemFS
 
+	// Before each write of the next Open, take 12 crash images, each with a different half of the unsynced data.
 	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			mu.Lock()

@@ -59,11 +59,13 @@ func TestCurrentByRevisionScansOnce(t *testing.T) {
 	view := scatteredView(t, keys)
 
 	for _, full := range []bool{false, true} {
+		// Reserve returns the space that the sort must leave free: none, or the whole volume.
 		scratch := &extsort.Scratch{FS: vfs.OS(), Dir: t.TempDir(), Reserve: func(int64) int64 { return 0 }}
 		if full {
 			scratch.Reserve = func(volumeBytes int64) int64 { return volumeBytes }
 		}
 
+		// CurrentByRevision calls pace for each key that it scans, so the number of calls reveals the number of scans.
 		steps := 0
 		pace := func() error {
 			steps++

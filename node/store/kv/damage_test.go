@@ -42,8 +42,10 @@ func TestCheckReadsEveryByte(t *testing.T) {
 	table := storeWithValues(t, fs)
 	s := mustOpen(t, "s", Options{FS: fs})
 	defer mustClose(t, s)
+	// Read everything, to fill the block cache.
 	hashOf(t, s)
 
+	// Check calls its argument between reads, to limit its rate.
 	unpaced := func(int) error { return nil }
 	if err := errors.Join(s.Check(unpaced), s.Damage()); err != nil {
 		t.Fatalf("Check of an intact store: error = %v, want nil", err)
@@ -102,7 +104,8 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 	}
 }
 
-// A write is applied even if a value that only its response needs is lost.
+// A write is applied even if a value that only its response needs is lost. The test removes the row that holds a large
+// value, and then applies a transaction that reads the key and deletes it.
 func TestDamagedResponse(t *testing.T) {
 	w, s := &entryBuilder{}, newTestStore(t).Store
 	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", command.LargeValueBytes))})

@@ -24,6 +24,8 @@ func TestWindowAgainstASet(t *testing.T) {
 
 		for step := range 3000 {
 			c := Command{ID: CommandID{Origin: 1, Incarnation: incarnation, Seq: next}, Floor: floor}
+			// Choose the next command: a repeated or late one (0 to 2), one that may be beyond the window (3), or one
+			// of the previous incarnation (4). Cases 6 to 8 let the origin skip numbers, raise its floor, or restart.
 			switch rng.IntN(12) {
 			case 0, 1, 2:
 				c.ID.Seq -= min(c.ID.Seq, uint64(rng.IntN(200)))
@@ -82,6 +84,8 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		why                             string
 	}
 
+	// Each step is: origin, incarnation, sequence number, floor, and whether the command must be applied. The steps in
+	// before run on the new store, and those in after run on each of the three stores.
 	before := []step{
 		{1, 1, 1, 1, true, "the first command"},
 		{1, 1, 1, 1, false, "the same command again"},
@@ -139,11 +143,13 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
+	// Send the snapshot now. The running store then continues with the steps in after.
 	received := mustOpen(t, "received", g.options("received"))
 	sendSnapshot(t, s, received)
 	rest := entries(after)
 	check("running store", after, mustApply(t, s, rest))
 	want := hashOf(t, s)
+	// The steps in after were not flushed, so the restart loses them, and they can be applied again.
 	mustClose(t, s)
 	s = mustOpen(t, "s", g.options("s"))
 	if s.Applied().Index != uint64(len(before)) {
@@ -160,6 +166,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	if a, b := hashOf(t, s), hashOf(t, received); a != want || b != want {
 		t.Fatalf("hash after the restart = %s, and after the snapshot = %s; want %s", a, b, want)
 	}
+	// Nine of the steps put a key, and the store began at revision 1.
 	if v := fmt.Sprint(s.Revision(), received.Revision()); v != "10 10" {
 		t.Fatalf("revisions after the restart and the snapshot = %s, want 10 10", v)
 	}
@@ -206,6 +213,7 @@ func testWindowsAreBounded(t *testing.T, g testEngine) {
 		}
 	}
 
+	// A full window has one bit for each of MaxInFlight numbers, and a small header.
 	row, closer, err := s.gen.db.Get(rowWindow(1))
 	if err != nil || len(row) < MaxInFlight/16 || len(row) > MaxInFlight/8+16 {
 		t.Fatalf("window row: %d bytes, error %v; want %d to %d bytes", len(row), err, MaxInFlight/16, MaxInFlight/8+16)

@@ -52,6 +52,8 @@ func TestFullDisk(t *testing.T) {
 	dir := func(path string) bool { return !strings.Contains(path, ".") && !manifest(path) }
 	full := func(d *fullDisk) { d.full.Store(true) }
 
+	// In each case, the operation op fails with err on the given files. The last case injects no error: it reports less
+	// free space than DiskFullPolicy.ReserveBytes, which the store must treat as a full disk.
 	for _, c := range []struct {
 		name  string
 		op    errorfs.OpKind
@@ -75,6 +77,7 @@ func TestFullDisk(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			disk, under := &fullDisk{op: c.op, files: c.files, err: c.err}, vfs.NewMem()
 			disk.left.Store(1 << 30)
+			// Wait reports each failure on waits, and blocks until the test allows a retry through more.
 			waits, more := make(chan error), make(chan struct{})
 			opts := smallOptions(disk.fs(under))
 			opts.DiskFull = lsm.DiskFullPolicy{

@@ -25,7 +25,7 @@ func exportFrom(t testing.TB, v *View, from []byte) (all []exportedChunk) {
 	return all
 }
 
-// filledStore returns a store with n keys and values of size bytes.
+// filledStore returns a store with n keys and values of size bytes. The keys are written in a scattered order.
 func filledStore(t testing.TB, o Options, n, size int) *Store {
 	t.Helper()
 	s := mustOpen(t, "filled", o)
@@ -52,6 +52,7 @@ func TestExportFromEveryChunk(t *testing.T) {
 	}
 
 	for i := range complete {
+		// Overwrite a key and flush. The view must not notice.
 		mustApply(t, s, puts(uint64(901+i), uint64(901+i), func(i uint64) string {
 			return fmt.Sprintf("%08d", i%900)
 		}, "other"))
@@ -114,6 +115,7 @@ func TestExportKeepsBlockCache(t *testing.T) {
 		return pebbleOf(s).Metrics().BlockCache.Misses - before
 	}
 
+	// The first read shows how many misses the keys cause without the cache. Further reads make their blocks hot.
 	cold := readHotKeys()
 	for range 5 {
 		readHotKeys()
@@ -126,7 +128,7 @@ func TestExportKeepsBlockCache(t *testing.T) {
 	if err := v.Export(func(chunk []byte) error {
 		size += len(chunk)
 		chunks++
-		if chunks%8 == 0 { // 2 MiB
+		if chunks%8 == 0 { // after every 2 MiB, which is the size of the cache
 			readHotKeys()
 		}
 		return nil

@@ -67,6 +67,7 @@ func TestHashReadsSequentially(t *testing.T) {
 	for i := range transactions {
 		var ops []Op
 		for j := range putsEach {
+			// Multiplying by 637 permutes the keys, so that their order differs from the order of the writes.
 			ops = append(ops, numberedPuts(fmt.Sprint((i*putsEach+j)*637%keys, "/"), 1, large)...)
 		}
 		mustApply(t, s, []Entry{w.entry(ops...)})
@@ -115,6 +116,7 @@ func TestHashKeysDependsOnlyOnData(t *testing.T) {
 		return h.Sum
 	}
 
+	// The values have 8 bytes, so the first threshold puts all of them in separate rows, and the second none.
 	for _, threshold := range []int{6, 100} {
 		if got := hash(threshold, noKey); got != want {
 			t.Errorf("threshold %d: got %#x, want %#x", threshold, got, want)

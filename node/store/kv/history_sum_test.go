@@ -62,8 +62,8 @@ func testHistorySumTellsHistoriesApart(t *testing.T, g testEngine) {
 	}
 }
 
-// With Options.RetainHistory, compacted events stay until RetainAfter releases them, and yield the history sums of
-// earlier revisions.
+// With Options.RetainHistory, compacted events stay until RetainAfter releases them. The store can compute the history
+// sum (a checksum of all writes so far) of each revision for which it still has all later events.
 func TestRetainedHistory(t *testing.T) { onEachEngine(t, testRetainedHistory) }
 
 func testRetainedHistory(t *testing.T, g testEngine) {
@@ -72,6 +72,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", options)
 	defer mustClose(t, s)
 
+	// Write revisions 2 to 5, note the sum after each, and compact them all.
 	large := string(make([]byte, 2000)) // stored in a separate row
 	deletion := Command{Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}}}}
 	want := map[Revision]uint64{1: 0}
@@ -87,6 +88,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 		maps.DeleteFunc(want, func(r Revision, _ uint64) bool { return r < released })
 
 		v := s.View()
+		// The request may include future, repeated and released revisions. Only the available sums are returned.
 		got, err := v.HistorySums(t.Context(), []Revision{6, 5, 4, 4, 3, 2, 1})
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("released up to %d: HistorySums = %x, %v; want %x", released, got, err, want)
@@ -96,6 +98,7 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 		if err := v.RetainedEvents(released-1, ignore); !errors.Is(err, ErrCompacted) {
 			t.Errorf("released up to %d: RetainedEvents before that: error = %v, want ErrCompacted", released, err)
 		}
+		// Retained events are only for the backup. Watchers must still see them as compacted.
 		if err := v.BareEvents(4, ignore); !errors.Is(err, ErrCompacted) {
 			t.Errorf("released up to %d: BareEvents(4): error = %v, want ErrCompacted", released, err)
 		}
@@ -103,7 +106,8 @@ func testRetainedHistory(t *testing.T, g testEngine) {
 	}
 }
 
-// After Detach, the store lists its ancestor clusters, nearest first, and has no history before its raised revision.
+// A recovery detaches a store from its former cluster, and raises its revision (here to 1000). Afterwards the store
+// lists its ancestor clusters, nearest first and each once, and has no history before the raised revision.
 func TestDetachRecordsOrigin(t *testing.T) { onEachEngine(t, testDetachRecordsOrigin) }
 
 func testDetachRecordsOrigin(t *testing.T, g testEngine) {

@@ -102,6 +102,11 @@ func comparesOn(prefix string, n int) Txn {
 }
 
 // A transaction that exceeds a limit is rejected when it is applied, and changes nothing.
+//
+// The counts in the cases are chosen around the default work limit of 1,000,000, where a visited key costs about 1 (see
+// work.go). After the first two, each repeated scan of a range costs another 30,000. That allows 32 scans of a few
+// keys, but neither 40 such scans nor 32 scans of 5,000 keys. A repeated page (a range with a limit) costs 5,000 to
+// 7,300, which allows 127 pages but not 150.
 func TestLimitsAtApply(t *testing.T) {
 	s := newTestStore(t)
 	s.wantLastError(nil,
@@ -112,6 +117,7 @@ func TestLimitsAtApply(t *testing.T) {
 
 	times := func(n int, op Op) Txn { return Txn{Success: slices.Repeat([]Op{op}, n)} }
 	key := func(n int) []byte { return bytes.Repeat([]byte("k"), n) }
+	// keep rewrites n values of 1 MiB with IgnoreValue. The first is free, and the limit for the others is 8 MiB.
 	keep := func(n int) Txn {
 		ops := numberedPuts("large", n, nil)
 		for _, op := range ops {
@@ -156,6 +162,7 @@ func TestLimitsAtApply(t *testing.T) {
 		{"deletes of the same keys", times(128, deletePrefix("many")), nil},
 	} {
 		before := s.Applied().StateHash
+		// Run the case after a put, which a rejection must not leave behind.
 		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
 		nested.Limits.ResponseBytes = 10 << 20
 		err := s.apply(nested)[0]
@@ -174,7 +181,8 @@ func TestLimitsAtApply(t *testing.T) {
 	}
 }
 
-// The work of a compare includes the keys that an earlier command in the same batch has written.
+// The work of a compare includes the keys that an earlier command in the same batch has written. The same 32 compares
+// are within the limit before the puts, and exceed it afterwards.
 func TestWorkSeesTheCommandBefore(t *testing.T) {
 	s := newTestStore(t)
 	compares := Command{Txn: comparesOn("p", 32)}
@@ -237,6 +245,8 @@ func TestLeaseShares(t *testing.T) {
 
 	const forRoot = limit.DefaultLeases / limit.RootLeasePart
 	const shared = limit.DefaultLeases - forRoot
+	// Each call tries one grant more than the user may have. The counts survive a restart, and a revocation makes room
+	// for exactly one grant.
 	s.wantLastError(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
 	s.restart()
 	s.wantLastError(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))
@@ -248,7 +258,9 @@ func TestLeaseShares(t *testing.T) {
 	s.wantLastError(nil, raised)
 }
 
-// A user can neither revoke another user's lease nor make it unusable for its owner.
+// A user can neither revoke another user's lease nor make it unusable for its owner. Each step must have the same
+// result in three settings: in the check before the proposal, when applied alone after a restart, and when all steps
+// are applied in one batch.
 func TestLeaseOwners(t *testing.T) {
 	steps := []struct {
 		name string
@@ -309,6 +321,7 @@ func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestStore(t)
+			// The users old and new have the role app, and old owns lease 1. The user ub does not have that role.
 			s.wantLastError(nil, withUsers(), change(auth.Change{Op: auth.AddRole, Role: "app"}),
 				change(auth.Change{Op: auth.GrantPermission, Role: "app", Permission: auth.OnPrefix(auth.Write, "a")}))
 			s.wantLastError(nil, add("old"), join("old"), add("new"), join("new"),

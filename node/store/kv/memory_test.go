@@ -20,6 +20,8 @@ func memoryOptions(d *memory.Disk) Options {
 // TestPowerLoss, it checks that the store recovers to a valid state.
 func TestPowerLossInMemory(t *testing.T) {
 	for _, seed := range seeds.Of(t, 2) {
+		// Run the same scenario again and again, with the power loss one disk change later each time, until it finishes
+		// first. The failing change may or may not take effect. powerCut only records the reported indexes here.
 		st, cuts := newScenario(t, seed), 0
 		for ; ; cuts++ {
 			rng := rand.New(rand.NewPCG(seed, uint64(cuts)))
@@ -101,6 +103,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 	}
 
 	mustClose(t, s)
+	// Corrupt a random block of a fresh copy each time. Depending on the block, either Open or the read finds it.
 	atOpen, atRead := 0, 0
 	for seed := range uint64(60) {
 		disk := complete.Clone()

@@ -12,6 +12,10 @@ import (
 )
 
 // model is the reference model of the store: etcd's semantics on a plain map, without a database, a cache or batches.
+// TestAgainstModel applies the same random commands to the model and to a store, and compares the results.
+//
+// The model keeps a full copy of the keys for every revision, so a compaction only changes which reads fail. It also
+// computes the state hash, a running checksum of all changes and outcomes, from the description in the package doc.
 type model struct {
 	revision      Revision
 	kvs           map[string]KeyValue
@@ -42,7 +46,7 @@ func newModel() *model {
 	}
 }
 
-// apply applies the command of an entry.
+// apply applies c, which is the command of the entry at, and returns the result that the store must return.
 func (m *model) apply(c Command, at Entry) (res Result) {
 	defer func() { m.hashOutcome(res) }()
 	if !m.admit(c) {
@@ -89,6 +93,10 @@ func (m *model) grant(l Lease, index uint64) error {
 	return nil
 }
 
+// revoke deletes leases and their keys, with one revision for each lease that has keys.
+//
+// A revocation with a term is a leader's decision that the leases have expired. It is valid only in an entry of that
+// term, and only for leases that the leader knew of, because an ID may have been granted again since.
 func (m *model) revoke(r Revocation, term uint64) error {
 	if r.Term != 0 && r.Term != term {
 		return ErrFenced
@@ -127,6 +135,7 @@ func (m *model) attached(id int64) []string {
 	return keys
 }
 
+// checkpoint saves remaining TTLs. It is restricted to the leader's term and known leases in the same way as revoke.
 func (m *model) checkpoint(c Checkpoint, term uint64) error {
 	if c.Term != 0 && c.Term != term {
 		return ErrFenced
@@ -162,6 +171,9 @@ func (m *model) hashLease(id int64) {
 	m.hashRow(string(binary.BigEndian.AppendUint64([]byte("l"), uint64(id))), row)
 }
 
+// admit reports whether c is to be applied, and remembers it. It rejects commands of an earlier incarnation (run) of
+// the proposing member, repeated sequence numbers, and numbers outside the window of MaxInFlight numbers that starts at
+// the floor. The proposer raises the floor when it no longer waits for lower numbers.
 func (m *model) admit(c Command) bool {
 	o := m.origins[c.ID.Origin]
 	if o == nil || c.ID.Incarnation > o.incarnation {
@@ -191,6 +203,8 @@ type modelTxn struct {
 	wrote  bool
 }
 
+// txn executes t in three passes, as etcd does. decide evaluates all compares against the state before t, check looks
+// for errors in the chosen branches, and run executes them. check and run each consume a copy of the path.
 func (m *model) txn(t Txn) Result {
 	x := &modelTxn{model: m, before: maps.Clone(m.kvs), begin: m.revision}
 	x.decide(t)
@@ -241,6 +255,8 @@ func (x *modelTxn) step() bool {
 	return ok
 }
 
+// holds evaluates a compare, which must be true for every key in its range. A missing key counts as a key whose numbers
+// are all 0, except that comparing its value always fails.
 func (x *modelTxn) holds(c Compare) bool {
 	kvs := within(x.before, c.Key, c.End)
 	if len(kvs) == 0 {
@@ -288,8 +304,11 @@ func within(kvs map[string]KeyValue, key, end []byte) []KeyValue {
 	return found
 }
 
-// writesOfAll returns the puts and deletes in ops, or ErrDuplicateKey if they conflict. Like etcd, it compares each
-// operation list with the lists of its nested transactions.
+// writesOfAll returns the puts and deletes in ops and in both branches of their nested transactions. It returns
+// ErrDuplicateKey if a key is put twice, or put and deleted. The two branches of one transaction never conflict.
+//
+// The order of the three loops reproduces a quirk of etcd: a nested put is compared only with the direct deletes and
+// with earlier nested transactions. A later nested transaction may therefore delete the key.
 func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 	deleted := func(key string) bool {
 		return slices.ContainsFunc(deletes, func(d DeleteRequest) bool {
@@ -335,6 +354,7 @@ func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 	return puts, deletes, nil
 }
 
+// modelWrites returns ErrDuplicateKey if either branch of t writes a key twice.
 func modelWrites(t Txn) error {
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		if _, _, err := writesOfAll(ops); err != nil {
@@ -378,6 +398,7 @@ func (x *modelTxn) collect(t Txn, all *[]Op) {
 	}
 }
 
+// now returns the revision that a response reports at this point of the transaction.
 func (x *modelTxn) now() Revision {
 	if x.wrote {
 		return x.begin + 1
@@ -486,9 +507,11 @@ func (x *modelTxn) get(r RangeRequest) *RangeResult {
 		}
 	}
 
+	// With a limit but neither a sort order nor a filter, etcd reads only limit+1 keys, and sorts only those by the
+	// sort target.
 	filtered := r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
 	if n := int(r.Limit) + 1; r.Limit > 0 && r.Order == SortNone && !filtered && len(res.KVs) > n {
-		res.KVs = res.KVs[:n] // only the keys that were read are sorted, as in etcd
+		res.KVs = res.KVs[:n]
 	}
 
 	modelSort(res.KVs, r)

@@ -46,10 +46,13 @@ func hashesByIndex(t *testing.T, log []Entry) []string {
 	return hashes
 }
 
-// TestCrashBetweenPartialBatches crashes the application of a random log at every engine commit, with all earlier
-// partial batches durable. Readers must still see the last complete batch. So must the reopened store, even though
-// every attempt to undo the partial batches is interrupted too. Applying the rest of the log must then give the same
-// state, state hash and history sum as in a store that writes no partial batches.
+// TestCrashBetweenPartialBatches applies a random log, and crashes at each commit of the storage engine in turn. The
+// partial batches before the crash are durable. The state is compared with a store that writes no partial batches,
+// three times:
+//  1. Before the restart, readers must see the last complete batch.
+//  2. After the restart, they must see the same, even though every attempt to undo the partial batches is interrupted
+//     too.
+//  3. After the remaining entries are applied again, the state must be as if there had been no crash.
 func TestCrashBetweenPartialBatches(t *testing.T) {
 	const batch = 25
 	for _, seed := range seeds.Of(t, 3) {
@@ -57,6 +60,8 @@ func TestCrashBetweenPartialBatches(t *testing.T) {
 		p.extend(12 * batch)
 		hashes := hashesByIndex(t, p.log)
 
+		// Work through the log 25 entries at a time. base is the disk with the entries so far. Each attempt starts from
+		// a copy of it, and lets one more commit succeed, until an attempt gets through and becomes the new base.
 		base := memory.New()
 		interruptedUndos := 0
 		for last := batch; last <= len(p.log); last += batch {
@@ -126,6 +131,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 // undone, the key's earlier version must come back.
 func TestPartialBatchesAfterPurge(t *testing.T) {
 	w := &entryBuilder{}
+	// The first eight entries put five keys and compact their events away. The last entry is the revision under test.
 	log := slices.Concat(w.keys(0, 5), []Entry{w.put("z", "1"), w.put("z", "2"), w.compact(8)})
 	rewrite := []Op{
 		{Txn: &Txn{Success: []Op{putOf(numbered(3))}}},
@@ -134,6 +140,7 @@ func TestPartialBatchesAfterPurge(t *testing.T) {
 	log = append(log, w.entry(rewrite...))
 	hashes := hashesByIndex(t, log)
 
+	// Fail each commit of the last entry in turn. From the second commit on, partial batches are left behind.
 	for cut := 0; ; cut++ {
 		disk := memory.New()
 		s := mustOpen(t, "s", inPartialBatches(disk))

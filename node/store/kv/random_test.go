@@ -40,7 +40,8 @@ func mustOpen(t testing.TB, dir string, o Options) *Store {
 	return s
 }
 
-// generator creates random commands that often conflict: few keys, few origins, repeated IDs.
+// generator creates random commands that often conflict: few keys, few origins (proposing members), repeated IDs. The
+// caller keeps the last four fields up to date, so that the commands fit the store's state.
 type generator struct {
 	rng          *rand.Rand
 	incarnations [3]uint64
@@ -59,6 +60,7 @@ func newGenerator(seed uint64) *generator {
 // oneIn returns true with a probability of 1/in.
 func (g *generator) oneIn(in int) bool { return g.rng.IntN(in) == 0 }
 
+// key returns a key of 1 to 4 bytes. The alphabet includes the bytes that the row format escapes.
 func (g *generator) key() []byte {
 	const letters = "\x00ab\xff"
 	b := make([]byte, 1+g.rng.IntN(3)+g.rng.IntN(2)*g.rng.IntN(2))
@@ -78,6 +80,7 @@ func (g *generator) end() []byte {
 	return g.key()
 }
 
+// value returns a value that is usually tiny, and sometimes large and either compressible or not.
 func (g *generator) value() []byte {
 	size := g.rng.IntN(12)
 	if g.oneIn(40) {
@@ -92,7 +95,8 @@ func (g *generator) value() []byte {
 // near returns a revision close to the current one, which may be in the future.
 func (g *generator) near() Revision { return g.now - Revision(g.rng.IntN(30)) + 2 }
 
-// past returns a revision that is often readable.
+// past returns a revision from just below the compacted revision to just above the current one, so it is mostly
+// readable.
 func (g *generator) past() Revision {
 	return max(1, g.old-2) + Revision(g.rng.IntN(int(g.now-max(1, g.old-2))+2))
 }
@@ -240,6 +244,7 @@ func (g *generator) command() Command {
 		g.next[o]++
 	}
 
+	// Sometimes raise the floor, by up to 100 but not above the next sequence number.
 	if g.oneIn(4) {
 		g.floor[o] += uint64(g.rng.IntN(int(min(g.next[o]-min(g.floor[o], g.next[o]), 100)) + 1))
 	}
@@ -346,7 +351,8 @@ func readAllKeys() Txn {
 	return Txn{Success: []Op{{Range: &RangeRequest{Key: []byte{}, End: []byte{0}}}}}
 }
 
-// modelTest applies the same log to a store and its reference model.
+// modelTest applies the same random log to a store and its reference model. extend generates entries and applies them
+// to the model. catchUp applies them to a store and compares the results, and compare then compares the states.
 type modelTest struct {
 	t      *testing.T
 	seed   uint64
@@ -364,7 +370,8 @@ func (p *modelTest) fatalf(format string, args ...any) {
 	p.t.Fatalf("seed %d, entry %d: %s", p.seed, len(p.log), fmt.Sprintf(format, args...))
 }
 
-// extend adds n random entries and their expected results.
+// extend adds n random entries, applies them to the model, and records their expected results. Some entries have no
+// command.
 func (p *modelTest) extend(n int) {
 	for range n {
 		e := Entry{Index: uint64(len(p.log) + 1), Term: 1 + uint64(len(p.log)/50)}
@@ -405,6 +412,7 @@ func (p *modelTest) catchUp(s *Store) {
 
 		for i := range got {
 			have, want := show(&got[i]), p.want[at+uint64(i)]
+			// Without responses, only the part of the result before the list of responses is expected.
 			if entries[i].NoAnswer {
 				want, _, _ = strings.Cut(want, " [")
 				want += " [ ]"
@@ -441,6 +449,7 @@ func (p *modelTest) compare(s *Store) {
 		reads = append(reads, p.gen.txn(0, true), Txn{Success: []Op{{Range: p.gen.get()}}})
 	}
 
+	// Streamed reads support neither sorting nor filters.
 	for range 4 {
 		r := p.gen.get()
 		r.Order = SortNone
@@ -520,6 +529,7 @@ func (p *modelTest) compareHistory(s *Store) {
 		p.fatalf("BareEvents(%d), compacted at %d: error = %v, want %v", from, p.model.compacted, err, wantErr)
 	}
 
+	// The model's previous version is expected only if its revision is not compacted.
 	for _, e := range p.model.events {
 		if err == nil && e.KV.ModRevision >= from {
 			prev, ok := p.model.states[e.KV.ModRevision-1][string(e.KV.Key)]
@@ -650,11 +660,13 @@ func testAgainstModel(t *testing.T, g testEngine) {
 			}
 
 			p.store = p.open(p.dir)
+			// The second member lags, and catches up either through the log or through a snapshot.
 			other := p.open(p.dir + "-other")
 			for range 25 {
 				p.extend(1 + p.gen.rng.IntN(60))
 				p.catchUp(p.store)
 				p.compare(p.store)
+				// Between the rounds, sometimes run GC, restart, or send a snapshot in either direction.
 				switch p.gen.rng.IntN(8) {
 				case 6, 7:
 					if _, err := p.store.GC(p.gen.rng.IntN(100)); err != nil {

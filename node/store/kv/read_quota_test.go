@@ -77,7 +77,8 @@ func TestReadRejectedDuringWrites(t *testing.T) {
 }
 
 // While Stream calls a function that may block on the client, it holds no rows or iterators. It reserves memory before
-// each larger chunk.
+// each larger chunk. The chunk size is 100 bytes, so every range includes a value of 1000 bytes that needs a larger
+// reservation.
 func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 	o, open := smallOptions(nil), &atomic.Int64{}
 	o.Engine = openCounter{memory.New(), open}

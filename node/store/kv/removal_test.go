@@ -18,6 +18,11 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
+// These tests check that deleting very many keys in one revision takes bounded memory. The store achieves that by
+// writing the deletions to the database in "partial batches" before the commit.
+// These tests check that deleting very many keys in one revision takes bounded memory. The store achieves that by
+// writing the deletions to the database in "partial batches" before the commit.
+//
 // manyKeys is the number of keys in a large deletion, and maxHeapGrowth is the memory that the deletion may use. That
 // is about 200 bytes per key, which a single copy of all keys would exceed.
 const (
@@ -213,6 +218,7 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 	o := inPartialBatches(memory.New())
 	s := mustOpen(t, "s", o)
 	w := &entryBuilder{}
+	// Revisions 2 to 11 put ten keys. Revision 12 deletes them, with one history block for each key.
 	mustApply(t, s, w.keys(0, 10))
 	mustApply(t, s, []Entry{w.entry(deleteRangeOf("k", "l"))})
 	mustApply(t, s, []Entry{w.put("z", "1"), w.compact(13)})
@@ -250,6 +256,7 @@ func TestReadBeforeLargeDeletion(t *testing.T) {
 	middle := string(numbered(keys / 2))
 	mustApply(t, s, w.keys(0, keys))
 	before := s.Revision()
+	// Delete the upper half first, so that the events are not in key order.
 	mustApply(t, s, []Entry{w.entry(deleteRangeOf(middle, "l"), deleteRangeOf("k", middle))})
 
 	read := readAllKeys()

@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// A Loader that replays overlapping parts of a random history ends up with the same events, past states and leases as
+// A Loader fills an empty store with a state, and then replays later events, as in a restore from a backup. The test
+// replays a random history in overlapping parts. The store must end up with the same events, past states and leases as
 // the reference model.
 func TestReplay(t *testing.T) { onEachEngine(t, testReplay) }
 
@@ -34,6 +35,7 @@ func testReplay(t *testing.T, g testEngine) {
 		must(t, err)
 
 		for range 12 {
+			// Start up to four revisions early. The Loader must skip the events that it already has.
 			from := l.Revision() + 1 - Revision(p.gen.rng.IntN(5))
 			p.extend(1 + p.gen.rng.IntN(60))
 			for _, e := range p.model.events {
@@ -42,6 +44,7 @@ func testReplay(t *testing.T, g testEngine) {
 				}
 			}
 
+			// Follow the model's compactions. The store has no history before the loaded state.
 			p.model.compacted = max(p.model.compacted, base)
 			if p.gen.oneIn(6) {
 				p.model.compacted = p.model.revision // a revision whose events are not committed yet
@@ -51,6 +54,7 @@ func testReplay(t *testing.T, g testEngine) {
 			p.comparePast(s)
 		}
 
+		// Restored leases count as granted by the entry that was passed to Load.
 		for id, lease := range p.model.leases {
 			lease.Granted = 1
 			p.model.leases[id] = lease

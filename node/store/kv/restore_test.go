@@ -60,7 +60,8 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	return c, all
 }
 
-// current returns the versions that View.CurrentByRevision must yield.
+// current returns the versions that View.CurrentByRevision must yield, by revision and key: the live keys, and the
+// deletions of the newest revision, at which a watcher may still start.
 func (m *model) current() (all []KeyValue) {
 	for _, kv := range m.states[m.revision] {
 		all = append(all, kv)
@@ -152,6 +153,7 @@ func (p *modelTest) checkPastAfterWrites(s *Store, restored Revision) {
 
 // A restore keeps all events of the newest revision even if they exceed one batch, and the result is durable.
 func TestRestoreOfManyBatches(t *testing.T) {
+	// The values have 256 KiB each, and fill three batches. Half of the keys are at revision 2, and half at revision 3.
 	const keys = 3 * maxBatchBytes >> 18
 	var all []KeyValue
 	for i := range keys {

@@ -15,7 +15,8 @@ import (
 // The state hash is a running checksum of all writes and command outcomes. Members compare it at the same index to
 // detect divergence.
 
-// stateHashEntries returns n entries from index 1 on: puts, deletes, and entries without a command.
+// stateHashEntries returns n entries from index 1 on. Entry i puts the key "k<i%97>", except that every fifth entry
+// deletes a key, and every seventh has no command.
 func stateHashEntries(n int) []Entry {
 	var entries []Entry
 	for i := uint64(1); i <= uint64(n); i++ {
@@ -64,6 +65,7 @@ func TestStateHashes(t *testing.T) {
 	}
 
 	must(t, one.Close())
+	// Repeat with other batch sizes and a restart at a random entry. A reopened store reports its current hash again.
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		fs := vfs.NewMem()
@@ -90,6 +92,7 @@ func TestStateHashes(t *testing.T) {
 func TestStateHashesAfterSnapshot(t *testing.T) {
 	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 3))
+	// The receiver is at index 10, so the snapshot is either at the same index or far ahead.
 	for _, at := range []int{10, 2000} {
 		one, two := mustOpen(t, "one", smallOptions(vfs.NewMem())), mustOpen(t, "two", smallOptions(vfs.NewMem()))
 		passed := applyInBatches(t, one, entries[:at], rng)
@@ -124,12 +127,15 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 4))
 	intact := mustOpen(t, "intact", smallOptions(vfs.NewMem()))
 	diverged := mustOpen(t, "diverged", smallOptions(vfs.NewMem()))
+	// Entry 1028 puts k58, and entry 1029 has no command, so k58 has the store's newest revision. An empty version row
+	// turns that put into a deletion. The key is used again within the next 500 entries.
 	at := 1029
 	applyInBatches(t, intact, entries[:at], rng)
 	applyInBatches(t, diverged, entries[:at], rng)
 	rows := diverged.gen.db.NewBatch(100)
 	deletion := mvcc.VersionRow(nil, []byte("k58"), diverged.Revision())
 	must(t, errors.Join(rows.Set(deletion, nil), rows.Commit(), rows.Close()))
+	// Reload the state, so that no cache hides the change.
 	must(t, diverged.adopt(diverged.gen))
 	want, got := applyInBatches(t, intact, entries[at:], rng), applyInBatches(t, diverged, entries[at:], rng)
 	if got[0] != want[0] {

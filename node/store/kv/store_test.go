@@ -62,6 +62,8 @@ func mustClose(t testing.TB, c io.Closer) {
 
 func get(key string) Txn { return Txn{Success: []Op{{Range: &RangeRequest{Key: []byte(key)}}}} }
 
+// After Close, which may be repeated, all operations fail with ErrClosed. The applied index and the revision stay
+// available.
 func TestClosedStore(t *testing.T) { onEachEngine(t, testClosedStore) }
 
 func testClosedStore(t *testing.T, g testEngine) {
@@ -128,6 +130,7 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 	}
 }
 
+// The membership and the flag OpenToClients survive both a restart and a snapshot.
 func TestSnapshotContainsMembership(t *testing.T) {
 	onEachEngine(t, testSnapshotContainsMembership)
 }
@@ -221,6 +224,7 @@ func testImports(t *testing.T, g testEngine) {
 	defer mustClose(t, s)
 	defer mustClose(t, source)
 
+	// Finish two imports, of the states at the indexes 10 and 20, before switching to either.
 	var images []*Import
 	for _, last := range []uint64{10, 20} {
 		mustApply(t, source, puts(source.Applied().Index+1, last, letter, "v"))
@@ -271,6 +275,8 @@ func testImports(t *testing.T, g testEngine) {
 	}
 }
 
+// Import.Add validates each row, and Finish requires the row with the applied index. The first byte of a row's key is
+// its kind, as listed in the docs of this package and of package mvcc.
 func TestImportRejectsInvalidRows(t *testing.T) { onEachEngine(t, testImportRejectsInvalidRows) }
 
 func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
@@ -375,6 +381,8 @@ func TestCurrentFileDamaged(t *testing.T) {
 		t.Fatalf("file current = %q, want %q (the format must not change)", complete, want)
 	}
 
+	// Besides these three, try every flipped low bit, every truncation, and trailing bytes. The second content is
+	// well-formed, but refers to a missing database.
 	damaged := [][]byte{nil, []byte("gen-0000000000000002 ddf628a2\n"), bytes.ToUpper(complete)}
 	for i := range complete {
 		bad := bytes.Clone(complete)
@@ -453,6 +461,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 			continue
 		}
 
+		// Flip one bit in every step-th byte, each time in a fresh copy of the disk.
 		step := 7
 		if kind == ".sst" { // thousands of bytes, unlike the manifest
 			step = seeds.Step(step)
@@ -482,7 +491,8 @@ func TestFlippedBitsAreFound(t *testing.T) {
 	t.Logf("flips found: %v", found)
 }
 
-// readDamaged reads the whole state and returns the corruption that was found.
+// readDamaged opens the store on disk and reads the whole state. It checks that either the state has the hash want, or
+// the store reports corruption, which it returns.
 func readDamaged(t *testing.T, disk *vfs.MemFS, want string) error {
 	t.Helper()
 	var reported atomic.Pointer[error]
@@ -534,6 +544,7 @@ func copyDisk(t *testing.T, fs *vfs.MemFS, dirs ...string) *vfs.MemFS {
 	return disk
 }
 
+// The store uses a fixed Pebble format, so that an upgrade of Pebble does not change its files.
 func TestPebbleFormatIsPinned(t *testing.T) {
 	if lsm.Format > pebble.FormatNewest || lsm.Format < pebble.FormatMinSupported {
 		t.Fatalf("lsm.Format = %d, want %d to %d", lsm.Format, pebble.FormatMinSupported, pebble.FormatNewest)

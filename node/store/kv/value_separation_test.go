@@ -58,6 +58,7 @@ func TestValueSeparation(t *testing.T) {
 			must(t, v.rows(nil, func(key, value []byte) error {
 				if key[0] == mvcc.KindValue {
 					raw, _ := command.DecompressValue(nil, value, 600)
+					// The key of a value row is its kind, an 8-byte revision, and the user's key.
 					got = append(got, fmt.Sprintf("%d %s=%.1s", key[8], key[9:], raw))
 				}
 				if len(value) >= 600 {
@@ -70,6 +71,7 @@ func TestValueSeparation(t *testing.T) {
 			}
 		}
 
+		// Write revisions 2 to 6. Three of the values are large.
 		mustApply(t, s, []Entry{
 			w.put("a", "small"),
 			w.put("a", separatedText("1")),
@@ -88,6 +90,7 @@ func TestValueSeparation(t *testing.T) {
 		}
 
 		wantValueRows("5 a=3") // b's value is gone, although it was replaced at the compacted revision itself
+		// The current value of a survives later compactions too.
 		mustApply(t, s, []Entry{w.put("c", "small"), w.compact(7)})
 		if _, err := s.GC(100); err != nil {
 			t.Fatal(err)
@@ -104,6 +107,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		defer mustClose(t, s)
 
 		mustApply(t, s, []Entry{w.put("a", separatedText("1")), w.put("b", separatedText("2"))})
+		// Remove the value row of a behind the store's back, and reload the state.
 		rows := s.gen.db.NewBatch(0)
 		must(t, errors.Join(rows.Delete(mvcc.ValueRow(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
 		must(t, s.adopt(s.gen))

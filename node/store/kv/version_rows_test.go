@@ -12,6 +12,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
+// The store keeps key counts only for the newest revision. It counts the keys of a past revision by reading the events
+// since then. If there are more than fewEvents, it caches the count, and derives the counts of later pages from it by
+// scanning the keys in between. Most tests here measure the cost of such reads in iterator steps.
+
 // Copies of the thresholds in mvcc/count_past.go at which a count at a past revision changes its strategy.
 const (
 	fewEvents = 256
@@ -63,6 +67,7 @@ func TestPastPages(t *testing.T) {
 
 	mustApply(t, s, w.keys(0, keys))
 	at := s.Revision()
+	// Change every key after that revision, which makes more than fewEvents events.
 	var changes []Entry
 	for i := range keys / 2 {
 		changes = append(changes, w.entry(putOf(numbered(2*i)), deleteOf(numbered(2*i+1))))
@@ -97,6 +102,7 @@ func TestFirstPageBeforeDeletions(t *testing.T) {
 		mustApply(t, s, []Entry{w.entry(Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + 10)}})})
 	}
 
+	// Neither bound allows a step for each deleted key.
 	for end, maxSteps := range map[int]int{keys: keys / 4, 5: keys / 20} {
 		res, steps := readCounted(t, s, &RangeRequest{Key: numbered(0), End: numbered(end), Limit: 1, Revision: at})
 		if res.Count != int64(end) || steps > maxSteps {
@@ -115,6 +121,7 @@ func TestPastCountsOfOddRanges(t *testing.T) {
 	at := s.Revision()
 	mustApply(t, s, []Entry{w.entry(numberedPuts("later", 2*fewEvents, nil)...)})
 
+	// The first read caches its count, and the later reads use it.
 	for _, test := range []struct {
 		first []byte
 		want  int64
@@ -173,6 +180,7 @@ func TestPurgeOfLongKeys(t *testing.T) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
 
+		// A zero byte takes two bytes in a row's key, so the rows of one revision exceed mvcc.MaxPurgeBytes.
 		zeros := string(make([]byte, 8000))
 		create := numberedPuts(zeros, keys, nil)
 		mustApply(t, s, []Entry{w.entry(create...)})
@@ -205,6 +213,8 @@ func TestDistantPastPage(t *testing.T) {
 	at := s.Revision()
 	mustApply(t, s, w.keys(keys, keys+2*fewEvents))
 
+	// The first page caches its count. The last page is about twice pageKeys keys further on, so its scan must give up
+	// halfway, and read the events instead.
 	readCounted(t, s, &RangeRequest{Key: numbered(0), End: []byte{0}, Revision: at, Limit: 1})
 	res, steps := readCounted(t, s, &RangeRequest{Key: numbered(keys - 10), End: []byte{0}, Revision: at, Limit: 1})
 	if res.Count != 10 || steps > keys*3/4 {

@@ -32,6 +32,7 @@ func raiseTo(v, release version.Version) Command {
 	return Command{Version: v, Versions: &command.VersionChange{Members: []command.MemberVersions{member}, Raise: true}}
 }
 
+// The cluster version is raised only if all members support the new version, and is never lowered.
 func TestRaiseVersion(t *testing.T) {
 	s := mustOpen(t, "s", ofNextRelease(vfs.NewMem()))
 	defer mustClose(t, s)
@@ -60,6 +61,7 @@ func TestRaiseVersion(t *testing.T) {
 // rejects the store, the snapshot and the command as unsupported, and does not mistake any of them for corruption.
 func TestPreviousRelease(t *testing.T) {
 	for _, finalized := range []bool{false, true} {
+		// check expects success while the cluster version is not raised, and an "unsupported" error afterwards.
 		check := func(what string, err error) {
 			t.Helper()
 			switch {
@@ -99,6 +101,7 @@ func TestPreviousRelease(t *testing.T) {
 		if err == nil {
 			mustClose(t, reopened)
 		}
+		// The failed attempt has not harmed the store.
 		mustClose(t, mustOpen(t, "s", ofNextRelease(fs)))
 	}
 }

@@ -17,6 +17,10 @@ import (
 
 // Before a transaction writes, it is planned: its reads are executed, and their work (about one unit per visited key)
 // and response size are counted against the limits in the command. All members must arrive at the same counts.
+//
+// Starting a scan costs command.SeekWork. Ranges that do not overlap form one "pass" over the keys, and each pass after
+// the first command.PlainPasses costs up to command.PassWork more. Limits.FreePass exempts the keys of these first
+// passes from the count.
 
 // cost is the work and response size that the planner counts for a transaction.
 type cost struct{ work, responseBytes int }
@@ -51,6 +55,8 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 		for index := uint64(1); index <= 1500; index++ {
 			g.now, g.old = eager.Revision(), eager.Compacted()
 			g.term, g.index = 1, index
+			// In each round, plan a random transaction on both members without applying it. Then apply the command c,
+			// to change the state for the next round.
 			c := g.command()
 			if index%10 == 0 { // a value that counts as several keys
 				c = Command{ID: c.ID, Floor: c.Floor, Txn: Txn{Success: []Op{putOf(g.key())}}}
@@ -69,6 +75,7 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: cost on the lazy member = %d, %v; want %d, %v as on the eager member",
 					seed, index, got, err, want, wantErr)
 			}
+			// Work that is not a multiple of SeekWork shows that keys were visited.
 			if want.work%command.SeekWork != 0 {
 				counted++
 			}
@@ -149,6 +156,7 @@ func TestPagesOfWrite(t *testing.T) {
 	w := &entryBuilder{}
 	mustApply(t, s, []Entry{w.entry(numberedPuts("p", keys, nil)...)})
 
+	// Across both entries, only pa and pc are added: p7 exists already, p8 comes back, and pb is deleted again.
 	earlier := w.entry(putOf([]byte("pa")), putOf([]byte("pb")), putOf([]byte("p7")), deleteOf([]byte("p8")))
 	own := []Op{
 		putOf([]byte("pa")),
@@ -157,6 +165,7 @@ func TestPagesOfWrite(t *testing.T) {
 		deleteOf([]byte("pb")),
 		deleteOf([]byte("pz")),
 	}
+	// The limit is too low for a full scan for each page.
 	limits := Limits{Work: keys * pages * 2 / 3}
 	reading := w.command(withLimits(limits, slices.Concat(own, slices.Repeat([]Op{rangeOn("p", 0)}, pages))...))
 
@@ -182,6 +191,7 @@ func TestPagesShareTheirPass(t *testing.T) {
 	for i := range 100 {
 		pages = append(pages, rangeOn(fmt.Sprint(i, "/"), 0))
 	}
+	// Repeat the pages so that exactly one pass is charged.
 	pages = slices.Repeat(pages, command.PlainPasses+1)
 
 	s := newTestStore(t)
@@ -220,6 +230,7 @@ func TestComparedValuesCount(t *testing.T) {
 	s := newTestStore(t)
 	s.wantLastError(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
 
+	// Each of the ten values counts as 100 keys.
 	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: command.SeekWork + 10*100, FreePass: true}}
 	c.Txn.Compares[0].Target = CompareValue
 	s.wantLastError(nil, c)

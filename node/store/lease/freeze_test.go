@@ -130,6 +130,7 @@ func TestFreezeOvertakesExpiry(t *testing.T) {
 
 	l.idleUntil(60 * time.Second)
 	l.setAlarm(command.AlarmCorrupt, false)
+	// A rejected expiry is retried after one election timeout, which starts when the freeze ends.
 	l.must(l.apply(l.decisionAt(61 * time.Second).Command))
 }
 

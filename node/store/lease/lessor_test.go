@@ -13,6 +13,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// The lessor has no clock of its own, so these tests pass the time to each call. They call Work at least once per
+// Options.Pause, because a longer gap counts as a pause of the process and extends the leases. A checkpoint is a log
+// entry that saves a lease's remaining TTL for the next leader.
+
+// The lessor has no clock of its own, so these tests pass the time to each call. They call Work at least once per
+// Options.Pause, because a longer gap counts as a pause of the process and extends the leases. A checkpoint is a log
+// entry that saves a lease's remaining TTL for the next leader.
 func grant(id, ttl int64) kv.LeaseChange {
 	return kv.LeaseChange{Lease: kv.Lease{ID: id, TTL: ttl}}
 }
@@ -61,6 +68,7 @@ func TestMassExpiry(t *testing.T) {
 
 	end := now + 10*time.Second
 	for ; len(le.leases) > 0 && now < end; now += 100 * time.Millisecond {
+		// In each round, take batches until Work has no more for now, and then apply them all.
 		var round []int64
 		for next := now; next == now; {
 			var w Work
@@ -123,6 +131,7 @@ func TestEvenRate(t *testing.T) {
 			inFlight = nil
 		}
 
+		// Call Work at least every millisecond, which is more often than it asks for.
 		now = max(now, min(next, now+time.Millisecond))
 		if len(w.Expired) == 0 {
 			now++
@@ -133,6 +142,7 @@ func TestEvenRate(t *testing.T) {
 		t.Fatalf("%d batches, %d leases left; want 40 and 0", len(handed), len(le.leases))
 	}
 
+	// No period has more batches than its length allows, plus one burst.
 	for i := range handed {
 		for j := range handed[:i] {
 			if most := int((handed[i]-handed[j])/le.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
@@ -171,6 +181,8 @@ func TestRenewAfterPause(t *testing.T) {
 			le.Work(at)
 		}
 
+		// The process pauses at 1.8 s, with 0.2 s left. The lease gets these 0.2 s and one Pause, so it now expires 1.2
+		// s after the pause.
 		now := time.Hour
 		w, next := le.Work(now)
 		if !w.Empty() || next > now+le.opt.Pause/2 {
@@ -206,6 +218,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		w, _ = le.Work(now)
 	}
 
+	// The first checkpoint is due after 10 s. The lease then has 50 s left, plus the Pause that follows an election.
 	if want := []kv.Lease{{ID: 1, RemainingTTL: 51}}; !slices.Equal(w.Checkpoints, want) {
 		t.Fatalf("first work = %+v, want the checkpoints %v", w, want)
 	}
@@ -223,7 +236,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		t.Fatalf("Work after the checkpoint is applied = %+v, want a checkpoint of 0", w)
 	}
 
-	// Another member that becomes the leader now starts from the checkpoint.
+	// Another member that becomes the leader now starts from the checkpoint's 50 s, plus one Pause.
 	other := New(options())
 	other.ApplyChanges([]kv.LeaseChange{grant(1, 60), written}, 0)
 	other.BeginTerm(2, time.Hour)
@@ -231,7 +244,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		t.Fatalf("TimeLeft on the next leader = %d, %d, %v; want 60, 51, nil", granted, left, err)
 	}
 
-	// Apply the reset.
+	// Apply the reset, which looks like the original grant: it has no RemainingTTL.
 	le.ApplyChanges([]kv.LeaseChange{grant(1, 60)}, now)
 	if ttl, err := le.Renew(1, now); ttl != 60 || err != nil {
 		t.Fatalf("Renew after the reset = %d, %v; want 60, nil", ttl, err)

@@ -60,6 +60,8 @@ func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 	m, _ := newLeadingManager(t)
 
+	// Renew lease 1 together with each lease. Lease 1 gets its TTL of 10 s even if the other lease has to wait, which
+	// the fake log turns into errApplierLags.
 	for second, want := range map[int64]error{1: nil, 2: errApplierLags, 3: errApplierLags} {
 		answered := []int64{10}
 		if want == nil {
@@ -108,6 +110,7 @@ func TestRenewalNeedsAQuorum(t *testing.T) {
 // applied an entry of its own.
 func TestRenewalsWaitForEarlierTerms(t *testing.T) {
 	m, l := newLeadingManager(t)
+	// RenewAhead returns 0 if it cannot confirm the renewal yet.
 	expect := func(when string, want int64) {
 		t.Helper()
 		if ttl := m.RenewAhead(1); ttl != want {
@@ -142,6 +145,7 @@ func TestRenewalAfterFailedExpiry(t *testing.T) {
 			t.Fatalf("decided %v, want the expiry of lease 1", decided)
 		}
 
+		// A renewal of the expiring lease has to wait. A definite rejection of the expiry must wake it.
 		_, changed, _ := m.RenewConfirmed(1)
 		m.Proposed(decided[0], failure)
 		select {
@@ -180,13 +184,15 @@ func TestRejectedExpiryIsRetriedAndLogged(t *testing.T) {
 		lines := 0
 		m.logger = funcr.New(func(_, _ string) { lines++ }, funcr.Options{})
 
+		// Lease 1 expires at 11 s: after its TTL, and one election timeout for the new leader. That leaves 5 s.
 		if n := rejectFor(m, l, 16*time.Second, failure); n != 5 || lines != 1 {
 			t.Errorf("%v: %d proposals and %d log lines in 5 s, want 5 and 1", failure, n, lines)
 		}
 	}
 }
 
-// A rejected checkpoint is proposed again only if a renewal waits for it, and then after a pause.
+// A checkpoint saves a lease's remaining TTL in the log, every 5 minutes. A rejected checkpoint is not retried. The
+// exception is the reset of a checkpoint, for which a renewal waits: it is retried once per election timeout (1 s).
 func TestRejectedCheckpoints(t *testing.T) {
 	m, l := newLeadingManager(t)
 	long := kv.LeaseChange{Lease: kv.Lease{ID: 3, TTL: 3600, RemainingTTL: 3300}}

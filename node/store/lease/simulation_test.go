@@ -12,6 +12,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// This file checks the package's guarantee in a simulated cluster: three members, each with a Lessor and its own clock,
+// share one log. The simulation also has a real time, which no member sees.
+//
+// The oracle is each lease's promise: the real time of its grant or of its last confirmed keep-alive, plus its TTL.
+// When an expiry is committed, the leader must have decided it at or after the promise (see applyToStore).
+
 // entry is one command in the simulated log.
 type entry struct {
 	term        uint64
@@ -103,7 +109,8 @@ func (w *simulation) commitSome(n int) {
 	}
 }
 
-// applyToStore applies one committed entry to the store and returns the lease changes.
+// applyToStore applies one committed entry to the store and returns the lease changes. It fails the test if the entry
+// expires a lease before its promise.
 func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
 	l := w.store[e.change.ID]
 	switch {
@@ -164,7 +171,8 @@ func (w *simulation) request() {
 	}
 }
 
-// renew retries the waiting requests of m, even if it is no longer the leader.
+// renew retries the waiting requests of m, even if it is no longer the leader. A confirmed renewal moves the promise,
+// unless the lease has been revoked or replaced since the request.
 func (w *simulation) renew(m int) {
 	c := w.members[m]
 	keep := c.waiting[:0]
@@ -222,6 +230,8 @@ func (w *simulation) advance(d time.Duration) {
 	}
 }
 
+// step advances the time, and may cause one random event: an election, a pause, a change of a clock's speed, a client's
+// grant, revocation or keep-alive, or a commit. Then one member runs, unless it is paused.
 func (w *simulation) step() {
 	w.advance(time.Duration(w.rng.IntN(120)) * time.Millisecond)
 	m := w.rng.IntN(len(w.members))
@@ -262,8 +272,8 @@ func (w *simulation) step() {
 	}
 }
 
-// expireAll is the second phase: one permanent leader with a correct clock, and no keep-alives. It returns the number
-// of leases that did not expire in time.
+// expireAll runs after the random steps, with one permanent leader that has a correct clock, and no keep-alives. It
+// returns the number of leases that did not expire in time.
 func (w *simulation) expireAll() int {
 	w.elect(w.leader)
 	c := w.members[w.leader]
@@ -337,6 +347,8 @@ func TestNoLeaseExpiresLate(t *testing.T) {
 // runWithPauses runs one random pattern until the abandoned lease expires.
 func runWithPauses(rng *rand.Rand) error {
 	opt := options()
+	// Choose the pattern. The process runs for stepsPerRun steps and then pauses, and a new term begins after every
+	// stepsPerTerm steps. The TTL is above the minimum of 1.5 times Pause.
 	opt.Pause = 100 * time.Millisecond << rng.IntN(8)
 	step := opt.Pause / 10
 	ttl := int64(1.5*opt.Pause.Seconds()) + 1 + rng.Int64N(20)
@@ -349,6 +361,7 @@ func runWithPauses(rng *rand.Rand) error {
 	le.ApplyChanges([]kv.LeaseChange{grant(abandonedLease, ttl), grant(renewedLease, ttl)}, 0)
 
 	var now, nextRenewal time.Duration
+	// bound is the time by which the abandoned lease must have expired. Pauses and leader changes add to it.
 	bound := 2 * seconds(ttl)
 	for i := 1; now <= bound; i++ {
 		now += step

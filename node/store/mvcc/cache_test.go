@@ -10,6 +10,9 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
+// The metadata cache maps a key to its newest version, so that a put needs no database read. Each shard of the cache
+// has a table of slots, and stores the keys' bytes in a ring buffer with cacheKeyBytes for each slot.
+
 // A cache hit always returns the key's newest version, even if keys have equal hashes, evict each other or are too
 // long. The cache never exceeds its size limit.
 func TestCacheIsExactAndBounded(t *testing.T) {
@@ -23,6 +26,7 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 
 		for step := range 20_000 {
 			key := bytes.Repeat([]byte{byte(rng.IntN(200))}, rng.IntN(40))
+			// Occasionally use a key that may not even fit in the ring.
 			if rng.IntN(50) == 0 {
 				key = bytes.Repeat([]byte{byte(rng.IntN(3))}, rng.IntN(2*ring))
 			}

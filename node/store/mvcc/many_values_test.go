@@ -2,7 +2,8 @@ package mvcc
 
 import "testing"
 
-// A valuePass counts the size of keys, not only of values, towards its memory limit.
+// A valuePass buffers versions, so that it can read their large values in disk order. It counts the size of keys, not
+// only of values, towards its memory limit.
 func TestPassCountsKeys(t *testing.T) {
 	s := newTestStore(t, 4)
 	pass := valuePass{r: s.db, visit: func(KeyValue) error { return nil }, maxBytes: 16_000}

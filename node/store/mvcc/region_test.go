@@ -10,8 +10,12 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// A region is a contiguous key range whose live and deleted keys the store counts. These tests measure the cost of a
-// scan in "moves": steps of an engine iterator from one key to the next.
+// A region is a contiguous key range whose live and deleted keys the store counts. It starts with the number of keys
+// that is passed to newTestStore, and is split at splitFactor times as many. The range cache holds the live keys of a
+// region that was scanned hotScans times or is mostly deleted, until coldCommits commits pass without a scan.
+//
+// These tests measure the cost of a scan in "moves": steps of an engine iterator from one key to the next.
+// testStore.write deletes the keys if the value is empty.
 
 func keysOf(from, to int) (keys [][]byte) {
 	for i := from; i < to; i++ {
@@ -109,6 +113,8 @@ func TestPollingForDeletedKey(t *testing.T) {
 func TestUnreadEntryIsDropped(t *testing.T) {
 	s := newTestStore(t, 16)
 	s.write("v", keysOf(0, 10)...)
+	// Scan until the region is cached. It stays cached while scans and writes alternate, and is dropped after writes
+	// alone.
 	for range hotScans {
 		s.wantScan(10, 10)
 	}
@@ -153,6 +159,7 @@ func TestRegionsAgainstRows(t *testing.T) {
 		s.opts.RangeCacheBytes = 1 << (12 + rng.IntN(4))
 		s.opts.PartialBatchBytes = RemovalBytes(nil) << rng.IntN(6)
 
+		// read checks the three newest views, of which two are outdated.
 		var views []*View
 		read := func() {
 			for range 8 {
@@ -211,6 +218,7 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 		t.Fatalf("Find(%s) at revision %d = %t, %v; want %t, nil", lo, v.Revision(), exists, err, want)
 	}
 
+	// Repeat the scan and the count at a recent past revision.
 	at := max(v.Revision()-Revision(rng.IntN(8)), v.Compacted(), 1)
 	got = scanned(t, v.At(at), lo, hi)
 	if want := scanned(t, Reader{r: v.Rows(), at: at}, lo, hi); !slices.Equal(got, want) {
@@ -220,6 +228,7 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 		t.Fatalf("Count(%s, %s) at revision %d of %d = %d, %v; want %d", lo, hi, at, v.Revision(), n, err, len(got))
 	}
 
+	// StartOfLast returns a key from which a scan finds at least the last keys of the range.
 	last := 1 + rng.IntN(10)
 	start := v.At(0).StartOfLast(lo, hi, int64(last))
 	if found := len(scanned(t, v.At(0), start, hi)); found < min(last, len(want)) || found > len(want) {

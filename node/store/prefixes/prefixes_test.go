@@ -14,6 +14,7 @@ type version struct {
 	size usage.Size
 }
 
+// treeOf returns the tree of the given versions, and the number of times that Tree has scanned them.
 func treeOf(t *testing.T, request usage.Request, versions []version) (_ usage.Node, passes int) {
 	t.Helper()
 	root, err := Tree(request, func(add func([]byte, usage.Size)) error {
@@ -38,6 +39,8 @@ func describe(n usage.Node) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s=%d%v", n.Prefix, n.Total(), children), "[]")
 }
 
+// Tree groups the keys below prefix by "/", down to the given depth, and lists the two largest children of each node.
+// Every key has the size 1, and the root has an empty name unless there is a prefix.
 func TestTreeSplitsKeysIntoLevels(t *testing.T) {
 	long := strings.Repeat("x", usage.MaxPrefixBytes)
 	tests := []struct {
@@ -71,8 +74,9 @@ func TestTreeSplitsKeysIntoLevels(t *testing.T) {
 	}
 }
 
-// A prefix that consists of many tiny versions is found among far more prefixes than the table holds, although each of
-// those is larger than a single tiny version. All reported sizes are exact.
+// Tree tracks at most maxCandidates prefixes in a table. If there are more, it drops small ones, and needs a second
+// pass to get exact sizes. A prefix that consists of many tiny versions must still be found, although each of the other
+// prefixes is larger than a single tiny version.
 func TestManyPrefixes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var versions []version

@@ -97,8 +97,10 @@ func TestAgainstAMap(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// states holds the map after each batch, and durable is the index of the oldest state that a crash may return
+		// to.
 		model, durable := map[string]string{}, 0
-		states := []string{""} // of the map, after each batch
+		states := []string{""}
 
 		check := func(what, got, want string) {
 			t.Helper()
@@ -123,6 +125,7 @@ func TestAgainstAMap(t *testing.T) {
 				t.Fatalf("seed %d: Get(%x) = %x, %v, %v; want %x, found: %v", seed, lo, value, closer, err, want, ok)
 			}
 
+			// Occasionally flush everything, flush a random part, or crash.
 			switch rng.IntN(20) {
 			case 0:
 				if err := b.Flush(); err != nil {
@@ -141,10 +144,13 @@ func TestAgainstAMap(t *testing.T) {
 				d = d.Crash(rng)
 				b = open(t, d, 1, true)
 				found := formatState(t, b.NewIter, nil, nil)
+				// Equal states may occur several times, so allow the latest position of found and the earliest of
+				// atLeast.
 				if at := lastIndex(states, found); at < durable || at < slices.Index(states, atLeast) {
 					t.Fatalf("seed %d: state after a crash = %q (batch %d), want %q or later", seed, found, at, atLeast)
 				}
 				check("the durable state", formatState(t, b.NewDurableIter, nil, nil), found)
+				// Continue from the state that survived.
 				durable = lastIndex(states, found)
 				states = states[:durable+1]
 				model = readMap(t, b)
@@ -207,6 +213,7 @@ func TestRules(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	d, model := New(), map[string]string{}
 	b := open(t, d, 1, false)
+	// The second and third flush fail (OpSpace), and so does the fourth read.
 	d.Set(Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, Rule{Ops: OpRead, After: 3, Times: 1, Err: broken})
 
 	for i, want := range []error{nil, full, full, nil} {
@@ -214,6 +221,8 @@ func TestRules(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// A clone has only the durable rows. A failed flush must leave them unchanged, and a successful flush must make
+		// them match the model.
 		before := formatMap(readMap(t, open(t, d.Clone(), 1, true)), nil, nil)
 		if err := b.Flush(); !errors.Is(err, want) {
 			t.Fatalf("flush %d: %v, want %v", i, err, want)
@@ -234,6 +243,7 @@ func TestRules(t *testing.T) {
 		}
 	}
 
+	// Of two matching rules, the first applies.
 	d.Set(Rule{Ops: OpSwitch, Err: broken}, Rule{Ops: OpSwitch, Err: full})
 	if err := d.SetCurrent(1); !errors.Is(err, broken) {
 		t.Fatalf("SetCurrent with two rules: error = %v, want %v", err, broken)
@@ -266,6 +276,7 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Write 100 rows, and corrupt a random block of them.
 	rows := b.NewBatch(0)
 	for i := range byte(100) {
 		if err := rows.Set([]byte{i}, []byte{i}); err != nil {
@@ -282,6 +293,7 @@ func TestCorrupt(t *testing.T) {
 		t.Fatal("Corrupt = false, want true")
 	}
 
+	// Exactly one run of adjacent rows fails, and each failure is reported.
 	var bad []byte
 	for i := range byte(100) {
 		value, _, err := b.Get([]byte{i})
@@ -301,6 +313,7 @@ func TestCorrupt(t *testing.T) {
 		t.Fatalf("damaged rows = %v, want 1 to %d adjacent rows", bad, blockRows)
 	}
 
+	// Every kind of iterator fails at the damage, and works up to it.
 	for name, newIter := range map[string]func(lo, hi []byte) (engine.Iterator, error){
 		"newest":                b.NewIter,
 		"snapshot":              snap.NewIter,
@@ -327,13 +340,15 @@ func TestCorrupt(t *testing.T) {
 		t.Errorf("Get of a rewritten row = %q, %v; want \"new\", nil", value, err)
 	}
 
+	// CorruptName damages the record of which generation is current.
 	d.CorruptName()
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Errorf("Current after CorruptName: error = %v, want ErrCorrupt", err)
 	}
 }
 
-// TestGenerations covers new, current, leftover and lost generations.
+// A generation is one numbered database on the disk, and a separate record says which generation is current. Only a
+// disk without any data may lack that record. Any other missing record or generation is corruption.
 func TestGenerations(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 5))
 	d := New()
@@ -344,6 +359,7 @@ func TestGenerations(t *testing.T) {
 		t.Fatalf("Open of a missing generation: error = %v, want ErrCorrupt", err)
 	}
 
+	// An open generation can be neither opened again nor removed.
 	b := open(t, d, 1, false)
 	if _, err := d.Open(1, true, nil); err == nil || errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("Open of an open generation: error = %v, want an error other than ErrCorrupt", err)
@@ -366,6 +382,7 @@ func TestGenerations(t *testing.T) {
 		t.Fatalf("Current with data but no current generation: error = %v, want ErrCorrupt", err)
 	}
 
+	// Switch to a second generation, and then lose it.
 	second := open(t, d, 2, false)
 	if err := errors.Join(d.SetCurrent(2), b.Close(), d.RemoveOthers(2)); err != nil {
 		t.Fatal(err)
@@ -438,6 +455,7 @@ func TestAlter(t *testing.T) {
 		t.Errorf("the snapshot is %q, want %q", got, before)
 	}
 
+	// Write the original value back. The durable state has the altered row until the next flush.
 	rows := b.NewBatch(0)
 	if err := errors.Join(rows.Set(key, []byte(was)), rows.Commit()); err != nil {
 		t.Fatal(err)
