@@ -20,15 +20,17 @@ type powerCut struct {
 	options func() Options // options for the store on this disk
 	mu      struct {
 		sync.Mutex
-		disk            *vfs.MemFS
-		changes         int
-		cutAt           int // the number of the write at which power is lost; 0 means never
-		rng             *rand.Rand
-		keep            int // percentage of the unsynced data that survives
-		reportedDurable uint64
-		received        uint64
-		found           *vfs.MemFS
-		at              [2]uint64 // reportedDurable and received at the loss of power
+		disk             *vfs.MemFS
+		writes           int // write operations so far
+		cutAt            int // the number of the write at which power is lost; 0 means never
+		rng              *rand.Rand
+		survivingPercent int // how much of the unsynced data survives
+		reportedDurable  uint64
+		received         uint64
+
+		// The state at the loss of power.
+		found                       *vfs.MemFS
+		durableAtCut, receivedAtCut uint64
 	}
 }
 
@@ -37,7 +39,7 @@ func newPowerCut(seed uint64, cutAt int) *powerCut {
 	p.options = func() Options { return smallOptions(p.fs()) }
 	p.mu.disk, p.mu.cutAt = vfs.NewCrashableMem(), cutAt
 	p.mu.rng = rand.New(rand.NewPCG(seed, uint64(cutAt)))
-	p.mu.keep = []int{0, 50, 100}[p.mu.rng.IntN(3)]
+	p.mu.survivingPercent = []int{0, 50, 100}[p.mu.rng.IntN(3)]
 	return p
 }
 
@@ -45,19 +47,19 @@ func newPowerCut(seed uint64, cutAt int) *powerCut {
 func (p *powerCut) fs() vfs.FS {
 	return errorfs.Wrap(p.mu.disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileClose {
-			p.change()
+			p.beforeWrite()
 		}
 		return nil
 	}))
 }
 
-func (p *powerCut) change() {
+func (p *powerCut) beforeWrite() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.changes++
-	if p.mu.changes == p.mu.cutAt {
-		p.mu.at = [2]uint64{p.mu.reportedDurable, p.mu.received}
-		p.mu.found = p.mu.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: p.mu.keep, RNG: p.mu.rng})
+	p.mu.writes++
+	if p.mu.writes == p.mu.cutAt {
+		p.mu.durableAtCut, p.mu.receivedAtCut = p.mu.reportedDurable, p.mu.received
+		p.mu.found = p.mu.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: p.mu.survivingPercent, RNG: p.mu.rng})
 	}
 }
 
@@ -83,22 +85,22 @@ func (p *powerCut) lost() bool {
 // entries, close and reopen. It ends early at the power loss.
 type scenario struct {
 	*modelTest
-	chunks [][]byte // the snapshot, taken at the index jump
-	hash   string   // hash of the final state
-	jump   uint64
-	stop   uint64 // the last entry before the snapshot
+	chunks             [][]byte // the snapshot
+	hash               string   // hash of the final state
+	snapshotIndex      uint64
+	lastBeforeSnapshot uint64 // the last entry that the store applies before it receives the snapshot
 }
 
 // newScenario generates a random log of 450 entries. It applies the log to a store without faults, to get the snapshot
 // and the final hash.
 func newScenario(t *testing.T, seed uint64) *scenario {
 	st := &scenario{
-		modelTest: &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()},
-		stop:      200,
-		jump:      300,
+		modelTest:          &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()},
+		lastBeforeSnapshot: 200,
+		snapshotIndex:      300,
 	}
 
-	st.extend(300)
+	st.extend(int(st.snapshotIndex))
 	s := mustOpen(t, "model", smallOptions(vfs.NewMem()))
 	defer func() {
 		if err := s.Close(); err != nil {
@@ -133,7 +135,7 @@ func (st *scenario) run(p *powerCut) error {
 		return err
 	}
 
-	err = st.apply(s, p, st.stop)
+	err = st.apply(s, p, st.lastBeforeSnapshot)
 	if err == nil {
 		err = st.install(s, p)
 	}
@@ -202,12 +204,12 @@ func (st *scenario) install(s *Store, p *powerCut) error {
 		return err
 	}
 
-	p.reportReceived(st.jump)
+	p.reportReceived(st.snapshotIndex)
 	if err := s.Switch(in); err != nil {
 		return err
 	}
 
-	p.reportDurable(st.jump)
+	p.reportDurable(st.snapshotIndex)
 	return nil
 }
 
@@ -249,7 +251,7 @@ func TestPowerLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		cuts := complete.mu.changes
+		cuts := complete.mu.writes
 		t.Logf("seed %d: %d places to cut", seed, cuts)
 		step := seeds.Step(1)
 		for cutAt := 1 + int(seed)%step; cutAt <= cuts; cutAt += step {
@@ -257,8 +259,8 @@ func TestPowerLoss(t *testing.T) {
 			if err := st.run(p); err != nil && !errors.Is(err, errPowerLoss) {
 				t.Fatalf("seed %d, cut at %d: %v", seed, cutAt, err)
 			}
-			if p.lost() { // the number of changes depends on Pebble's goroutines
-				st.checkRecovery(smallOptions(p.mu.found), p.mu.at[0], p.mu.at[1], cutAt)
+			if p.lost() { // this run may have had fewer writes, because their number depends on Pebble's goroutines
+				st.checkRecovery(smallOptions(p.mu.found), p.mu.durableAtCut, p.mu.receivedAtCut, cutAt)
 				names, err := p.mu.found.List("top/store")
 				if err != nil || len(names) != 2 || strings.HasSuffix(strings.Join(names, " "), ".tmp") {
 					t.Fatalf("seed %d, cut at %d: store directory = %q (%v), want one generation and the file current",

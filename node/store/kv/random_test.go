@@ -43,14 +43,16 @@ func mustOpen(t testing.TB, dir string, o Options) *Store {
 // generator creates random commands that often conflict: few keys, few origins (proposing members), repeated IDs. The
 // caller keeps the last four fields up to date, so that the commands fit the store's state.
 type generator struct {
-	rng          *rand.Rand
+	rng *rand.Rand
+	// The command IDs of each of the three origins: its current run, its next sequence number, and the floor below
+	// which it no longer waits for commands.
 	incarnations [3]uint64
 	next         [3]uint64
 	floor        [3]uint64
-	now          Revision // compares and reads use revisions near this one
-	old          Revision // the compacted revision
-	term         uint64
-	index        uint64
+
+	now         Revision // the current revision; compares and reads use revisions near it
+	old         Revision // the compacted revision
+	term, index uint64   // of the entry that is being generated
 }
 
 func newGenerator(seed uint64) *generator {

@@ -105,9 +105,10 @@ func TestMassExpiry(t *testing.T) {
 // If many leases expire at once, Work returns one batch per BatchInterval after the initial burst, regardless of how
 // often it is called and how fast the log is. This also holds after a slow log has delayed some batches.
 func TestEvenRate(t *testing.T) {
-	le := leadingLessor(395, 1)
-	le.opt.Batch = 10
-	le.opt.InFlight = 200
+	const batches, batchSize = 40, 10
+	le := leadingLessor(batches*batchSize-batchSize/2, 1) // the last batch is half full
+	le.opt.Batch = batchSize
+	le.opt.InFlight = 10 * batchSize
 	le.opt.BatchInterval = 5 * time.Millisecond
 	var handed []time.Duration // the time of each batch
 	var inFlight []Work
@@ -120,7 +121,9 @@ func TestEvenRate(t *testing.T) {
 			inFlight = append(inFlight, w)
 		}
 
-		slow := len(handed) >= 20 && len(handed) < 30 // the log stalls until InFlight is reached
+		// The log normally applies each batch at once. From the 20th batch on, it stalls until InFlight is reached, and
+		// then for three more intervals.
+		slow := len(handed) >= 20 && len(handed) < 30
 		if le.expiriesInFlight == le.opt.InFlight || !slow {
 			if slow {
 				now += 3 * le.opt.BatchInterval
@@ -138,8 +141,8 @@ func TestEvenRate(t *testing.T) {
 		}
 	}
 
-	if len(handed) != 40 || len(le.leases) != 0 {
-		t.Fatalf("%d batches, %d leases left; want 40 and 0", len(handed), len(le.leases))
+	if len(handed) != batches || len(le.leases) != 0 {
+		t.Fatalf("%d batches, %d leases left; want %d and 0", len(handed), len(le.leases), batches)
 	}
 
 	// No period has more batches than its length allows, plus one burst.
@@ -152,7 +155,9 @@ func TestEvenRate(t *testing.T) {
 		}
 	}
 
-	took, even := handed[39]-handed[0], time.Duration(39-maxCatchUpBatches)*le.opt.BatchInterval
+	// The first batch and the burst take no time, and each further batch takes one interval. The stall is made up for.
+	took := handed[batches-1] - handed[0]
+	even := time.Duration(batches-1-maxCatchUpBatches) * le.opt.BatchInterval
 	if took < even || took > even+le.opt.BatchInterval {
 		t.Fatalf("the batches took %v, want %v; all times: %v", took, even, handed)
 	}

@@ -113,20 +113,23 @@ func (w *simulation) commitSome(n int) {
 // expires a lease before its promise.
 func (w *simulation) applyToStore(e entry) []kv.LeaseChange {
 	l := w.store[e.change.ID]
+	byLeader := e.deciderTerm != 0
 	switch {
 	case e.noop:
 		return nil
-	case e.deciderTerm == 0 && !e.change.Revoked:
+	case !byLeader && !e.change.Revoked: // a grant
 		if l != nil {
 			return nil
 		}
 		w.store[e.change.ID] = &granted{Lease: e.change.Lease, at: w.commit, promise: w.real + seconds(e.change.TTL)}
 		return []kv.LeaseChange{e.change}
-	case l == nil || (e.deciderTerm != 0 && (e.deciderTerm != e.term || l.at > e.asOf)):
+	case l == nil || (byLeader && (e.deciderTerm != e.term || l.at > e.asOf)):
+		// Like the real store, ignore a decision that was appended in another term, or that was about an earlier lease
+		// with the same ID.
 		w.stats["fenced"]++
 		return nil
 	case e.change.Revoked:
-		if e.deciderTerm != 0 {
+		if byLeader {
 			w.stats["expired"]++
 			if e.decided < l.promise {
 				w.t.Errorf("lease %d, promised until %v, was expired early, at %v, by the leader of term %d",
