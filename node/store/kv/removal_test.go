@@ -20,9 +20,7 @@ import (
 
 // These tests check that deleting very many keys in one revision takes bounded memory. The store achieves that by
 // writing the deletions to the database in "partial batches" before the commit.
-// These tests check that deleting very many keys in one revision takes bounded memory. The store achieves that by
-// writing the deletions to the database in "partial batches" before the commit.
-//
+
 // manyKeys is the number of keys in a large deletion, and maxHeapGrowth is the memory that the deletion may use. That
 // is about 200 bytes per key, which a single copy of all keys would exceed.
 const (

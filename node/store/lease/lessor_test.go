@@ -17,9 +17,6 @@ import (
 // Options.Pause, because a longer gap counts as a pause of the process and extends the leases. A checkpoint is a log
 // entry that saves a lease's remaining TTL for the next leader.
 
-// The lessor has no clock of its own, so these tests pass the time to each call. They call Work at least once per
-// Options.Pause, because a longer gap counts as a pause of the process and extends the leases. A checkpoint is a log
-// entry that saves a lease's remaining TTL for the next leader.
 func grant(id, ttl int64) kv.LeaseChange {
 	return kv.LeaseChange{Lease: kv.Lease{ID: id, TTL: ttl}}
 }

@@ -221,8 +221,7 @@ func TestRules(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// A clone has only the durable rows. A failed flush must leave them unchanged, and a successful flush must make
-		// them match the model.
+		// A failed flush must leave the durable state unchanged, and a successful flush must make it match the model.
 		before := formatMap(readMap(t, open(t, d.Clone(), 1, true)), nil, nil)
 		if err := b.Flush(); !errors.Is(err, want) {
 			t.Fatalf("flush %d: %v, want %v", i, err, want)
