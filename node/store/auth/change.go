@@ -75,6 +75,7 @@ func (s *State) Apply(c *Change) (*State, error) {
 		return nil, err
 	}
 
+	// Only changes that can make the state larger are checked against the limits.
 	adds := slices.Contains([]Op{AddUser, ChangePassword, GrantRole, AddRole, GrantPermission, SetManaged}, c.Op)
 	if !adds {
 		return next, nil
@@ -186,6 +187,8 @@ func (s *State) enable(tokenKey string) error {
 	return nil
 }
 
+// disable turns authentication off. A token is valid only for the user's current Number, so renumbering the users
+// invalidates all tokens.
 func (s *State) disable() {
 	s.enabled, s.tokenKey = false, ""
 	for i := range s.users {
@@ -232,6 +235,7 @@ func (s *State) changeUser(c *Change) error {
 	return nil
 }
 
+// setPassword sets the password hash, and gives the user a new Number, which invalidates the user's tokens.
 func (u *User) setPassword(hash string, revision uint64) {
 	if u.NoPassword {
 		hash = ""

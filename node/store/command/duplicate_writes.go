@@ -94,6 +94,7 @@ func (c *writeCheck) count(t *Txn) int {
 	return n[0] + n[1]
 }
 
+// txn checks both branches of t. Each branch sees the writes before t, and later operations see the writes of both.
 func (c *writeCheck) txn(t *Txn) error {
 	small, large := t.Success, t.Failure
 	if n := c.writes[t]; n[0] > n[1] {
@@ -120,6 +121,8 @@ func (c *writeCheck) txn(t *Txn) error {
 	return nil
 }
 
+// list checks one branch. The order of its three loops implements etcd's rules: the deletes of this list conflict with
+// all puts in it, but a nested delete comes too late to conflict with the puts of earlier nested transactions.
 func (c *writeCheck) list(ops []Op) error {
 	if err := c.ctx.Err(); err != nil {
 		return err
@@ -156,6 +159,7 @@ func (c *writeCheck) list(ops []Op) error {
 
 // addDelete records the delete d. Earlier puts of its keys can only belong to nested transactions, which is allowed.
 func (c *writeCheck) addDelete(d *DeleteRequest) {
+	// Find the indexes [from, to) of the put keys that d covers.
 	lo, hi, one := Bounds(d.Key, d.End)
 	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)
 	to := len(c.keys)

@@ -92,6 +92,9 @@ func (b *batch) leaseOwner(id int64) (string, error) {
 	return l.Owner, nil
 }
 
+// authorizeCommand returns auth.ErrDenied unless r permits c. Without the root role, a user may only grant leases, run
+// transactions and revoke leases. Revoking a lease, or attaching a key to it, also requires permission to write all
+// keys that the lease already has.
 func authorizeCommand(c *command.Command, r auth.Rights, state leaseState) error {
 	if r.Unrestricted() {
 		return nil

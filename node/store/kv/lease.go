@@ -103,6 +103,11 @@ func (b *batch) grant(l *Lease, caller auth.Caller, limits command.Limits) error
 	return nil
 }
 
+// revoke deletes leases with their keys. A missing lease is an error only if it is the only one.
+//
+// If r has a term, it is that leader's decision that the leases have expired. The decision may be outdated by the time
+// it is applied. It is therefore rejected if its entry has another term, and it skips leases that were granted after
+// r.AppliedIndex, the last entry that the leader had seen.
 func (b *batch) revoke(r *command.Revocation) (deletedKeys int64, err error) {
 	if r.Term != 0 && r.Term != b.meta.Term {
 		return 0, fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
@@ -142,6 +147,7 @@ func (b *batch) revokeOne(id int64) (deletedKeys int64, err error) {
 	return deletedKeys, nil
 }
 
+// checkpoint saves the remaining TTLs of leases. It ignores outdated decisions in the same way as revoke.
 func (b *batch) checkpoint(c *command.Checkpoint) error {
 	if c.Term != 0 && c.Term != b.meta.Term {
 		return fmt.Errorf("checkpoint leases of term %d: %w", c.Term, ErrFenced)

@@ -99,10 +99,11 @@ func (l *Loader) writeVersions(c Contents) error {
 // Close discards all uncommitted writes.
 func (l *Loader) Close() { l.b.end() }
 
-// writeVersion writes kv as the only version of its key. newest is the revision of the loaded state. A full batch is
-// committed first, but only between revisions, because the events of one revision are numbered within one batch. A
-// large revision is instead written in parts ahead of its commit. Memory is thus bounded for any input, including a
-// forged backup whose checksum can be verified only at the end.
+// writeVersion writes kv as the only version of its key. newest is the revision of the loaded state.
+//
+// Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. A full
+// batch is normally committed. That is possible only between revisions, because the events of one revision are numbered
+// within one batch. Within a revision, the writes go to the database ahead of the commit instead.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest

@@ -239,6 +239,8 @@ func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	var resumed []byte // the row key at which the scan resumed after the last gap
 	var last []byte    // the last row that was copied
 
+	// engine.Split cuts the revision off a row key. What remains identifies the user's key, and sorts before all its
+	// versions. If it sorts before resumed, the key's newest version may have been in the gap.
 	hasLastKey := func(row []byte) bool { return last != nil && bytes.HasPrefix(row, last[:engine.Split(last)]) }
 	onGap := func(resume []byte) {
 		resumed = bytes.Clone(resume)

@@ -198,6 +198,8 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 // visitKeys scans [lo, hi) after beginScan has been called. It charges for each key unless free is set.
 func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
 	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
+	// Skip, without a charge, the deleted keys that another member may not visit: all of them in a scan of the present,
+	// and those that GC may have removed in a scan of the past.
 	visit := func(newest *KeyValue) (err error) {
 		deletedBefore := newest.Version == 0 && (s.at <= 0 || newest.ModRevision <= s.b.meta.Compacted)
 		if deletedBefore {

@@ -78,6 +78,7 @@ func newMetaCache(slots int) metaCache {
 		n = cacheShards
 	}
 
+	// The top bits of a hash select the shard. Each shard may grow to the largest power of two within its share.
 	c := metaCache{shards: make([]cacheShard, n), shift: 65 - bits.Len(uint(n))}
 	limit := cacheWays
 	for 2*limit <= slots/n {
@@ -90,6 +91,7 @@ func newMetaCache(slots int) metaCache {
 	return c
 }
 
+// newCacheShard allocates cacheWays extra slots, so that a key's consecutive slots never wrap around.
 func newCacheShard(slots, limit int) cacheShard {
 	return cacheShard{
 		hashes:   make([]uint64, slots+cacheWays),
@@ -118,7 +120,8 @@ func (c *cacheShard) size() int { return len(c.slots) - cacheWays }
 // first returns the index of a key's first slot.
 func (c *cacheShard) first(hash uint64) int { return int(hash >> 1 & uint64(c.size()-1)) }
 
-// find returns the index of key's slot, or -1. The lowest bit of the hash is ignored.
+// find returns the index of key's slot, or -1. Hashes are stored with their lowest bit set, because 0 marks an empty
+// slot.
 func (c *cacheShard) find(key []byte, hash uint64) int {
 	first := c.first(hash)
 	for i, h := range c.hashes[first : first+cacheWays] {
@@ -146,6 +149,7 @@ func (c *cacheShard) get(key []byte, hash uint64) (Meta, bool) {
 	return Meta{}, false
 }
 
+// put caches p for key, unless the key is empty, or so long that it would overwrite much of the ring.
 func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	if len(key) == 0 || len(key) > min(cacheKeyBytes*c.maxSlots/4, math.MaxUint16) {
 		return

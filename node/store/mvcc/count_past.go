@@ -44,6 +44,7 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	// The budget of events is the estimated cost of the alternative, a scan of the keys.
 	lost, ok, err := s.netDeletions(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
 	if ok || err != nil {
 		return now + lost, err
@@ -119,7 +120,8 @@ func (s Reader) netDeletions(keys Span, maxEvents int64) (n int64, ok bool, err 
 		case e.Deletion():
 			n++
 		case e.replaced.revision == 0:
-			// A creation; Version is no test, as a replayed put of version 1 may replace a key.
+			// This is a creation. Version == 1 would not prove that, because a put that was replayed from etcd can have
+			// version 1 and still replace a key.
 			n--
 		}
 

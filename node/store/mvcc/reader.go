@@ -149,6 +149,8 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 
 // nextRegion returns the first region that may contain keys of the span at the reader's revision, or nil.
 func (s Reader) nextRegion(keys Span) *region {
+	// At the newest revision, jump straight to the region of the next live key. At a past revision, a region that is
+	// empty now may still have had keys, if they were deleted after that revision.
 	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
 		reg = s.index.regionOfNthKey(before)

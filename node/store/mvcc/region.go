@@ -214,10 +214,12 @@ func (e *indexEdit) split(keys Span, scan versionScan) error {
 	return nil
 }
 
-// removeDeletion records that GC removes the deletion kv. GC works in revision order, so when it reaches a region's
-// last deletion, the region's deleted count is reset to 0. Decrementing the count for each deletion would be wrong,
-// because a split counts a key only once, however often it was deleted. The region is then merged with small
-// neighbours. removeDeletion returns the range cache slots of the merged regions.
+// removeDeletion records that GC removes the deletion kv. It returns the range cache slots of any regions that it
+// merges.
+//
+// The region's deleted count cannot simply be decremented: if a key was deleted three times, GC removes three
+// deletions, but a split has counted the key only once. Instead, the count stays until GC, which works in revision
+// order, reaches the region's last deletion. It is then reset to 0, and the region is merged with small neighbours.
 func (e *indexEdit) removeDeletion(kv *KeyValue) (merged []*rangeSlot) {
 	found := e.root.find(kv.Key)
 	if found.deleted == 0 || kv.ModRevision < found.lastDeletion {

@@ -123,6 +123,7 @@ func (f *retryFS) createTable(name string, category vfs.DiskWriteCategory) (vfs.
 	}, nil
 }
 
+// wrap turns the result of opening a file into a retryFile.
 func (f *retryFS) wrap(file vfs.File, name string, isTable bool, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
@@ -204,8 +205,10 @@ func (f *retryFile) writeTable(b []byte) (int, error) {
 	return n, f.save(err)
 }
 
-// checkReserve accounts for a write of the given size, and returns ENOSPC if the table must not grow. A flush writes
-// many tables, whose sizes are counted together.
+// checkReserve accounts for a write of the given size, and returns ENOSPC if the table must not grow. It checks the
+// free space every reserveCheckBytes, against one of two limits. Flushes and snapshot loads add data, so they must
+// leave the whole reserve free. Their bytes are counted together, because one flush writes many small tables. A
+// compaction must leave only the manifest's share.
 func (f *retryFile) checkReserve(bytes int) error {
 	reserve := f.fs.policy.ReserveBytes
 	if f.addsData && f.fs.added.Add(int64(bytes)) >= reserveCheckBytes {

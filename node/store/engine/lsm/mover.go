@@ -28,19 +28,19 @@ const (
 	maxQueuedMoves = 256
 )
 
-// mover moves newly flushed tables of large values from level 0 to the next level. Such a move only adds a manifest
-// record, and does not rewrite the table.
+// mover moves newly flushed tables of large values from Pebble's level 0 to the next level. Such a move only adds a
+// manifest record, and does not rewrite the table.
 //
-// Large values are written in ascending key order, so their tables overlap no others. Pebble would leave them in level
-// 0 until it holds level0Tables tables, and then merge them, which writes each value again. If the tables are too large
-// to merge, level 0 stays at its limit instead. Every flush then triggers a compaction, for which Pebble prefers the
-// key tables, and rewriting all keys that often takes a third of the CPU time.
+// Large values are written in ascending key order, so their tables overlap no others. Without the mover, Pebble would
+// leave them in level 0 until it holds level0Tables tables, with one of two results:
+//   - Pebble merges the tables, which writes each value again.
+//   - The tables are too large to merge, and level 0 stays at its limit. Every flush then triggers a compaction, for
+//     which Pebble prefers the tables of keys. Rewriting all keys that often takes a third of the CPU time.
 //
-// Level 0 also reaches its limit if writes outpace the moves, and it does not recover while the load lasts. Pebble runs
-// one compaction at a time, so the extra compactions of key tables leave no time for moves. Pebble does not throttle
-// writes either, because it counts only overlapping tables. Thousands of tables would pile up, and each move gets
-// slower as their number grows. A flush therefore waits while too many moves are pending. Writes are affected only if
-// they fill all memtables in the meantime.
+// The mover must also keep up with the writes. Once level 0 is at its limit, the extra compactions leave no time for
+// moves, because Pebble runs one compaction at a time. Pebble does not slow down the writes either, because it counts
+// only overlapping tables. Thousands of tables would pile up, and make each move slower still. To prevent that, a flush
+// waits while too many moves are pending. Writes notice this only if they fill all memtables in the meantime.
 type mover struct {
 	tables chan pebble.TableInfo
 	// backlog is the number of queued tables above which a flush waits.
@@ -192,10 +192,11 @@ func compactUnlessClosed(ctx context.Context, db *pebble.DB, start, end []byte) 
 
 // isWorthMoving reports whether table is still in level 0 and should be compacted now.
 //
-// A table that contains deletions from garbage collection overlaps older values, so it has to be merged with them
-// rather than moved. The merge must free enough space to be worthwhile. Otherwise, if clients compact the history after
-// every megabyte, each flush would rewrite the whole level. On the other hand, deletions that free a lot must not wait,
-// because Pebble accounts for the space that they will free only once they are below level 0.
+// A table with only new values overlaps nothing below, so moving it is free. But a table may also contain deletions
+// from garbage collection. It then overlaps older values, and has to be merged with them. Always merging is too
+// expensive: if clients compact the history after every megabyte, each flush would rewrite the whole level. Never
+// merging wastes space, because Pebble does not count what deletions would free while they are in level 0. The table is
+// therefore compacted if the merge reads at most maxMergedPerFreedByte for each byte that it frees.
 func isWorthMoving(db *pebble.DB, table pebble.TableInfo, start, end []byte) bool {
 	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end), pebble.WithProperties())
 	if err != nil || len(levels[0]) == 0 {
@@ -212,6 +213,7 @@ func isWorthMoving(db *pebble.DB, table pebble.TableInfo, start, end []byte) boo
 // bytesBelow returns the total size of the tables that the range [start, end) of level 0 would be merged with.
 func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
 	sizes := db.Metrics().Levels
+	// Level 0 is merged into the first level that has tables.
 	base := 1 + slices.IndexFunc(sizes[1:], func(l pebble.LevelMetrics) bool { return l.TablesCount > 0 })
 	if base == 0 {
 		return 0

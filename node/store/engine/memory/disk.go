@@ -88,6 +88,8 @@ func (d *Disk) Current() (number uint64, ok bool, err error) {
 		return d.mu.current, true, nil
 	}
 
+	// No generation is current, so the store must be new. An interrupted first start may have left an empty generation
+	// 1, which is removed. Anything else means that the record was lost.
 	for _, number := range slices.Sorted(maps.Keys(d.mu.generations)) {
 		if number != 1 || len(d.mu.generations[number].durable) > 0 {
 			return 0, false, fmt.Errorf("generation %d exists, but none is the current one: %w",
