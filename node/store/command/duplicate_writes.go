@@ -63,8 +63,8 @@ type writeCheck struct {
 	keys        [][]byte        // all keys that are put, sorted; a range of keys is a range of indexes
 	put         fenwickTree     // number of puts of each key
 	deleted     fenwickTree     // deletes that begin at each key, minus those that end there
-	done        []writeSpan
-	deletesPuts bool
+	done        []writeSpan     // the writes visited so far, in order
+	deletesPuts bool            // a delete covers a key that was put earlier
 }
 
 // writeSpan is a put of the key at index lo, or a delete of the keys [lo, hi).
@@ -148,7 +148,9 @@ func (c *writeCheck) list(ops []Op) error {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(c.keys, p.Key, bytes.Compare)
-		if c.put.upTo(at+1) > c.put.upTo(at) || c.deleted.upTo(at+1) > 0 {
+		alreadyPut := c.put.upTo(at+1) > c.put.upTo(at)
+		alreadyDeleted := c.deleted.upTo(at+1) > 0
+		if alreadyPut || alreadyDeleted {
 			return fmt.Errorf("key %q: %w", p.Key, ErrDuplicateKey)
 		}
 		c.record(writeSpan{lo: int32(at)})

@@ -206,7 +206,7 @@ func (e *txnExecution) run(b *branch) (Result, error) {
 		switch {
 		case err != nil:
 			return Result{}, err
-		case b.results == nil:
+		case b.results == nil: // no client waits for the response
 		case op.Range != nil:
 			b.results[i].Range.Revision = e.meta.Revision
 		case op.Delete != nil:

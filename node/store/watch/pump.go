@@ -213,7 +213,8 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 
 	// Groups that read recent revisions have a separate limit, so that watchers of old revisions cannot starve them.
 	recent := min(ringStart, p.synced.revision-p.hub.limits.recentRevisions)
-	count := 0
+	watcherIsRecent := w.next-1 >= recent
+	groupsOfSameKind := 0
 	for _, g := range p.catchUpGroups {
 		readsRing := g.revision >= ringStart
 		near := w.next-g.revision <= p.hub.limits.joinDistance
@@ -221,12 +222,12 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 			g.add(w)
 			return true
 		}
-		if (g.revision >= recent) == (w.next-1 >= recent) {
-			count++
+		if groupIsRecent := g.revision >= recent; groupIsRecent == watcherIsRecent {
+			groupsOfSameKind++
 		}
 	}
 
-	if count >= p.hub.limits.catchUpGroups {
+	if groupsOfSameKind >= p.hub.limits.catchUpGroups {
 		return false
 	}
 
@@ -306,9 +307,9 @@ func (p *pump) notifyIdle(now time.Time) {
 	synced := p.synced
 	for _, w := range p.progressWatchers.items {
 		switch {
-		case w.progressDue == 0:
+		case w.progressDue == 0: // the watcher is new or has just received an event, so its interval starts now
 		case now.UnixNano() < w.progressDue || !synced.hasCaughtUp(w) || !w.stream.queueProgress(w, synced.revision):
-			continue
+			continue // not due, or not possible yet: the next tick tries again
 		}
 		w.progressDue = now.UnixNano() + int64(p.hub.opts.ProgressInterval)
 		if p.hub.opts.Rand != nil {
