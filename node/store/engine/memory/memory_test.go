@@ -216,23 +216,27 @@ func TestRules(t *testing.T) {
 	// The second and third flush fail (OpSpace), and so does the fourth read.
 	d.Set(Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, Rule{Ops: OpRead, After: 3, Times: 1, Err: broken})
 
+	// Reads of a clone do not count towards the rule for reads.
+	openClone := func() engine.DB { return open(t, d.Clone(), 1, true) }
 	for i, want := range []error{nil, full, full, nil} {
 		if err := commit(t, rng, b, model); err != nil {
 			t.Fatal(err)
 		}
 
 		// A failed flush must leave the durable state unchanged, and a successful flush must make it match the model.
-		before := formatMap(readMap(t, open(t, d.Clone(), 1, true)), nil, nil)
+		wantDurable := formatState(t, openClone().NewDurableIter, nil, nil)
 		if err := b.Flush(); !errors.Is(err, want) {
 			t.Fatalf("flush %d: %v, want %v", i, err, want)
 		}
 		if want == nil {
-			before = formatMap(model, nil, nil)
+			wantDurable = formatMap(model, nil, nil)
 		}
 
-		found := d.Clone().mu.generations[1]
-		if got := formatState(t, state{&db{d: New(), g: found}, found.newest()}.NewIter, nil, nil); got != before {
-			t.Fatalf("flush %d left %q, want %q", i, got, before)
+		if got := formatState(t, openClone().NewDurableIter, nil, nil); got != wantDurable {
+			t.Fatalf("durable state after flush %d = %q, want %q", i, got, wantDurable)
+		}
+		if got, want := formatState(t, openClone().NewIter, nil, nil), formatMap(model, nil, nil); got != want {
+			t.Fatalf("newest state after flush %d = %q, want %q", i, got, want)
 		}
 	}
 
