@@ -3,7 +3,6 @@ package kv
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -14,32 +13,6 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/mvcc"
 )
-
-// entryBuilder creates entries with consecutive indexes.
-type entryBuilder struct{ index uint64 }
-
-func (w *entryBuilder) entry(ops ...Op) Entry { return w.command(Command{Txn: Txn{Success: ops}}) }
-
-func (w *entryBuilder) command(c Command) Entry {
-	w.index++
-	c.ID, c.Floor = CommandID{Origin: 1, Incarnation: 1, Seq: w.index}, w.index
-	return Entry{Index: w.index, Term: 1, Command: c.AppendTo(nil)}
-}
-
-func numbered(i int) []byte { return fmt.Appendf(nil, "key-%06d", i) }
-
-func putOf(key []byte) Op { return Op{Put: &PutRequest{Key: key, Value: []byte("v")}} }
-
-func deleteOf(key []byte) Op { return Op{Delete: &DeleteRequest{Key: key}} }
-
-// keys returns entries that put the keys with the numbers [from, to).
-func (w *entryBuilder) keys(from, to int) []Entry {
-	var entries []Entry
-	for i := from; i < to; i++ {
-		entries = append(entries, w.entry(putOf(numbered(i))))
-	}
-	return entries
-}
 
 // inRegions returns options for an in-memory store that counts its keys in regions of the given size.
 func inRegions(size int) Options {
@@ -253,29 +226,6 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 		if more := !r.CountOnly && want > r.Limit; got.Count != want || got.More != more {
 			t.Errorf("reader %d, read %d: count %d, more %v; want %d, %v", seed, reads, got.Count, got.More, want, more)
 			return
-		}
-	}
-}
-
-// compareCounts compares counts, with and without a limit, with the model.
-func (p *modelTest) compareCounts(s *Store) {
-	p.t.Helper()
-	for range 8 {
-		r := &RangeRequest{Key: p.gen.key(), End: p.gen.end(), CountOnly: p.gen.oneIn(2)}
-		if p.gen.oneIn(3) {
-			r.Key, r.End = []byte{}, []byte{0}
-		}
-		if !r.CountOnly {
-			r.Limit = 1 + int64(p.gen.rng.IntN(12))
-		}
-		if p.gen.oneIn(3) && p.model.compacted < p.model.revision { // often with few later events
-			r.Revision = max(1, p.model.compacted, p.model.revision-Revision(p.gen.rng.IntN(12)))
-		}
-
-		got, err := s.Read(p.t.Context(), Txn{Success: []Op{{Range: r}}})
-		want, _ := p.model.read(Txn{Success: []Op{{Range: r}}})
-		if err != nil || show(&got) != show(&want) {
-			p.fatalf("count\n have %s %v\n want %s\n of %+v", show(&got), err, show(&want), r)
 		}
 	}
 }

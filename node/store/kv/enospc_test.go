@@ -129,13 +129,6 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // applyAndRead applies n puts of different keys, starting at index from, and reads the last one.
 func applyAndRead(t *testing.T, s *Store, from uint64, n int) {
 	t.Helper()

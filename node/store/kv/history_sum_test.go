@@ -7,22 +7,6 @@ import (
 	"testing"
 )
 
-func applyCommands(t *testing.T, s *Store, commands ...Command) {
-	t.Helper()
-	for _, c := range commands {
-		index := s.Applied().Index + 1
-		c.ID = CommandID{Origin: 1, Incarnation: 1, Seq: index}
-		results, err := s.Apply([]Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
-		if err != nil || results[0].Err != nil {
-			t.Fatalf("apply %+v: results %+v, error %v", c, results, err)
-		}
-	}
-}
-
-func putCommand(key, value string) Command {
-	return Command{Txn: Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key), Value: []byte(value)}}}}}
-}
-
 func purgeAll(t *testing.T, s *Store) {
 	t.Helper()
 	for !s.Purged() {

@@ -66,8 +66,6 @@ func (s *testStore) wantLastError(want error, commands ...Command) {
 	}
 }
 
-func commandOf(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
-
 // numberedPuts returns n puts of the keys prefix+"0", prefix+"1", and so on.
 func numberedPuts(prefix string, n int, value []byte) (ops []Op) {
 	for i := range n {

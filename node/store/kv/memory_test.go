@@ -10,12 +10,6 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
-func memoryOptions(d *memory.Disk) Options {
-	o := smallOptions(nil)
-	o.Engine = d
-	return o
-}
-
 // TestPowerLossInMemory cuts the power just before or after each change to the in-memory engine's disk. Like
 // TestPowerLoss, it checks that the store recovers to a valid state.
 func TestPowerLossInMemory(t *testing.T) {

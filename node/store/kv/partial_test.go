@@ -169,10 +169,6 @@ func TestPartialBatchesAfterPurge(t *testing.T) {
 	}
 }
 
-func deleteRangeOf(key, end string) Op {
-	return Op{Delete: &DeleteRequest{Key: []byte(key), End: []byte(end)}}
-}
-
 // While a set of keys is repeatedly put and then deleted in partial batches, every read sees either all of them or
 // none.
 func TestReadersSeeNoPartialBatches(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -20,47 +19,6 @@ import (
 	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/mvcc"
 )
-
-// puts returns the entries first to last, each with one put of value to key(i).
-func puts(first, last uint64, key func(i uint64) string, value string) []Entry {
-	var entries []Entry
-	for i := first; i <= last; i++ {
-		c := Command{
-			ID:    CommandID{Origin: 1, Incarnation: 1, Seq: i},
-			Floor: i,
-			Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte(key(i)), Value: []byte(value)}}}},
-		}
-		entries = append(entries, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
-	}
-	return entries
-}
-
-// noise returns an incompressible value of the given size.
-func noise(size int) []byte {
-	value := make([]byte, size)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
-	return value
-}
-
-func letter(i uint64) string { return string(rune('a' + i%26)) }
-
-func mustApply(t testing.TB, s *Store, entries []Entry) []Result {
-	t.Helper()
-	results, err := s.Apply(entries, 0, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return results
-}
-
-func mustClose(t testing.TB, c io.Closer) {
-	t.Helper()
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func get(key string) Txn { return Txn{Success: []Op{{Range: &RangeRequest{Key: []byte(key)}}}} }
 
 // After Close, which may be repeated, all operations fail with ErrClosed. The applied index and the revision stay
 // available.

@@ -18,27 +18,8 @@ import (
 
 // A large value is "separated": it is compressed and stored in a row of its own, to which the key's version refers.
 
-// compareRows checks the invariants of the store's rows.
-func (p *modelTest) compareRows(s *Store) {
-	p.t.Helper()
-	v := s.View()
-	defer mustClose(p.t, v)
-
-	if err := v.CheckInvariants(); err != nil {
-		p.fatalf("%v", err)
-	}
-}
-
 // separatedText returns c repeated to a size at which a value is separated by default.
 func separatedText(c string) string { return strings.Repeat(c, 600) }
-
-func (w *entryBuilder) put(key, value string) Entry {
-	return w.entry(Op{Put: &PutRequest{Key: []byte(key), Value: []byte(value)}})
-}
-
-func (w *entryBuilder) compact(revision Revision) Entry {
-	return w.command(Command{Compact: &Compaction{Revision: revision}})
-}
 
 // A large value is stored once, compressed, in a separate row, and only for as long as a read can see it.
 func TestValueSeparation(t *testing.T) {
