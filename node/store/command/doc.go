@@ -51,11 +51,17 @@
 // open, versions, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction runs as the
 // root user. The caller of a grant becomes the owner of the lease.
 //
-// A command is applied at most once. For each origin (proposing member), the store tracks the newest incarnation, a
-// floor, and a window of the sequence numbers that were applied above the floor. The floor is the highest floor that
-// any command of that incarnation has carried, where a command's floor is capped at its own sequence number. A command
-// is a duplicate if its incarnation is older than the newest, or if its sequence number is below the floor, 65536 or
-// more above the floor, or already in the window. A newer incarnation starts with an empty window.
+// A command is applied at most once, although a member may propose it again. Each origin (proposing member) numbers its
+// commands, starting over with each incarnation (run) of the member. A command also carries a floor: the lowest
+// sequence number for which the origin still waits. A floor above the command's own number counts as that number.
+//
+// For each origin, the store tracks the newest incarnation, the highest floor, and a window of the sequence numbers
+// that were applied from the floor on. A newer incarnation starts with an empty window. A command is skipped as a
+// duplicate if:
+//
+//   - its incarnation is older than the newest,
+//   - its sequence number is below the floor, or 65536 or more above it, or
+//   - its sequence number is already in the window.
 //
 // A range in a transaction sees the transaction's earlier writes, unless it specifies a revision.
 package command

@@ -26,6 +26,8 @@ func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 	v := s.View().Within(ctx, Budget{})
 	defer v.Close()
 
+	// The checksum has four parts: the store's metadata without the fields that differ between members, the live keys,
+	// the rows of leases, users and deduplication, and the versions that are not compacted.
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	m := v.meta
 	m.Local = mvcc.Local{}
@@ -53,6 +55,7 @@ func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 
+	// The checksum covers large values only through the hashes in their version rows. Verify that the values match.
 	readable := func(f func(KeyValue) error) error { return v.readableVersions(m.Revision, f) }
 	if err := v.CheckValues(readable, extsort.Resources{MemoryBytes: hashSortBytes}); err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)

@@ -117,6 +117,8 @@ func (s *rangeStream) visit(src mvcc.Reader, kv KeyValue) error {
 		kv = kv.WithoutValue()
 	}
 
+	// At the limit (cut), the other keys are only counted. Before, a key starts the next chunk if it does not fit in
+	// this one, or if it is larger than the memory reserved so far, which run then increases.
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
 	size := answerBytes(&kv)
 	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes

@@ -62,6 +62,9 @@ func (s Reader) countPresent(keys Span) (int64, error) {
 		return 0, err
 	}
 
+	// The count has three parts: the span's keys in its first region (head), all keys of the regions in between, and
+	// its keys in its last region (tail). locate returns the number of keys before a region, so the middle part is a
+	// difference of two such numbers.
 	upToFirst := beforeFirst + first.live
 	if keys.Hi == nil {
 		return head + s.index.liveKeys() - upToFirst, nil

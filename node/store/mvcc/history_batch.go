@@ -7,7 +7,11 @@ import "slices"
 // form.
 //
 // To avoid encoding every event twice, the plain blocks are also stored on disk up to the first event with a separated
-// value. That event and all later events are stored in bare blocks.
+// value. That event and all later events are stored in bare blocks. In this example, only event 3 has a large value:
+//
+//	plain, for watchers   [1 2] [3 with its value] [4]
+//	bare                        [3 4]
+//	stored on disk        [1 2] [3 4]
 type history struct {
 	plain, bare blocks
 	storedPlain int           // if there are bare blocks: the number of plain blocks that precede them on disk

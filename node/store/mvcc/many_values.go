@@ -26,9 +26,8 @@ func (kv *KeyValue) fetchWork() int {
 	return work
 }
 
-// FetchAll fills in the separated values of kvs. It works in rounds, and charges each round to the read's budget first.
-// Extra goroutines are used only if the read has a Budget.Step, because the caller limits the number of such reads. No
-// extra goroutine runs while Step blocks.
+// FetchAll fills in the separated values of kvs. It works in rounds, and charges each round to the read's budget first,
+// which may pause the read by calling Budget.Step. No goroutine is left running during such a pause.
 func (s Reader) FetchAll(kvs []KeyValue) error {
 	const roundWork = 2 * fetchers * StepWork
 	for len(kvs) > 0 {
@@ -42,6 +41,8 @@ func (s Reader) FetchAll(kvs []KeyValue) error {
 			return err
 		}
 
+		// Only a read with a Budget.Step uses extra goroutines, because the caller limits the number of such reads. A
+		// full round gets all fetchers, and a smaller round proportionally fewer.
 		goroutines := 1
 		if s.meter != nil && s.meter.step != nil {
 			goroutines = min(n, fetchers, fetchers*work/roundWork)

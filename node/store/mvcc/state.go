@@ -29,6 +29,8 @@ func CheckRow(key, value []byte) error {
 		err = checkBlock(key, value)
 	case key[0] == KindRegion:
 		_, err = decodeRegion(key, value)
+	// Value and attachment rows have no structure to decode. Their key must only extend beyond the kind and the 8-byte
+	// revision or lease ID.
 	case key[0] == KindValue && len(key) > 9:
 	case key[0] == KindAttached && len(key) > 9 && len(value) == 0:
 	default:

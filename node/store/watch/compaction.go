@@ -58,6 +58,7 @@ func (h *Hub) keepHistory(c kv.Changes) {
 	h.mu.kept = append(h.mu.kept, v)
 	h.mu.Unlock()
 
+	// Close the snapshots that exceed the limits.
 	h.closeKept(0)
 	wake(h.notify)
 }
@@ -100,6 +101,7 @@ func (p *pump) releaseHistory() {
 		// began, so the snapshots of those compactions stay open.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
+		// Some watcher may still need any of them. Close only those that exceed the limits.
 		h.closeKept(0)
 	}
 }
@@ -107,8 +109,9 @@ func (p *pump) releaseHistory() {
 // history returns a snapshot for reading from the revision from, or from as close to it as possible. If from is
 // compacted, the result may be a kept snapshot, which has no revisions written after that compaction.
 func (h *Hub) history(from kv.Revision) History {
-	// A compaction is visible in the store before Publish keeps a snapshot for it. The order matters here: the view is
-	// opened first, so if the kept snapshot is still missing below, GC had not run when the view was opened.
+	// A compaction happens in three steps: it becomes visible in the store, Publish keeps a snapshot, and then GC runs.
+	// To be safe at every step, open a new view first, and look for a kept snapshot second. If there is none yet, GC
+	// cannot have run before the view was opened, so the view still has the events, and Uncompact reveals them.
 	view := h.opts.History()
 
 	h.mu.Lock()
