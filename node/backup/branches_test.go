@@ -85,8 +85,9 @@ func TestBackupSucceedsWithManyAncestors(t *testing.T) {
 	requireNewest(t, r.Repository, m, nodetest.DescribeStore(t, loader.Store))
 }
 
-// backUpBranch backs up a new store that contains a single write with the branch number. cluster maps a branch number
-// to its cluster ID. backUpBranch returns the manifest and a description of the store's state.
+// backUpBranch backs up a new store that contains a single write with the branch number. Because that write differs
+// from the history of every earlier branch, the backup starts a new branch. cluster maps a branch number to its cluster
+// ID. backUpBranch returns the manifest and a description of the store's state.
 func backUpBranch(
 	t *testing.T, r nodetest.Repository, branch int, cluster func(branch int) uint64,
 ) (format.Manifest, string) {
@@ -135,6 +136,8 @@ func addBranches(t *testing.T, r nodetest.Repository, count int, cluster func(br
 		m.Position = format.PositionAt(kv.Revision(first.Revision), uint64(branch))
 		m.Started = previous.Started.Add(time.Nanosecond)
 		m.Replaces = map[string]format.End{previous.BranchID(): previous.BranchEnd()}
+		// Under the same cluster ID, the branch is the result of a rollback. Under a new ID, it is the first branch of
+		// a restored cluster.
 		if m.ClusterID == previous.ClusterID {
 			m.Branch = branch
 		} else {

@@ -16,10 +16,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
-// bucket. A world is one run with one seed.
+// This file is the oracle of TestModel (model_test.go), a randomized test that runs simulated clusters against an
+// in-memory bucket. A world is one run with one seed. It records every state that each cluster passes through, and the
+// states of one cluster run form a history.
 //
-// It runs restores, and compares their results with the states that the model has recorded.
+// A restore is correct if it returns one of those states, and reports that state's revision and time. Before the first
+// injected fault, every restore must succeed. Afterwards a restore may fail, but it must still never return a wrong
+// state.
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
@@ -31,7 +34,8 @@ func (w *world) requireFault(format string, args ...any) {
 	}
 }
 
-// recordPruned removes the pruned backups from the model, and checks that exactly the expired backups were pruned.
+// checkAndRecordPruning removes the pruned backups from the model. Pruning must never delete newest, or a backup of
+// another schedule. Without faults, it must delete exactly the schedule's backups before the last keep.Count.
 func (w *world) recordPruned(pruned []string, newest format.Manifest, keep catalog.Keep) {
 	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
 	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
@@ -50,7 +54,8 @@ func (w *world) recordPruned(pruned []string, newest format.Manifest, keep catal
 	})
 }
 
-// restore restores p, and checks the result against the model. The restore may only fail after an injected fault.
+// restoreAndCheck restores p, and checks the result against the model. The restore may only fail after an injected
+// fault, and the error is then returned.
 func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
 	from := w.repository(w.readerKeys)
@@ -92,10 +97,13 @@ func (w *world) findRestoreError(p catalog.Point, done restore.Result, got *stat
 		return "misreports its signatures"
 	case !got.hasValidLeases():
 		return "has the wrong leases"
+	// Every restored lease must be non-renewable.
 	case len(got.nonRenewable) != len(got.leases):
 		return "has a lease that can be renewed"
 	}
 
+	// After a rollback, or with a copy of the cluster, several histories share a cluster ID. The state is correct if it
+	// matches any one of them.
 	problem := "has a state that the cluster never had"
 	for _, h := range w.genuine {
 		if h.cluster != cluster || !slices.ContainsFunc(h.states, got.hasKeysOf) {
@@ -111,7 +119,8 @@ func (w *world) findRestoreError(p catalog.Point, done restore.Result, got *stat
 // compareWithHistory checks the roles and the time of a restored state against h, a history that contains the restored
 // keys. It returns "" if they are correct.
 func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Time, got *state) string {
-	// Role changes do not create revisions, so a restore to a revision may return the roles from a little later.
+	// A state fits if it has both the restored keys and the restored roles. A restore to a revision is less strict:
+	// role changes do not create revisions, so it may return the roles of a later state.
 	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
 	if p.Revision != 0 {
 		fits = func(s *state) bool { return s.revision >= got.revision && slices.Equal(got.roles, s.roles) }
@@ -119,13 +128,17 @@ func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Ti
 	if !slices.ContainsFunc(h.states, fits) {
 		return "has roles that the cluster never had with its keys"
 	}
+	// The remaining checks depend on the time, which is meaningless if a member trusted a wrong clock.
 	if w.faults.timeMayBeWrong(reported) {
 		return ""
 	}
 
+	// A restore to a time must return a state that was current then. The archiver needs a moment to read the state for
+	// a second, so a state from up to MarkTolerance later is acceptable too.
 	if !p.Time.IsZero() && !slices.ContainsFunc(h.during(p.Time, p.Time.Add(format.MarkTolerance)), fits) {
 		return fmt.Sprintf("differs from the state at that time, %v", h.during(p.Time, p.Time))
 	}
+	// Every restore reports the time of its state, and must include all writes from before that time.
 	for _, s := range h.states {
 		if s.since.Before(reported) && s.revision > got.revision {
 			return fmt.Sprintf("lacks a write from before its reported time, %v", s)
@@ -134,6 +147,7 @@ func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Ti
 	return ""
 }
 
+// hasKeysOf reports whether both states have the same revision and keys. It ignores leases and roles.
 func (s *state) hasKeysOf(other *state) bool {
 	return s.revision == other.revision && maps.Equal(s.keys, other.keys)
 }
@@ -170,10 +184,13 @@ func (w *world) checkRandomRestore() {
 	w.settle()
 	last := w.cluster.last()
 	oldest := w.oldestRestorable()
+	// The times in [from, until) must be restorable. The range starts at a whole second safely after the oldest state.
+	// It ends at the last change of a key, because an idle cluster uploads the later seconds only once a minute.
 	lastChange := slices.IndexFunc(w.cluster.states, last.hasKeysOf)
 	from := oldest.since.Add(2 * time.Second).Truncate(time.Second)
 	until := w.cluster.states[lastChange].since
 
+	// Restore a backup, a revision, a time, or the newest state.
 	dice := w.rand.IntN(4)
 	switch {
 	case dice == 0 && len(w.backups) > 0:
@@ -191,7 +208,8 @@ func (w *world) checkRandomRestore() {
 	w.restore(p)
 }
 
-// oldestRestorable returns the time and revision of the oldest state that pruning must have kept.
+// oldestRestorable returns the time and revision of the oldest state that pruning must have kept. That is the oldest
+// remaining scheduled backup, or without a schedule, the start of the leader's retention period.
 func (w *world) oldestRestorable() *state {
 	if i := slices.IndexFunc(w.backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
 		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
@@ -199,7 +217,8 @@ func (w *world) oldestRestorable() *state {
 	return w.oldestPromised()
 }
 
-// anyPoint randomly adds a branch, revision, time or backup from any history to p.
+// anyPoint randomly adds a branch, revision, time or backup from any history to p. The result need not exist, and in
+// one of five cases it asks for the newest state.
 func (w *world) anyPoint(p catalog.Point) catalog.Point {
 	h := pick(w, w.genuine)
 	if w.chance(3) && (w.neighbor == nil || h != w.neighbor.history) {

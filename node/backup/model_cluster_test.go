@@ -28,13 +28,17 @@ import (
 
 // modelCluster is a running cluster with real stores and archivers, but without Raft. A shared slice serves as the log.
 // The leader applies each entry immediately, and followers catch up when they call their read barrier.
+//
+// The embedded history is the model: it records the expected state after each committed command.
 type modelCluster struct {
 	*history
 	world   *world
 	members []*modelMember
 	stop    context.CancelFunc
+	// running tracks the archivers' goroutines, and stop ends them.
 	running sync.WaitGroup
-	killed  atomic.Bool
+	// killed cuts the members off: their read barriers and their requests to the bucket fail.
+	killed atomic.Bool
 	// abandoned is the value of the members' --abandoned-clusters flag.
 	abandoned []string
 
@@ -45,6 +49,7 @@ type modelCluster struct {
 	term   uint64
 }
 
+// modelMember is one member of a modelCluster.
 type modelMember struct {
 	cluster  *modelCluster
 	store    *kv.Store
@@ -90,7 +95,8 @@ func (w *world) emptyVolume() volume {
 	return w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}})
 }
 
-// start starts a cluster with the given number of members, each on a copy of v.
+// start starts a cluster with the given number of members, each on a copy of v. A cluster whose signingKeyFile differs
+// from the world's is a forger, whose objects no restore may trust.
 func (w *world) start(v volume, members int, signingKeyFile string) *modelCluster {
 	c := &modelCluster{
 		history:   &history{cluster: v.history.cluster, states: slices.Clone(v.history.states)},
@@ -110,7 +116,9 @@ func (w *world) start(v volume, members int, signingKeyFile string) *modelCluste
 		SigningKeyFile: signingKeyFile,
 		Interval:       archiveInterval,
 	}
-	if signingKeyFile == w.signingKeyFile { // a forger gets the default policy; lost objects are a separate fault
+	// A forger keeps the default policy, under which it never prunes during the test. Otherwise it could delete genuine
+	// objects, which is a separate fault.
+	if signingKeyFile == w.signingKeyFile {
 		cfg.Policy = w.policy
 	}
 	for i, m := range c.members {
@@ -122,6 +130,7 @@ func (w *world) start(v volume, members int, signingKeyFile string) *modelCluste
 	return c
 }
 
+// loadVolume returns a new store with the content of v.
 func (w *world) loadVolume(v volume) *kv.Store {
 	store := newStore(w.t)
 	in, err := store.BeginImport()
@@ -138,6 +147,7 @@ func (w *world) loadVolume(v volume) *kv.Store {
 func (m *modelMember) forArchiver(index int) archive.Member {
 	c, w := m.cluster, m.cluster.world
 	location := connection{bucket: w.bucket, latency: w.newLatency(), killed: &c.killed}
+	// The name identifies the member in the log: the end of the cluster ID, the cluster run, and the member index.
 	name := fmt.Sprintf("%s/%d.%d", c.cluster[12:], len(w.started), index)
 
 	return archive.Member{
@@ -160,6 +170,7 @@ func (m *modelMember) forArchiver(index int) archive.Member {
 
 func (m *modelMember) clock() time.Time { return time.Now().Add(time.Duration(m.clockError.Load())) }
 
+// termOf returns the current term if the member is the leader, and 0 otherwise.
 func (c *modelCluster) termOf(member int) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -177,6 +188,7 @@ func (c *modelCluster) elect(member int) {
 	c.term++
 }
 
+// barrier is the member's read barrier. It applies all committed entries, and fails without a leader.
 func (m *modelMember) barrier(context.Context) error {
 	c := m.cluster
 	c.mu.Lock()
@@ -187,7 +199,7 @@ func (m *modelMember) barrier(context.Context) error {
 	return m.applyLocked()
 }
 
-// applyLocked applies the log entries that the member has not applied yet.
+// applyLocked applies the log entries that the member has not applied yet, and purges the compacted history.
 func (m *modelMember) applyLocked() error {
 	applied := m.store.Applied().Index
 	first := slices.IndexFunc(m.cluster.log, func(e kv.Entry) bool { return e.Index > applied })
@@ -235,6 +247,7 @@ func (c *modelCluster) commit(cmd command.Command) {
 	c.states = append(c.states, next)
 }
 
+// save returns a copy of the leader's volume.
 func (c *modelCluster) save() volume { return c.world.saveVolume(c.leading().store, *c.history) }
 
 // shutDown stops the members. If kill is set, they cannot upload their last changes.

@@ -14,8 +14,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
-// bucket. A world is one run with one seed.
+// This file is the last step of TestModel (model_test.go), a randomized test that runs simulated clusters against an
+// in-memory bucket. A world is one run with one seed.
+//
+// Pruning deletes old backups because newer backups can restore the retained states. If a newer backup is damaged, an
+// older backup must survive in its place. The checks here damage objects, let pruning run, and then compare a restore
+// with and without the deletions (see requireNotPruned).
 
 // checkPruningWithDamage damages objects in ways that a listing does not reveal, and then lets a schedule or the leader
 // prune. Regardless of earlier faults, pruning must not make any state within the retention period unrestorable.
@@ -28,7 +32,8 @@ func (w *world) checkPruningWithDamage() {
 	}
 }
 
-// checkSchedulePruningWithDamage takes five backups, damages some of them, and prunes the schedule "often".
+// checkSchedulePruningWithDamage takes five backups, damages some of them, and prunes the schedule "often". The first
+// and the third backup have a random schedule, so they may be manual or belong to the schedule "seldom".
 func (w *world) checkSchedulePruningWithDamage() {
 	var backups []format.Manifest
 	for _, schedule := range []string{pick(w, w.schedules), "often", pick(w, w.schedules), "often", "often"} {
@@ -44,23 +49,26 @@ func (w *world) checkSchedulePruningWithDamage() {
 		backups = append(backups, created.Manifest)
 	}
 
-	// Both retention policies keep the last two backups.
+	// Both retention policies keep the last two backups, so the states of those backups must remain restorable.
 	oldest, newest := backups[len(backups)-2], backups[len(backups)-1]
 	keep := pick(w, []catalog.Keep{{Count: 2}, {MaxAge: newest.Finished.Sub(oldest.Started) + time.Second}})
 	retained := []format.Manifest{oldest, newest}
 
+	// Damage about half of the snapshots.
 	for _, m := range backups {
 		if w.chance(2) && m.Name != newest.Name { // if the newest backup is damaged, nothing is pruned at all
 			w.flipBit(m.DataPath())
 		}
 	}
+	// Add at most one more problem: a damaged manifest, another damaged object, or a lost delta.
 	switch {
 	case w.chance(4):
 		w.flipBit(format.ManifestPath(oldest.ClusterID, oldest.Name))
 	case w.chance(4):
 		w.damageObject()
 	case !w.faults.happened:
-		// The other schedule's states must survive too, but only if the listing reveals all lost deltas.
+		// The schedule "seldom" retains every state from its first backup on, even beyond a gap in the archive. Pruning
+		// can only ensure that if the listing shows all gaps, so this is checked only in worlds without other faults.
 		if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Schedule == "seldom" }); i >= 0 {
 			retained = backups[i:]
 			w.loseDeltaAfter(backups[i])
@@ -76,7 +84,8 @@ func (w *world) checkSchedulePruningWithDamage() {
 }
 
 // checkLeaderPruningWithDamage damages the leader's newest automatic backup, and waits until that backup is the last
-// one before the retention period.
+// one before the retention period. The leader would normally delete everything before that backup, but must now keep an
+// older backup.
 func (w *world) checkLeaderPruningWithDamage() {
 	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
 	nodetest.NoError(w.t, err)
@@ -86,6 +95,8 @@ func (w *world) checkLeaderPruningWithDamage() {
 	}
 	pause(w.policy.KeepFor)
 
+	// The current state must stay restorable for promisedPeriod. Write enough to trigger another backup, which moves
+	// the retention period forward, and give the leader time to prune.
 	deletedBefore := w.bucket.deletions()
 	promised := catalog.Point{Branch: b.ID, Revision: w.cluster.last().revision}
 	const writesForABackup = 10

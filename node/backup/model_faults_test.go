@@ -20,9 +20,10 @@ type faults struct {
 	// happened is set once any fault has been injected.
 	happened bool
 	// harmed is set if the bucket has changed without the leader's knowledge, or if another writer uses the cluster's
-	// ID.
+	// ID. The leader's status may then be too optimistic, so the checks no longer rely on it.
 	harmed bool
-	// flipped is set if an object is damaged in a way that a listing does not reveal.
+	// flipped is set if an object is damaged in a way that a listing does not reveal. The final recovery check then
+	// takes a backup first.
 	flipped bool
 	// wrongTimes are the periods in which a member may have trusted a wrong clock. Each period covers both the true and
 	// the wrong times.
@@ -65,6 +66,7 @@ func (f *faults) enable(w *world) {
 	f.enabled = all[:pick(w, []int{0, 2, 4, len(all)})]
 }
 
+// inject injects one of the enabled faults.
 func (f *faults) inject(w *world) {
 	if len(f.enabled) == 0 {
 		return
@@ -77,7 +79,8 @@ func (f *faults) inject(w *world) {
 	chosen.inject(w)
 }
 
-// restartOn stops or kills all members, and restarts the cluster from v.
+// restartOn stops or kills all members, and restarts the cluster from v. If a healthy cluster stops gracefully, it also
+// checks that the last write has been archived.
 func (w *world) restartOn(v volume) {
 	_, healthy := w.healthyStatus()
 	kill := w.chance(2)
@@ -100,12 +103,14 @@ func (w *world) rollBack() {
 	}
 }
 
+// loseLeader leaves the cluster without a leader for a few seconds.
 func (w *world) loseLeader() {
 	w.cluster.elect(-1)
 	pause(w.between(time.Second, 8*time.Second))
 	w.cluster.elect(w.rand.IntN(len(w.cluster.members)))
 }
 
+// outage makes the bucket unreachable for up to 30 seconds, while the test continues.
 func (w *world) outage() {
 	end := time.Now().Add(w.between(time.Second, 30*time.Second))
 	w.bucket.change(func() { w.bucket.unreachableUntil = end })
@@ -117,8 +122,8 @@ func (w *world) fillDisk() {
 	w.outage()
 }
 
-// stepClock makes a member's clock wrong while the cluster writes. It lasts either a few seconds, or long enough for
-// the member to accept the wrong time.
+// stepClock makes a member's clock wrong while the cluster writes. The error lasts either a few seconds, or more than a
+// minute, after which the archiver accepts the wrong time.
 func (w *world) stepClock() {
 	c := w.cluster
 	member := pick(w, c.members)
@@ -128,7 +133,13 @@ func (w *world) stepClock() {
 		duration += time.Minute
 	}
 
-	// The archiver accepts backward jumps and lasting forward jumps. A backup records whatever the clock says.
+	// The archiver ignores a brief forward jump, so restored times must remain exact after such a jump. In all other
+	// cases, wrong times can reach the bucket, and the checks must not rely on times near the jump:
+	//
+	//   - The archiver accepts a backward jump, and a forward jump that lasts more than a minute.
+	//   - A backup records whatever the clock says. The leader may take one if the archive is unhealthy, or if the
+	//     policy calls for frequent backups.
+	//   - The member may still be affected by an earlier jump.
 	pause(time.Second)
 	_, healthy := w.healthyStatus()
 	mayBackUp := !healthy || w.hasTightPolicy()
@@ -183,6 +194,7 @@ func (w *world) loseObject() {
 	w.harmObject(func(o *storedObject) { delete(w.bucket.objects, o.name) })
 }
 
+// delayObject makes the next upload invisible for up to 30 seconds. Half of the time, the upload also reports an error.
 func (w *world) delayObject() {
 	late := putFault{delay: w.between(time.Second, 30*time.Second), fails: w.chance(2)}
 	w.bucket.change(func() { w.bucket.nextPut = late })
@@ -199,6 +211,7 @@ func (w *world) returnObject() {
 	})
 }
 
+// damageObject truncates an object, which a listing reveals, or flips one of its bits, which a listing does not reveal.
 func (w *world) damageObject() {
 	where := w.rand.Float64()
 	truncate := w.chance(2)

@@ -13,6 +13,10 @@ import (
 
 // This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
 // bucket. A world is one run with one seed.
+//
+// In an in-place restore, a new cluster replaces a running cluster and uses the same bucket. The new cluster lists the
+// old cluster's ID as "abandoned". From then on, a restore with default settings must choose the new cluster, even if
+// the old members upload later.
 
 // restoreInPlace replaces the cluster with a restored cluster, as the operator does. The old members either stop
 // gracefully, or are partitioned and upload once more after the new cluster has taken its first backup.
@@ -21,6 +25,7 @@ func (w *world) restoreInPlace() {
 	w.settle()
 	old := w.cluster
 	status, healthy := w.healthyStatus()
+	// Imitate a rolling shutdown, in which the leadership moves and clients are still writing.
 	for range w.rand.IntN(3) { // each leader transfers its leadership when it shuts down
 		pause(w.between(0, archiveInterval))
 		old.elect(w.rand.IntN(len(old.members)))
@@ -28,6 +33,7 @@ func (w *world) restoreInPlace() {
 	w.write(old)
 	last := old.save()
 
+	// Either cut the old members off from the bucket, or stop them.
 	cutOff := w.chance(2)
 	w.logf("restore in place; the old members are cut off: %v", cutOff)
 	if cutOff {
@@ -37,6 +43,7 @@ func (w *world) restoreInPlace() {
 	}
 	pause(time.Second)
 
+	// Sometimes the user cancels the restore. The old cluster then restarts, and abandons the ID of the new cluster.
 	if !cutOff && w.chance(4) {
 		w.logf("the restore is canceled")
 		w.faults.happened = true // the seconds of the downtime cannot be restored, as after a restart
@@ -47,6 +54,7 @@ func (w *world) restoreInPlace() {
 	}
 
 	w.replaceCluster()
+	// The partition heals, and the old members upload their last writes.
 	if cutOff {
 		old.killed.Store(false)
 		pause(w.between(0, 2*archiveInterval))
@@ -81,6 +89,7 @@ func (w *world) replaceCluster() {
 		w.runRestored(w.restoreForeign())
 	}
 
+	// Wait for the new cluster's first backup.
 	w.settle()
 	w.settle() // the first backup takes longer, because it lists all earlier clusters
 }
@@ -104,8 +113,9 @@ func (w *world) restoreForeign() (*kv.Store, restore.Result) {
 }
 
 // checkDefaultRestore checks that a restore with default settings returns the live cluster, unless the leader warns
-// that it will not. Such a warning is only acceptable after a fault, or if an unrelated cluster shares the bucket, as
-// after bootstrap.empty.
+// that it will not. Such a warning is only acceptable after a fault, or if an unrelated cluster (the neighbor) shares
+// the bucket. In a world without faults, it also checks a restore to the latest time that the leader reports as
+// restorable.
 func (w *world) checkDefaultRestore() {
 	w.cluster.elect(w.cluster.leader) // a new term makes the leader list the location again
 	w.settle()

@@ -30,6 +30,8 @@ const (
 // choosePolicy gives every third seed the tight policy, with a backup after about five writes. Two thirds of those
 // seeds have no backup schedules, because a schedule would take over the pruning.
 func (w *world) choosePolicy(seed uint64) {
+	// Each backup picks a random entry, so half of the backups belong to the schedule "often". "" means a manual
+	// backup.
 	w.schedules = []string{"", "often", "often", "seldom"}
 	if seed%3 != 1 {
 		return
@@ -67,8 +69,11 @@ func (w *world) checkPolicy() {
 	if !w.hasTightPolicy() || w.faults.happened {
 		return
 	}
+	// The oldest state of the retention period must be restorable.
 	w.restore(catalog.Point{Cluster: w.cluster.cluster, Revision: w.oldestRestorable().revision})
 
+	// Once the leader has had time to act, no backup may be overdue, and it must not have deleted any other backups
+	// than its own.
 	before := w.listBranch().ArchiveBackups()
 	pause(2 * w.policy.PruneInterval)
 	b := w.listBranch()
@@ -78,10 +83,13 @@ func (w *world) checkPolicy() {
 	if got, want := len(b.Backups)-len(b.ArchiveBackups()), len(w.backups); got != want {
 		w.t.Errorf("%d manual and scheduled backups remain, want %d", got, want)
 	}
+	// If there is a scheduled backup, the leader does not prune at all.
 	if slices.ContainsFunc(w.backups, format.Manifest.Scheduled) {
 		return
 	}
 
+	// The retention period ends at the newest automatic backup. Of the backups before the period, only the last is
+	// needed.
 	newest := before[len(before)-1]
 	old := slices.DeleteFunc(b.ArchiveBackups(), func(m format.Manifest) bool {
 		return newest.Started.Sub(m.Stored) <= w.policy.KeepFor
@@ -96,6 +104,8 @@ func (w *world) checkPolicy() {
 // After a leader change, both leaders may upload the same revisions. A restore may read both copies, but the new leader
 // only learns about the other copy from its next listing. The policy therefore bounds only the shortest path.
 func shortestReplayBytes(b *catalog.Branch) int64 {
+	// bytesUpTo maps each reachable revision to the size of the shortest path to it. One pass is enough, because the
+	// deltas are sorted by revision. A delta extends every path that ends within it.
 	bytesUpTo := map[int64]int64{b.Replay().Base.Revision: 0}
 	for _, delta := range b.Deltas {
 		for revision, bytes := range maps.Clone(bytesUpTo) {
@@ -132,6 +142,7 @@ func (w *world) checkLeadersDeletions() {
 	}
 
 	for _, o := range w.bucket.deleted {
+		// Each deleted manifest stands for a deleted backup.
 		if path.Ext(o.name) != ".json" {
 			continue
 		}

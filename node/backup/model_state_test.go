@@ -45,7 +45,8 @@ func (s *state) next() *state {
 	}
 }
 
-// apply applies the command to s.
+// apply applies the command to s. It supports only what the test writes: granting or revoking one lease, adding a role,
+// and unconditional puts and deletions of single keys.
 func (s *state) apply(c command.Command) {
 	before := maps.Clone(s.keys)
 	switch {
@@ -75,6 +76,7 @@ func (s *state) apply(c command.Command) {
 		s.keys[string(op.Put.Key)] = v
 	}
 
+	// As in etcd, only a command that changes a key creates a revision.
 	if !maps.Equal(before, s.keys) {
 		s.revision++
 	}

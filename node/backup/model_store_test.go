@@ -23,6 +23,7 @@ type bucket struct {
 	objects map[string]*storedObject
 	// deleted lists the objects that were removed by Delete, in order.
 	deleted []*storedObject
+	// written counts the writes so far.
 	written int
 
 	// unreachableUntil is the end of the current outage.
@@ -104,6 +105,7 @@ func (c connection) request(ctx context.Context, f func() error) error {
 	return f()
 }
 
+// find returns the named object, or nil if it does not exist or is not visible yet.
 func (c connection) find(name string) *storedObject {
 	if o := c.objects[name]; o != nil && !time.Now().Before(o.visible) {
 		return o
@@ -151,6 +153,7 @@ func (c connection) GetOriginal(ctx context.Context, name string) (io.ReadCloser
 	return c.get(ctx, name, func(o *storedObject) []byte { return o.original })
 }
 
+// get reads the content that version selects from the object. A nil content means that the version does not exist.
 func (c connection) get(ctx context.Context, name string, version func(*storedObject) []byte) (io.ReadCloser, error) {
 	var content []byte
 	err := c.request(ctx, func() error {

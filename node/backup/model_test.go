@@ -30,10 +30,15 @@ var (
 	modelSeed  = flag.Uint64("model.seed", 0, "run only this seed of TestModel, and print its steps")
 )
 
+// archiveInterval is the time between the leader's uploads.
 const archiveInterval = 2 * time.Second
 
-// TestModel is a randomized test of archiving, backups, pruning and restores. For each seed, it runs clusters on a
-// simulated clock, injects faults, and compares every restore with a model. It checks these properties:
+// TestModel is a randomized test of archiving, backups, pruning and restores. For each seed, it creates a world: a
+// cluster with real stores and archivers but without Raft, an in-memory bucket, and a simulated clock. It then performs
+// random steps, such as writes, backups, elections and faults.
+//
+// The model is the list of all states that each cluster has passed through (model_state_test.go). It serves as the
+// oracle: world.restoreAndCheck compares every restored store with that list. The test checks these properties:
 //
 //   - Every restore either fails, or returns exactly a state that the cluster had at the reported revision and time.
 //   - No restored lease can be renewed.
@@ -100,6 +105,7 @@ func seedsToRun() []uint64 {
 	return list
 }
 
+// modelTotals counts events across all seeds. The counts are only logged, to show that the test exercises them.
 type modelTotals struct{ exact, refused, prunedByLeaders atomic.Int64 }
 
 // modelKeys holds the keys and key files that all seeds share.
@@ -126,7 +132,8 @@ type world struct {
 	retainBytes atomic.Int64
 	// volumeBytes is the size of every volume, or 0 for no limit.
 	volumeBytes int64
-	policy      archive.Policy
+	// policy determines when the leader takes and prunes automatic backups. Zero means the default policy.
+	policy archive.Policy
 	// schedules lists the schedules that a backup randomly picks from. "" means a manual backup.
 	schedules []string
 	// signingKeyFile is "" if backups are not signed.
@@ -136,16 +143,19 @@ type world struct {
 	// cluster is the cluster under test. firstCluster is its original ID, before any restores.
 	cluster      *modelCluster
 	firstCluster string
-	// others are copies of the cluster and forgers, which write to the same bucket for a while. neighbor is an
-	// unrelated cluster in the same bucket.
+	// others are second clusters with the same ID, which write to the same bucket for a while. They are either copies,
+	// which have the signing key, or forgers, which do not. neighbor is an unrelated cluster in the same bucket.
 	others   []*modelCluster
 	neighbor *modelCluster
-	started  []*modelCluster
-	// genuine lists all histories that a restore may legitimately return.
+	// started lists every cluster that was ever started, so that finish can stop them all.
+	started []*modelCluster
+	// genuine lists all histories that a restore may legitimately return, which excludes those of forgers.
 	genuine []*history
-	saved   []volume
+	// saved holds copies of the cluster's volume, to which a fault can later roll the cluster back.
+	saved []volume
 	// backups lists the cluster's manual and scheduled backups that have not been pruned.
 	backups []format.Manifest
+	// counter is the last result of unique.
 	counter int64
 	// restoresInPlace enables in-place restores. abandoned corresponds to the RaftCluster's status.abandonedClusterIDs.
 	restoresInPlace bool
@@ -172,10 +182,12 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 		began:  time.Now(),
 	}
 	w.retainBytes.Store(1 << 30)
+	// Some features depend directly on the seed, so that any range of seeds covers them evenly.
 	w.volumeBytes = volumeBytesOf(seed)
 	w.choosePolicy(seed)
 	w.restoresInPlace = seed%5 >= 3
 
+	// A quarter of the worlds encrypt their backups, and half of them sign their backups.
 	if w.chance(4) {
 		w.writerKeys.Recipients = keys.encryption.Recipients
 		w.readerKeys.IdentityFile = keys.encryption.IdentityFile
@@ -191,12 +203,14 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 // chance returns true with probability 1/n.
 func (w *world) chance(n int) bool { return w.rand.IntN(n) == 0 }
 
+// between returns a random duration in [low, high).
 func (w *world) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(w.rand.Int64N(int64(high-low)))
 }
 
 func pick[T any](w *world, all []T) T { return all[w.rand.IntN(len(all))] }
 
+// unique returns a number that it has not returned before.
 func (w *world) unique() int64 {
 	w.counter++
 	return w.counter
@@ -238,6 +252,7 @@ func (w *world) run() {
 		pause(w.between(time.Millisecond, 1500*time.Millisecond))
 	}
 
+	// End the faults, and check that the archive heals. The last check damages objects, so nothing can follow it.
 	w.checkRecovery()
 	for range 3 {
 		w.checkRandomRestore()
@@ -267,7 +282,7 @@ func (w *world) runCluster(v volume) {
 // settle waits long enough for a healthy archive to upload all pending writes, and to take a backup.
 func (w *world) settle() { pause(2*archiveInterval + 2*time.Second) }
 
-// step performs one random action.
+// step performs one random action. Each threshold is a cumulative percentage: for example, 6% of the steps compact.
 func (w *world) step() {
 	dice := w.rand.IntN(100)
 	switch {
@@ -298,6 +313,7 @@ func (w *world) step() {
 		w.faults.inject(w)
 	}
 
+	// The other clusters write too, so that their histories diverge.
 	for _, c := range append(w.others, w.neighbor) {
 		if c != nil && w.chance(3) {
 			w.write(c)
@@ -321,6 +337,7 @@ func (w *world) write(c *modelCluster) {
 	case dice == 2 && len(leases) > 0:
 		cmd.Revoke = &command.Revocation{Leases: []int64{pick(w, leases)}}
 	default:
+		// A transaction puts or deletes one to three of the keys a to e. Each value is x or y.
 		for _, i := range w.rand.Perm(5)[:1+w.rand.IntN(3)] {
 			key := []byte{byte('a' + i)}
 			op := command.Op{Put: &command.PutRequest{Key: key, Value: []byte{byte('x' + w.rand.IntN(2))}}}
@@ -344,6 +361,7 @@ func (w *world) write(c *modelCluster) {
 	}
 }
 
+// ttlOf derives a lease's TTL from its ID, so that a restored TTL can be checked without knowing the history.
 func ttlOf(lease int64) int64 { return 100 + lease }
 
 // compact compacts the store at its current revision.
@@ -362,7 +380,8 @@ func (w *world) repository(keys format.Keys) catalog.Repository {
 	}
 }
 
-// takeBackup takes a manual or scheduled backup, and then prunes the schedule.
+// backUpAndPrune takes a manual or scheduled backup, prunes its schedule, and checks that exactly the expired backups
+// were deleted. Both operations may only fail after a fault.
 func (w *world) takeBackup() {
 	r := w.repository(w.writerKeys)
 	created, err := backup.Create(w.t.Context(), r, backup.Request{
@@ -390,7 +409,8 @@ func (w *world) takeBackup() {
 	w.recordPruned(pruned.Backups, created.Manifest, keep)
 }
 
-// disaster destroys the cluster, and continues with a new cluster that is restored from the newest state in the bucket.
+// simulateDisaster kills the cluster, and continues with a new cluster that is restored from the newest state in the
+// bucket. If an earlier fault makes the restore fail, the old cluster restarts instead.
 func (w *world) disaster() {
 	w.logf("disaster")
 	w.stopOthers()
@@ -404,6 +424,7 @@ func (w *world) disaster() {
 		return
 	}
 
+	// A RaftCluster that is created anew has not abandoned any cluster.
 	w.abandoned = nil
 	w.runRestored(store, done)
 	w.settle()
@@ -422,12 +443,14 @@ func (w *world) runRestored(store *kv.Store, done restore.Result) {
 		}
 	}
 
+	// The saved volumes and the backups belong to the old cluster.
 	w.saved = nil
 	w.backups = nil
 	w.runCluster(w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}}))
 	w.logf("cluster %s continues", w.cluster.cluster)
 }
 
+// stopOthers stops the copies and the forgers, each either gracefully or abruptly.
 func (w *world) stopOthers() {
 	for _, c := range w.others {
 		c.shutDown(w.chance(2))

@@ -31,7 +31,8 @@ const (
 	noRoom = os.DevNull
 )
 
-// volumeBytesOf returns the volume size for the seed, or 0 for no limit.
+// volumeBytesOf returns the volume size for the seed, or 0 for no limit. Odd seeds have no limit, and even seeds cycle
+// through all sizes from minVolumeValues to maxVolumeValues.
 func volumeBytesOf(seed uint64) int64 {
 	if seed%2 == 1 {
 		return 0
@@ -55,6 +56,7 @@ func (w *world) fitIntoVolume(c *modelCluster, cmd *command.Command) bool {
 		}
 	}
 
+	// The command fits if every member, after catching up, would still have its reserve free.
 	fits := func() bool {
 		return !slices.ContainsFunc(c.members, func(m *modelMember) bool {
 			nodetest.NoError(w.t, m.barrier(w.t.Context()))
