@@ -27,7 +27,7 @@ import (
 // including the first backup with a new signing key.
 func TestNewestBackupIsFoundAfterManyRollbacks(t *testing.T) {
 	t.Parallel()
-	const oldBranches = 3 * 256
+	const oldBranches = 3 * 256 // a catalog holds 256 branches (maxBranches in package catalog)
 	sameCluster := func(int) uint64 { return 1 }
 	r := nodetest.NewRepository(t)
 	reader := r.Repository

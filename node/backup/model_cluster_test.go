@@ -240,7 +240,7 @@ func (c *modelCluster) commit(cmd command.Command) {
 	c.mu.Lock()
 	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: cmd.AppendTo(nil)})
 	c.mu.Unlock()
-	c.leading()
+	c.leading() // applies the new entry
 
 	next := c.last().next()
 	next.apply(cmd)
@@ -249,6 +249,12 @@ func (c *modelCluster) commit(cmd command.Command) {
 
 // save returns a copy of the leader's volume.
 func (c *modelCluster) save() volume { return c.world.saveVolume(c.leading().store, *c.history) }
+
+// These are the arguments of shutDown.
+const (
+	abruptly   = true
+	gracefully = false
+)
 
 // shutDown stops the members. If kill is set, they cannot upload their last changes.
 func (c *modelCluster) shutDown(kill bool) {

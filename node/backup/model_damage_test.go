@@ -25,7 +25,7 @@ import (
 // prune. Regardless of earlier faults, pruning must not make any state within the retention period unrestorable.
 func (w *world) checkPruningWithDamage() {
 	w.logf("objects are damaged before pruning")
-	if len(w.schedules) > 1 {
+	if w.hasSchedules() {
 		w.checkSchedulePruningWithDamage()
 	} else {
 		w.checkLeaderPruningWithDamage()

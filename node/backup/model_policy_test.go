@@ -39,7 +39,7 @@ func (w *world) choosePolicy(seed uint64) {
 
 	w.policy = archive.Policy{
 		MaxReplayDeltas: archive.DefaultPolicy().MaxReplayDeltas,
-		MinReplayBytes:  120,
+		MinReplayBytes:  120, // about five small writes
 		KeepFor:         promisedPeriod + restoreTime,
 		PruneInterval:   7 * time.Second,
 	}
@@ -52,6 +52,9 @@ func (w *world) choosePolicy(seed uint64) {
 }
 
 func (w *world) hasTightPolicy() bool { return w.policy != archive.Policy{} }
+
+// hasSchedules reports whether the world takes scheduled backups, and not only manual backups.
+func (w *world) hasSchedules() bool { return len(w.schedules) > 1 }
 
 // oldestPromised returns the oldest state that the leader must keep if there is no schedule.
 func (w *world) oldestPromised() *state {
@@ -137,7 +140,7 @@ func (w *world) listBranch() *catalog.Branch {
 // checkLeadersDeletions checks that the leaders have deleted only automatic backups, even after faults. It only applies
 // to worlds without schedules, and must run after all clusters have stopped.
 func (w *world) checkLeadersDeletions() {
-	if len(w.schedules) > 1 {
+	if w.hasSchedules() {
 		return
 	}
 

@@ -110,7 +110,8 @@ type modelTotals struct{ exact, refused, prunedByLeaders atomic.Int64 }
 
 // modelKeys holds the keys and key files that all seeds share.
 type modelKeys struct {
-	encryption          format.Keys
+	encryption format.Keys
+	// signing is the path of the clusters' signing key, and forgersKey is the path of a key that no restore trusts.
 	signing, forgersKey string
 }
 
@@ -128,7 +129,8 @@ type world struct {
 	keys   modelKeys
 	totals *modelTotals
 
-	bucket      *bucket
+	bucket *bucket
+	// retainBytes is how much compacted history each member may keep until it is archived.
 	retainBytes atomic.Int64
 	// volumeBytes is the size of every volume, or 0 for no limit.
 	volumeBytes int64
