@@ -36,7 +36,7 @@ func (w *world) requireFault(format string, args ...any) {
 
 // checkAndRecordPruning removes the pruned backups from the model. Pruning must never delete newest, or a backup of
 // another schedule. Without faults, it must delete exactly the schedule's backups before the last keep.Count.
-func (w *world) recordPruned(pruned []string, newest format.Manifest, keep catalog.Keep) {
+func (w *world) checkAndRecordPruning(pruned []string, newest format.Manifest, keep catalog.Keep) {
 	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
 	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
 	want = want[:max(len(want)-keep.Count, 0)]
@@ -56,7 +56,7 @@ func (w *world) recordPruned(pruned []string, newest format.Manifest, keep catal
 
 // restoreAndCheck restores p, and checks the result against the model. The restore may only fail after an injected
 // fault, and the error is then returned.
-func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
+func (w *world) restoreAndCheck(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
 	from := w.repository(w.readerKeys)
 	if route, err := from.FindRoute(w.t.Context(), p); err == nil { // errors are checked below
@@ -140,7 +140,7 @@ func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Ti
 	}
 	// Every restore reports the time of its state, and must include all writes from before that time.
 	for _, s := range h.states {
-		if s.since.Before(reported) && s.revision > got.revision {
+		if s.reachedAt.Before(reported) && s.revision > got.revision {
 			return fmt.Sprintf("lacks a write from before its reported time, %v", s)
 		}
 	}
@@ -173,7 +173,7 @@ func (s *state) hasValidLeases() bool {
 func (w *world) checkRandomRestore() {
 	p := catalog.Point{Cluster: pick(w, []string{w.firstCluster, w.cluster.cluster})}
 	if w.faults.happened {
-		w.restore(w.anyPoint(p))
+		w.restoreAndCheck(w.anyPoint(p))
 		return
 	}
 	if w.neighbor == nil && w.chance(2) {
@@ -181,14 +181,14 @@ func (w *world) checkRandomRestore() {
 	}
 
 	// Wait until the last write is archived, along with the timestamps of all earlier seconds.
-	w.settle()
+	w.waitForArchive()
 	last := w.cluster.last()
 	oldest := w.oldestRestorable()
 	// The times in [from, until) must be restorable. The range starts at a whole second safely after the oldest state.
 	// It ends at the last change of a key, because an idle cluster uploads the later seconds only once a minute.
 	lastChange := slices.IndexFunc(w.cluster.states, last.hasKeysOf)
-	from := oldest.since.Add(2 * time.Second).Truncate(time.Second)
-	until := w.cluster.states[lastChange].since
+	from := oldest.reachedAt.Add(2 * time.Second).Truncate(time.Second)
+	until := w.cluster.states[lastChange].reachedAt
 
 	// Restore a backup, a revision, a time, or the newest state.
 	dice := w.rand.IntN(4)
@@ -205,14 +205,14 @@ func (w *world) checkRandomRestore() {
 		}
 		return
 	}
-	w.restore(p)
+	w.restoreAndCheck(p)
 }
 
 // oldestRestorable returns the time and revision of the oldest state that pruning must have kept. That is the oldest
 // remaining scheduled backup, or without a schedule, the start of the leader's retention period.
 func (w *world) oldestRestorable() *state {
 	if i := slices.IndexFunc(w.backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
-		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
+		return &state{reachedAt: w.backups[i].Finished, revision: w.backups[i].Revision}
 	}
 	return w.oldestPromised()
 }
@@ -240,7 +240,7 @@ func (w *world) anyPoint(p catalog.Point) catalog.Point {
 
 // restoresLastState reports whether restoring p returns the cluster's current state.
 func (w *world) restoresLastState(p catalog.Point) bool {
-	store, done, err := w.restore(p)
+	store, done, err := w.restoreAndCheck(p)
 	if err != nil {
 		return false
 	}
@@ -255,9 +255,9 @@ func (w *world) restoresLastState(p catalog.Point) bool {
 // healthyStatus returns the leader's archive status. healthy is true if the leader reports no problem, and there is
 // also no injected problem that the leader may not have noticed yet.
 func (w *world) healthyStatus() (status *admin.Archive, healthy bool) {
-	status = w.cluster.leading().archiver.Status()
+	status = w.cluster.caughtUpLeader().archiver.Status()
 	reportsHealthy := status != nil && status.Problem == "" && !status.NeedsBackup
-	return status, reportsHealthy && !w.faults.harmed && w.bucket.works()
+	return status, reportsHealthy && !w.faults.harmed && w.bucket.isFaultFree()
 }
 
 // checkStatus checks that the revision that a healthy leader reports as archived can be restored.
@@ -267,7 +267,7 @@ func (w *world) checkStatus() {
 		return
 	}
 
-	_, done, err := w.restore(catalog.Point{Cluster: w.cluster.cluster})
+	_, done, err := w.restoreAndCheck(catalog.Point{Cluster: w.cluster.cluster})
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
 		w.t.Fatalf("restore = %+v, %v, want the branch and at least the revision of the leader's status %+v",
 			done, err, status)
@@ -284,7 +284,7 @@ func (w *world) checkRecovery() {
 
 	// The leader does not verify old objects again, so a flipped bit is only repaired by another backup.
 	if w.faults.flipped {
-		w.takeBackup()
+		w.backUpAndPrune()
 	}
 
 	// In the worst case, the leader waits for a stopped copy's branch to stop growing, and then for its backup retry
@@ -292,7 +292,7 @@ func (w *world) checkRecovery() {
 	const rounds = 12
 	for range rounds {
 		w.write(w.cluster)
-		w.settle()
+		w.waitForArchive()
 		if w.restoresLastState(catalog.Point{Cluster: w.cluster.cluster}) {
 			return
 		}
@@ -300,5 +300,5 @@ func (w *world) checkRecovery() {
 		pause(time.Minute)
 	}
 	w.t.Fatalf("%d minutes after the last fault, %v cannot be restored; the leader reports %+v",
-		rounds, w.cluster.last(), w.cluster.leading().archiver.Status())
+		rounds, w.cluster.last(), w.cluster.caughtUpLeader().archiver.Status())
 }

@@ -91,7 +91,7 @@ func (w *world) emptyVolume() volume {
 	open := command.Command{ID: command.ID{Origin: 1, Incarnation: 1, Seq: 1}, Open: true}
 	nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{{Index: 1, Term: 1, Command: open.AppendTo(nil)}}, 0, nil))
 
-	first := &state{since: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
+	first := &state{reachedAt: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
 	return w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}})
 }
 
@@ -223,8 +223,8 @@ func (m *modelMember) purge() {
 	}
 }
 
-// leading returns the leader, after making it apply the whole log.
-func (c *modelCluster) leading() *modelMember {
+// caughtUpLeader returns the leader, after making it apply the whole log.
+func (c *modelCluster) caughtUpLeader() *modelMember {
 	m := c.members[c.leader]
 	nodetest.NoError(c.world.t, m.barrier(c.world.t.Context()))
 	return m
@@ -232,7 +232,7 @@ func (c *modelCluster) leading() *modelMember {
 
 // commit applies the command to the leader's store and to the model.
 func (c *modelCluster) commit(cmd command.Command) {
-	leader := c.leading()
+	leader := c.caughtUpLeader()
 	index := leader.store.Applied().Index + 1
 	cmd.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
 	cmd.Floor = index
@@ -240,7 +240,7 @@ func (c *modelCluster) commit(cmd command.Command) {
 	c.mu.Lock()
 	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: cmd.AppendTo(nil)})
 	c.mu.Unlock()
-	c.leading() // applies the new entry
+	c.caughtUpLeader() // applies the new entry
 
 	next := c.last().next()
 	next.apply(cmd)
@@ -248,7 +248,7 @@ func (c *modelCluster) commit(cmd command.Command) {
 }
 
 // save returns a copy of the leader's volume.
-func (c *modelCluster) save() volume { return c.world.saveVolume(c.leading().store, *c.history) }
+func (c *modelCluster) save() volume { return c.world.saveVolume(c.caughtUpLeader().store, *c.history) }
 
 // These are the arguments of shutDown.
 const (

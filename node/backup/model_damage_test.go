@@ -40,7 +40,7 @@ func (w *world) checkSchedulePruningWithDamage() {
 		w.write(w.cluster)
 		pause(archiveInterval)
 		created, err := backup.Create(w.t.Context(), w.repository(w.writerKeys), backup.Request{
-			Source:   w.cluster.leading().source(),
+			Source:   w.cluster.caughtUpLeader().source(),
 			Name:     fmt.Sprint("backup", w.unique()),
 			Schedule: schedule,
 		})

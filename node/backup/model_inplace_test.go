@@ -22,7 +22,7 @@ import (
 // gracefully, or are partitioned and upload once more after the new cluster has taken its first backup.
 func (w *world) restoreInPlace() {
 	w.stopOthers()
-	w.settle()
+	w.waitForArchive()
 	old := w.cluster
 	status, healthy := w.healthyStatus()
 	// Imitate a rolling shutdown, in which the leadership moves and clients are still writing.
@@ -39,7 +39,7 @@ func (w *world) restoreInPlace() {
 	if cutOff {
 		old.killed.Store(true)
 	} else {
-		old.shutDown(false)
+		old.shutDown(gracefully)
 	}
 	pause(time.Second)
 
@@ -49,7 +49,7 @@ func (w *world) restoreInPlace() {
 		w.faults.happened = true // the seconds of the downtime cannot be restored, as after a restart
 		w.abandoned = append(w.abandoned, w.newClusterID())
 		w.runCluster(last)
-		w.settle()
+		w.waitForArchive()
 		return
 	}
 
@@ -58,13 +58,13 @@ func (w *world) restoreInPlace() {
 	if cutOff {
 		old.killed.Store(false)
 		pause(w.between(0, 2*archiveInterval))
-		old.shutDown(false)
+		old.shutDown(gracefully)
 	}
 	w.checkDefaultRestore()
 
 	// The old cluster's branch must remain restorable, so that the user can undo the restore.
 	if healthy && !cutOff {
-		_, done, err := w.restore(catalog.Point{Branch: status.Branch})
+		_, done, err := w.restoreAndCheck(catalog.Point{Branch: status.Branch})
 		if err != nil || done.Revision != old.last().revision {
 			w.t.Fatalf("undoing the restore = %+v, %v, want %v", done, err, old.last())
 		}
@@ -74,7 +74,7 @@ func (w *world) restoreInPlace() {
 // replaceCluster starts a new cluster from the old cluster's backups, or from unrelated data. Sometimes it replaces the
 // new cluster again before its first backup is complete.
 func (w *world) replaceCluster() {
-	store, done, err := w.restore(catalog.Point{Cluster: w.cluster.cluster})
+	store, done, err := w.restoreAndCheck(catalog.Point{Cluster: w.cluster.cluster})
 	if err != nil || w.chance(2) {
 		store, done = w.restoreForeign()
 	}
@@ -83,15 +83,15 @@ func (w *world) replaceCluster() {
 
 	if w.chance(4) {
 		pause(w.between(0, time.Second))
-		w.cluster.shutDown(true)
+		w.cluster.shutDown(abruptly)
 		pause(time.Second)
 		w.abandoned = append(w.abandoned, w.cluster.cluster)
 		w.runRestored(w.restoreForeign())
 	}
 
 	// Wait for the new cluster's first backup.
-	w.settle()
-	w.settle() // the first backup takes longer, because it lists all earlier clusters
+	w.waitForArchive()
+	w.waitForArchive() // the first backup takes longer, because it lists all earlier clusters
 }
 
 // restoreForeign restores an unrelated cluster from another bucket, either from its backup or from its snapshot file.
@@ -118,7 +118,7 @@ func (w *world) restoreForeign() (*kv.Store, restore.Result) {
 // restorable.
 func (w *world) checkDefaultRestore() {
 	w.cluster.elect(w.cluster.leader) // a new term makes the leader list the location again
-	w.settle()
+	w.waitForArchive()
 	status, healthy := w.healthyStatus()
 	if !healthy {
 		return
@@ -130,7 +130,7 @@ func (w *world) checkDefaultRestore() {
 		return
 	}
 
-	_, done, err := w.restore(catalog.Point{})
+	_, done, err := w.restoreAndCheck(catalog.Point{})
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
 		w.t.Fatalf("default restore = %+v, %v, want the branch and at least the revision of the leader's status %+v",
 			done, err, status)
@@ -140,9 +140,9 @@ func (w *world) checkDefaultRestore() {
 	if w.faults.happened {
 		return
 	}
-	w.settle()
+	w.waitForArchive()
 	status, _ = w.healthyStatus()
-	_, done, _ = w.restore(catalog.Point{Time: status.RestorableTime})
+	_, done, _ = w.restoreAndCheck(catalog.Point{Time: status.RestorableTime})
 	if status.RestorableTime.IsZero() {
 		w.t.Fatalf("the idle leader reports no RestorableTime: %+v", status)
 	}

@@ -60,10 +60,10 @@ func (w *world) hasSchedules() bool { return len(w.schedules) > 1 }
 func (w *world) oldestPromised() *state {
 	first := w.cluster.states[0]
 	since := time.Now().Add(-promisedPeriod)
-	if !w.hasTightPolicy() || since.Before(first.since) {
+	if !w.hasTightPolicy() || since.Before(first.reachedAt) {
 		return first
 	}
-	return &state{since: since, revision: w.cluster.during(since, since)[0].revision}
+	return &state{reachedAt: since, revision: w.cluster.during(since, since)[0].revision}
 }
 
 // checkPolicy waits for the leader to back up and prune, and then checks that it has followed the policy. It only
@@ -73,7 +73,7 @@ func (w *world) checkPolicy() {
 		return
 	}
 	// The oldest state of the retention period must be restorable.
-	w.restore(catalog.Point{Cluster: w.cluster.cluster, Revision: w.oldestRestorable().revision})
+	w.restoreAndCheck(catalog.Point{Cluster: w.cluster.cluster, Revision: w.oldestRestorable().revision})
 
 	// Once the leader has had time to act, no backup may be overdue, and it must not have deleted any other backups
 	// than its own.

@@ -17,12 +17,12 @@ import (
 // state is the expected content of a store. It shares no logic with package kv. A state is immutable once it has been
 // added to a history.
 type state struct {
-	// since is the true time at which the cluster reached this state.
-	since    time.Time
-	revision int64
-	keys     map[string]version
-	leases   map[int64]int64 // TTL by ID
-	roles    []string
+	// reachedAt is the true time at which the cluster reached this state.
+	reachedAt time.Time
+	revision  int64
+	keys      map[string]version
+	leases    map[int64]int64 // TTL by ID
+	roles     []string
 	// nonRenewable lists the IDs of the leases that the cluster was restored with. Puts cannot use these leases.
 	nonRenewable []int64
 }
@@ -36,7 +36,7 @@ type version struct {
 // next returns a copy of s that starts at the current time.
 func (s *state) next() *state {
 	return &state{
-		since:        time.Now(),
+		reachedAt:    time.Now(),
 		revision:     s.revision,
 		keys:         maps.Clone(s.keys),
 		leases:       maps.Clone(s.leases),
@@ -135,8 +135,8 @@ func (h *history) last() *state { return h.states[len(h.states)-1] }
 func (h *history) during(from, until time.Time) []*state {
 	var found []*state
 	for i, s := range h.states {
-		endedBefore := i+1 < len(h.states) && h.states[i+1].since.Before(from)
-		if !endedBefore && !s.since.After(until) {
+		endedBefore := i+1 < len(h.states) && h.states[i+1].reachedAt.Before(from)
+		if !endedBefore && !s.reachedAt.After(until) {
 			found = append(found, s)
 		}
 	}

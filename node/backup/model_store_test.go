@@ -62,8 +62,8 @@ func (b *bucket) change(f func()) {
 	f()
 }
 
-// works reports whether the bucket is reachable and its next write has no fault.
-func (b *bucket) works() bool {
+// isFaultFree reports whether the bucket is reachable and its next write has no fault.
+func (b *bucket) isFaultFree() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return time.Now().After(b.unreachableUntil) && b.nextPut == putFault{}

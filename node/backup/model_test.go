@@ -246,7 +246,7 @@ func (w *world) run() {
 		w.neighbor = w.start(w.emptyVolume(), 1, w.signingKeyFile)
 		w.genuine = append(w.genuine, w.neighbor.history)
 	}
-	w.settle()
+	w.waitForArchive()
 
 	w.faults.enable(w)
 	for range 40 + w.rand.IntN(40) {
@@ -266,7 +266,7 @@ func (w *world) run() {
 // finish stops all clusters. It prints the steps if the test has failed.
 func (w *world) finish() {
 	for _, c := range w.started {
-		c.shutDown(true)
+		c.shutDown(abruptly)
 	}
 	w.checkLeadersDeletions()
 
@@ -281,8 +281,8 @@ func (w *world) runCluster(v volume) {
 	w.genuine = append(w.genuine, w.cluster.history)
 }
 
-// settle waits long enough for a healthy archive to upload all pending writes, and to take a backup.
-func (w *world) settle() { pause(2*archiveInterval + 2*time.Second) }
+// waitForArchive waits long enough for a healthy archive to upload all pending writes, and to take a backup.
+func (w *world) waitForArchive() { pause(2*archiveInterval + 2*time.Second) }
 
 // step performs one random action. Each threshold is a cumulative percentage: for example, 6% of the steps compact.
 func (w *world) step() {
@@ -300,7 +300,7 @@ func (w *world) step() {
 		w.cluster.elect(w.rand.IntN(len(w.cluster.members)))
 		w.logf("member %d leads", w.cluster.leader)
 	case dice < 70:
-		w.takeBackup()
+		w.backUpAndPrune()
 	case dice < 78:
 		w.checkRandomRestore()
 	case dice < 80:
@@ -308,7 +308,7 @@ func (w *world) step() {
 	case dice < 81:
 		pause(w.between(10*time.Second, 70*time.Second))
 	case dice < 82:
-		w.disaster()
+		w.simulateDisaster()
 	case dice < 88:
 		w.saved = append(w.saved, w.cluster.save())
 	default:
@@ -368,7 +368,7 @@ func ttlOf(lease int64) int64 { return 100 + lease }
 
 // compact compacts the store at its current revision.
 func (w *world) compact() {
-	if store := w.cluster.leading().store; store.Compacted() < store.Revision() {
+	if store := w.cluster.caughtUpLeader().store; store.Compacted() < store.Revision() {
 		w.cluster.commit(command.Command{Compact: &command.Compaction{Revision: store.Revision()}})
 		w.logf("compacted at revision %d", store.Revision())
 	}
@@ -384,7 +384,7 @@ func (w *world) repository(keys format.Keys) catalog.Repository {
 
 // backUpAndPrune takes a manual or scheduled backup, prunes its schedule, and checks that exactly the expired backups
 // were deleted. Both operations may only fail after a fault.
-func (w *world) takeBackup() {
+func (w *world) backUpAndPrune() {
 	r := w.repository(w.writerKeys)
 	created, err := backup.Create(w.t.Context(), r, backup.Request{
 		Source:   pick(w, w.cluster.members).source(),
@@ -408,19 +408,19 @@ func (w *world) takeBackup() {
 	if err != nil {
 		w.requireFault("pruning failed: %v", err)
 	}
-	w.recordPruned(pruned.Backups, created.Manifest, keep)
+	w.checkAndRecordPruning(pruned.Backups, created.Manifest, keep)
 }
 
 // simulateDisaster kills the cluster, and continues with a new cluster that is restored from the newest state in the
 // bucket. If an earlier fault makes the restore fail, the old cluster restarts instead.
-func (w *world) disaster() {
+func (w *world) simulateDisaster() {
 	w.logf("disaster")
 	w.stopOthers()
 	last := w.cluster.save()
-	w.cluster.shutDown(true)
+	w.cluster.shutDown(abruptly)
 	pause(time.Second)
 
-	store, done, err := w.restore(catalog.Point{Cluster: w.firstCluster})
+	store, done, err := w.restoreAndCheck(catalog.Point{Cluster: w.firstCluster})
 	if err != nil {
 		w.runCluster(last)
 		return
@@ -429,14 +429,14 @@ func (w *world) disaster() {
 	// A RaftCluster that is created anew has not abandoned any cluster.
 	w.abandoned = nil
 	w.runRestored(store, done)
-	w.settle()
+	w.waitForArchive()
 }
 
 // runRestored starts a new cluster under test from a restored store. Its revision must exceed all earlier revisions.
 func (w *world) runRestored(store *kv.Store, done restore.Result) {
 	first, err := readState(store)
 	nodetest.NoError(w.t, err)
-	first.since = time.Now()
+	first.reachedAt = time.Now()
 	first.revision = done.NewRevision
 	for _, h := range w.genuine {
 		if h.last().revision >= first.revision {

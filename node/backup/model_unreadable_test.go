@@ -20,7 +20,7 @@ import (
 //   - Pruning keeps everything that a backup with an unreadable manifest may need.
 func (w *world) hideObject() {
 	// The checks only apply if the newest state is restorable beforehand, and no other cluster uses the same ID.
-	w.settle()
+	w.waitForArchive()
 	newest := catalog.Point{Cluster: w.cluster.cluster}
 	_, healthy := w.healthyStatus()
 	isOnlyFault := healthy && len(w.others) == 0 && w.restoresLastState(newest)
@@ -39,7 +39,7 @@ func (w *world) hideObject() {
 	// still be deleting objects on that basis. Let it finish, and skip the checks if it has deleted the hidden object
 	// itself.
 	if w.hasTightPolicy() {
-		w.settle()
+		w.waitForArchive()
 		w.bucket.change(func() {
 			deletedBefore = len(w.bucket.deleted)
 			isOnlyFault = isOnlyFault && w.bucket.objects[hidden] != nil
@@ -50,14 +50,14 @@ func (w *world) hideObject() {
 	}
 
 	// A restore must not silently fall back to an older state.
-	if _, done, err := w.restore(newest); err == nil && done.Revision != w.cluster.last().revision {
+	if _, done, err := w.restoreAndCheck(newest); err == nil && done.Revision != w.cluster.last().revision {
 		w.t.Fatalf("without %s: restored revision %d, want %d or an error",
 			hidden, done.Revision, w.cluster.last().revision)
 	}
 
 	// A new backup must succeed, and make the hidden object unnecessary.
 	earlier := slices.Clone(w.backups)
-	w.takeBackup()
+	w.backUpAndPrune()
 	isNew := func(m format.Manifest) bool {
 		return !slices.ContainsFunc(earlier, func(old format.Manifest) bool { return old.Name == m.Name })
 	}

@@ -64,7 +64,7 @@ func (w *world) fitIntoVolume(c *modelCluster, cmd *command.Command) bool {
 		})
 	}
 
-	store := c.leading().store
+	store := c.caughtUpLeader().store
 	if !fits() && store.Compacted() < store.Revision() {
 		c.commit(command.Command{Compact: &command.Compaction{Revision: store.Revision()}})
 		w.logf("cluster %s is low on space, and has compacted at revision %d", c.cluster, store.Revision())
