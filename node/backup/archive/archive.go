@@ -95,8 +95,10 @@ const leadershipInterval = 200 * time.Millisecond
 
 // Archiver runs the archive on one member.
 type Archiver struct {
-	cfg       Config
-	member    Member
+	cfg    Config
+	member Member
+	// marks holds the recent marks until they are uploaded, retention keeps unarchived history in the store, boundary
+	// makes a delta end at the revision of a backup, and verdicts caches which objects have been verified.
 	marks     markLog
 	retention retention
 	boundary  boundary
@@ -153,9 +155,11 @@ func (a *Archiver) Run(ctx context.Context) {
 	for wait.Sleep(ctx, leadershipInterval) == nil {
 		term := a.member.LeaderTerm()
 		switch {
+		// Before the cluster opens to clients, for example during an import, there is nothing to archive.
 		case !a.member.Store.OpenToClients():
 		case term != 0:
 			last = a.lead(ctx, term)
+		// A follower must find out how far the leader has archived before it can purge compacted history.
 		case a.retention.holdsHistory() && time.Now().After(nextLookup):
 			nextLookup = a.lookUpArchived(ctx)
 		}

@@ -36,9 +36,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// These tests run an Archiver on a store without Raft, using the simulated clock of package synctest, which starts at a
-// whole second. The archiver uploads deltas, which contain the events of a range of revisions, and marks, which record
-// the revision at each second.
+// These tests run an Archiver on a store without Raft. The archiver uploads deltas, which contain the events of a range
+// of revisions, and marks, which record the revision at each second. It also takes a backup as soon as it becomes the
+// leader of an empty location.
+//
+// Storing a nonzero term makes a member the leader. An empty store has revision 1, so the first put creates revision 2.
+// The clock is simulated by package synctest: it starts at a whole second, and moves only through advance. Many tests
+// first advance by half a second, so that their writes do not coincide with a mark.
 
 const (
 	clusterID      = "00000000000000c1"
@@ -56,7 +60,8 @@ type soloMember struct {
 	// applying serializes writes to the store by the test and by the archiver.
 	applying sync.Mutex
 
-	term        atomic.Uint64 // 0 while the member is a follower
+	term atomic.Uint64 // 0 while the member is a follower
+	// retainBytes limits the compacted history that the member keeps for the archive. It is 1 MiB by default.
 	retainBytes atomic.Int64
 	clockOffset atomic.Int64 // a time.Duration
 	// unreachable makes requests to the location fail, and noMemory makes backups fail.
@@ -267,6 +272,8 @@ func readDelta(t *testing.T, d format.Delta, path string) storedDelta {
 	file, err := os.Open(path)
 	nodetest.NoError(t, err)
 	defer file.Close()
+	// Skip the magic string and the digest of each revision. The rest is compressed: a JSON header line, and the
+	// events.
 	const magicBytes, digestBytes = 19, 8
 	nodetest.Expect(t, nil)(file.Seek(magicBytes+digestBytes*(d.End.Revision-d.Start.Revision), io.SeekStart))
 	content, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1))
@@ -357,6 +364,8 @@ func TestDeltasEndBetweenTransactions(t *testing.T) {
 		m.term.Store(1)
 		advance(uploadInterval / 4)
 
+		// Write 7 transactions of 1.2 MiB each before the next upload. A delta is full at 4 MiB, which is reached in
+		// the middle of the fourth transaction.
 		keys := []string{"a", "b", "c", "d", "e"}
 		var want []int64
 		for range 7 {
@@ -437,12 +446,13 @@ func TestNewLeaderContinuesTheArchive(t *testing.T) {
 			second.put("v", "k")
 		}
 
+		// Both members are followers for the first 4.5 seconds.
 		advance(2*uploadInterval + time.Second/2)
 		if files := repository.Files("archive"); len(files) > 0 {
 			t.Fatalf("followers uploaded %v, want no uploads", files)
 		}
 
-		// The first member becomes the leader, and steps down right after a write.
+		// The first member becomes the leader, writes revision 2 at 5.5 s, and steps down immediately.
 		first.term.Store(1)
 		advance(time.Second)
 		put()
@@ -453,7 +463,8 @@ func TestNewLeaderContinuesTheArchive(t *testing.T) {
 		advance(2 * uploadInterval)
 		first.wantEvents(2)
 
-		// Without a leader, revision 3 is not uploaded until the second member is elected.
+		// Revision 3 is written at 9.5 s, while there is no leader. It is not uploaded until the second member is
+		// elected.
 		put()
 		advance(2 * uploadInterval)
 		first.wantEvents(2)
@@ -465,6 +476,7 @@ func TestNewLeaderContinuesTheArchive(t *testing.T) {
 			t.Errorf("new leader: Status() = %+v, want revision 3", status)
 		}
 
+		// The second member was still a follower when it recorded the seconds around that write.
 		marks := second.marks(start)
 		if marks[9] != 2 || marks[10] != 3 {
 			t.Errorf("revisions by second = %v, want revision 2 at second 9 and revision 3 at second 10", marks)
@@ -481,6 +493,8 @@ func TestIdleClusterUploadsOncePerMinute(t *testing.T) {
 		m.term.Store(1)
 		advance(2*time.Minute + 30*time.Second)
 
+		// The leader uploads an empty delta when it is elected, and the first marks one interval later, just after
+		// second 2. It then uploads just after the seconds 62 and 122.
 		if deltas := m.deltas(); len(deltas) != 4 {
 			t.Errorf("got %d deltas, want 4: the initial delta, the first mark, and one per minute", len(deltas))
 		}
@@ -530,6 +544,7 @@ func TestWrongClockNeverRestoresAWrongState(t *testing.T) {
 			advance(time.Second / 2)
 			m.writeEachSecond(80, test.from, test.until, test.step)
 
+			// Restore every third second, except for the last two seconds, which may not be uploaded yet.
 			for second := int64(2); second < 78; second += 3 {
 				revision, err := m.restoredRevision(start.Add(time.Duration(second) * time.Second))
 				if (err == nil || second >= test.exactFrom) && revision != second+1 {
@@ -568,7 +583,7 @@ func TestPermanentClockJumpIsAccepted(t *testing.T) {
 	}
 }
 
-// The status reports a request that neither completes nor fails.
+// The status reports a request that neither completes nor fails, once the request has taken 30 seconds.
 func TestUnresponsiveLocationIsReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -598,6 +613,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 			}
 		}
 
+		// Both members compact at revision 3. Once that revision is archived, both can purge the history before it.
 		first.term.Store(1)
 		advance(time.Second)
 		writeAndCompact()
@@ -614,6 +630,7 @@ func TestCompactionKeepsTheArchiveWhole(t *testing.T) {
 		second.term.Store(2)
 		advance(uploadInterval)
 
+		// No revision is missing, so the new leader has no reason to take a backup.
 		second.wantEvents(2, 3, 4, 5)
 		if backups := repository.Files("backups"); len(backups) != 1 {
 			t.Errorf("backups = %v, want only the initial backup", backups)
@@ -630,7 +647,9 @@ func TestGapIsReportedUntilANewBackup(t *testing.T) {
 		m.term.Store(1)
 		advance(3 * uploadInterval)
 
-		// Exceed the limit of 1 MiB while the location is unreachable.
+		// The location is unreachable for five minutes, while the revisions 2 to 6 add 1.5 MiB of history. That exceeds
+		// the limit of 1 MiB, so the member purges revisions that are not archived. The RPO (the age of the newest
+		// restorable state) grows to those five minutes.
 		m.unreachable.Store(true)
 		for range 5 {
 			m.put(strings.Repeat("v", 300<<10), "k")
@@ -648,7 +667,8 @@ func TestGapIsReportedUntilANewBackup(t *testing.T) {
 			t.Error("while unreachable: Problem is empty, want the upload error")
 		}
 
-		// The location returns, but backups fail.
+		// The location returns, but backups fail. New deltas cannot be restored without a backup after the gap, so the
+		// RPO must not improve.
 		m.unreachable.Store(false)
 		m.noMemory.Store(true)
 		advance(3 * uploadInterval)
@@ -662,7 +682,7 @@ func TestGapIsReportedUntilANewBackup(t *testing.T) {
 		wantContains(t, "Notice", status.Notice, "gap")
 		wantContains(t, "Problem", status.Problem, "take a base backup")
 
-		// A new backup makes the archive healthy again.
+		// A new backup makes the archive healthy again, with an RPO of at most two upload intervals.
 		m.noMemory.Store(false)
 		advance(time.Minute)
 		m.wantHealthy("after a new backup")
@@ -699,6 +719,8 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 // If the manifest, the snapshot or an earlier delta disappears, the leader notices and takes a new backup.
 func TestLostObjectTriggersANewBackup(t *testing.T) {
 	t.Parallel()
+	// The map gives the index of the file to delete in each directory: the only manifest, the only snapshot, or a delta
+	// in the middle of the archive.
 	for dir, index := range map[string]int{"backups": 0, "data": 0, "archive": 2} {
 		synctest.Test(t, func(t *testing.T) {
 			m := startSolo(t, nodetest.NewRepository(t))
@@ -742,6 +764,7 @@ func TestRollbackOfUsersStartsANewBranch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)
+		// The first member archives a role, and no keys.
 		before := startSolo(t, repository)
 		before.apply(command.Command{Auth: &auth.Change{Op: auth.AddRole, Role: "abandoned"}})
 		before.term.Store(1)
@@ -749,6 +772,8 @@ func TestRollbackOfUsersStartsANewBranch(t *testing.T) {
 		before.term.Store(0)
 		advance(uploadInterval)
 
+		// A member with an empty store stands for the cluster after the rollback. It has the same revision, but lacks
+		// the role.
 		after := startSolo(t, repository)
 		after.term.Store(1)
 		advance(uploadInterval)
@@ -770,6 +795,7 @@ func TestRunningCopyIsDetected(t *testing.T) {
 		repository := nodetest.NewRepository(t)
 		original := startSolo(t, repository)
 		copied := startSolo(t, repository)
+		// The original writes branch 1. The copy finds a different history there, and starts branch 2.
 		original.term.Store(1)
 		original.put("original", "k")
 		advance(2 * uploadInterval)
@@ -782,6 +808,7 @@ func TestRunningCopyIsDetected(t *testing.T) {
 			t.Errorf("backups = %v, want one for each copy", backups)
 		}
 
+		// The original considers the copy stopped after three minutes without growth, and then starts branch 3.
 		copied.term.Store(0)
 		advance(6 * time.Minute)
 		status := original.archiver.Status()

@@ -29,9 +29,11 @@ func startLoaded(t *testing.T, interval, uploadTime time.Duration) *soloMember {
 	return m
 }
 
-// writeFor runs the load for the duration d. It checks that the retained history exceeds its limit by no more than the
-// writes that arrive before the archiver measures it.
+// writeAndCheckRetention runs the load for the duration d. After each write, it checks that the retained history has
+// not outgrown its limit.
 func (m *soloMember) writeFor(d time.Duration) {
+	// The archiver measures compacted history only at its second check, and checks every 5 seconds. The history can
+	// therefore exceed the limit by 10 writes, plus the current revision.
 	const uncheckedWrites = 11
 
 	value := strings.Repeat("v", loadValueBytes)
@@ -52,6 +54,8 @@ func (m *soloMember) writeFor(d time.Duration) {
 func TestArchiveReportsFallingBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
+		// A delta holds 4 MiB, so 8 s per upload is half of the write rate. After 45 s, the archive has been behind for
+		// more than the 30 s after which it reports that, but it has no gap yet.
 		m := startLoaded(t, uploadInterval, 8*time.Second)
 		m.writeFor(45 * time.Second)
 		status := m.archiver.Status()
@@ -61,7 +65,7 @@ func TestArchiveReportsFallingBehind(t *testing.T) {
 			t.Errorf("before the gap: Notice = %q, want none", status.Notice)
 		}
 
-		// The backlog exceeds the retention limit.
+		// After another 45 s, the backlog of about 45 MiB would exceed the retention limit.
 		m.writeFor(45 * time.Second)
 		wantContains(t, "Notice", m.archiver.Status().Notice, "gap")
 		m.wantLogged("has a gap")
@@ -69,7 +73,8 @@ func TestArchiveReportsFallingBehind(t *testing.T) {
 			t.Errorf("backups = %v, want the initial backup and one after the gap", backups)
 		}
 
-		// After the writes stop, the archive catches up.
+		// After the writes stop, the archive catches up. An idle leader uploads its timestamps once a minute, so a time
+		// 90 s ago must be restorable.
 		advance(3 * time.Minute)
 		m.wantHealthy("after the writes stopped")
 		restored, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
@@ -79,7 +84,7 @@ func TestArchiveReportsFallingBehind(t *testing.T) {
 	})
 }
 
-// A temporary backlog causes neither a reported problem nor a gap.
+// A temporary backlog causes neither a reported problem nor a gap. Each case writes 12 MiB in 12 seconds.
 func TestTemporaryBacklogCausesNoProblem(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -30,7 +30,7 @@ type baseState struct {
 	// false. Each listing recomputes it, so it includes the deltas of earlier leaders, and restarts at a scheduled or
 	// manual backup.
 	replay catalog.Replay
-	// neededToPrune is the result of Policy.needsBackupToPrune.
+	// neededToPrune is set if the last automatic backup is so old that pruning cannot advance without a newer backup.
 	neededToPrune bool
 	// problem is the error from the last backup attempt.
 	problem error
@@ -42,6 +42,7 @@ type baseState struct {
 	// meanwhile holds the deltas that were uploaded during the running attempt.
 	meanwhile []format.Delta
 
+	// pause is the current delay between attempts, and nextAttempt is when it ends.
 	pause       time.Duration
 	nextAttempt time.Time
 }
@@ -60,6 +61,7 @@ func (b *baseState) addDelta(d format.Delta) {
 	}
 }
 
+// forgetAttempts clears the error and the retry delay.
 func (b *baseState) forgetAttempts() {
 	b.problem = nil
 	b.pause = 0

@@ -99,6 +99,8 @@ func (u *uploader) cut() (*pendingDelta, error) {
 		return nil, err
 	}
 
+	// A delta that is complete must end with the store's own history digest. A mismatch means that the history is
+	// damaged.
 	last, sum := d.End()
 	if !d.more && (last != view.Revision() || sum != view.HistorySum()) {
 		return nil, fmt.Errorf("the events up to revision %d do not add up to the history of revision %d: %w",
@@ -176,8 +178,10 @@ func (d *pendingDelta) addMarks(view *kv.View, marks []mark) error {
 	return d.endWith(users)
 }
 
-// endWith sets the users and roles at the end of the delta. If the delta ends at a backup, the backup's users and roles
-// take precedence over later, because the cluster may never have had later at that revision.
+// endWith sets the users and roles at the end of the delta. Normally, those are later.
+//
+// A delta that ends at a backup's revision uses the backup's users and roles instead. Changes to users create no
+// revision, so later may include changes that the cluster only made after further writes.
 func (d *pendingDelta) endWith(later *auth.State) error {
 	switch {
 	case d.backupUsers == nil:

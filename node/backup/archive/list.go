@@ -41,6 +41,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 		return err
 	}
 	u.verdicts.Apply(c, u.repository.Now())
+	// Flag unusable objects, so that they do not count as a base or as a place to continue from.
 	if err := u.repository.ProbeNewest(ctx, c); err != nil {
 		return err
 	}
@@ -112,12 +113,15 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	placement := c.Place(head)
 
 	u.duplicates.problem = nil
+	// The newest branch is not part of our history, although we have been uploading. Someone else has written it.
 	if own := u.ownBranch(c); placement.Diverged && own != nil && u.duplicates.stillActive(c, own) {
 		// A copy of this cluster is still writing, so stay in our branch. If both copies started new branches, they
 		// would replace each other forever.
 		placement = catalog.Placement{Number: own.Number, Branch: own}
 	}
 
+	// An existing branch continues from its own objects. A new branch continues from the point where it diverges, which
+	// may be in any branch.
 	sources := c.Branches
 	if placement.Branch != nil {
 		sources = []*catalog.Branch{placement.Branch}
@@ -158,6 +162,7 @@ func (u *uploader) switchTo(placement catalog.Placement, next cursor) {
 		next.previous = nil
 	}
 
+	// If the listing confirms the uploader's last delta, keep the cursor, which knows which marks have been uploaded.
 	unmoved := next.previous != nil && u.previous != nil && next.previous.Is(*u.previous)
 	if !unmoved {
 		next.nextMark = u.firstNewMark(next, kv.Revision(runStart))
@@ -190,6 +195,7 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 		u.base.forgetAttempts()
 	}
 
+	// If the archive had a base both before and after this listing, the uploads have kept the status up to date.
 	if !u.base.missing && !u.status.Until.IsZero() && !wasMissing {
 		return
 	}

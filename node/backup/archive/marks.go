@@ -40,7 +40,8 @@ type mark struct {
 type markLog struct {
 	mu    sync.Mutex
 	marks []mark
-	next  int
+	// next is the number of the next mark.
+	next int
 	// latest is the latest time of any mark.
 	latest int64
 	// earlierAuthBytes is the memory used by the marks' users and roles, excluding the newest version.
@@ -113,7 +114,9 @@ func (r reading) stepSince(earlier reading) time.Duration {
 	return r.wall.Sub(earlier.wall) - r.monotonic.Sub(earlier.monotonic)
 }
 
-// steady reads the clocks, and reports whether the wall clock can be trusted.
+// steady reads the clocks, and reports whether the wall clock can be trusted. If so, the reading becomes the reference
+// for the next call. A rejected reading does not, so a forward jump is rejected until the reference is older than
+// clockSettleTime.
 func (w *clockWatch) steady() bool {
 	now := reading{wall: w.clock().Round(0), monotonic: time.Now()}
 	step := now.stepSince(w.accepted)

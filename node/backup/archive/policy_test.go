@@ -105,6 +105,8 @@ func TestReplayIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { checkReplayBound(t, policy, 128<<10) })
 }
 
+// checkReplayBound overwrites a store of storeBytes 100 times, with a leader change after every second round. After the
+// rounds 10 and 100, it checks the replay size and the number of backups.
 func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 	const keys = 8
 	m := startLeader(t, nodetest.NewRepository(t), policy)
@@ -121,6 +123,8 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 			continue
 		}
 
+		// The policy makes a backup due once the replay exceeds limit. The replay is longest just before a backup,
+		// where it may exceed the limit by one round of writes.
 		b := m.branch()
 		base := b.Replay().Base
 		limit := max(2*base.SnapshotBytes, policy.MinReplayBytes)
@@ -137,10 +141,12 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 			t.Errorf("restoring the state before a backup replayed %d bytes, want at most %d",
 				longest, limit+storeBytes)
 		}
+		// The leader's count is slightly higher, because it includes the encoding of each event.
 		if reported < newest || reported > newest+newest/100 {
 			t.Errorf("ReplayBytes = %d, want %d or up to 1%% more", reported, newest)
 		}
 
+		// The leader must not back up more often than once per limit bytes of writes.
 		maxBackups := 2 + times*storeBytes/limit // the first backup is of an empty store
 		if int64(len(b.Backups)) > maxBackups {
 			t.Errorf("got %d backups, want at most %d", len(b.Backups), maxBackups)
@@ -153,9 +159,12 @@ func TestOtherBackupsShortenTheReplay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := startLeader(t, nodetest.NewRepository(t), smallPolicy())
+		// 9 KiB are below the limit of 10 KiB, so there is only the initial backup.
 		m.archiveKiB(9)
 		m.wantReplay(1, 9)
 
+		// The leader notices the scheduled backup at its next listing, within a minute. It then counts only the next 9
+		// KiB.
 		m.backUp("scheduled", "daily")
 		advance(time.Minute)
 		m.archiveKiB(9)
@@ -164,6 +173,7 @@ func TestOtherBackupsShortenTheReplay(t *testing.T) {
 			t.Errorf("Schedule = %q, want %q", status.Schedule, "daily")
 		}
 
+		// With 11 KiB since the scheduled backup, an automatic backup is due.
 		m.archiveKiB(2)
 		m.wantReplay(3, 0)
 	})
@@ -177,6 +187,7 @@ func TestReplayWhileBackupsFail(t *testing.T) {
 		cfg := archive.Config{Interval: uploadInterval, Policy: smallPolicy()}
 		m := startSoloWith(t, nodetest.NewRepository(t), cfg)
 		m.term.Store(1)
+		// First the listing fails, and then the initial backup. Afterwards, the backup is retried and succeeds.
 		for _, fault := range []*atomic.Bool{&m.unreachable, &m.noMemory} {
 			fault.Store(true)
 			advance(uploadInterval)
@@ -187,6 +198,7 @@ func TestReplayWhileBackupsFail(t *testing.T) {
 		}
 		advance(time.Minute)
 
+		// 22 KiB make a backup due, but it fails. The deltas are still uploaded.
 		m.noMemory.Store(true)
 		m.archiveKiB(11)
 		m.archiveKiB(11)
@@ -197,6 +209,7 @@ func TestReplayWhileBackupsFail(t *testing.T) {
 			t.Error("NeedsBackup = true, want false, because the first backup is still usable")
 		}
 
+		// The next attempt succeeds, and resets the replay size.
 		m.noMemory.Store(false)
 		advance(10 * time.Second)
 		m.wantReplay(2, 0)
@@ -227,6 +240,9 @@ func TestWritesDuringABackupCountTowardTheNext(t *testing.T) {
 		repository.Store = slowSnapshots{repository.Store}
 		m := startLeader(t, repository, smallPolicy())
 
+		// Write about 18 KiB in 15 s. The backup becomes due at 10 KiB, so the writes continue while it runs. Each
+		// revision is followed by a role change, so that a delta with the wrong end would have different roles than the
+		// backup. The odd pause keeps the writes from coinciding with uploads.
 		for i := range 60 {
 			m.put(strings.Repeat("v", 300), "k")
 			m.apply(command.Command{Auth: &auth.Change{Op: auth.AddRole, Role: fmt.Sprint(i)}})
@@ -285,6 +301,8 @@ func TestLeaderPrunes(t *testing.T) {
 		policy.KeepFor = 2 * time.Minute
 		m := startLeader(t, repository, policy)
 
+		// Take a manual backup every minute, for more than three retention periods. The replay never reaches its limit,
+		// so the leader takes its own backups only to be able to prune.
 		const manual = 7
 		for i := range manual {
 			m.archiveKiB(1)
@@ -299,6 +317,7 @@ func TestLeaderPrunes(t *testing.T) {
 			t.Errorf("while deletions are denied: Problem = %q, want none", status.Problem)
 		}
 
+		// Once deletions are allowed, the next attempt removes the start of the archive, which was at revision 1.
 		store.mayDelete.Store(true)
 		advance(policy.PruneInterval)
 		b := m.branch()
@@ -334,6 +353,8 @@ func TestManySmallDeltasTriggerABackup(t *testing.T) {
 		policy.MaxReplayDeltas = 10
 		m := startLeader(t, nodetest.NewRepository(t), policy)
 
+		// Each write gets a delta of its own. The leader changes every 4 writes, so no leader reaches the limit by
+		// itself.
 		for write := range 60 {
 			m.term.Store(uint64(1 + write/4))
 			m.put("v", "k")
@@ -345,6 +366,7 @@ func TestManySmallDeltasTriggerABackup(t *testing.T) {
 			}
 		}
 
+		// The 60 writes need several backups besides the initial backup.
 		if got, want := len(m.branch().Backups), 4; got < want {
 			t.Errorf("the archive has %d backups, want at least %d", got, want)
 		}

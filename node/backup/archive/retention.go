@@ -51,7 +51,8 @@ func (r *retention) released() kv.Revision {
 	return max(r.archived, r.abandoned)
 }
 
-// holdsHistory reports whether the store is keeping compacted history only for the archive.
+// holdsHistory reports whether the store is keeping compacted history only for the archive. A compaction keeps its own
+// revision, so only the history up to Compacted()-1 could be purged.
 func (r *retention) holdsHistory() bool { return r.member.Store.Compacted()-1 > r.released() }
 
 // span is a measured part of the retained history, which starts after the previous span and ends at last.
@@ -65,6 +66,7 @@ type span struct {
 func (r *retention) enforceBound(ctx context.Context) {
 	var measured []span
 	for {
+		// Read the compacted revision before sleeping, so that the uploader gets one interval to archive that history.
 		purgeable := r.member.Store.Compacted() - 1
 		if r.holdsHistory() {
 			// Upload early. With a long interval, the history could exceed the limit no matter how fast the location

@@ -45,6 +45,7 @@ func startWithColdStore(t *testing.T) (_ *soloMember, cold *atomic.Pointer[strin
 	return m, cold
 }
 
+// writeSlowlyFor writes once per upload interval, for the duration d.
 func (m *soloMember) writeSlowlyFor(d time.Duration) {
 	for range d / uploadInterval {
 		m.put("v", "k")
@@ -55,6 +56,8 @@ func (m *soloMember) writeSlowlyFor(d time.Duration) {
 // If the only backup or the last delta becomes unreadable, the leader recovers, and all writes can be restored.
 func TestLeaderRecoversFromUnreadableObjects(t *testing.T) {
 	t.Parallel()
+	// Make the last manifest, snapshot or delta unreadable. The leader notices at its next upload or at its next
+	// listing, which is at most a minute later.
 	for _, dir := range []string{"backups", "data", "archive"} {
 		synctest.Test(t, func(t *testing.T) {
 			m, cold := startWithColdStore(t)
@@ -75,6 +78,7 @@ func TestLeaderRecoversFromUnreadableObjects(t *testing.T) {
 // recovers once reads work again.
 func TestLeaderReportsALocationThatDeniesReads(t *testing.T) {
 	t.Parallel()
+	// Deny reads of all objects, of the snapshots, or of the deltas.
 	for _, dir := range []string{clusterID, "/data/", "/archive/"} {
 		synctest.Test(t, func(t *testing.T) {
 			m, cold := startWithColdStore(t)
@@ -83,6 +87,8 @@ func TestLeaderReportsALocationThatDeniesReads(t *testing.T) {
 			m.writeSlowlyFor(10 * uploadInterval)
 
 			wantContains(t, "Problem without "+dir, m.archiver.Status().Problem, "not accessible")
+			// A backup that cannot be read back must be deleted again. Only the initial backup and a running attempt
+			// may exist.
 			if snapshots := m.repository.Files("data"); len(snapshots) > 2 {
 				t.Errorf("without %s: got %d snapshots, want at most 2", dir, len(snapshots))
 			}

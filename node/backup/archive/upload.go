@@ -178,7 +178,8 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 	return nil
 }
 
-// uploadNext builds the next delta, and uploads it if it is due. more is true if further events remain.
+// uploadNext builds the next delta, and uploads it if it is due. It then lets the store purge the archived history, and
+// updates u.status. more is true if further events remain.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	d, err := u.cut()
 	if err != nil {
@@ -209,7 +210,9 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	return d.more, nil
 }
 
-// due reports whether the delta must be uploaded now.
+// due reports whether the delta must be uploaded now. That is the case if it starts a new sequence of deltas, or if it
+// has changes to the keys or users. A delta with only marks waits for idleInterval, unless a gap follows it or it has
+// the first mark after a write.
 func (u *uploader) due(d *pendingDelta) bool {
 	if u.previous == nil {
 		return true

@@ -24,7 +24,8 @@ type verification struct {
 	problem error
 }
 
-// verificationResult holds the results of Repository.VerifyNewest.
+// verificationResult holds the results of Repository.VerifyNewest. lost describes an object that is unusable, whereas
+// err means that the verification could not finish.
 type verificationResult struct{ lost, err error }
 
 // start starts verifying b in the background, unless a verification is already running. b is nil for a new branch,

@@ -26,6 +26,8 @@ const untilVerified = time.Minute + 5*uploadInterval
 // backup.
 func TestDamagedObjectTriggersANewBackup(t *testing.T) {
 	t.Parallel()
+	// The map gives the index of the file to damage in each directory: the only snapshot, or a delta in the middle of
+	// the archive.
 	for dir, index := range map[string]int{"data": 0, "archive": 2} {
 		synctest.Test(t, func(t *testing.T) {
 			m, _ := startWithColdStore(t)
@@ -45,6 +47,7 @@ func TestDamagedObjectTriggersANewBackup(t *testing.T) {
 			}
 			m.wantLogged("is damaged")
 
+			// Let the leader take its backup.
 			m.noMemory.Store(false)
 			advance(2 * untilVerified)
 			m.wantNewestRestorable("after a flipped bit in " + dir)
@@ -81,6 +84,7 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 		return object, err
 	}
 
+	// The download consists of the first byte, an empty reader that counts the download, and the rest.
 	count := readerFunc(func([]byte) (int, error) {
 		s.downloads.Add(1)
 		if s.slow.Load() {
@@ -102,7 +106,8 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 	}{io.MultiReader(io.LimitReader(object, 1), count, rest), object}, nil
 }
 
-// This test follows the verification of a backup through damaged, failed and slow downloads.
+// The leader verifies a backup by downloading it. This test follows one backup through damaged, failed and slow
+// downloads.
 func TestVerificationHandlesBadDownloads(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -110,6 +115,8 @@ func TestVerificationHandlesBadDownloads(t *testing.T) {
 		store := &downloadStore{Store: repository.Store}
 		repository.Store = store
 		m := startSolo(t, repository)
+		// waitAndRequire gives the leader time to verify and to back up. The status must then report a problem that
+		// contains the given text, or no problem for "", and the location must have the given number of backups.
 		requireState := func(problem string, backups int) {
 			t.Helper()
 			advance(2 * untilVerified)

@@ -24,6 +24,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 		m := startSolo(t, nodetest.NewRepository(t))
 		m.term.Store(1)
 		advance(uploadInterval) // the first backup
+		// Upload more deltas than a restore lists at first, so that the short listing does not reach the first backup.
 		m.writeSlowlyFor((catalog.RecentDeltas + 10) * uploadInterval)
 
 		source := backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier}
@@ -44,6 +45,8 @@ func TestLargeRevisionIsArchivedCompletely(t *testing.T) {
 		m.term.Store(1)
 		advance(3 * uploadInterval)
 
+		// The deletion has 6 MiB of keys, but they compress well enough to fit in a delta. An idle leader uploads its
+		// timestamps once a minute, so a time 90 s ago must be restorable.
 		before := m.putAndDelete(6000, 8)
 		advance(2 * time.Minute)
 		got, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
@@ -65,6 +68,7 @@ func TestTooLargeRevisionLeavesAGap(t *testing.T) {
 		m.term.Store(1)
 		advance(3 * uploadInterval)
 
+		// The deletion has 20 MiB of incompressible keys, and a delta may have at most 16 MiB after compression.
 		before := m.putAndDelete(21_000, 1018)
 		deleted := time.Now()
 		advance(time.Minute)
