@@ -425,7 +425,13 @@ func TestMarksFollowABarrier(t *testing.T) {
 		m.put("makes the next upload due", "k")
 		advance(time.Second)
 
-		want := map[int64]int64{1: 1, 2: 2, 5: 2, 6: 3}
+		want := map[int64]int64{
+			1: 1,
+			2: 2, // includes the write during the barrier
+			// Second 3 had a failing barrier, and second 4 had a slow barrier.
+			5: 2,
+			6: 3,
+		}
 		if got := m.marks(start); !maps.Equal(got, want) {
 			t.Errorf("the revisions by second are %v, want %v", got, want)
 		}
@@ -526,9 +532,12 @@ func (m *soloMember) writeEachSecond(seconds, wrongFrom, wrongUntil int, step ti
 func TestWrongClockNeverRestoresAWrongState(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
+		// The clock is off by step from second from until second until.
 		from, until int
 		step        time.Duration
-		exactFrom   int64
+		// exactFrom is shortly after the last affected second. A clock that is 40 s ahead for the first 6 s has also
+		// marked the seconds up to 46 with wrong revisions.
+		exactFrom int64
 	}{
 		"ahead for a moment":   {from: 30, until: 34, step: 40 * time.Second, exactFrom: 36},
 		"behind for a moment":  {from: 30, until: 34, step: -20 * time.Second, exactFrom: 36},
@@ -692,30 +701,6 @@ func TestGapIsReportedUntilANewBackup(t *testing.T) {
 	})
 }
 
-// putAndDelete writes the given number of 1 KiB keys, each with randomBytes incompressible bytes. A few seconds later,
-// it deletes all of them in one request. It returns the revision before the deletion.
-func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
-	random := rand.NewChaCha8([32]byte{})
-	for i := 0; i < keys; {
-		var some []string
-		for ; i < keys && len(some) < 1000; i++ {
-			key := make([]byte, 1<<10)
-			_, _ = random.Read(key[6 : 6+randomBytes]) // it never fails
-			copy(key, fmt.Sprintf("k%05d", i))
-			some = append(some, string(key))
-		}
-		m.put("", some...)
-	}
-	advance(3 * uploadInterval)
-
-	before := m.store.Revision()
-	m.apply(command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &command.DeleteRequest{
-		Key: []byte("k"),
-		End: []byte("l"),
-	}}}}})
-	return int64(before)
-}
-
 // If the manifest, the snapshot or an earlier delta disappears, the leader notices and takes a new backup.
 func TestLostObjectTriggersANewBackup(t *testing.T) {
 	t.Parallel()
@@ -730,7 +715,7 @@ func TestLostObjectTriggersANewBackup(t *testing.T) {
 				m.put("v", "k")
 			}
 			nodetest.NoError(t, os.Remove(m.repository.Files(dir)[index]))
-			advance(time.Minute + 2*uploadInterval)
+			advance(time.Minute + 2*uploadInterval) // the leader lists the location once a minute
 
 			c, err := m.repository.Catalog(t.Context(), clusterID)
 			nodetest.NoError(t, err)

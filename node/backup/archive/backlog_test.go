@@ -91,9 +91,12 @@ func TestTemporaryBacklogCausesNoProblem(t *testing.T) {
 		interval, uploadTime time.Duration
 		retainBytes          int64
 	}{
+		// The uploads are slower than the writes, but the whole burst fits within the retention limit.
 		"a burst that is faster than the location": {uploadInterval, 6 * time.Second, loadRetainBytes},
-		"an interval with more than the bound":     {time.Hour, time.Second, loadRetainBytes / 8},
-		"a volume without room for history":        {uploadInterval, time.Second, 0},
+		// The burst exceeds the limit long before the interval ends, so the compactions must trigger early uploads.
+		"an interval with more than the bound": {time.Hour, time.Second, loadRetainBytes / 8},
+		// The history must be archived before the archiver measures it, because any amount exceeds the limit.
+		"a volume without room for history": {uploadInterval, time.Second, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m := startLoaded(t, test.interval, test.uploadTime)

@@ -32,7 +32,7 @@ func TestDamagedObjectTriggersANewBackup(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m, _ := startWithColdStore(t)
 			advance(untilVerified)
-			m.noMemory.Store(true)
+			m.noMemory.Store(true) // makes backups fail, so that the unhealthy state can be observed
 
 			file := m.repository.Files(dir)[index]
 			content, err := os.ReadFile(file)

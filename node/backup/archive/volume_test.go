@@ -79,7 +79,7 @@ func TestTooLargeRevisionLeavesAGap(t *testing.T) {
 		wantContains(t, "Notice", m.archiver.Status().Notice, "gap")
 		for at, want := range map[time.Time]int64{
 			deleted.Add(-time.Second):         before,
-			time.Now().Add(-90 * time.Second): before + 2,
+			time.Now().Add(-90 * time.Second): before + 2, // after the deletion and the later put
 		} {
 			if got, err := m.restoredRevision(at); err != nil || got != want {
 				t.Errorf("restored revision %d, want %d: %v", got, want, err)
@@ -92,4 +92,28 @@ func TestTooLargeRevisionLeavesAGap(t *testing.T) {
 func TestDefaultReplayBound(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { checkReplayBound(t, archive.DefaultPolicy(), 4<<20) })
+}
+
+// putAndDelete writes the given number of 1 KiB keys, each with randomBytes incompressible bytes. A few seconds later,
+// it deletes all of them in one request. It returns the revision before the deletion.
+func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
+	random := rand.NewChaCha8([32]byte{})
+	for i := 0; i < keys; {
+		var some []string
+		for ; i < keys && len(some) < 1000; i++ {
+			key := make([]byte, 1<<10)
+			_, _ = random.Read(key[6 : 6+randomBytes]) // it never fails
+			copy(key, fmt.Sprintf("k%05d", i))
+			some = append(some, string(key))
+		}
+		m.put("", some...)
+	}
+	advance(3 * uploadInterval)
+
+	before := m.store.Revision()
+	m.apply(command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &command.DeleteRequest{
+		Key: []byte("k"),
+		End: []byte("l"),
+	}}}}})
+	return int64(before)
 }
