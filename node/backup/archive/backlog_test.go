@@ -31,7 +31,7 @@ func startLoaded(t *testing.T, interval, uploadTime time.Duration) *soloMember {
 
 // writeAndCheckRetention runs the load for the duration d. After each write, it checks that the retained history has
 // not outgrown its limit.
-func (m *soloMember) writeFor(d time.Duration) {
+func (m *soloMember) writeAndCheckRetention(d time.Duration) {
 	// The archiver measures compacted history only at its second check, and checks every 5 seconds. The history can
 	// therefore exceed the limit by 10 writes, plus the current revision.
 	const uncheckedWrites = 11
@@ -57,7 +57,7 @@ func TestArchiveReportsFallingBehind(t *testing.T) {
 		// A delta holds 4 MiB, so 8 s per upload is half of the write rate. After 45 s, the archive has been behind for
 		// more than the 30 s after which it reports that, but it has no gap yet.
 		m := startLoaded(t, uploadInterval, 8*time.Second)
-		m.writeFor(45 * time.Second)
+		m.writeAndCheckRetention(45 * time.Second)
 		status := m.archiver.Status()
 		wantContains(t, "Problem", status.Problem, "fallen behind")
 		m.wantLogged("fallen behind")
@@ -66,7 +66,7 @@ func TestArchiveReportsFallingBehind(t *testing.T) {
 		}
 
 		// After another 45 s, the backlog of about 45 MiB would exceed the retention limit.
-		m.writeFor(45 * time.Second)
+		m.writeAndCheckRetention(45 * time.Second)
 		wantContains(t, "Notice", m.archiver.Status().Notice, "gap")
 		m.wantLogged("has a gap")
 		if backups := m.repository.Files("backups"); len(backups) != 2 {
@@ -101,7 +101,7 @@ func TestTemporaryBacklogCausesNoProblem(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := startLoaded(t, test.interval, test.uploadTime)
 			m.retainBytes.Store(test.retainBytes)
-			m.writeFor(12 * time.Second)
+			m.writeAndCheckRetention(12 * time.Second)
 			advance(time.Minute)
 
 			status := m.archiver.Status()

@@ -112,14 +112,14 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 	m := startLeader(t, nodetest.NewRepository(t), policy)
 	value := strings.Repeat("v", int(storeBytes/keys))
 
-	for times := int64(1); times <= 100; times++ {
+	for round := int64(1); round <= 100; round++ {
 		for key := range keys {
 			m.put(value, fmt.Sprint(key))
 		}
 		m.compact()
-		m.term.Store(uint64(1 + times/2))
+		m.term.Store(uint64(1 + round/2))
 		advance(2 * uploadInterval)
-		if times != 10 && times != 100 {
+		if round != 10 && round != 100 {
 			continue
 		}
 
@@ -131,8 +131,8 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 		newest := m.replayedBytes(int64(m.store.Revision()))
 		longest := m.replayedBytes(max(base.Revision-1, 1)) // the last state before a backup
 		reported := *m.archiver.Status().ReplayBytes
-		t.Logf("after %d times: %d backups, limit %d, replayed %d (reported %d), before the last backup %d",
-			times, len(b.Backups), limit, newest, reported, longest)
+		t.Logf("after %d rounds: %d backups, limit %d, replayed %d (reported %d), before the last backup %d",
+			round, len(b.Backups), limit, newest, reported, longest)
 
 		if newest > limit {
 			t.Errorf("restoring the newest state replayed %d bytes, want at most %d", newest, limit)
@@ -147,7 +147,7 @@ func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
 		}
 
 		// The leader must not back up more often than once per limit bytes of writes.
-		maxBackups := 2 + times*storeBytes/limit // the first backup is of an empty store
+		maxBackups := 2 + round*storeBytes/limit // the first backup is of an empty store
 		if int64(len(b.Backups)) > maxBackups {
 			t.Errorf("got %d backups, want at most %d", len(b.Backups), maxBackups)
 		}

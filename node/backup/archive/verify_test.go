@@ -117,7 +117,7 @@ func TestVerificationHandlesBadDownloads(t *testing.T) {
 		m := startSolo(t, repository)
 		// waitAndRequire gives the leader time to verify and to back up. The status must then report a problem that
 		// contains the given text, or no problem for "", and the location must have the given number of backups.
-		requireState := func(problem string, backups int) {
+		waitAndRequire := func(problem string, backups int) {
 			t.Helper()
 			advance(2 * untilVerified)
 			got := m.archiver.Status().Problem
@@ -133,14 +133,14 @@ func TestVerificationHandlesBadDownloads(t *testing.T) {
 		// A backup only counts if it can be read back.
 		store.damages.Store(true)
 		m.term.Store(1)
-		requireState("cannot be read back", 0)
+		waitAndRequire("cannot be read back", 0)
 		store.damages.Store(false)
-		requireState("", 1)
+		waitAndRequire("", 1)
 
 		// A verified backup is not downloaded again, even in a new term.
 		store.downloads.Store(0)
 		m.term.Store(2)
-		requireState("", 1)
+		waitAndRequire("", 1)
 		if n := store.downloads.Load(); n != 0 {
 			t.Errorf("a verified backup was downloaded %d more times, want 0", n)
 		}
@@ -148,14 +148,14 @@ func TestVerificationHandlesBadDownloads(t *testing.T) {
 		// A failed download is reported and retried, but does not cause a new backup.
 		store.breaks.Store(true)
 		touch(t, repository.Files("data")[0])
-		requireState("unreachable", 1)
+		waitAndRequire("unreachable", 1)
 		store.breaks.Store(false)
-		requireState("", 1)
+		waitAndRequire("", 1)
 
 		// A slow download does not delay the uploads.
 		store.slow.Store(true)
 		touch(t, repository.Files("data")[0])
-		requireState("", 1)
+		waitAndRequire("", 1)
 		m.writeSlowlyFor(2 * uploadInterval)
 		if got, want := m.archiver.Status().Revision, int64(m.store.Revision()); got != want {
 			t.Errorf("during a slow download: archived revision = %d, want %d", got, want)

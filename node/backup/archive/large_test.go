@@ -3,6 +3,8 @@
 package archive_test
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
 )
 
 // These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
