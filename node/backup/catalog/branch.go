@@ -26,7 +26,8 @@ type Branch struct {
 	End format.End
 }
 
-// findEnd computes End from the branch's own objects.
+// findEnd computes End from the branch's own objects. The deltas are sorted, so the last delta gives the end, unless a
+// backup is newer. A delta without marks has no time, and keeps the time of the delta before it.
 func (b *Branch) findEnd() format.End {
 	var end format.End
 	for _, d := range b.OwnDeltas() {
@@ -87,9 +88,11 @@ func (b *Branch) lastStored() time.Time {
 	return slices.MaxFunc(times, time.Time.Compare)
 }
 
-// Replaces reports whether b supersedes other as the source of the newest state. Normally, b must have started after
-// other ended. However, if a user abandoned one of the two clusters in favor of the other, that decision takes
-// precedence, unless each cluster was abandoned for the other.
+// Replaces reports whether b supersedes other as the source of the newest state.
+//
+// Normally, b replaces other if it started after other had ended. A user can override that with an in-place restore,
+// which "abandons" the old cluster for the new one. The new cluster then replaces the old cluster even if the old
+// cluster uploads later. If each cluster has abandoned the other, the normal rule applies.
 func (b *Branch) Replaces(other *Branch) bool {
 	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
 		return abandoned
@@ -112,7 +115,8 @@ func (b *Branch) follows(other *Branch) bool {
 	return slices.ContainsFunc(backups, func(m format.Manifest) bool { return other.isReplacedBy(m) })
 }
 
-// isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since.
+// isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since. The first backup of each
+// branch records where all related branches ended at that time (Manifest.Replaces).
 func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	end, recorded := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 
@@ -124,6 +128,7 @@ func (b *Branch) isReplacedBy(m format.Manifest) bool {
 		return !b.End.Time.After(m.Started)
 	}
 
+	// b has grown if it has a later revision, later users, a later time, or a later backup than the recorded end.
 	isLater := func(backup format.Manifest) bool { return backup.Branch == b.Number && backup.Started.After(end.Time) }
 	grown := b.End.Exceeds(end) || b.End.Time.After(end.Time) || slices.ContainsFunc(b.Backups, isLater)
 	return recorded && !grown

@@ -79,6 +79,7 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 			all = append(all, &Catalog{Cluster: id, listErr: err})
 		case err != nil:
 			return nil, err
+		// Skip a cluster directory that contains nothing, not even unusable objects.
 		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount() > 0, c.unknownDelta.Name != "":
 			all = append(all, c)
 		}
@@ -222,8 +223,8 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 	return nil
 }
 
-// listDeltas returns the trusted deltas in sorted order, and counts the untrusted deltas in c. Of the deltas that
-// precede a branch's newest backup, it returns only the last keep.
+// listDeltas returns the trusted deltas in sorted order. Of the deltas that precede a branch's newest backup, it
+// returns only the last keep. It also sets untrustedDeltas, firstDeltas and partial in c.
 func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
 ) ([]format.Delta, error) {

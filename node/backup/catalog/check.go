@@ -113,6 +113,7 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
 			format.BackupOfData(o.Name), c.Cluster)
 		switch {
+		// A temporary file from an unfinished upload is not expected to have a manifest.
 		case !format.IsSnapshot(o.Name):
 		case now.Sub(o.Modified) > manifestDelay:
 			f.Problems = append(f.Problems, missing)

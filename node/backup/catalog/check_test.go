@@ -28,7 +28,7 @@ func newArchiveFixture(t *testing.T) (fixture, format.Manifest, []format.Delta) 
 	return f, m, deltas
 }
 
-// check runs Check, and returns its findings and the first branch.
+// check runs Check with a download budget of readBytes, and returns its findings and the first branch.
 func (f fixture) check(readBytes int64) (Findings, *Branch) {
 	all, err := f.Catalogs(f.t.Context())
 	must(f.t, err)
@@ -139,6 +139,7 @@ func TestCheckIgnoresPrunedDeltas(t *testing.T) {
 	pruned, err := f.Prune(t.Context(), f.addBackup("next", "daily", 25, 0), Keep{Count: 1})
 	must(t, err)
 
+	// The deltas that end at the revisions 11 and 21 precede the remaining backup.
 	if pruned.Deltas != 2 {
 		t.Errorf("Prune deleted %d deltas, want 2", pruned.Deltas)
 	}

@@ -34,6 +34,7 @@ func TestAbandonedClusterStaysReplacedAfterLateUploads(t *testing.T) {
 	live.addDelta(101, 105, markAt(110, 105))
 	old.addDelta(13, 14, markAt(110, 13), markAt(120, 14))
 
+	// Both clusters have recorded second 110, and only the abandoned cluster has recorded second 120.
 	old.wantRoutes(map[Point]string{
 		{}:                           "c2-1: b+1=105",
 		{Cluster: testCluster}:       "c2-1: b+1=105",
@@ -109,9 +110,12 @@ func TestPruneAnAbandonedCluster(t *testing.T) {
 	live.addBackup("x", "own", 100, 3*day)
 	old.addBackup("late", format.AnySchedule, 20, 2*day)
 
+	// prune keeps one backup of the schedule. The late backup is newer than x, so the old cluster has not been silent
+	// yet.
 	live.prune(live.addBackup("y", "own", 110, day), 1)
 	old.wantBackups("a late")
 
+	// The old cluster has uploaded nothing between y and z.
 	live.prune(live.addBackup("z", "own", 120, 0), 1)
 	old.wantBackups("")
 }
@@ -128,6 +132,7 @@ func TestAlternativesToASalvagedBackup(t *testing.T) {
 		{"behind the archive", format.Salvage{Cluster: testCluster}, 11, 1},
 		{"up to date", format.Salvage{Cluster: testCluster}, 12, 0},
 		{"ahead, but with lost keys", format.Salvage{Cluster: testCluster, Inconsistent: true}, 20, 1},
+		// If the damaged member's cluster is unknown, any cluster may be the damaged cluster.
 		{"without an identity", format.Salvage{}, 11, 1},
 		{"of another cluster", format.Salvage{Cluster: thirdCluster}, 11, 0},
 	} {
@@ -153,6 +158,7 @@ func TestSalvagedBackupReplacesNothing(t *testing.T) {
 	salvaged := damaged.unrelated(otherCluster)
 	salvaged.salvage = &format.Salvage{Cluster: testCluster, Inconsistent: true}
 	salvaged.addBackup("s", "", 20, 3*day)
+	// The two clusters are unrelated, so a default restore fails and lists both.
 	damaged.wantRoutes(map[Point]string{{}: "salvaged with", {Cluster: testCluster}: "c1-1: a+0=10"})
 
 	restored := salvaged.restoredAs(thirdCluster)

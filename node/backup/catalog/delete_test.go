@@ -11,6 +11,8 @@ import (
 // Delete removes a backup by name, even if it is damaged. It rejects unknown and ambiguous names, and never deletes the
 // last intact backup.
 func TestDeleteByName(t *testing.T) {
+	// addBackup takes a name, a schedule, a revision and an age. The name "a-b" checks that deleting "a" does not match
+	// by prefix. A second cluster also has a backup "a".
 	f := newFixture(t)
 	f.addBackup("a", "", 10, 3*day)
 	f.addBackup("a-b", "", 20, 2*day)
@@ -34,6 +36,7 @@ func TestDeleteByName(t *testing.T) {
 		}
 	}
 
+	// Only "a-b" remains in the first cluster, and the deletions have left no partial backups behind.
 	findings, b := f.check(ReadEverything)
 	if len(findings.Problems)+len(findings.Warnings) > 0 {
 		t.Errorf("findings after the deletions = %+v, want no problems or warnings", findings)

@@ -56,6 +56,7 @@ type inAzure struct{ objectstore.Store }
 
 func (inAzure) String() string { return "azblob://backups/shop" }
 
+// The location that the error suggests is a complete URL.
 func TestSuggestedLocationKeepsItsScheme(t *testing.T) {
 	f := newFixture(t)
 	f.inDir("db").addBackup("a", "", 10, day)
@@ -71,10 +72,13 @@ func TestErrorPointsToBackupsAboveOrBelowTheLocation(t *testing.T) {
 	f.addBackup("a", "", 10, day)
 	f.put("../0123456789abcdef/of another program", nil, 0)
 
+	// These locations are up to three levels above the repository, or inside it. "shop/db" repeats the end of the path,
+	// as happens if the prefix already contains the namespace and name that the operator appends.
 	for _, dir := range []string{"..", "../..", "../../..", testCluster, testCluster + "/backups", "more", "shop/db"} {
 		f.inDir(dir).wantNotEmpty(f.Store.String() + " has cluster")
 	}
 
+	// These locations are next to the repository, or too deep inside it to be a plausible mistake.
 	for _, dir := range []string{"../other", "../../other/db", "default/demo"} {
 		warnings, err := f.inDir(dir).CheckEmpty(t.Context())
 		if err != nil || len(warnings) > 0 {
@@ -91,6 +95,7 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 	newest := f.addBackup("a", "", 20, day)
 	must(t, os.RemoveAll(f.file(path.Join(testCluster, format.ManifestDir))))
 
+	// The hint is the same with and without an archive.
 	remedy := "the file field) to " + newest.DataPath()
 	f.wantNotEmpty(remedy)
 	f.addDelta(21, 30)
@@ -120,21 +125,25 @@ func (s markerStore) FindDeleted(_ context.Context, matches func(string) bool) (
 	return s.deleted, s.err
 }
 
+// A location does not count as empty if it has backups behind S3 delete markers.
 func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	f := newFixture(t)
 	empty := f.Store
 	f.Store = markerStore{Store: empty, deleted: format.ManifestPath(testCluster, "a")}
 	f.wantNotEmpty(testCluster + " are behind delete markers")
 
+	// Deleted objects of other programs do not matter.
 	f.Store = markerStore{Store: empty, deleted: "of another program"}
 	_, err := f.CheckEmpty(t.Context())
 	must(t, err)
 
+	// Without the permission to search, the location counts as empty, with a warning.
 	f.Store = markerStore{Store: empty, err: objectstore.ErrInaccessible}
 	warnings, err := f.CheckEmpty(t.Context())
 	must(t, err)
 	wantContains(t, warnings, "s3:ListBucketVersions")
 
+	// Any other failure is an error that can be retried.
 	f.Store = markerStore{Store: empty, err: syscall.ECONNRESET}
 	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
@@ -151,6 +160,7 @@ func TestUntrustedBackupErrorShowsAUsableKey(t *testing.T) {
 	other, _ := newSigningKey(t)
 	f.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{other}}
 	_, err := f.FindRoute(t.Context(), Point{})
+	// The prefix is the base64 form of the DER header of an Ed25519 public key.
 	key := regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`).FindString(fmt.Sprint(err))
 
 	f.put("key", []byte(key), 0)

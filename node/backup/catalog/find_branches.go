@@ -119,6 +119,8 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (c
 			return nil, err
 		}
 
+		// Accept an object that ends on the history. If a gap hides the history at that revision, accept only an own
+		// object. Any other own object belongs to a different history.
 		switch {
 		case known && position == o.end, !known && o.own:
 			h.add(o.object)

@@ -32,8 +32,13 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// fixture writes synthetic backups and deltas to a repository in a temporary directory. The objects get whatever age
-// the test specifies. The snapshots are placeholders that cannot be restored.
+// fixture writes synthetic backups and deltas to a repository in a temporary directory. A backup is a snapshot at one
+// revision, and a delta holds the changes in a range of revisions. The snapshots are placeholders that cannot be
+// restored.
+//
+// Each object has two unrelated times. Its age determines the file's modification time, which stands for the object
+// store's clock. The times inside manifests and marks stand for the cluster's clock, and are small Unix times, such as
+// second 100.
 //
 // A fixture acts as the writer of one branch (history) of one cluster. Methods such as rolledBackTo and restoredAs
 // return a new fixture that writes another branch or cluster to the same repository.
@@ -144,6 +149,7 @@ func (f fixture) event(revision int64) kv.KeyValue {
 	}
 }
 
+// historySum returns the digest of the history up to the revision, as a store would compute it.
 func (f fixture) historySum(revision int64) (sum uint64) {
 	for r := int64(2); r <= revision; r++ {
 		sum += mvcc.EventSum(new(f.event(r)))

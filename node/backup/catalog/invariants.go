@@ -8,8 +8,11 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// CheckInvariants verifies a result of FindRoute against the invariants in the package documentation, and returns the
-// first violation.
+// CheckInvariants verifies a result of FindRoute, and returns the first violation of these rules:
+//
+//   - The route leads to exactly the requested state, and never to a nearby state.
+//   - The route's branch is a single history, without objects from both sides of a rollback.
+//   - The route's bases are exactly the backups from which the archived deltas reach that state.
 func (route *Route) CheckInvariants() error {
 	return cmp.Or(route.checkPoint(), route.Branch.checkOneHistory(), route.checkBases())
 }

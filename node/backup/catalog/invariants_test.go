@@ -24,8 +24,9 @@ func newDocExample(t *testing.T) fixture {
 	return f
 }
 
-// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
-// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+// FindRoute behaves as the table in the package documentation says. wantRoutes maps each restore request to a part of
+// the expected error, or to the expected route. For example, "c1-2: C+1=28" means branch 2 of cluster c1, backup C, and
+// 1 delta to reach revision 28.
 func TestRoutesInThePackageDocumentation(t *testing.T) {
 	newDocExample(t).wantRoutes(map[Point]string{
 		{}:             "c1-2: C+1=28",
@@ -37,7 +38,9 @@ func TestRoutesInThePackageDocumentation(t *testing.T) {
 	})
 }
 
-// Each case corrupts the route to the newest state in one way, and CheckInvariants must report the violation.
+// Each case corrupts the route to the newest state in one way, and CheckInvariants must report the violation. The map
+// keys are parts of the expected errors. The correct route has the bases C and A, and the deltas [11-20], [21-25] and
+// [26-28].
 func TestCheckInvariantsDetectsViolations(t *testing.T) {
 	f := newDocExample(t)
 	for want, corrupt := range map[string]func(*Route){

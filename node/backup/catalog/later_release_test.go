@@ -66,6 +66,7 @@ func TestPruneSkipsAClusterWithALaterRelease(t *testing.T) {
 	next.wantBackups("y")
 	next.wantRoutes(map[Point]string{{}: "y+0=110"})
 
+	// Its pruning has left the old cluster's manifests and data untouched.
 	wantContains(t, f.names(format.ManifestDir), "a b c")
 	wantContains(t, f.names(format.DataDir), "a b c part")
 }

@@ -54,6 +54,8 @@ func inferAncestors(all []*Catalog) {
 // common cluster. An in-place restore can merge two lineages: the abandoned cluster's lineage and the restored data's
 // lineage.
 func linkLineages(all []*Catalog) {
+	// namedBy maps each cluster ID to a catalog that refers to it. Each catalog starts a lineage of its own, which
+	// absorbs the lineage of every earlier catalog that refers to one of the same IDs.
 	namedBy := map[string]*Catalog{}
 	for i, c := range all {
 		c.lineage = c.Cluster

@@ -163,6 +163,7 @@ func (s markedState) contradicts(other markedState) bool {
 		return (s.repeated || other.repeated) && s.compare(other) != 0
 	}
 
+	// The product is negative if the order of the times is the opposite of the order of the states.
 	near := max(s.time-other.time, other.time-s.time) <= clockCheckWindow
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
@@ -175,5 +176,6 @@ func mayContradict(d format.Delta, state markedState) bool {
 	earlierState := d.Start.Revision < state.revision ||
 		(d.Start.Revision == state.revision && d.AuthVersion < state.users.Version())
 
+	// A contradiction is either a later state at an earlier time, or an earlier state at a later time.
 	return near && ((d.From <= state.time && laterState) || (d.Until > state.time && earlierState))
 }

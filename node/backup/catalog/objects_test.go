@@ -24,8 +24,8 @@ func (s countingStore) Get(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("")), nil
 }
 
-// FetchAll reads ahead by many small deltas, but only by a few large deltas. The table maps the delta size to the
-// expected number of deltas in memory.
+// FetchAll reads ahead by up to parallelReads deltas, but by no more than readAheadBytes (12 MiB). The table maps the
+// delta size to the expected number of deltas in memory. A delta that exceeds the limit is read on its own.
 func TestReadAheadIsBounded(t *testing.T) {
 	store := newFixture(t).Store
 	for size, want := range map[uint32]int{1 << 10: parallelReads, 4 << 20: 3, 16 << 20: 1} {

@@ -152,9 +152,14 @@ func (r Repository) PlaceBackup(
 	return placement.Diverged, err
 }
 
-// mayBeIn reports whether a stopped member's snapshot may be added to b, the newest branch. A snapshot that is behind b
-// is accepted, because the member may just have missed the last writes. A snapshot that is ahead of b would become the
-// newest state, so it is accepted only if there is no sign that its history was abandoned.
+// mayBeIn reports whether a stopped member's snapshot may be added to b, the newest branch.
+//
+// A snapshot that is behind b is accepted, because the member may just have missed the last writes. So is a snapshot
+// whose history includes the end of b.
+//
+// Any other snapshot would become the newest state, although it may come from a history that was rolled back. It is
+// accepted only if nothing suggests that: its digest is not known to differ, the cluster has never started a second
+// branch, and the member's last write is later than the end of b.
 func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	if h.Revision < b.End.Revision || h.Includes(b.End.Position) {
 		return true
@@ -170,6 +175,8 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 		return err
 	}
 
+	// Predecessors are the indirectly related clusters: those that preceded the clusters that m refers to directly.
+	// They keep the lineage connected if an intermediate cluster is deleted.
 	direct := union(m.Ancestors, m.Abandoned, []string{m.ClusterID})
 	var earlier []string
 	for _, c := range lineage {

@@ -13,7 +13,10 @@ import (
 
 // These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
 // addDelta(first, last, marks...) stores a delta with a range of revisions. markAt(second, revision) records which
-// revision was current at a Unix time.
+// revision was current at a Unix time. A backup's start time is the second that equals its revision.
+//
+// A branch is one history of a cluster. testCluster, otherCluster and thirdCluster have the IDs c1, c2 and c3.
+// Route.Unused returns the warnings about newer data that a restore does not use.
 
 // wantRoutes calls FindRoute for each point, and checks that the route or the error contains the given text. For
 // example, the route "c1-2: a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
@@ -91,6 +94,7 @@ func TestRouteAfterARollback(t *testing.T) {
 	f.addDelta(11, 30, markAt(101, 20), markAt(102, 30))
 	f.addBackup("abandoned", "", 15, 2*day)
 
+	// Branch 2 shares the revisions up to 10 with branch 1, and has different revisions 11 to 20.
 	next := f.rolledBackTo(10)
 	next.addDelta(11, 20, markAt(110, 12), markAt(111, 20))
 	f.wantRoutes(map[Point]string{
@@ -107,6 +111,7 @@ func TestRouteAfterARollback(t *testing.T) {
 		{Branch: testCluster + "-2", Revision: 18}: "c1-2: base+2=18",
 	})
 
+	// Once branch 2 has a backup of its own, that backup is preferred to the inherited backup.
 	next.addBackup("own", "", 19, day)
 	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
 
@@ -171,6 +176,8 @@ func TestRouteDetectsASuccessorWithoutABackup(t *testing.T) {
 		{}:                     "unrelated: set the branch",
 		{Cluster: testCluster}: "has a newer archive",
 	})
+	// The old branch can still be requested explicitly. The restore must then know the successor's revisions, so that
+	// the new cluster starts above them.
 	route, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
 	must(t, err)
 	if route.Revision != 10 {
@@ -202,6 +209,7 @@ func TestRouteFollowsTheLineage(t *testing.T) {
 		{Cluster: testCluster, Time: format.Second(210)}: "c3-1: c+1=205",
 	})
 
+	// A restore of an old revision warns about the rest of its branch, and about the last successor.
 	route, err := first.FindRoute(t.Context(), Point{Revision: 11})
 	must(t, err)
 	unused := strings.Join(route.Unused(format.Second(10), 0), "; ")
@@ -216,7 +224,8 @@ func TestRestoredCopyDoesNotReplaceARunningOriginal(t *testing.T) {
 	staging := original.restoredAs(otherCluster)
 	staging.addBackup("b", "", 100, 2*day)
 
-	// An idle cluster uploads deltas that have marks but no revisions.
+	// An idle cluster uploads deltas that have marks but no revisions, hence the empty range. The original has grown,
+	// so the copy no longer replaces it. The copy's backup (second 100) is newer, so neither is clearly the newest.
 	original.addDelta(11, 10, markAt(50, 10))
 	original.wantRoutes(map[Point]string{
 		{}:                      "set the branch",
@@ -224,6 +233,7 @@ func TestRestoredCopyDoesNotReplaceARunningOriginal(t *testing.T) {
 		{Cluster: otherCluster}: "c2-1: b+0=100",
 	})
 
+	// Once the original has outlived the copy, its ID selects the original.
 	original.addDelta(11, 12, markAt(150, 12))
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
 }
@@ -245,6 +255,8 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 	next.Keys.SigningKey = nextKey
 	next.restoredAs(otherCluster).addBackup("b", "", 100, day)
 
+	// With only the first key, the successor's backup is untrusted, so the restore fails unless it specifies the
+	// branch.
 	reader := first
 	reader.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{firstPublic}}
 	reader.wantRoutes(map[Point]string{
@@ -252,10 +264,13 @@ func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
 		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
 	})
 
+	// With both keys, the successor is found.
 	withBoth := reader
 	withBoth.Keys.PublicKeys = []ed25519.PublicKey{firstPublic, nextPublic}
 	withBoth.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
 
+	// If the first cluster has continued after the untrusted backup, that backup belongs to a mere copy, and is
+	// ignored.
 	first.addBackup("went-on", "", 200, 0)
 	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
 }
@@ -269,6 +284,8 @@ func TestRouteIgnoresAForgedBranchEnd(t *testing.T) {
 	_, original.Keys.SigningKey = newSigningKey(t)
 	original.addBackup("a", "own", 10, 3*day)
 
+	// The first backup of the staging cluster records where the original ended, without verifying signatures. If it
+	// recorded the forged time, the original's later backup b would not count as growth.
 	staging := original.restoredAs(otherCluster)
 	staging.addBackup("x", "own", 55, 2*day)
 	original.addBackup("b", "own", 60, day)
@@ -297,6 +314,7 @@ func TestUnusedReportsNewerUsersAndImportedClusters(t *testing.T) {
 
 	route, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
 	must(t, err)
+	// Claim that the restored state has version 0 of the users and roles, which is older than the backup's version.
 	unused := strings.Join(route.Unused(format.Second(10), 0), "; ")
 	wantContains(t, unused, "newer users and roles")
 	wantContains(t, unused, otherCluster+" began")
@@ -315,7 +333,9 @@ func TestRouteToARepeatedSecond(t *testing.T) {
 	f.wantRoutes(map[Point]string{{Time: format.Second(140)}: "clock was wrong"})
 }
 
-// Seconds about which two clocks disagree are rejected, but all other seconds remain restorable.
+// Seconds about which two clocks disagree are rejected, but all other seconds remain restorable. Revision 11 was really
+// current between the seconds 100 and 110, but each case marks it with a wrong time. "=10" expects a route to revision
+// 10.
 func TestRouteWithAWrongClock(t *testing.T) {
 	const year = 365 * 24 * 60 * 60
 	for name, test := range map[string]struct {

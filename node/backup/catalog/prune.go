@@ -130,6 +130,7 @@ func (r Repository) planVerified(
 ) (*prunePlan, error) {
 	r.Verdicts = cmp.Or(r.Verdicts, &Verdicts{})
 
+	// The caller's manifest lacks the fields that a listing sets, such as Suspect, so use the listed copy.
 	own := series[0].OwnBackups()
 	listed := own[slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })]
 	usable, err := r.verifyBackup(ctx, catalogs[0], listed)
@@ -219,7 +220,8 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 	}
 	current := own.Branches[i]
 
-	// Include earlier clusters only from the schedule's second backup on, and only if they have evidently stopped.
+	// Include earlier clusters only from the schedule's second backup on, and only if they have evidently stopped. The
+	// current cluster may be a test restore of a cluster that is still in use.
 	catalogs := []*Catalog{own}
 	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
 	if slices.ContainsFunc(current.Backups, hasRunBefore) {
@@ -238,8 +240,10 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 		}
 	}
 
-	// An abandoned cluster counts as replaced even while it is running, but it is only pruned after it has uploaded
-	// nothing for a whole period of the schedule.
+	// A branch can be pruned if the current branch started after it had ended. A cluster that was abandoned in an
+	// in-place restore needs a second rule, because it counts as replaced even if it uploaded later. It is pruned once
+	// an earlier backup of the schedule is newer than its last object, which means that it has been silent for a whole
+	// period.
 	hasEnded := func(b *Branch) bool {
 		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
 		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))
@@ -304,15 +308,15 @@ type prunePlan struct {
 	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
 	// unusable backup or to bridge a gap in the archive.
 	substitutes map[string]bool
-	// counted lists the kept backups that count toward Keep.Count.
+	// countedBackups lists the kept backups that count toward Keep.Count.
 	counted []format.Manifest
 	// locked is the number of backups that are kept only because of Object Lock.
 	locked int
-	// oldest maps each branch to its oldest kept backup. The deltas that precede that backup are deleted. ended
-	// contains the branches whose deltas are all deleted.
+	// oldestKept maps each branch to its oldest kept backup. The deltas that precede that backup are deleted.
+	// archiveExpired contains the branches whose deltas are all deleted.
 	oldest map[*Branch]format.Manifest
 	ended  map[*Branch]bool
-	// continued maps each branch to the delta that a writer would continue from, which must be kept.
+	// resumeDelta maps each branch to the delta that a writer would continue from, which must be kept.
 	continued map[*Branch]format.Delta
 }
 
@@ -370,6 +374,8 @@ func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(s
 // keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on, preferably an
 // intact backup. If necessary, it removes one backup from p.expired[first:], which are the expired backups of b.
 func (p *prunePlan) keepBase(b *Branch, first int) {
+	// spared is the index of the backup to save from deletion: the newest intact expired backup. If there is none, and
+	// the branch would otherwise have no backup at all, it is the newest expired backup.
 	kept := p.kept(b)
 	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
 	if len(kept) == 0 && first < len(p.expired) {
@@ -405,9 +411,10 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 		switch {
 		case expired && p.age(m.Stored) >= p.lockPeriod:
 			p.expired = append(p.expired, m)
+		// The backup has expired, but Object Lock still prevents its deletion.
 		case expired:
 			p.locked++
-		case m.Schedule == format.AnySchedule: // not counted, so that it cannot displace scheduled backups
+		case m.Schedule == format.AnySchedule: // an automatic backup is kept without displacing scheduled backups
 		default:
 			p.counted = append(p.counted, m)
 		}
@@ -460,6 +467,8 @@ func (p *prunePlan) needs(c *Catalog, d format.Delta) bool {
 		return true
 	}
 
+	// Several histories can share a branch number, and the delta is kept if any of them needs it. A delta whose number
+	// is not in the catalog is kept too.
 	known := false
 	for _, b := range c.Branches {
 		if b.Number != d.Branch {

@@ -89,6 +89,7 @@ func (r Repository) planArchivePrune(
 		return age <= max(period, r.Store.LockPeriod())
 	})
 
+	// The base is the newest usable backup before the period. All automatic backups before the base expire.
 	for i, base := range slices.Backward(backups[:firstRecent]) {
 		if base.Suspect {
 			continue

@@ -29,9 +29,14 @@ func newUnscheduled(t *testing.T) fixture {
 
 // Each case changes the repository from newUnscheduled in one way, and checks which backups and deltas PruneArchive
 // keeps.
+//
+// PruneArchive keeps the automatic backups within the period before e, plus the last usable one before the period, at
+// which the archive then starts. A backup must be old by both clocks, so the writer's clock decides: d is 10 s old, c
+// is 20 s old, and a is 40 s old. With the default period of 0, the archive starts at d.
 func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
+	// refuse makes the object store deny the deletion of objects with the given prefix.
 	refuse := func(prefix string) func(*fixture) {
 		return func(f *fixture) { f.Store = faultyStore{Store: f.Store, prefix: prefix, delErr: errCold} }
 	}

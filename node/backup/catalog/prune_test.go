@@ -59,19 +59,22 @@ func TestPruneAppliesTheRetentionPolicy(t *testing.T) {
 			keep:      Keep{Count: 2},
 			want:      "a b c d",
 		},
+		// Automatic backups do not count toward the limit, and expire once two scheduled backups are newer.
 		"any schedule": {
 			schedules: [4]string{format.AnySchedule, "", format.AnySchedule},
 			ages:      daily,
 			keep:      Keep{Count: 2},
 			want:      "b c d",
 		},
+		// The automatic backup c is kept, because the other schedule retains the archive from b on.
 		"the archive of another schedule": {
 			schedules: [4]string{format.AnySchedule, "other", format.AnySchedule},
 			ages:      daily,
 			keep:      Keep{Count: 1},
 			want:      "b c d",
 		},
-		"Object Lock":    {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
+		"Object Lock": {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
+		// In the last two cases, the ages are out of order. The revisions decide which backups are the newest.
 		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
 		"copied in some order": {
 			ages: [4]time.Duration{time.Second, time.Minute, time.Hour, 0},
@@ -138,12 +141,15 @@ func TestPruneOrphansAndDeltas(t *testing.T) {
 		f.addDelta(first, first+9)
 	}
 
+	// The oldest remaining backup is "other" at revision 21, so the deltas that end at 11 and 21 are deleted. Of the
+	// two temporary files, only "failed" is older than a week.
 	f.prune(f.addBackup("own", "own", 50, 0), 1)
 	f.wantDeltas(31, 41)
 	if got, want := f.names(format.DataDir), "damaged other own running"; got != want {
 		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
 
+	// When the other schedule moves on too, no backup needs the archive anymore.
 	f.prune(f.addBackup("other2", "other", 60, 0), 1)
 	f.wantDeltas(41) // the last delta is kept, because the writer continues from it
 }
@@ -184,6 +190,7 @@ func TestPruneAnIdleCluster(t *testing.T) {
 	}
 
 	f.prune(f.addBackup("a", "own", 50, 0), 1)
+	// The deltas for the seconds 50 and 60 remain. Both end at revision 50.
 	f.wantDeltas(50, 50)
 }
 
@@ -220,15 +227,18 @@ func TestPruneAnAbandonedBranch(t *testing.T) {
 	f.addBackup("b", "own", 40, 4*day)
 	f.addBackup("c", "own", 50, 3*day)
 
+	// Branch 2 inherits backup a and the delta up to revision 10. Its backups d and e displace b and c.
 	next := f.rolledBackTo(10)
 	next.addDelta(11, 20)
 	f.prune(next.addBackup("d", "own", 15, 2*day), 2)
 	f.wantBackups("a c d")
 
+	// Backup a belongs to the other schedule, which still keeps all deltas.
 	f.prune(next.addBackup("e", "own", 18, day), 2)
 	f.wantBackups("a d e")
 	f.wantDeltas(10, 20, 50)
 
+	// Once a has expired too, nothing of branch 1 is needed.
 	f.prune(next.addBackup("f", "other", 20, 0), 1)
 	f.wantBackups("d e f")
 	f.wantDeltas(20)
@@ -241,10 +251,12 @@ func TestPruneKeepsANewerBackupOfABranchThatEndedEarlier(t *testing.T) {
 	first.addBackup("a", "own", 10, 5*day)
 	first.addBackup("b", "own", 20, 4*day)
 
+	// The second branch takes backup c, but the first branch then grows until two days ago.
 	second := first.rolledBackTo(0)
 	second.addBackup("c", "own", 30, 3*day)
 	first.addDelta(21, 40, markAt(first.now.Add(-2*day).Unix(), 40))
 
+	// With a count of 2, the newest backups are d and c, although c's branch ended before b's branch.
 	third := second.rolledBackTo(0)
 	third.prune(third.addBackup("d", "own", 40, day), 2)
 	first.wantBackups("b c d") // b is the base for the archive between c and d
@@ -264,15 +276,19 @@ func TestPruneEarlierClusters(t *testing.T) {
 	unrelated := old.unrelated(thirdCluster)
 	unrelated.addBackup("x", "own", 10, 9*day)
 
+	// The first backup of the new cluster deletes nothing. Its different signing key must not prevent the later
+	// pruning.
 	next := old.restoredAs(otherCluster)
 	_, next.Keys.SigningKey = newSigningKey(t)
 	next.prune(next.addBackup("c", "own", 100, 3*day), 1)
 	old.wantBackups("a b manual") // the old cluster may still be running
 
+	// The three newest backups are d, c and b. The old archive is kept from b on.
 	next.prune(next.addBackup("d", "own", 110, 2*day), 3)
 	old.wantBackups("b manual")
 	old.wantDeltas(30)
 
+	// With e, the rest of the old cluster expires. Manual backups and unrelated clusters are never pruned.
 	next.prune(next.addBackup("e", "own", 120, day), 3)
 	old.wantBackups("manual")
 	old.wantDeltas()
@@ -298,7 +314,7 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 }
 
 // A restored copy with a more frequent schedule does not prune the original cluster until the original has missed a
-// backup.
+// backup. Here the original backs up daily, and its last backup is only three hours old.
 func TestPruneWaitsUntilTheOriginalMissesABackup(t *testing.T) {
 	original := newFixture(t)
 	original.addBackup("a", "own", 10, day+3*time.Hour)
@@ -348,10 +364,13 @@ func TestPruneKeepsABridge(t *testing.T) {
 	f.addDelta(31, 40)
 	f.addDelta(41, 60)
 
+	// The revisions 21 to 30 are missing. Backup c has expired, but it is the only way to reach the revisions 31 to 49,
+	// which the other schedule retains from a on.
 	f.prune(f.addBackup("e", "own", 50, day), 1)
 	f.wantBackups("a c e")
 	f.wantRoutes(map[Point]string{{Revision: 45}: "c+2=45"})
 
+	// After a has expired, c is no longer needed.
 	f.prune(f.addBackup("f", "other", 55, 0), 1)
 	f.prune(f.addBackup("g", "own", 60, 0), 1)
 	f.wantBackups("f g")
@@ -361,6 +380,7 @@ func TestPruneKeepsABridge(t *testing.T) {
 // They must not be mistaken for the newest branch.
 func TestPruneMoreBranchesThanACatalogHas(t *testing.T) {
 	f := newFixture(t)
+	// Give each branch one backup, and a history that differs from the first branch.
 	for i := range int64(maxBranches + 3) {
 		f.addBackup(fmt.Sprint("old", i), "own", 10+i, 2*day)
 		f = f.copiedAt(1)
@@ -368,6 +388,7 @@ func TestPruneMoreBranchesThanACatalogHas(t *testing.T) {
 	}
 	f = f.withReplacedBranches()
 
+	// Each round deletes old branches, which makes even older branches visible.
 	for i := range int64(3) {
 		name := fmt.Sprint("new", i)
 		f.prune(f.addBackup(name, "own", 1000+i, 0), 1)

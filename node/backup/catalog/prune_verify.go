@@ -38,6 +38,8 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 				return true, nil
 			}
 
+			// Keep an earlier backup in place of a damaged anchor, or in place of a retained backup whose manifest is
+			// unreadable.
 			if !usable || p.retainsUnreadableBefore(c, anchor) {
 				err = r.keepSubstitute(ctx, p, c, slices.Backward(b.Backups[:i]))
 			}
@@ -54,7 +56,10 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 	return false, nil
 }
 
-// anchors returns the indexes of the anchors in b.Backups.
+// anchors returns the indexes of the anchors in b.Backups. There are two kinds:
+//
+//   - The first kept backup after a deleted backup or after deleted deltas.
+//   - The last kept backup before a deleted backup, if the deltas can lead from it to the deleted backup's state.
 func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 	previous := -1 // index of the last kept backup
 	followsDeletion := p.cutsArchive(c)

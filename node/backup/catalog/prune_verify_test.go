@@ -96,6 +96,8 @@ func (s *watchedStore) Get(ctx context.Context, name string) (io.ReadCloser, err
 // Pruning deletes nothing if a download fails. It downloads only the backup that becomes the start of the archive, and
 // does so only once.
 func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
+	// Test both Prune and PruneArchive, each with the backups a to e and a limit that makes c the start of the archive.
+	// The newest backup counts as verified already, as it does after a real backup.
 	scheduled, newest := newScheduled(t, "own")
 	scheduled.Verdicts = &Verdicts{}
 	must(t, scheduled.CheckReadBack(t.Context(), newest))
@@ -106,6 +108,7 @@ func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 		&scheduled:   func() (Pruned, error) { return scheduled.Prune(t.Context(), newest, Keep{Count: 3}) },
 		&unscheduled: func() (Pruned, error) { return unscheduled.PruneArchive(t.Context(), testCluster, period) },
 	} {
+		// While every download ends in an error, nothing may be deleted.
 		store := &watchedStore{Store: f.Store, end: syscall.ECONNRESET}
 		f.Store = store
 		if _, err := prune(); !errors.Is(err, syscall.ECONNRESET) {
@@ -113,6 +116,7 @@ func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 		}
 		f.wantBackups("a b c d e")
 
+		// With working downloads, the first call verifies c and prunes. The other calls have nothing to verify.
 		store.end = io.EOF
 		store.read = nil
 		for range 3 {

@@ -129,6 +129,8 @@ func (route *Route) checkUnreadable() error {
 
 // unreadableIn performs the check of checkUnreadable for one catalog, and returns the unreadable object's error.
 func (route *Route) unreadableIn(c *Catalog) error {
+	// A cluster without a readable branch may belong to any lineage. Its objects cannot be newer if it is an ancestor
+	// of the route's cluster, or if the user has abandoned it.
 	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
 	isUnlistedAncestor := c.listErr != nil && route.descendsFrom(c.Cluster) // Route.Unused reports this case
 	if !mayBeOfLineage || isUnlistedAncestor || route.Branch.hasAbandoned(c.Cluster) {

@@ -80,6 +80,7 @@ func wantContains(t *testing.T, got any, want string) {
 // An old unreadable manifest blocks no restore of another backup. If the newest manifest is unreadable, the default
 // restore fails, but older states can still be requested explicitly.
 func TestUnreadableManifestBlocksOnlyAffectedRestores(t *testing.T) {
+	// Each way to make a manifest unreadable is keyed by the text that errors must then contain.
 	for cause, harm := range map[string]func(f fixture, manifest string) fixture{
 		"in cold storage": func(f fixture, manifest string) fixture { return f.withColdObjects(manifest) },
 		"is damaged": func(f fixture, manifest string) fixture {
@@ -98,6 +99,7 @@ func TestUnreadableManifestBlocksOnlyAffectedRestores(t *testing.T) {
 		f.addBackup("b", "", 20, 2*day)
 		f.addBackup("c", "", 30, day)
 
+		// The oldest manifest is unreadable. A restore ignores it, Check reports it, and it can be deleted.
 		f = harm(f, format.ManifestPath(testCluster, "a"))
 		f.wantRoutes(map[Point]string{{}: "c+0=30"})
 		findings, _ := f.check(0)
@@ -106,6 +108,7 @@ func TestUnreadableManifestBlocksOnlyAffectedRestores(t *testing.T) {
 		must(t, err)
 		f.wantBackups("b c")
 
+		// The newest manifest is unreadable.
 		f = harm(f, format.ManifestPath(testCluster, "c"))
 		f.wantRoutes(map[Point]string{
 			{}:                           cause,
@@ -146,12 +149,14 @@ func TestUnlistedClusterMattersOnlyIfItMayBeNewest(t *testing.T) {
 	next := old.restoredAs(otherCluster)
 	next.addBackup("b", "own", 100, 2*day)
 
+	// The ancestor cannot be listed. It cannot be the newest, so restores only warn, and pruning works.
 	next.Store = faultyStore{Store: next.Store, prefix: testCluster, listErr: errCold}
 	next.wantRoutes(map[Point]string{{}: "b+0=100"})
 	wantContains(t, next.unusedWarnings(Point{}), testCluster+" cannot be listed")
 	next.prune(next.addBackup("c", "own", 110, day), 1)
 	next.wantBackups("c")
 
+	// The successor cannot be listed. It may be the newest, so the restore must specify the branch.
 	old.Store = faultyStore{Store: old.Store, prefix: otherCluster, listErr: errCold}
 	old.wantRoutes(map[Point]string{{}: "may be the newest one", {Branch: testCluster + "-1"}: "a+0=10"})
 }
@@ -190,17 +195,21 @@ func TestUnreadableSnapshotIsNotAUsableBackup(t *testing.T) {
 		t.Errorf("Ranges = %v, want one range up to revision 10", ranges)
 	}
 
+	// Backup b is no substitute for a, but it can be deleted itself.
 	_, err := f.Delete(t.Context(), "", "a")
 	wantContains(t, err, "no other intact backup")
 	_, err = f.Delete(t.Context(), "", "b")
 	must(t, err)
 
+	// The only remaining backup is protected even while it is in cold storage.
 	_, err = f.withColdObjects(testCluster+"/data").Delete(t.Context(), "", "a")
 	wantContains(t, err, "no other intact backup")
 }
 
 // Backups with unreadable snapshots never displace a readable backup, but they do expire. The table maps the backups in
-// cold storage to the backups that remain.
+// cold storage to the backups that remain with a count of 3. A readable backup expires after three newer readable
+// backups, and a cold backup expires after three newer backups of any kind. If the newest backup is cold, pruning
+// fails.
 func TestPruneDoesNotCountUnreadableSnapshots(t *testing.T) {
 	for cold, want := range map[string]string{
 		"":    "c d e",
@@ -240,6 +249,7 @@ func TestPruneKeepsDeltasWhileAManifestIsUnreadable(t *testing.T) {
 	f.wantRoutes(map[Point]string{{Revision: 8}: "a+1=8"})
 	wantContains(t, f.names(format.DataDir), "a c")
 
+	// With the manifest readable again, backup a and its delta are deleted.
 	f.prune(newest, 1)
 	f.wantBackups("c")
 	f.wantDeltas(30)

@@ -105,6 +105,7 @@ func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 		return true
 	}
 
+	// A later in-place restore has recorded the end of b, and b has no writes beyond that end.
 	discards := func(m format.Manifest) bool {
 		end := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 		return m.ClusterID != b.Cluster && len(m.Abandoned) > 0 && end.Revision >= b.End.Revision
@@ -132,8 +133,9 @@ func (route *Route) describeOther(b *Branch) string {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
 
-	// Manifests record only the revision that the successor started from, and not the branch. Assume that it was b only
-	// if no other branch of the same cluster could be meant.
+	// The successor's manifests record the revision that it started from (inherited), but not the branch. b needs no
+	// warning if the successor started at or after the end of b, and no other branch of b's cluster could have been its
+	// source.
 	successor, inherited := route.successorOf(b.Cluster)
 	siblings := slices.DeleteFunc(route.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b
