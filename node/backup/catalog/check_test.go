@@ -52,8 +52,8 @@ func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		harm      func(fixture, string)
-		object    string
-		readBytes int64
+		object    string // "first" is the delta that ends at revision 11, and "delta" is the next one
+		readBytes int64  // the download budget; a flipped bit is the only damage that a listing does not reveal
 		want      string // part of the reported problem
 		lastState int64  // the last revision that remains restorable, or 0
 	}{
@@ -79,7 +79,7 @@ func TestCheckFindsMissingAndDamagedObjects(t *testing.T) {
 			t.Fatalf("before the damage: findings = %+v, want no problems or warnings", findings)
 		}
 		if findings.Read != 4 {
-			t.Fatalf("before the damage: Read = %d, want 4", findings.Read)
+			t.Fatalf("before the damage: Read = %d, want 4: the snapshot and three deltas", findings.Read)
 		}
 
 		test.harm(f, map[string]string{

@@ -100,8 +100,10 @@ func TestSnapshotsWithoutManifests(t *testing.T) {
 	f.wantNotEmpty(remedy)
 	f.addDelta(21, 30)
 	f.wantNotEmpty(remedy)
+}
 
-	// The same applies to a directory with etcd's snapshot files, but not to unrelated files.
+// A location with etcd's snapshot files does not count as empty, but a location with unrelated files does.
+func TestSnapshotFilesMakeALocationNonEmpty(t *testing.T) {
 	ofEtcd := newFixture(t).inDir("backups")
 	ofEtcd.put("README.txt", nil, 0)
 	_, err := ofEtcd.CheckEmpty(t.Context())
@@ -196,8 +198,11 @@ func TestUnusedReportsWritesOfEarlierClusters(t *testing.T) {
 			t.Errorf("started from revision %d: warnings = %q, want %q", inherited, got, want)
 		}
 	}
+}
 
-	// If the same cluster is restored twice, the second restored cluster lacks the writes of the first.
+// If the same cluster is restored twice, the second restored cluster lacks the writes of the first, and a restore warns
+// about them.
+func TestUnusedReportsASiblingCluster(t *testing.T) {
 	first := newFixture(t)
 	first.addBackup("a", "", 10, 3*day)
 	first.inherited = 10

@@ -52,17 +52,21 @@ func TestRouteWithOverlapsAndGaps(t *testing.T) {
 	wantContains(t, summary, "revisions 50 to 60 (")
 
 	f.wantRoutes(map[Point]string{
-		{}:                                       "new+1=60",
-		{Backup: "old"}:                          "old+0=10",
-		{Revision: 30}:                           "old+2=30",
-		{Time: format.Second(102)}:               "old+1=19",
-		{Time: format.Second(105)}:               "old+2=25",
-		{Time: format.Second(111)}:               "new+1=55",
-		{Time: format.Second(100)}:               "no backup precedes it",
-		{Time: format.Second(103)}:               "does not record the state",
-		{Time: format.Second(108)}:               "does not record the state",
-		{Time: format.Second(110)}:               "to revision 30:",
-		{Backup: "old", Revision: 55}:            "has a gap",
+		{}:                         "new+1=60",
+		{Backup: "old"}:            "old+0=10",
+		{Revision: 30}:             "old+2=30",
+		{Time: format.Second(102)}: "old+1=19", // of two marks for the same second, the earlier state is used
+		{Time: format.Second(105)}: "old+2=25", // no mark, but both neighbors have revision 25
+		{Time: format.Second(111)}: "new+1=55",
+
+		// These points are within the archive, but cannot be restored.
+		{Time: format.Second(100)}:    "no backup precedes it",     // revision 8
+		{Time: format.Second(103)}:    "does not record the state", // no mark, and the neighbors differ
+		{Time: format.Second(108)}:    "does not record the state",
+		{Time: format.Second(110)}:    "to revision 30:", // revision 45 is between the gap and the next backup
+		{Backup: "old", Revision: 55}: "has a gap",
+
+		// These points do not exist, or are invalid.
 		{Time: format.Second(112)}:               "does not have",
 		{Revision: 61}:                           "does not have",
 		{Backup: "none"}:                         "has no backup none",

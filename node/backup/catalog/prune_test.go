@@ -13,13 +13,14 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// lockedStore simulates a bucket with an Object Lock period of just over two days.
 // These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
-// addDelta(first, last, marks...) stores a delta with a range of revisions. The schedule under test is named "own".
+// addDelta(first, last, marks...) stores a delta with a range of revisions. The schedule under test is named "own". The
+// schedule "" means a manual backup, and format.AnySchedule means an automatic backup by the leader.
 //
 // prune(newest, count) applies a retention count to the schedule of the backup newest. wantBackups checks the names of
 // the remaining backups, and wantDeltas checks the last revision of each remaining delta.
 
+// lockedStore simulates a bucket with an Object Lock period of just over two days.
 type lockedStore struct{ objectstore.Store }
 
 func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }

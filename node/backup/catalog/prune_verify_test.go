@@ -45,11 +45,17 @@ func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 		// from is the start revision of the first remaining delta.
 		from int64
 	}{
+		// A count includes only intact backups, so c takes the place of d.
 		{"own", Keep{Count: 2}, "d", "c d e", 30},
+		// If the newest backup is damaged, nothing is deleted.
 		{"own", Keep{Count: 2}, "e", "a b c d e", 10},
+		// The age limit keeps d and e. The nearest intact backup before d is b.
 		{"own", Keep{MaxAge: day}, "cd", "b d e", 20},
+		// No earlier backup is intact, so none is kept.
 		{"own", Keep{MaxAge: day}, "abcd", "d e", 40},
+		// A manual backup can be the substitute, which keeps the archive from that backup on.
 		{"", Keep{MaxAge: day}, "bcd", "a d e", 10},
+		// The other schedule's only backup is damaged, so the next backup takes its place.
 		{"other", Keep{Count: 1}, "a", "a b e", 10},
 	} {
 		f, newest := newScheduled(t, test.scheduleOfA)

@@ -172,9 +172,14 @@ func TestUnusedReportsUnknownObjects(t *testing.T) {
 
 	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
 	wantContains(t, f.unusedWarnings(Point{}), "unknown format")
+}
 
-	// Backup b was taken after a rollback, at a time when backup a could not be read. It is newer, but has a lower
-	// revision.
+// A restore warns about a backup that is newer than the restored state, but has a lower revision.
+func TestUnusedReportsANewerBackupWithALowerRevision(t *testing.T) {
+	f := newFixture(t)
+	f.addBackup("a", "", 30, day) // started at second 30
+
+	// Backup b was taken after a rollback, at a time when backup a could not be read.
 	later := f.addBackup("b", "", 20, 0)
 	later.Started = format.Second(40)
 	text, err := f.Keys.EncodeManifest(later)
