@@ -11,7 +11,8 @@ import (
 // This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
 // bucket. A world is one run with one seed.
 //
-// It defines the faults that a world can inject.
+// It defines the faults that a world can inject. After a fault, restores may fail, but they must never return a wrong
+// state. Each fault records its effects in the type faults, so that the checks know which guarantees still apply.
 
 // faults holds the kinds of faults that are enabled in a world, and records their effects so far.
 type faults struct {

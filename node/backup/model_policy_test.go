@@ -17,8 +17,9 @@ import (
 // This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
 // bucket. A world is one run with one seed.
 //
-// It checks the leader's automatic backups and pruning. Some worlds use a "tight" archive.Policy, whose limits are so
-// low that both happen every few seconds.
+// It checks the leader's automatic backups and pruning. The leader archives changes as deltas, and takes a backup once
+// the deltas after the newest backup exceed MinReplayBytes. Some worlds use a "tight" archive.Policy, whose limits are
+// so low that the leader backs up and prunes every few seconds.
 
 // With the tight policy, every state of the last promisedPeriod must be restorable, and a restore may take up to
 // restoreTime.

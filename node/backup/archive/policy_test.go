@@ -27,7 +27,8 @@ import (
 // These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
 // term makes the member the leader, and advance moves the clock forward.
 //
-// The "replay" is the amount of archived changes that a restore must apply on top of the newest backup.
+// The leader archives changes as deltas. The "replay" is the part of the archive that a restore must apply on top of
+// the newest backup. When the replay gets too long, the leader takes an automatic backup.
 
 // smallPolicy makes a backup due after 10 KiB of writes, regardless of the store's size.
 func smallPolicy() archive.Policy {

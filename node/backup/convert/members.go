@@ -85,6 +85,8 @@ func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]m
 		return nil, err
 	}
 
+	// etcd still writes the v2 store if its snapshot is as new as the last snapshot in the log, and if the log
+	// continues it without a gap.
 	v2StoreIsCurrent := snapshot.index >= log.snapshot && snapshot.index+1 >= log.firstIndex
 	if v2StoreIsCurrent {
 		if records, err = followV2Store(records, snapshot, log); err != nil {
@@ -115,6 +117,7 @@ func followV2Store(
 	log *logSummary,
 ) (map[uint64]memberRecord, error) {
 	members := map[uint64]memberRecord{}
+	// The v2 store has a directory /0/members/ID for each member.
 	for name, node := range snapshot.Root.Children["0"].Children["members"].Children {
 		id, err := strconv.ParseUint(name, 16, 64)
 		if err != nil {

@@ -48,12 +48,14 @@ func TestListMembers(t *testing.T) {
 			log:        newLogWriter().change(3, add, 3).change(4, remove, 2).change(5, add, 4),
 			want:       []uint64{1, 3},
 		},
+		// The last record is a hard state with term 2 and commit index 2, which precedes the removal.
 		"a removal that is not committed": {
 			inDatabase: []int{1, 2},
 			snapshot:   snapshotOf(2, 1, 2),
 			log:        newLogWriter().change(3, remove, 2).record(recordState, encode(2, 0, 2)),
 			want:       []uint64{1, 2},
 		},
+		// The log records a snapshot at index 90, so the v2 snapshot at index 1 is outdated, and the database decides.
 		"a snapshot from before etcd stopped writing them": {
 			inDatabase: []int{1, 2},
 			snapshot:   snapshotOf(1, 1),
@@ -81,6 +83,8 @@ func TestListMembers(t *testing.T) {
 	}
 }
 
+// hasV2Keys finds client keys, which are below /1 in etcd's v2 store, both in the snapshot and in later log entries. In
+// each case, the log has a v2 PUT of path at index 3. If a snapshot at index 3 lacks that key, it has been deleted.
 func TestV2KeysAreDetected(t *testing.T) {
 	withKey := snapshotOf(2)
 	withKey.Root.Children[v2KeysDir] = v2Node{Children: map[string]v2Node{"k": {}}}

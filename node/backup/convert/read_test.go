@@ -11,7 +11,11 @@ import (
 	"raftsman.dev/node/disk/datadir"
 )
 
+// etcd writes a snapshot file before it records the snapshot in its log, so a kill can leave an incomplete file that
+// does no harm. The conversion then uses the newest intact snapshot. It fails only if the log records a snapshot that
+// is damaged and newer than all intact snapshots.
 func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
+	// A snapshot file consists of a checksum and the data. encode (wal_test.go) builds such protobuf messages.
 	data := encode(`{"Root":{}}`)
 	intact := encode(int(crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli))), data)
 	half := intact[:len(intact)/2]

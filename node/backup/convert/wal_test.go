@@ -44,13 +44,14 @@ type logWriter struct {
 
 func newLogWriter() *logWriter { return new(logWriter).cut(0) }
 
-// cut starts a new log file.
+// cut starts a new log file, with the metadata of member 11 in cluster 22.
 func (w *logWriter) cut(firstIndex int) *logWriter {
 	w.names = append(w.names, fmt.Sprintf("%016x-%016x.wal", len(w.files), firstIndex))
 	w.files = append(w.files, nil)
 	return w.record(recordChecksum, nil).record(recordMetadata, encode(11, 22))
 }
 
+// record appends a record in the frame format that wal.go describes, padded to a multiple of 8 bytes.
 func (w *logWriter) record(kind int, data []byte) *logWriter {
 	w.checksum = crc32.Update(w.checksum, crc32.MakeTable(crc32.Castagnoli), data)
 	record := encode(kind, int(w.checksum), data)
@@ -65,11 +66,13 @@ func (w *logWriter) record(kind int, data []byte) *logWriter {
 	return w
 }
 
+// entry appends a normal entry (type 0) in term 2.
 func (w *logWriter) entry(index int, data []byte) *logWriter {
 	return w.record(recordEntry, encode(0, 2, index, data))
 }
 
-// change appends a membership change, and a hard state that commits it.
+// change appends a membership change (entry type 1), and a hard state that commits it. kind is 0 to add the member, and
+// 1 to remove it.
 func (w *logWriter) change(index, kind, member int) *logWriter {
 	return w.record(recordEntry, encode(1, 2, index, encode(1, kind, member))).record(recordState, encode(2, 0, index))
 }
@@ -85,6 +88,7 @@ func (w *logWriter) write(t *testing.T) string {
 	return dir
 }
 
+// read writes the files, and passes them to readLog.
 func (w *logWriter) read(t *testing.T, from, applied uint64) (*logSummary, error) {
 	return readLog(w.write(t), from, applied)
 }
@@ -98,11 +102,15 @@ func encodeRequest(t *testing.T, request *pb.InternalRaftRequest) []byte {
 	return data
 }
 
+// put returns an encoded put request with a value of the given size.
 func put(t *testing.T, valueBytes int) []byte {
 	value := bytes.Repeat([]byte("v"), valueBytes)
 	return encodeRequest(t, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("k"), Value: value}})
 }
 
+// lastRequest returns the index of the last entry whose loss a client could notice, but at least the applied index.
+// Entries without data, logins and etcd's own announcements do not count. The second entry 7 in "overwritten entries"
+// replaces the earlier entries 7 and 8.
 func TestLastRequest(t *testing.T) {
 	write := put(t, 1)
 	grant := encodeRequest(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1}})
@@ -135,6 +143,8 @@ func TestLastRequest(t *testing.T) {
 	}
 }
 
+// A crash can interrupt the last write of the last file. The incomplete entry is then ignored, but the same damage in
+// an earlier file is an error.
 func TestIncompleteWriteIsAcceptedOnlyAtTheEnd(t *testing.T) {
 	for name, interrupt := range map[string]func(file []byte) []byte{
 		"the file ends early": func(file []byte) []byte { return file[:len(file)-100] },
@@ -143,6 +153,7 @@ func TestIncompleteWriteIsAcceptedOnlyAtTheEnd(t *testing.T) {
 			return file
 		},
 	} {
+		// Entry 2 spans several sectors, and both kinds of interruption affect only that entry.
 		w := newLogWriter().entry(1, put(t, 1)).entry(2, put(t, 4*sectorBytes))
 		w.files[0] = interrupt(w.files[0])
 		if log, err := w.read(t, 0, 0); err != nil || log.lastRequest() != 1 {
@@ -165,6 +176,7 @@ func TestDamagedLogIsRejected(t *testing.T) {
 		},
 		"a zeroed end of a file": func(w *logWriter) { clear(w.files[1][len(newLogWriter().files[0]):]) },
 	} {
+		// The log has three files, with the entries 1, 2, and 3 to 4.
 		w := newLogWriter().entry(1, nil).cut(2).entry(2, nil).cut(3).entry(3, put(t, 10)).entry(4, put(t, 1))
 		damage(w)
 		if _, err := w.read(t, 0, 0); !errors.Is(err, errDamagedLog) {
@@ -173,6 +185,7 @@ func TestDamagedLogIsRejected(t *testing.T) {
 	}
 }
 
+// FuzzReadLog checks that readLog either accepts a file or reports it as damaged, and never panics.
 func FuzzReadLog(f *testing.F) {
 	f.Add(newLogWriter().entry(1, encode(1, "PUT", "/1/k")).change(2, 1, 33).files[0])
 	f.Fuzz(func(t *testing.T, file []byte) {

@@ -11,8 +11,8 @@ import (
 )
 
 // unsupportedEntries records the data in a snapshot that etcd accepts, but that a Raftsman store cannot hold unchanged.
-// Such entries are adjusted or omitted, so that the rest can still be imported. Package auth handles the corresponding
-// cases for users and roles.
+// Such entries are adjusted or omitted while the file is read, so that the rest can still be imported. File embeds this
+// type, and File.Notes reports the changes. Package auth handles the corresponding cases for users and roles.
 type unsupportedEntries struct {
 	// notes describes individual users, roles and leases that were changed.
 	notes []string
@@ -57,6 +57,7 @@ func (f *File) SkipLongKeys() {
 	f.importCheck.ForgetLongKeys()
 }
 
+// countUnsupported counts v if it has an empty key, or if its create revision must be repaired.
 func (o *unsupportedEntries) countUnsupported(v kv.KeyValue) {
 	switch {
 	case len(v.Key) == 0 && v.Version > 0:
@@ -121,6 +122,7 @@ func unmarshal(encoded []byte, message proto.Message) error {
 		return proto.Unmarshal(encoded, message)
 	}
 
+	// proto.Unmarshal rejects invalid UTF-8 in a string field, so take the roles out, and decode only the other fields.
 	var roles []string
 	var others []byte
 	for len(encoded) > 0 {

@@ -77,12 +77,15 @@ func accessOf(s *auth.State) (allowed string) {
 }
 
 // Each case adds data that etcd has accepted but Raftsman does not. The import must succeed with the expected note,
-// must not grant additional permissions, and must produce a state that can be exported again.
+// must not grant additional permissions, and must produce a state that can be exported again. In every case, the user
+// "shop" may legitimately do nothing but read the key a.
 func TestUnsupportedEntriesAreImportedWithANote(t *testing.T) {
 	const both = auth.Read | auth.Write
 	good := export(t, sample(t, 0, 1))
 	long := strings.Repeat("z", limit.BoundBytes+1)
 	everything := auth.OnPrefix(both, "")
+	// shopWith gives the user's role the additional permission p, and shopAlsoIn gives the user an additional role with
+	// all permissions. putOf writes a key at revision 9, with the given create revision and version.
 	shopWith := func(p auth.Permission) []stored {
 		return []stored{storedRole(t, "shop", auth.Permission{Access: auth.Read, Key: "a"}, p)}
 	}
@@ -130,6 +133,7 @@ func TestUnsupportedEntriesAreImportedWithANote(t *testing.T) {
 				t.Errorf("Notes() = %q, want %q", notes, test.note)
 			}
 
+			// The imported state needs no further changes. Only the missing root user is reported again.
 			again, _ := read(t, export(t, state{Contents: f.Contents, versions: versions}))
 			if !again.Contents.Auth.Enabled() {
 				t.Error("authentication is disabled after the import, want it to stay enabled")
@@ -166,6 +170,7 @@ func TestRepeatedPermissionsBothApply(t *testing.T) {
 
 // An overlong key is user data, so it fails the import unless the user asks to skip it.
 func TestLongKeyIsSkippedOnlyOnRequest(t *testing.T) {
+	// Add one key of exactly the maximum length, and one that is a byte longer.
 	var records []stored
 	for i, size := range []int{limit.KeyBytes, limit.KeyBytes + 1} {
 		v := kv.KeyValue{Key: make([]byte, size), CreateRevision: 2, ModRevision: kv.Revision(8 + i), Version: 1}
@@ -180,6 +185,7 @@ func TestLongKeyIsSkippedOnlyOnRequest(t *testing.T) {
 		t.Errorf("CheckLimits: error = %v, want ErrKeyBytes with a hint about --skip-long-keys", err)
 	}
 
+	// The short leased key from sample and the key of the maximum length remain.
 	f.SkipLongKeys()
 	versions, err := collect(f.Contents.Versions)
 	must(t, errors.Join(err, f.CheckLimits()))

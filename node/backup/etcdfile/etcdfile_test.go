@@ -37,7 +37,8 @@ type state struct {
 }
 
 // sample returns a state with users, roles, leases, a deleted key and a leased key, plus the given number of additional
-// keys with values of up to maxValue bytes.
+// keys with values of up to maxValue bytes. Its revision is keys+5, and the deleted and the leased key are its last two
+// versions.
 func sample(t testing.TB, keys, maxValue int) state {
 	users := []auth.User{
 		{Name: "root", Hash: "$2a$04$hash", Roles: []string{"root"}},
@@ -123,6 +124,7 @@ func export(t testing.TB, s state) []byte {
 	return append(file.Bytes(), sum...)
 }
 
+// save writes the file to a temporary directory.
 func save(t *testing.T, file []byte) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "snapshot")
@@ -130,6 +132,7 @@ func save(t *testing.T, file []byte) (path string) {
 	return path
 }
 
+// withSum turns a bbolt database into a snapshot file, by appending its checksum.
 func withSum(database []byte) []byte {
 	sum := sha256.Sum256(database)
 	return append(slices.Clone(database), sum[:]...)
@@ -170,8 +173,9 @@ func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	return f, all
 }
 
-// The sizes cover a single leaf, one branch, and two levels of branches. bbolt must accept the file, and must be able
-// to delete its keys, as a compaction in etcd does.
+// A state survives being exported and read again. The file is a B+tree, and the sizes cover a single leaf, one branch
+// node, and two levels of branch nodes. bbolt must also accept the file, and must be able to delete its keys, as a
+// compaction in etcd does.
 func TestRoundTrip(t *testing.T) {
 	for _, size := range []struct{ keys, maxValue int }{{0, 1}, {5000, 100}, {(fanOut + 20) * 2, leafBytes + 50_000}} {
 		want := sample(t, size.keys, size.maxValue)
@@ -209,6 +213,7 @@ func TestRoundTrip(t *testing.T) {
 			t.Errorf("%v: the file contains the secret key for tokens, want it to stay in the store", size)
 		}
 
+		// Delete all records from revision 4 on, which makes bbolt rebalance the tree. edit checks the result.
 		edit(t, file, func(tx *bbolt.Tx) error {
 			c := tx.Bucket([]byte(bucketKeys)).Cursor()
 			for key, _ := c.Seek(encodeRevision(4, 0)); key != nil; key, _ = c.Seek(encodeRevision(4, 0)) {
@@ -219,7 +224,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// A tree never takes more pages than maxPages predicts, even if each leaf wastes most of a page.
+// A tree never takes more pages than maxPages predicts, even if each leaf wastes most of a page. The value sizes are
+// chosen around the size at which a leaf is full, and the counts around the size of a branch node.
 func TestPlannedPagesSuffice(t *testing.T) {
 	for _, value := range []int{
 		0, leafBytes - 2*headerBytes - revisionBytes + 1, leafBytes - elementBytes - revisionBytes,
@@ -268,6 +274,7 @@ func TestGoldenLeaf(t *testing.T) {
 // there.
 func TestLastRecordHasTheFileRevision(t *testing.T) {
 	s := sample(t, 3, 10)
+	// Drop the deleted and the leased key, so that no key has the file's revision.
 	s.versions, s.Revision = s.versions[:3], 1000
 	file := edit(t, export(t, s), func(tx *bbolt.Tx) error {
 		if key, _ := tx.Bucket([]byte(bucketKeys)).Cursor().Last(); !bytes.Equal(key, encodeRevision(1000, 0)) {
@@ -284,6 +291,7 @@ func TestLastRecordHasTheFileRevision(t *testing.T) {
 	}
 }
 
+// A key whose lease is not in the file is imported without a lease.
 func TestKeyWithMissingLeaseIsDetached(t *testing.T) {
 	file := edit(t, export(t, sample(t, 0, 1)), func(tx *bbolt.Tx) error {
 		return tx.DeleteBucket([]byte(bucketLeases))
@@ -311,6 +319,8 @@ func TestCheckLimitsReportsTooManyLeases(t *testing.T) {
 	}
 }
 
+// Open rejects each kind of damage with a specific error. "At the source" means that the database was already damaged
+// when etcd computed the checksum, so the checksum is correct.
 func TestOpenRejectsInvalidFiles(t *testing.T) {
 	good := export(t, sample(t, 5000, 100))
 	database := good[:len(good)-sha256.Size]

@@ -19,6 +19,7 @@ func fuzzDatabase(t testing.TB) (database []byte, nodes []int) {
 	file := export(t, s)
 	database = file[:len(file)-sha256.Size]
 
+	// A node starts with its own page number, unlike free pages and a node's further pages.
 	for offset := 0; offset < len(database); offset += pageBytes {
 		if binary.LittleEndian.Uint64(database[offset:]) == uint64(offset/pageBytes) {
 			nodes = append(nodes, offset)
@@ -59,6 +60,7 @@ func FuzzOpen(f *testing.F) {
 // Open rejects a branch node that is its own child. bbolt would descend into it until it runs out of memory.
 func TestOpenRejectsAPageCycle(t *testing.T) {
 	database, nodes := fuzzDatabase(t)
+	// A node's flags are at offset 8 of its header, and a child's page number is at offset 8 of its element.
 	branch := nodes[slices.IndexFunc(nodes, func(offset int) bool { return database[offset+8] == flagBranch })]
 
 	for element := range 2 {
@@ -83,6 +85,7 @@ func TestOpenRejectsACycleInAnInlineBucket(t *testing.T) {
 		return small.Put([]byte(marker), nil)
 	})
 
+	// The leaf's only key follows its header and its only element. Overwrite the flags and the element's child page.
 	database := file[:len(file)-sha256.Size]
 	node := database[bytes.Index(database, []byte(marker))-elementBytes-headerBytes:]
 	node[8] = flagBranch

@@ -41,6 +41,7 @@ var history = []kv.KeyValue{
 // OpenWithHistory returns the versions at the compacted revision, and the later events. The versions keep their lease
 // IDs even if the lease has ended since.
 func TestOpenWithHistory(t *testing.T) {
+	// Append the history to the file, and remove the leases, as if the leased key's lease had ended.
 	base := sample(t, 1, 1)
 	file := edit(t, export(t, base), func(tx *bbolt.Tx) error {
 		for i, event := range history {

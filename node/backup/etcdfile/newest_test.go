@@ -10,6 +10,7 @@ import (
 // These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
 // and read opens such a file.
 
+// An open file needs one bit per key. The limit of 8 bytes per key allows for fixed costs, but is less than a key.
 func TestOpenKeepsNoKeysInMemory(t *testing.T) {
 	const keys = 20_000
 	path := save(t, export(t, sample(t, keys, 1)))
@@ -31,6 +32,7 @@ func TestOpenKeepsNoKeysInMemory(t *testing.T) {
 	}
 }
 
+// Canceling the context ends both an iteration and Open, and is not reported as damage.
 func TestReadsEndWithTheirContext(t *testing.T) {
 	path := save(t, export(t, sample(t, 10, 1)))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -64,6 +64,7 @@ func (e extent) maxPages() int64 {
 	nodes := e.bytes/leafBytes + 1
 	pages := (e.bytes + nodes*(headerBytes+pageBytes-1)) / pageBytes
 
+	// Add the levels of branches, assuming that each branch is full of the longest key.
 	branchPages := divideUp(headerBytes+fanOut*(elementBytes+e.longestKey), pageBytes)
 	for nodes > 1 {
 		nodes = divideUp(nodes, fanOut)
@@ -107,6 +108,7 @@ func (n *node) appendElements(b []byte, branch bool, flags uint32) []byte {
 			b = binary.LittleEndian.AppendUint32(b, uint32(e.keyBytes))
 			b = binary.LittleEndian.AppendUint32(b, uint32(e.valueBytes))
 		}
+		// The next element starts elementBytes later, and its key starts after this element's key and value.
 		offset += e.keyBytes + e.valueBytes - elementBytes
 	}
 	return b

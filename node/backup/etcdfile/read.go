@@ -320,6 +320,7 @@ func invalidRecord(bucket string, key []byte) error {
 	return fmt.Errorf("record %.64x of bucket %s is damaged: %w", key, bucket, ErrInvalid)
 }
 
+// readMeta sets Contents.Revision to the compacted revision, and checks the storage version.
 func (f *File) readMeta(tx buckets) error {
 	return eachRecord(tx, bucketMeta, func(r record) error {
 		switch string(r.key) {
@@ -466,7 +467,8 @@ func cutValue(encoded []byte) (value, others []byte, ok bool) {
 	return value, others, true
 }
 
-// findHead determines the file's latest revision, and counts its records.
+// findHead sets f.Head to the file's latest revision, and counts the records and the unsupported entries. Without the
+// history, it also advances Contents.Revision to f.Head.
 func (f *File) findHead(tx buckets) error {
 	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
@@ -488,6 +490,7 @@ func (f *File) findHead(tx buckets) error {
 // is not in the file.
 func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
+		// Keep a deletion at the revision of Contents itself, because a watch from that revision must see it.
 		superseded := !f.newest.has(number)
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
 		// Skip the deletion of an overlong key. Deleting the key is how a user fixes the problem, so it must not block
@@ -508,6 +511,7 @@ func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) 
 	})
 }
 
+// countKeys sets f.Keys and f.Detached, and records the keys that exceed the length limit.
 func (f *File) countKeys(tx buckets) error {
 	return f.eachCurrent(tx, func(v kv.KeyValue, detached bool) error {
 		if v.Version > 0 {

@@ -257,6 +257,7 @@ func (p *pageReader) readTree(visit func(record) error) (root int64, err error) 
 			return 0, err
 		}
 
+		// Decode the page header: page number, flags, number of elements, and number of further pages.
 		number := int64(binary.LittleEndian.Uint64(p.node))
 		flags := binary.LittleEndian.Uint16(p.node[8:])
 		elements := int(binary.LittleEndian.Uint16(p.node[10:]))
@@ -296,6 +297,7 @@ func (p *pageReader) readLeaf(elements, pages int, visit func(record) error) err
 		return err
 	}
 	for i := range elements {
+		// The keys and values follow the elements in order, so the two sizes in each element are enough to find them.
 		element := p.node[headerBytes+i*elementBytes:]
 		keyStart := end
 		keyEnd := keyStart + int64(binary.LittleEndian.Uint32(element[8:]))

@@ -68,6 +68,7 @@ func TestScanEqualsOpen(t *testing.T) {
 	}
 }
 
+// Scan can verify a stream only at its end, so damage must be reported at the latest when the iteration ends.
 func TestScanReportsDamageByTheEndOfTheVersions(t *testing.T) {
 	good := export(t, sample(t, 5000, 100))
 	flipped := slices.Clone(good)
@@ -102,6 +103,7 @@ func TestScanRejectsOtherLayoutsAtOnce(t *testing.T) {
 	must(t, err)
 
 	for name, file := range map[string][]byte{"changed by bbolt": changed, "another order": reordered.Bytes()} {
+		// The stream fails with another error if Scan reads more than four pages.
 		const firstPages = 4 * pageBytes
 		stream := io.MultiReader(bytes.NewReader(file[:firstPages]), iotest.ErrReader(errors.New("read on")))
 		_, err := Scan(stream, Bounds{})

@@ -56,6 +56,7 @@ func wantFiles(t *testing.T, dir string, count int) {
 	}
 }
 
+// Unpack extracts a snapshot from each supported format, and leaves only the result in the scratch directory.
 func TestUnpack(t *testing.T) {
 	snapshot := export(t, sample(t, 100, 100))
 	half := len(snapshot) / 2

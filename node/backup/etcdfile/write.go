@@ -235,6 +235,8 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 	table := crc64.MakeTable(crc64.ECMA)
 	var buf []byte
 	err = v.Current(func(version kv.KeyValue) error {
+		// Encode the record without its value, and add the value's size by calculation, so that large values are not
+		// read.
 		valueBytes, valueSum := version.ValueBytes(), version.ValueSum()
 		version.Value = nil
 		r, err := encodeVersion(buf[:0], version, 0)
@@ -248,6 +250,7 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 		}
 		size.addSized(len(r.key), encodedBytes)
 
+		// The checksum is the sum of a CRC for each key, which makes it independent of the order.
 		buf = binary.BigEndian.AppendUint64(r.value, valueSum)
 		if version.Version > 0 {
 			sum.Keys++

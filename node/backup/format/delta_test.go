@@ -73,6 +73,7 @@ func TestIncompleteDeltaIsRejected(t *testing.T) {
 	f := fixture{t: t}
 	must(t, f.readEvents(f.draft(2, 5)))
 
+	// Each case puts other events into a delta that claims to hold the revisions 2 to 5.
 	for name, events := range map[string]*Draft{
 		"short":         f.draft(2, 4),
 		"long":          f.draft(2, 6),

@@ -57,6 +57,7 @@ func TestFlippedBitNeverChangesAManifest(t *testing.T) {
 	}
 }
 
+// A signed manifest cannot be moved to another path, replaced without the signing key, or extended.
 func TestForgedManifestIsRejected(t *testing.T) {
 	m, text, keys := signedManifestText(t)
 	if _, err := keys.DecodeManifest(text, otherCluster, "b"); !errors.Is(err, ErrDamaged) {
@@ -75,6 +76,7 @@ func TestForgedManifestIsRejected(t *testing.T) {
 		}
 	}
 
+	// The seal, which holds the signature, covers only the preceding fields. A field after it must have no effect.
 	appended := bytes.Replace(text, []byte(sealSuffix), []byte(`, "revision": 9`+sealSuffix), 1)
 	if got, err := keys.DecodeManifest(appended, testCluster, "b"); err == nil && got.Revision != m.Revision {
 		t.Errorf("with a field after the seal: Revision = %d, want %d", got.Revision, m.Revision)

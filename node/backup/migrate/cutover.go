@@ -72,6 +72,7 @@ func (m *migration) awaitNextTry(ctx context.Context) error {
 // after an error.
 func (m *migration) tryCutOver(ctx context.Context) error {
 	m.enter(admin.MigrationCuttingOver)
+	// Prepare everything that would otherwise lengthen the freeze.
 	if err := m.refreshAuth(ctx); err != nil {
 		return err
 	}
@@ -130,6 +131,7 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 		return err
 	}
 
+	// The source no longer changes, so this copies its final state.
 	if err := m.catchUp(ctx); err != nil {
 		return err
 	}

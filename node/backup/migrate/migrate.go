@@ -78,9 +78,10 @@ type migration struct {
 	reachable []string
 	// versions maps each source member's ID to the etcd version that it last reported.
 	versions map[uint64]string
-	in       *newcluster.Importer
-	watch    *watch
-	status   admin.Migration
+	// in fills the new member's store, which is called the copy.
+	in     *newcluster.Importer
+	watch  *watch
+	status admin.Migration
 	// frozen is set if this migration's alarm may be active on the source.
 	frozen bool
 	// settled is the time until which an unanswered request to raise the alarm may still take effect.
@@ -107,6 +108,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	m.enter(admin.MigrationChecking)
 
 	err = m.run(ctx)
+	// If only the history is the problem, start over and copy just the current keys.
 	if errors.Is(err, errHistory) {
 		cause, _, _ := strings.Cut(err.Error(), "\n") // the remaining lines are advice that does not apply
 		m.addFinding("watchers cannot resume from before the copy, because %.500s", cause)

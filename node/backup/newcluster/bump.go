@@ -22,7 +22,7 @@ const BumpByClock Bump = -1
 const margin = 1_000_000_000
 
 // Raise returns the first revision for a new cluster. known is the highest revision that any earlier cluster is known
-// to have had. Raise returns an error if the result would exceed MaxRevision.
+// to have had. A Bump of 0 keeps that revision. Raise returns an error if the result would exceed MaxRevision.
 func (b Bump) Raise(known int64, now time.Time) (int64, error) {
 	if b == 0 {
 		return known, nil

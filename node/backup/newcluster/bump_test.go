@@ -8,6 +8,7 @@ import (
 // A restored cluster starts above every revision that an earlier restored cluster can have reached by then, regardless
 // of which snapshots the two clusters started from.
 func TestBumpByClockExceedsEarlierClusters(t *testing.T) {
+	// The earlier cluster writes at half of the rate that BumpByClock allows for.
 	const writesPerSecond = 500_000
 	start := time.Date(2027, time.March, 1, 0, 0, 0, 0, time.UTC)
 	raise := func(known int64, now time.Time) int64 {
@@ -24,6 +25,8 @@ func TestBumpByClockExceedsEarlierClusters(t *testing.T) {
 			later := start.Add(time.Duration(seconds) * time.Second)
 			used := first + seconds*writesPerSecond
 
+			// The later cluster starts either from the same snapshot as the first cluster, or from an early snapshot of
+			// the first cluster. Neither snapshot shows how many revisions the first cluster has used.
 			sameSnapshot := raise(known, later)
 			ownSnapshot := raise(first+1, later)
 			if min(sameSnapshot, ownSnapshot) <= used {
@@ -33,6 +36,7 @@ func TestBumpByClockExceedsEarlierClusters(t *testing.T) {
 		}
 	}
 
+	// If the clock is unset, the revision is still raised by the margin.
 	if raised := raise(7, time.Unix(0, 0)); raised < margin {
 		t.Errorf("with an unset clock: Raise = %d, want at least %d", raised, margin)
 	}

@@ -34,6 +34,7 @@ type Target struct {
 
 // smallStore returns the options for a store that serves no clients, and must fit in any member's memory. Up to four
 // memtables exist at a time, so together they take at most a tenth of the memory limit.
+// dummy
 func smallStore() kv.Options {
 	const minMemTableBytes, maxMemTableBytes = 1 << 20, 16 << 20
 	memTableBytes := min(max(debug.SetMemoryLimit(-1)/40, minMemTableBytes), maxMemTableBytes)

@@ -97,6 +97,7 @@ func (s *Stopped) recordLostWrites(text string, args ...any) {
 	s.Salvage.Lacks = append(s.Salvage.Lacks, fmt.Sprintf(text, args...))
 }
 
+// salvage fills s.Store with the readable data, in a new directory below scratch.
 func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)) (err error) {
 	s.copyDir, err = os.MkdirTemp(scratch, "member-")
 	if err != nil {
@@ -136,6 +137,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return err
 	}
 
+	// A log that cannot be read at all is a loss to report, and not a failure.
 	logErr := wal.ErrCorrupt // without the salt, no record can be verified
 	if salt != 0 {
 		logErr = s.salvageLog(salvager, dir.Log(), salt, report)
@@ -200,8 +202,9 @@ func readablePosition(dir *datadir.Dir) uint64 {
 	return max(current.Index, quarantined.Index)
 }
 
-// chooseStore returns the directory of the store that holds the member's data. This is the quarantined store if there
-// is one.
+// chooseStore returns the directory of the store that holds the member's data. A member that finds its store damaged
+// moves it aside into quarantine, so that store is preferred if it exists. chooseStore also reports any damage that the
+// member has recorded, and sets s.LastWrite if the log has not set it.
 func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path string, err error) {
 	// A store that has diverged from the majority is still readable, so only the member's damage marker reveals that.
 	reason, err := dir.StoreDamage()
@@ -243,6 +246,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 		log.EndUnknown = true
 	}
 
+	// Apply the entries after the store's position, and record what remains missing.
 	after := storeEnd.Index
 	if !known { // any entry of the log may be missing from the store
 		after = log.Restored.LogStart.Position.Index
@@ -259,6 +263,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 		s.recordLostWrites("the later writes (log entries %d to %d)", last+1, end)
 	}
 
+	// Count the applied entries that were not known to be committed.
 	included := log.Restored
 	included.Entries = slices.DeleteFunc(slices.Clone(included.Entries), func(e raft.Entry) bool {
 		return e.Index > last

@@ -115,6 +115,7 @@ func (s *Stopped) Close() error {
 	return errors.Join(closeErr, os.RemoveAll(s.copyDir))
 }
 
+// open copies the store and the log to a new directory below scratch, and applies the copied log to the copied store.
 func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 	unfinished, err := dir.NewClusterUnfinished()
 	if err != nil {
@@ -185,7 +186,7 @@ func (s *Stopped) noteTime(path string) error {
 	return err
 }
 
-// catchUp applies the log entries that the store lacks.
+// catchUp applies the log entries that the store lacks, and sets s.Uncommitted.
 func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 	covered, err := storage.CoveredBy(s.Store)
 	if err != nil {
@@ -233,6 +234,7 @@ func countUncommitted(log raft.Restored, applied raft.Index, self raft.MemberID)
 			alone = isOnlyVoter(membership, self)
 		}
 
+		// A committed entry also commits all earlier entries, so the count starts again.
 		switch {
 		case alone || e.Index <= committed:
 			count = 0

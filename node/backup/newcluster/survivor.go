@@ -141,8 +141,9 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// The log does not contain the store's position if the member stopped between installing a snapshot and resetting
-	// its log, or if FromSurvivor was interrupted after Detach. No entry from such a log may be applied.
+	// Normally the log continues the store, which means that it contains the store's last applied entry. There are two
+	// exceptions: the member stopped between installing a snapshot and resetting its log, or an earlier FromSurvivor
+	// was interrupted after store.Detach. No entry from such a log may be applied.
 	continues := restored.Holds(storeEnd)
 	if !continues { // start the new log after both the old log and the store
 		logEnd := restored.Last().Index
@@ -158,6 +159,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err := checkVersions(restored.Entries); err != nil {
 		return err
 	}
+	// Find out now whether the revision can be raised. The real value is only known after the log has been applied.
 	if _, err := s.Bump.Raise(int64(store.Revision()), time.Now()); err != nil {
 		return err
 	}

@@ -20,17 +20,17 @@ import (
 //
 // Data that fitted on a member's volume must be importable onto a volume of the same size. The store is therefore
 // opened like a member's store, with table and memtable sizes that suit the volume, and the import uses the free-space
-// thresholds of package storage:
+// thresholds of storage.Space:
 //
-//	free space below 1/8   a member would reject more data, but an import continues
-//	free space below 1/16  the import reclaims the space of replaced versions, and fails if that is not enough
-//	free space below 1/32  flushes would wait for space indefinitely
+//	LowBound    1/8 of the volume   a member would reject more data, but an import continues
+//	OutBound    1/16 of the volume  the import reclaims the space of replaced versions, and fails if that is not enough
+//	FlushBound  1/32 of the volume  flushes would wait for space indefinitely
 //
 // An import writes faster than Pebble compacts. If a pending compaction no longer fitted, Pebble would stall all writes
 // until the compaction succeeded, which would be never. makeRoom therefore lets compactions catch up in time.
 //
-// Invariant: the unflushed writes fit above the second threshold, and after them, the largest compaction fits above the
-// third threshold.
+// Invariant: flushing all writes leaves at least OutBound free. A compaction after that flush, which temporarily needs
+// space for a second copy of its input, leaves at least FlushBound free.
 //
 // These sizes are estimates, and other programs may use the volume too. For example, with keys of several kilobytes,
 // Pebble's manifest can outgrow the thresholds. The store would then wait for space indefinitely, so the import fails
@@ -44,7 +44,8 @@ type volume struct {
 	running context.Context
 	stop    context.CancelCauseFunc
 
-	// waits counts how often the store has waited for space since the import last made progress.
+	// waits counts how often the store has waited for space since the import last made progress. measureShortfall
+	// resets it.
 	waits atomic.Int64
 	// stuck receives an error if the store has waited too long.
 	stuck chan<- error
@@ -54,7 +55,7 @@ type volume struct {
 // normal, because a compaction that does not fit is retried after other compactions have freed space.
 const maxWaits = 20
 
-// noteWait is called whenever the store waits for space.
+// noteWait is called whenever the store waits for space. After maxWaits calls, it sends an error to v.stuck.
 func (v *volume) noteWait() {
 	if v.waits.Add(1) < maxWaits {
 		return
@@ -117,6 +118,12 @@ const (
 // makeRoom waits until the given number of bytes can be written, and reclaims space if necessary. It returns a
 // *SpaceError if the bytes do not fit.
 func (v *volume) makeRoom(bytes int64) error {
+	// Compute the space that the invariant requires on top of OutBound. The flush needs all of its bytes there. The
+	// compaction may also use the space between OutBound and FlushBound. FlushBound is half of OutBound, so that space
+	// has the size FlushBound, and only the rest of the compaction counts.
+	//
+	// For example, on a volume of 320 MiB, OutBound is 20 MiB and FlushBound is 10 MiB. With 4 MiB to flush and a
+	// compaction of 15 MiB, the volume needs 20 + 4 + (15 - 10) = 29 MiB free.
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
 	needed := unflushed + max(compaction-v.space.FlushBound(), 0)
@@ -124,6 +131,8 @@ func (v *volume) makeRoom(bytes int64) error {
 		return err
 	}
 
+	// Space is short, so do the flush and the compactions now. After that, no earlier write is pending, and only the
+	// new bytes must fit.
 	if err := v.store.Flush(); err != nil {
 		return err
 	}
@@ -145,8 +154,10 @@ func (v *volume) makeRoom(bytes int64) error {
 	}
 }
 
-// shortfall measures the free space. It returns a SpaceError if the given number of bytes does not fit, and nil
-// otherwise.
+// measureShortfall measures the free space. It returns a SpaceError if writing the given number of bytes would leave
+// less than OutBound free, and nil otherwise. The second result is set if the store or the measurement has failed.
+//
+// It also resets v.waits, because a call shows that the import is not blocked inside the store.
 func (v *volume) shortfall(bytes int64) (*SpaceError, error) {
 	if err := context.Cause(v.running); err != nil {
 		return nil, err

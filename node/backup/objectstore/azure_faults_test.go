@@ -71,6 +71,8 @@ func wantOneLineWithoutSecret(t *testing.T, errs ...error) {
 	}
 }
 
+// Errors end up in logs and in the cluster's status, so they must not reveal the SAS token, however the server fails.
+// The map keys are parts of the expected errors.
 func TestAzureErrorsHideTheSASToken(t *testing.T) {
 	t.Parallel()
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -97,6 +99,7 @@ func TestAzureErrorsHideTheSASToken(t *testing.T) {
 	}
 }
 
+// Each kind of wrong credentials produces specific advice, which is the map key. "a2V5" is a well-formed account key.
 func TestUnusableAzureCredentials(t *testing.T) {
 	t.Setenv(keyFile, "")
 	t.Setenv(sasFile, "")
@@ -210,6 +213,7 @@ func TestAzureListingIsComplete(t *testing.T) {
 	wantError(t, err, "not a list of blobs")
 }
 
+// GetOriginal returns the oldest version of a blob that still exists. The fake serves a version's ID as its content.
 func TestAzureGetOriginal(t *testing.T) {
 	t.Parallel()
 	first, second := listedBlob("name", earlierVersion(1)), listedBlob("name", earlierVersion(2))
@@ -221,6 +225,8 @@ func TestAzureGetOriginal(t *testing.T) {
 	wantNoOriginal(t, openFakeAzure(t, blobServer(first, second)), "name") // the blob was deleted, not overwritten
 }
 
+// FindDeleted finds a blob that has only earlier versions, or is soft-deleted. It ignores the blobs in kept, which
+// either still exist or do not match.
 func TestAzureFindDeleted(t *testing.T) {
 	t.Parallel()
 	kept := []string{
@@ -249,6 +255,7 @@ func TestAzureFindDeleted(t *testing.T) {
 	}
 }
 
+// An account with a hierarchical namespace cannot list versions, but can still have soft-deleted blobs.
 func TestAzureAccountWithoutVersions(t *testing.T) {
 	t.Parallel()
 	store := openFakeAzure(t, func(w http.ResponseWriter, r *http.Request) {

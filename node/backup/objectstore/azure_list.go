@@ -128,6 +128,7 @@ func (c *azureContainer) GetOriginal(ctx context.Context, name string) (io.ReadC
 	exists := false
 	for b, err := range c.blobs(ctx, key, container.ListBlobsInclude{Versions: true}) {
 		switch {
+		// An account that cannot list versions has no earlier versions.
 		case lacksVersions(err):
 		case err != nil:
 			return nil, c.explain(verb, name, err)

@@ -58,6 +58,7 @@ func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	}
 }
 
+// checkStreams checks that Put stores streams of one part or of several parts unchanged.
 func checkStreams(t *testing.T, store objectstore.Store) {
 	for _, test := range []struct{ size, announced int }{
 		{0, 0},
@@ -93,6 +94,7 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
+// checkIncompleteObject checks that an object is invisible while it is being uploaded.
 func checkIncompleteObject(t *testing.T, store objectstore.Store) {
 	var duringUpload error
 	probe := readerFunc(func([]byte) (int, error) {
@@ -124,6 +126,7 @@ func checkPutIfAbsent(t *testing.T, store objectstore.Store) {
 	wantListing(t, store, "", "name:5")
 }
 
+// checkConcurrentPutIfAbsent checks that exactly one of several concurrent writers succeeds.
 func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
 	results := make([]error, 8)
 	var writers sync.WaitGroup

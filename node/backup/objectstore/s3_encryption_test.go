@@ -95,6 +95,8 @@ func TestDeniedPartReportsTheDenial(t *testing.T) {
 	wantError(t, store.Put(t.Context(), "large", bytes.NewReader(large), int64(len(large))), "may use its KMS key")
 }
 
+// A bucket policy that requires encryption produces a plain AccessDenied, so the advice for a denied upload mentions
+// encryption. The advice for a denied download does not.
 func TestDeniedUploadMentionsEncryption(t *testing.T) {
 	deny := func(w http.ResponseWriter, _ *http.Request) { reject(w, http.StatusForbidden, "AccessDenied") }
 	plain := openFake(t, deny)

@@ -153,6 +153,7 @@ func testDownloadContinues(t *testing.T, open fakeOpener) {
 	const chunk = 1000
 	content := randomBytes(3 * objectstore.MaxResumes * chunk)
 
+	// Each handler receives the number of the request, starting at 1. Most of them send only one chunk per request.
 	for name, handle := range map[string]func(w http.ResponseWriter, r *http.Request, number int){
 		"cut": func(w http.ResponseWriter, r *http.Request, _ int) {
 			serve(&shortBody{ResponseWriter: w, left: chunk}, r, "1", content)
@@ -193,6 +194,7 @@ func testDownloadContinues(t *testing.T, open fakeOpener) {
 	}
 }
 
+// A download resumes if the server stops sending, but keeps the connection open.
 func TestDownloadContinuesAfterAStall(t *testing.T) {
 	forS3AndAzure(t, testDownloadContinuesAfterAStall)
 }
@@ -244,6 +246,7 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 	}
 }
 
+// A resumed download must not combine two versions of an object. The server has a new version for every request.
 func TestDownloadDetectsAReplacedObject(t *testing.T) {
 	forS3AndAzure(t, testDownloadDetectsAReplacedObject)
 }
@@ -265,8 +268,8 @@ func testDownloadDetectsAReplacedObject(t *testing.T, open fakeOpener) {
 	}
 }
 
-// The server holds the requests of each round until all of them have arrived, so every round needs the same number of
-// connections.
+// Later downloads reuse the connections of earlier downloads. The server holds the requests of each round until all of
+// them have arrived, so every round needs the same number of connections.
 func TestDownloadsReuseConnections(t *testing.T) { forS3AndAzure(t, testDownloadsReuseConnections) }
 
 func testDownloadsReuseConnections(t *testing.T, open fakeOpener) {
@@ -336,6 +339,8 @@ func (s *plainServer) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// PutIfAbsent still rejects an existing name if the server ignores the condition (the first case), or rejects it with
+// one of the errors that real servers use. After a rejection, the client stops sending the condition.
 func TestPutIfAbsentWithoutConditionalWrites(t *testing.T) {
 	t.Parallel()
 	for _, server := range []*plainServer{
@@ -378,6 +383,7 @@ func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
 		}
 	}
 
+	// Write-only credentials are enough if the server accepts the condition.
 	put(t, openFake(t, (&plainServer{writeOnly: true}).handle), "name", "with the condition")
 }
 
@@ -406,6 +412,8 @@ func versionServer(listed []string) http.HandlerFunc {
 	}
 }
 
+// The object was written (version 1), deleted (2), written again (3), and then overwritten. The original is version 3,
+// in whatever order the server lists the versions and the delete marker.
 func TestGetOriginalFindsTheOldestVersionSinceADeletion(t *testing.T) {
 	t.Parallel()
 	var many []string
@@ -425,9 +433,11 @@ func TestGetOriginalFindsTheOldestVersionSinceADeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { wantOriginal(t, openFake(t, versionServer(listed)), "name", "3") })
 	}
+	// An object that was only written once since its deletion has no original.
 	wantNoOriginal(t, openFake(t, versionServer([]string{original, marker, deleted})), "name")
 }
 
+// A server without versioning either rejects the request for versions, or answers it with a plain listing.
 func TestGetOriginalWithoutVersions(t *testing.T) {
 	t.Parallel()
 	rejects := func(w http.ResponseWriter, _ *http.Request) { reject(w, http.StatusNotImplemented, "NotImplemented") }
@@ -439,6 +449,7 @@ func TestGetOriginalWithoutVersions(t *testing.T) {
 	wantNoOriginal(t, openFake(t, listsObjects), "name")
 }
 
+// The error lists the required permissions if either listing or reading the versions is denied.
 func TestGetOriginalNamesThePermissions(t *testing.T) {
 	t.Parallel()
 	overwritten := versionServer([]string{listedVersion("Version", 2, 2), listedVersion("Version", 1, 1)})

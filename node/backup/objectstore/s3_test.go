@@ -212,6 +212,7 @@ func TestS3AbortsAFailedUpload(t *testing.T) {
 	}
 }
 
+// Every kind of upload requests the lock. A bucket without Object Lock produces advice.
 func TestS3ObjectLock(t *testing.T) {
 	t.Parallel()
 	server := startS3(t)
@@ -249,6 +250,7 @@ func TestS3GetOriginal(t *testing.T) {
 	server.makeBucket("locked", true)
 	store := open(t, server.location("locked/prefix", url.Values{"lockMode": {"compliance"}, "lockDays": {"1"}}))
 
+	// Only the versions of "manifest" count, and not those of "manifest2", which has the same prefix.
 	put(t, store, "manifest", "original")
 	put(t, store, "manifest2", "other")
 	overwrite(t, store, "manifest2", "junk", "junk")
@@ -284,6 +286,7 @@ func TestS3FindDeleted(t *testing.T) {
 			t.Errorf("bucket %s: FindDeleted = %q, want %q", bucket, name, "b/deleted")
 		}
 
+		// The location "pre" is a prefix of "prefix", but must not see its objects. Above the bucket, there is nothing.
 		beside := open(t, server.location(bucket+"/pre", nil))
 		nodetest.Expect(t, objectstore.ErrNotFound)(beside.FindDeleted(t.Context(), all))
 		wantListing(t, beside, "..", "prefix/")

@@ -50,7 +50,10 @@ func TestUnreadableCredentialsAndCA(t *testing.T) {
 	}
 }
 
+// Without explicit credentials, the store tries the AWS environment variables, ~/.aws/credentials and the machine's
+// identity. The error must explain what is wrong with that file.
 func TestUnusableAWSFiles(t *testing.T) {
+	// Rule out the other two sources.
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
 			t.Setenv(name, "")
@@ -68,6 +71,7 @@ func TestUnusableAWSFiles(t *testing.T) {
 	}
 	wantError(t, list(), "no credentials found")
 
+	// A malformed file is reported without quoting the line that contains the secret.
 	file := filepath.Join(home, ".aws", "credentials")
 	noError(t, os.Mkdir(filepath.Dir(file), 0o700))
 	noError(t, os.WriteFile(file, []byte("[default]\naws_secret_access_key hunter2\n"), 0o600))
@@ -95,6 +99,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	_, err = store.Get(t.Context(), "sub/name")
 	wantUnreadable(t, err, fs.ErrPermission, dir)
 
+	// A location that is a file gets different advice.
 	_, err = open(t, tempFile(t, nil)).List(t.Context(), "")
 	wantError(t, err, "is a directory")
 }

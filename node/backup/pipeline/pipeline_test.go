@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 )
 
+// The reader returns all bytes of the producer, and only then its error. The test combines both ways to write, both
+// ways to read, and a normal or failing end of the stream. The largest size uses each chunk more than once.
 func TestReaderReturnsAllBytesBeforeTheError(t *testing.T) {
 	// An HTTP client reports a broken connection as a wrapped io.EOF, which must not be mistaken for the end of the
 	// stream.

@@ -47,16 +47,20 @@ func TestPrintsLinesWithoutATerminal(t *testing.T) {
 		r := New(&out)
 		m := r.Bytes("downloading", 40<<20)
 
+		// Nothing is printed in the first 4.99 s, during which 10 MiB arrive.
 		for range 10 {
 			_, _ = m.Write(make([]byte, 1<<20))
 			advance(499 * time.Millisecond)
 		}
 		wantOutput(t, &out)
 
+		// The first line appears at 5 s.
 		advance(10 * time.Millisecond)
 		r.Printf("note %d", 1)
 		wantOutput(t, &out, "downloading: 25% 10.0 MiB of 40.0 MiB, 2.0 MiB/s, 15s left", "note 1")
 
+		// The download stalls. The rate covers the last 15 s, so it falls to 10 MiB in 10 s, 10 MiB in 15 s, and then
+		// 0.
 		advance(15 * time.Second)
 		wantOutput(t, &out,
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 1.0 MiB/s, 30s left",
@@ -64,6 +68,7 @@ func TestPrintsLinesWithoutATerminal(t *testing.T) {
 			"downloading: 25% 10.0 MiB of 40.0 MiB, 0 B/s",
 		)
 
+		// The summary is printed once, and nothing follows it.
 		m.Done()
 		m.Done()
 		advance(time.Minute)
@@ -79,6 +84,7 @@ func TestNewestMeterIsShown(t *testing.T) {
 		outer := r.Count("verifying", "objects", 0)
 		inner := r.Count("replaying", "revisions", 100)
 
+		// The inner meter reaches 500, which exceeds its total of 100.
 		var adders sync.WaitGroup
 		for range 10 {
 			adders.Go(func() {

@@ -73,6 +73,7 @@ func (r restorer) download(
 	ctx context.Context, stored io.Reader, want expectedObject, use func(io.Reader) error,
 ) error {
 	hash := sha256.New()
+	// Read one byte more than expected, so that an object that is too long fails the checksum.
 	remaining := &io.LimitedReader{R: stored, N: want.bytes + 1}
 	in := io.TeeReader(remaining, io.MultiWriter(hash, catalog.Interrupter(ctx)))
 
@@ -85,6 +86,7 @@ func (r restorer) download(
 	if want.sha256 == "" {
 		return decodeErr
 	}
+	// Without any private key, the cause is clear, and the checksum is not needed.
 	if errors.Is(decodeErr, format.ErrKey) && r.Keys.IdentityFile == "" {
 		return decodeErr
 	}

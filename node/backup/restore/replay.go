@@ -38,15 +38,16 @@ type replayer struct {
 	// neededTTLs is the number of TTLs that remained after the last scan. It exceeds maxTTLs only if --max-leases was
 	// raised.
 	neededTTLs int
-	// at is the position of the store's current state. time is the last known time at which the cluster had no later
-	// state.
+	// at is the position of the store's current state. time is the latest time for which that state is known to include
+	// all writes.
 	at   format.Position
 	time time.Time
 	// users holds the users and roles from the last delta, or nil before the first delta. usersBranch is that delta's
 	// branch number.
 	users       *auth.State
 	usersBranch int
-	ttls        map[int64]int64
+	// ttls maps lease IDs to their TTLs in seconds.
+	ttls map[int64]int64
 }
 
 // replay advances the store from the loaded backup base to the route's target state. It returns the users and leases
@@ -152,6 +153,9 @@ func (p *replayer) replayDelta(delta format.FetchedDelta) error {
 
 // forgetUnusedLeases drops the TTLs of leases without keys, once there are more TTLs than a cluster normally has
 // leases. If a later delta attaches a key to such a lease, that delta contains the TTL again.
+//
+// Finding the leases with keys takes a scan of the store. If the last scan left many TTLs, the next scan therefore
+// waits until their number has grown by a quarter.
 func (p *replayer) forgetUnusedLeases() error {
 	if len(p.ttls) <= max(maxTTLs, p.neededTTLs+p.neededTTLs/4) {
 		return nil
@@ -219,9 +223,11 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		loadedVersion, loadedBranch = p.users.Version(), p.usersBranch
 	}
 
-	// Like a revision, an auth version identifies a state only within one branch (history). After a rollback, a
-	// different change to the users gets the same version, and the keys may be identical in both histories.
+	// An auth version identifies the users and roles only within one branch (history). After a rollback, a different
+	// change gets the same version, even if the keys are identical in both histories. The branch must therefore match
+	// too.
 	isLoaded := route.AuthVersion == loadedVersion && route.AuthBranch == loadedBranch
+	// A restore to a time has its users from the mark for that time. A restore to a revision accepts any version.
 	switch {
 	case route.Users != nil:
 		return route.Users, nil

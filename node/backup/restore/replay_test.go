@@ -11,6 +11,7 @@ func (storeWithLease) AttachedLeases() ([]int64, error) { return []int64{7}, nil
 // every lease in the archive.
 func TestReplayForgetsUnusedLeases(t *testing.T) {
 	p := &replayer{into: storeWithLease{}, ttls: map[int64]int64{}}
+	// Add the leases 0 to maxTTLs, each with the TTL 100 + ID. Only the last one exceeds the limit.
 	for id := range int64(maxTTLs + 1) {
 		if len(p.ttls) != int(id) {
 			t.Fatalf("below the limit, the replayer holds %d TTLs, want %d", len(p.ttls), id)

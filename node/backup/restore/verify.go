@@ -61,6 +61,7 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 
 // verifyRoute verifies the route's newest intact backup, and replays the archive on top of it.
 func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch string, v *Verified) error {
+	// Skip the bases that Check has found to be damaged. Check flags them in Branch.Backups, and not in Bases.
 	isIntact := func(base format.Manifest) bool {
 		return slices.ContainsFunc(route.Branch.Backups, func(m format.Manifest) bool {
 			return m.Name == base.Name && m.Intact()
