@@ -31,7 +31,7 @@ func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
 		{"half of a file", map[int][]byte{10: intact, 20: half}, 10, 10, ""},
 		{"the first snapshot", map[int][]byte{10: nil}, 0, 0, ""},
 		{"an older snapshot", map[int][]byte{10: half, 20: intact}, 20, 20, ""},
-		{"a recorded snapshot", map[int][]byte{10: intact, 20: half}, 20, 0, "14.snap is damaged"},
+		{"a recorded snapshot", map[int][]byte{10: intact, 20: half}, 20, 0, "14.snap is damaged"}, // 0x14 is 20
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			files := datadir.EtcdFiles{
@@ -45,7 +45,8 @@ func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
 				}
 			}
 
-			snapshot, _, err := readSnapshotAndLog(files, 20)
+			const appliedIndex = 20
+			snapshot, _, err := readSnapshotAndLog(files, appliedIndex)
 			if (err == nil) != (test.wantError == "") || !strings.Contains(fmt.Sprint(err), test.wantError) {
 				t.Fatalf("readSnapshotAndLog: error = %v, want %q", err, test.wantError)
 			}

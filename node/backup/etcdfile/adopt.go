@@ -84,10 +84,10 @@ const (
 // remaining TTL that is not positive.
 func (o *unsupportedEntries) normalizeLease(l kv.Lease) kv.Lease {
 	if l.TTL < 1 || l.TTL > maxTTL {
-		adopted := min(max(l.TTL, defaultMinTTL), maxTTL)
+		ttl := min(max(l.TTL, defaultMinTTL), maxTTL)
 		o.notes = append(o.notes, fmt.Sprintf("lease %016x gets a TTL of %d s instead of %d s",
-			uint64(l.ID), adopted, l.TTL))
-		l.TTL = adopted
+			uint64(l.ID), ttl, l.TTL))
+		l.TTL = ttl
 	}
 
 	if l.RemainingTTL < 0 || l.RemainingTTL > l.TTL {

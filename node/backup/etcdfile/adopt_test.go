@@ -103,7 +103,7 @@ func TestUnsupportedEntriesAreImportedWithANote(t *testing.T) {
 
 	for name, test := range map[string]struct {
 		records []stored
-		note    string
+		note    string // a part of the expected note, or "" for no note
 	}{
 		"empty range":        {shopWith(auth.Permission{Access: both, Key: "m", End: "m"}), "allows nothing"},
 		"inverted range":     {shopWith(auth.Permission{Access: both, Key: "z", End: "a"}), "allows nothing"},

@@ -185,7 +185,7 @@ func TestRoundTrip(t *testing.T) {
 		if got.Revision != want.Revision {
 			t.Errorf("%v: Revision = %d, want %d", size, got.Revision, want.Revision)
 		}
-		if f.Keys != size.keys+1 {
+		if f.Keys != size.keys+1 { // including the leased key
 			t.Errorf("%v: Keys = %d, want %d", size, f.Keys, size.keys+1)
 		}
 		if !reflect.DeepEqual(versions, want.versions) {
@@ -261,7 +261,8 @@ func TestGoldenLeaf(t *testing.T) {
 	must(t, err)
 	const want = "0200000000000000" + "0200" + "0100" + "00000000" + // header
 		"00000000" + "10000000" + "11000000" + "0e000000" + // element
-		"0000000000000005" + "5f" + "0000000000000001" + "0a016b" + "1002" + "1805" + "2003" + "2a0176" + "3007"
+		"0000000000000005" + "5f" + "0000000000000001" + // key: revision 5, "_", change 1
+		"0a016b" + "1002" + "1805" + "2003" + "2a0176" + "3007" // value: the fields of mvccpb.KeyValue
 	if got := hex.EncodeToString(bytes.TrimRight(out.Bytes(), "\x00")); got != want {
 		t.Errorf("leaf:\n got  %s\n want %s", got, want)
 	}

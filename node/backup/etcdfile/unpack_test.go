@@ -87,7 +87,11 @@ func TestUnpack(t *testing.T) {
 		}
 		wantFiles(t, scratch, 1)
 	}
+}
 
+// Unpack returns the path of a file that is not compressed, even if the file is not a snapshot.
+func TestUnpackLeavesUncompressedFilesAlone(t *testing.T) {
+	snapshot := export(t, sample(t, 100, 100))
 	for _, content := range [][]byte{snapshot, nil, []byte("text")} {
 		path := save(t, content)
 		if plain, err := Unpack(t.Context(), path, t.TempDir(), nil); plain != path || err != nil {

@@ -126,8 +126,8 @@ func (v *volume) makeRoom(bytes int64) error {
 	// compaction of 15 MiB, the volume needs 20 + 4 + (15 - 10) = 29 MiB free.
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
-	needed := unflushed + max(compaction-v.space.FlushBound(), 0)
-	if spaceErr, err := v.shortfall(needed); err != nil || spaceErr == nil {
+	pendingBytes := unflushed + max(compaction-v.space.FlushBound(), 0)
+	if spaceErr, err := v.shortfall(pendingBytes); err != nil || spaceErr == nil {
 		return err
 	}
 

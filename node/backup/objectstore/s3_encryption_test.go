@@ -65,8 +65,11 @@ func TestEncryptionHeaders(t *testing.T) {
 		noError(t, store.Put(t.Context(), "large", bytes.NewReader(large), int64(len(large))))
 
 		want := []string{
+			// Put of a small object
 			"put " + headers,
+			// PutIfAbsent, which repeats the write without the condition
 			"get /", "conditional " + headers, "put " + headers,
+			// Put of an object that is large enough for a multipart upload
 			"begin " + headers, "part /", "complete /",
 		}
 		if !slices.Equal(server.requests, want) {

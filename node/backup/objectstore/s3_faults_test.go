@@ -234,8 +234,16 @@ func testDownloadGivesUp(t *testing.T, open fakeOpener) {
 	if got, want := requests.Load(), int64(1+objectstore.MaxResumes); got != want {
 		t.Errorf("the server received %d requests, want %d", got, want)
 	}
+}
 
-	// Canceling the context ends the retries.
+// Canceling the context ends the retries of a download.
+func TestDownloadEndsWithItsContext(t *testing.T) { forS3AndAzure(t, testDownloadEndsWithItsContext) }
+
+func testDownloadEndsWithItsContext(t *testing.T, open fakeOpener) {
+	t.Parallel()
+	store := open(t, func(w http.ResponseWriter, r *http.Request) {
+		serve(&shortBody{ResponseWriter: w}, r, "1", []byte("content"))
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	object, err := store.Get(ctx, "name")
 	noError(t, err)
@@ -374,7 +382,9 @@ func TestPutIfAbsentWithoutConditionalWrites(t *testing.T) {
 func TestPutIfAbsentNeverWritesBlindly(t *testing.T) {
 	t.Parallel()
 	for want, server := range map[string]*plainServer{
-		"BadDigest":    {status: http.StatusBadRequest, code: "BadDigest"},
+		// The write fails for a reason unrelated to the condition.
+		"BadDigest": {status: http.StatusBadRequest, code: "BadDigest"},
+		// The condition is unsupported, and the client may not check whether the object exists.
 		"AccessDenied": {status: http.StatusNotImplemented, writeOnly: true},
 	} {
 		wantError(t, openFake(t, server.handle).PutIfAbsent(t.Context(), "name", []byte("v")), want)
