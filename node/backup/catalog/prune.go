@@ -15,9 +15,9 @@ import (
 // This file applies a backup schedule's retention policy. Pruning must never delete an object that a retained state
 // needs, so it builds a complete plan before it deletes anything:
 //
-//  1. Repository.series finds the branches (histories) to prune: the current branch, and the branches that it has
+//  1. findSeries (prune_series.go) finds the branches (histories) to prune: the current branch, and the branches that it has
 //     replaced.
-//  2. planPrune decides which backups have expired, and where each branch's archive of deltas must start.
+//  2. planPrune (prune_plan.go) decides which backups have expired, and where each branch's archive of deltas must start.
 //  3. keepBridges (prune_bridge.go) keeps expired backups that are needed after a gap in the archive.
 //  4. verifyAnchors (prune_verify.go) verifies the backups that the plan relies on, and keeps substitutes for damaged
 //     backups.
@@ -96,7 +96,7 @@ func (p Pruned) Describe(r Repository, err error) string {
 // If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
 // of one object, Prune still deletes the other objects.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
-	catalogs, series, err := r.series(ctx, newest)
+	catalogs, series, err := r.findSeries(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
 	}
@@ -206,9 +206,9 @@ func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ err
 	return err == nil, err
 }
 
-// series returns the catalogs and the branches to prune. The first branch contains newest. It is followed by the
-// branches that it has replaced, newest first. series returns nothing if newest is not listed.
-func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
+// findSeries returns the catalogs and the branches to prune. The first branch contains newest. It is followed by the
+// branches that it has replaced, newest first. findSeries returns nothing if newest is not listed.
+func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
 	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
 		return nil, nil, err
@@ -309,15 +309,15 @@ type prunePlan struct {
 	// unusable backup or to bridge a gap in the archive.
 	substitutes map[string]bool
 	// countedBackups lists the kept backups that count toward Keep.Count.
-	counted []format.Manifest
+	countedBackups []format.Manifest
 	// locked is the number of backups that are kept only because of Object Lock.
 	locked int
 	// oldestKept maps each branch to its oldest kept backup. The deltas that precede that backup are deleted.
 	// archiveExpired contains the branches whose deltas are all deleted.
-	oldest map[*Branch]format.Manifest
-	ended  map[*Branch]bool
+	oldestKept     map[*Branch]format.Manifest
+	archiveExpired map[*Branch]bool
 	// resumeDelta maps each branch to the delta that a writer would continue from, which must be kept.
-	continued map[*Branch]format.Delta
+	resumeDelta map[*Branch]format.Delta
 }
 
 // planPrune decides which of the backups before newest have expired. It orders backups by revision, because their times
@@ -327,44 +327,44 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
 
 	plan := &prunePlan{
-		series:      series,
-		schedule:    newest.Schedule,
-		keep:        keep,
-		lockPeriod:  lockPeriod,
-		now:         own[i].Stored,
-		substitutes: map[string]bool{},
-		counted:     []format.Manifest{own[i]},
-		oldest:      map[*Branch]format.Manifest{},
-		ended:       map[*Branch]bool{},
-		continued:   map[*Branch]format.Delta{},
+		series:         series,
+		schedule:       newest.Schedule,
+		keep:           keep,
+		lockPeriod:     lockPeriod,
+		now:            own[i].Stored,
+		substitutes:    map[string]bool{},
+		countedBackups: []format.Manifest{own[i]},
+		oldestKept:     map[*Branch]format.Manifest{},
+		archiveExpired: map[*Branch]bool{},
+		resumeDelta:    map[*Branch]format.Delta{},
 	}
-	plan.decide(own[:i])
+	plan.expireBackups(own[:i])
 
 	// A replaced branch may have no scheduled backups. Its archive is kept as long as a backup taken at its end would
 	// be.
 	for _, b := range series[1:] {
-		plan.ended[b] = keep.expires(intactCount(plan.counted), plan.age(b.lastStored()))
+		plan.archiveExpired[b] = keep.expires(intactCount(plan.countedBackups), plan.age(b.lastStored()))
 		first := len(plan.expired)
-		plan.decide(b.OwnBackups())
+		plan.expireBackups(b.OwnBackups())
 
-		if !plan.ended[b] {
+		if !plan.archiveExpired[b] {
 			plan.keepBase(b, first)
 		}
 	}
 
 	for _, b := range series {
-		plan.continued[b] = b.continuedDelta()
+		plan.resumeDelta[b] = b.findResumeDelta()
 	}
 	plan.findOldest()
 	return plan
 }
 
-// findOldest updates p.oldest and p.ended, so that each branch keeps its archive from its oldest kept backup on.
+// findOldest updates p.oldestKept and p.archiveExpired, so that each branch keeps its archive from its oldest kept backup on.
 func (p *prunePlan) findOldest() {
 	for _, b := range p.series {
-		if kept := p.kept(b); len(kept) > 0 {
-			p.oldest[b] = kept[0]
-			p.ended[b] = false
+		if kept := p.keptBackups(b); len(kept) > 0 {
+			p.oldestKept[b] = kept[0]
+			p.archiveExpired[b] = false
 		}
 	}
 }
@@ -376,7 +376,7 @@ func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(s
 func (p *prunePlan) keepBase(b *Branch, first int) {
 	// spared is the index of the backup to save from deletion: the newest intact expired backup. If there is none, and
 	// the branch would otherwise have no backup at all, it is the newest expired backup.
-	kept := p.kept(b)
+	kept := p.keptBackups(b)
 	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
 	if len(kept) == 0 && first < len(p.expired) {
 		spared = max(spared, 0)
@@ -387,14 +387,14 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 	}
 }
 
-// decide determines which of one branch's backups expire. It must be called for the branches in the order of p.series.
+// expireBackups determines which of one branch's backups expire. It must be called for the branches in the order of p.series.
 //
 // Only intact backups can displace an intact backup. However, any backup can displace a backup that is not intact,
 // because backups in cold storage would otherwise never expire. For example, with a count of 3, newest first:
 //
 //	intact  cold  cold  cold     intact  intact  intact
 //	kept    kept  kept  expired  kept    kept    expired
-func (p *prunePlan) decide(backups []format.Manifest) {
+func (p *prunePlan) expireBackups(backups []format.Manifest) {
 	// Another schedule keeps the archive from its oldest backup on. The leader's automatic backups in that range must
 	// stay, because they limit the replay time, and make the archive usable after gaps.
 	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
@@ -416,7 +416,7 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 			p.locked++
 		case m.Schedule == format.AnySchedule: // an automatic backup is kept without displacing scheduled backups
 		default:
-			p.counted = append(p.counted, m)
+			p.countedBackups = append(p.countedBackups, m)
 		}
 	}
 }
@@ -426,7 +426,7 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 // The series is sorted by the end of each branch. However, a leader extends its branch until it notices a later branch,
 // so the earlier branch can end last. The earlier branch's backups are still older, and must not displace m.
 func (p *prunePlan) countNewer(m format.Manifest) int {
-	newer := slices.DeleteFunc(slices.Clone(p.counted), func(kept format.Manifest) bool {
+	newer := slices.DeleteFunc(slices.Clone(p.countedBackups), func(kept format.Manifest) bool {
 		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
 	})
 	if m.Suspect {
@@ -446,8 +446,8 @@ func intactCount(backups []format.Manifest) int {
 	return count
 }
 
-// kept returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes.
-func (p *prunePlan) kept(b *Branch) []format.Manifest {
+// keptBackups returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes.
+func (p *prunePlan) keptBackups(b *Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
 		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
 	})
@@ -459,10 +459,10 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 	})
 }
 
-// needs reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
+// needsDelta reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
 // branch can use an inherited delta only together with a backup that the original branch keeps too. Branches outside
 // the series keep all of their deltas.
-func (p *prunePlan) needs(c *Catalog, d format.Delta) bool {
+func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 	if p.age(d.Stored) < p.lockPeriod {
 		return true
 	}
@@ -475,8 +475,8 @@ func (p *prunePlan) needs(c *Catalog, d format.Delta) bool {
 			continue
 		}
 		known = true
-		isAtEnd := format.CompareDeltas(d, p.continued[b]) >= 0
-		if !p.ended[b] && (!d.Precedes(p.oldest[b]) || isAtEnd) {
+		isAtEnd := format.CompareDeltas(d, p.resumeDelta[b]) >= 0
+		if !p.archiveExpired[b] && (!d.Precedes(p.oldestKept[b]) || isAtEnd) {
 			return true
 		}
 	}
@@ -488,7 +488,7 @@ func (p *prunePlan) needs(c *Catalog, d format.Delta) bool {
 func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	var unneeded []format.Delta
 	err := p.eachDelta(ctx, c, func(d format.Delta) {
-		if !p.plan.needs(c, d) && c.keys.TrustsDelta(d) {
+		if !p.plan.needsDelta(c, d) && c.keys.TrustsDelta(d) {
 			unneeded = append(unneeded, d)
 		}
 	})
@@ -509,9 +509,9 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 	return nil
 }
 
-// continuedDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
+// findResumeDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
 // position, this is the most recently stored delta.
-func (b *Branch) continuedDelta() (last format.Delta) {
+func (b *Branch) findResumeDelta() (last format.Delta) {
 	for _, d := range b.Deltas {
 		if d.End != last.End || !d.Stored.Before(last.Stored) {
 			last = d

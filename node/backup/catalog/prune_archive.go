@@ -98,14 +98,14 @@ func (r Repository) planArchivePrune(
 		expired := slices.Clone(backups[:i])
 		slices.Reverse(expired)
 		plan := &prunePlan{
-			lockPeriod: r.Store.LockPeriod(),
-			now:        newest.Stored,
-			expired:    expired,
-			oldest:     map[*Branch]format.Manifest{b: base},
-			continued:  map[*Branch]format.Delta{b: b.continuedDelta()},
+			lockPeriod:  r.Store.LockPeriod(),
+			now:         newest.Stored,
+			expired:     expired,
+			oldestKept:  map[*Branch]format.Manifest{b: base},
+			resumeDelta: map[*Branch]format.Delta{b: b.findResumeDelta()},
 		}
 		if len(expired) == 0 && !plan.cutsArchive(c) {
-			delete(plan.oldest, b) // only orphans are deleted
+			delete(plan.oldestKept, b) // only orphans are deleted
 			return plan, nil
 		}
 

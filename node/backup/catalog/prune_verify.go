@@ -131,7 +131,7 @@ func (p *prunePlan) isSubstitute(m format.Manifest) bool { return p.substitutes[
 // cutsArchive reports whether the plan deletes the first delta of any branch.
 func (p *prunePlan) cutsArchive(c *Catalog) bool {
 	for _, first := range c.firstDeltas {
-		if !p.needs(c, first) {
+		if !p.needsDelta(c, first) {
 			return true
 		}
 	}

@@ -127,7 +127,7 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 	// Wait for the response even if ctx is canceled. Otherwise, the request that unfreezes the source could overtake
 	// this request.
 	if err := m.setAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE); err != nil {
-		m.settled = time.Now().Add(etcdclient.RequestTimeout)
+		m.freezeMayArriveUntil = time.Now().Add(etcdclient.RequestTimeout)
 		return err
 	}
 

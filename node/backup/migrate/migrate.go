@@ -84,8 +84,8 @@ type migration struct {
 	status admin.Migration
 	// frozen is set if this migration's alarm may be active on the source.
 	frozen bool
-	// settled is the time until which an unanswered request to raise the alarm may still take effect.
-	settled time.Time
+	// freezeMayArriveUntil is the time until which an unanswered request to raise the alarm may still take effect.
+	freezeMayArriveUntil time.Time
 	// withoutHistory is set if only the snapshot's current keys are loaded.
 	withoutHistory bool
 	// auth holds the users and roles from the latest snapshot.

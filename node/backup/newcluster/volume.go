@@ -127,7 +127,7 @@ func (v *volume) makeRoom(bytes int64) error {
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
 	pendingBytes := unflushed + max(compaction-v.space.FlushBound(), 0)
-	if spaceErr, err := v.shortfall(pendingBytes); err != nil || spaceErr == nil {
+	if spaceErr, err := v.measureShortfall(pendingBytes); err != nil || spaceErr == nil {
 		return err
 	}
 
@@ -143,7 +143,7 @@ func (v *volume) makeRoom(bytes int64) error {
 			return err
 		}
 
-		spaceErr, err := v.shortfall(bytes)
+		spaceErr, err := v.measureShortfall(bytes)
 		switch {
 		case err != nil || spaceErr == nil:
 			return err
@@ -158,7 +158,7 @@ func (v *volume) makeRoom(bytes int64) error {
 // less than OutBound free, and nil otherwise. The second result is set if the store or the measurement has failed.
 //
 // It also resets v.waits, because a call shows that the import is not blocked inside the store.
-func (v *volume) shortfall(bytes int64) (*SpaceError, error) {
+func (v *volume) measureShortfall(bytes int64) (*SpaceError, error) {
 	if err := context.Cause(v.running); err != nil {
 		return nil, err
 	}
