@@ -1,0 +1,213 @@
+package catalog
+
+import (
+	"slices"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// This file decides what Prune deletes, using only the listing. It goes through the backups from the newest to the
+// oldest, and counts the backups that it keeps until the retention policy is exceeded. Each branch (history) then keeps
+// its archive of deltas from its oldest kept backup on.
+
+// prunePlan specifies what Prune deletes.
+type prunePlan struct {
+	// series holds the current branch, followed by the branches that it has replaced, newest first.
+	series     []*Branch
+	schedule   string
+	keep       Keep
+	lockPeriod time.Duration
+	// now is the time at which the newest backup was stored. All ages are relative to it.
+	now time.Time
+
+	// expired lists the backups to delete, newest first.
+	expired []format.Manifest
+	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
+	// unusable backup or to bridge a gap in the archive.
+	substitutes map[string]bool
+	// countedBackups lists the kept backups that count toward Keep.Count.
+	countedBackups []format.Manifest
+	// locked is the number of backups that are kept only because of Object Lock.
+	locked int
+	// oldestKept maps each branch to its oldest kept backup. The deltas that precede that backup are deleted.
+	// archiveExpired contains the branches whose deltas are all deleted.
+	oldestKept     map[*Branch]format.Manifest
+	archiveExpired map[*Branch]bool
+	// resumeDelta maps each branch to the delta that a writer would continue from, which must be kept.
+	resumeDelta map[*Branch]format.Delta
+}
+
+// planPrune decides which of the backups before newest have expired. It orders backups by revision, because their times
+// are unreliable after a clock change, or if the repository was copied.
+func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
+	own := series[0].OwnBackups()
+	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
+
+	plan := &prunePlan{
+		series:         series,
+		schedule:       newest.Schedule,
+		keep:           keep,
+		lockPeriod:     lockPeriod,
+		now:            own[i].Stored,
+		substitutes:    map[string]bool{},
+		countedBackups: []format.Manifest{own[i]},
+		oldestKept:     map[*Branch]format.Manifest{},
+		archiveExpired: map[*Branch]bool{},
+		resumeDelta:    map[*Branch]format.Delta{},
+	}
+	plan.expireBackups(own[:i])
+
+	// A replaced branch may have no scheduled backups. Its archive is kept as long as a backup taken at its end would
+	// be.
+	for _, b := range series[1:] {
+		plan.archiveExpired[b] = keep.expires(intactCount(plan.countedBackups), plan.age(b.lastStored()))
+		first := len(plan.expired)
+		plan.expireBackups(b.OwnBackups())
+
+		if !plan.archiveExpired[b] {
+			plan.keepBase(b, first)
+		}
+	}
+
+	for _, b := range series {
+		plan.resumeDelta[b] = b.findResumeDelta()
+	}
+	plan.findOldest()
+	return plan
+}
+
+// findOldest updates p.oldestKept and p.archiveExpired, so that each branch keeps its archive from its oldest kept backup on.
+func (p *prunePlan) findOldest() {
+	for _, b := range p.series {
+		if kept := p.keptBackups(b); len(kept) > 0 {
+			p.oldestKept[b] = kept[0]
+			p.archiveExpired[b] = false
+		}
+	}
+}
+
+func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
+
+// keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on, preferably an
+// intact backup. If necessary, it removes one backup from p.expired[first:], which are the expired backups of b.
+func (p *prunePlan) keepBase(b *Branch, first int) {
+	// spared is the index of the backup to save from deletion: the newest intact expired backup. If there is none, and
+	// the branch would otherwise have no backup at all, it is the newest expired backup.
+	kept := p.keptBackups(b)
+	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
+	if len(kept) == 0 && first < len(p.expired) {
+		spared = max(spared, 0)
+	}
+
+	if spared >= 0 && !slices.ContainsFunc(kept, format.Manifest.Intact) {
+		p.expired = slices.Delete(p.expired, first+spared, first+spared+1)
+	}
+}
+
+// expireBackups determines which of one branch's backups expire. It must be called for the branches in the order of p.series.
+//
+// Only intact backups can displace an intact backup. However, any backup can displace a backup that is not intact,
+// because backups in cold storage would otherwise never expire. For example, with a count of 3, newest first:
+//
+//	intact  cold  cold  cold     intact  intact  intact
+//	kept    kept  kept  expired  kept    kept    expired
+func (p *prunePlan) expireBackups(backups []format.Manifest) {
+	// Another schedule keeps the archive from its oldest backup on. The leader's automatic backups in that range must
+	// stay, because they limit the replay time, and make the archive usable after gaps.
+	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
+	other := slices.IndexFunc(backups, isOfOther)
+
+	for i, m := range slices.Backward(backups) {
+		keptByOther := other >= 0 && i > other
+		mayExpire := m.Schedule == p.schedule || (m.Schedule == format.AnySchedule && !keptByOther)
+		if !mayExpire {
+			continue
+		}
+
+		expired := p.keep.expires(p.countNewer(m), p.age(m.Stored))
+		switch {
+		case expired && p.age(m.Stored) >= p.lockPeriod:
+			p.expired = append(p.expired, m)
+		// The backup has expired, but Object Lock still prevents its deletion.
+		case expired:
+			p.locked++
+		case m.Schedule == format.AnySchedule: // an automatic backup is kept without displacing scheduled backups
+		default:
+			p.countedBackups = append(p.countedBackups, m)
+		}
+	}
+}
+
+// countNewer returns how many of the backups that were kept so far count toward the limit for m.
+//
+// The series is sorted by the end of each branch. However, a leader extends its branch until it notices a later branch,
+// so the earlier branch can end last. The earlier branch's backups are still older, and must not displace m.
+func (p *prunePlan) countNewer(m format.Manifest) int {
+	newer := slices.DeleteFunc(slices.Clone(p.countedBackups), func(kept format.Manifest) bool {
+		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
+	})
+	if m.Suspect {
+		return len(newer)
+	}
+	return intactCount(newer)
+}
+
+// intactCount returns the number of backups that are not suspected of damage.
+func intactCount(backups []format.Manifest) int {
+	count := 0
+	for _, m := range backups {
+		if !m.Suspect {
+			count++
+		}
+	}
+	return count
+}
+
+// keptBackups returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes.
+func (p *prunePlan) keptBackups(b *Branch) []format.Manifest {
+	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
+		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
+	})
+}
+
+func (p *prunePlan) isExpired(m format.Manifest) bool {
+	return slices.ContainsFunc(p.expired, func(expired format.Manifest) bool {
+		return expired.Data == m.Data && expired.ClusterID == m.ClusterID
+	})
+}
+
+// needsDelta reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
+// branch can use an inherited delta only together with a backup that the original branch keeps too. Branches outside
+// the series keep all of their deltas.
+func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
+	if p.age(d.Stored) < p.lockPeriod {
+		return true
+	}
+
+	// Several histories can share a branch number, and the delta is kept if any of them needs it. A delta whose number
+	// is not in the catalog is kept too.
+	known := false
+	for _, b := range c.Branches {
+		if b.Number != d.Branch {
+			continue
+		}
+		known = true
+		isAtEnd := format.CompareDeltas(d, p.resumeDelta[b]) >= 0
+		if !p.archiveExpired[b] && (!d.Precedes(p.oldestKept[b]) || isAtEnd) {
+			return true
+		}
+	}
+	return !known
+}
+
+// findResumeDelta returns the delta that a writer would continue from. Of the deltas that end at the archive's last
+// position, this is the most recently stored delta.
+func (b *Branch) findResumeDelta() (last format.Delta) {
+	for _, d := range b.Deltas {
+		if d.End != last.End || !d.Stored.Before(last.Stored) {
+			last = d
+		}
+	}
+	return last
+}

@@ -1,0 +1,101 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// A backup schedule prunes its cluster's current branch (history), and also the branches that this branch has replaced
+// after a rollback or a restore. Otherwise, their backups would never expire. Together, these branches are called the
+// series. This file finds the series, and takes care to leave out an earlier cluster that is still running.
+
+// findSeries returns the catalogs and the branches to prune. The first branch contains newest. It is followed by the
+// branches that it has replaced, newest first. findSeries returns nothing if newest is not listed.
+func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
+	own, err := r.RecentCatalog(ctx, newest.ClusterID)
+	if err != nil {
+		return nil, nil, err
+	}
+	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
+	i := slices.IndexFunc(own.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.OwnBackups(), isNewest) })
+	if i < 0 {
+		return nil, nil, nil
+	}
+	current := own.Branches[i]
+
+	// Include earlier clusters only from the schedule's second backup on, and only if they have evidently stopped. The
+	// current cluster may be a test restore of a cluster that is still in use.
+	catalogs := []*Catalog{own}
+	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
+	if slices.ContainsFunc(current.Backups, hasRunBefore) {
+		for _, cluster := range replacedClusters(newest) {
+			c, err := r.unverified().RecentCatalog(ctx, cluster)
+			if isInaccessible(err) {
+				continue
+			}
+			if err != nil {
+				return nil, nil, err
+			}
+			hasStopped := c.hasMissedBackup(newest.Schedule, current.lastStored()) && !c.mayHaveGrown()
+			if hasStopped && c.laterReleaseError() == nil {
+				catalogs = append(catalogs, c)
+			}
+		}
+	}
+
+	// A branch can be pruned if the current branch started after it had ended. A cluster that was abandoned in an
+	// in-place restore needs a second rule, because it counts as replaced even if it uploaded later. It is pruned once
+	// an earlier backup of the schedule is newer than its last object, which means that it has been silent for a whole
+	// period.
+	hasEnded := func(b *Branch) bool {
+		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
+		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))
+	}
+	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !hasEnded(b) })
+	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
+	return catalogs, slices.Insert(replaced, 0, current), nil
+}
+
+// mayHaveGrown reports whether the cluster has an unreadable object that is newer than its last branch, which could
+// mean that the cluster is still running.
+func (c *Catalog) mayHaveGrown() bool {
+	return len(c.Branches) > 0 && c.unreadableSince(c.Branches[len(c.Branches)-1].lastStored()) != nil
+}
+
+// hasMissedBackup reports whether the cluster's next scheduled backup is overdue at the time now. The period is
+// inferred from the last two backups. For example, after backups at 1:00 and 2:00, the next backup counts as missed
+// from 3:30.
+func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
+	var times []time.Time
+	for _, b := range c.Branches {
+		for _, m := range b.OwnBackups() {
+			if m.Schedule == schedule {
+				times = append(times, m.Stored)
+			}
+		}
+	}
+	if len(times) < 2 {
+		return true
+	}
+
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	period := times[0].Sub(times[1])
+	grace := period / 2 // allows for a backup that takes longer than the previous backup
+	return now.Sub(times[0]) > period+grace
+}
+
+// replacedClusters returns the other clusters that appear in m.Abandoned or m.Replaces.
+func replacedClusters(m format.Manifest) []string {
+	var clusters []string
+	for id := range m.Replaces {
+		cluster, _, _ := strings.Cut(id, "-")
+		if cluster != m.ClusterID && format.IsClusterID(cluster) {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return union(clusters, m.Abandoned)
+}
