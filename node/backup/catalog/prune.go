@@ -14,9 +14,10 @@ import (
 // This file applies a backup schedule's retention policy. Pruning must never delete an object that a retained state
 // needs, so it builds a complete plan before it deletes anything:
 //
-//  1. findSeries (prune_series.go) finds the branches (histories) to prune: the current branch, and the branches that it has
-//     replaced.
-//  2. planPrune (prune_plan.go) decides which backups have expired, and where each branch's archive of deltas must start.
+//  1. findSeries (prune_series.go) finds the branches (histories) to prune: the current branch, and the branches that
+//     it has replaced.
+//  2. planPrune (prune_plan.go) decides which backups have expired, and where each branch's archive of deltas must
+//     start.
 //  3. keepBridges (prune_bridge.go) keeps expired backups that are needed after a gap in the archive.
 //  4. verifyAnchors (prune_verify.go) verifies the backups that the plan relies on, and keeps substitutes for damaged
 //     backups.

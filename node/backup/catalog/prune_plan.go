@@ -77,7 +77,8 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	return plan
 }
 
-// findOldest updates p.oldestKept and p.archiveExpired, so that each branch keeps its archive from its oldest kept backup on.
+// findOldest updates p.oldestKept and p.archiveExpired, so that each branch keeps its archive from its oldest kept
+// backup on.
 func (p *prunePlan) findOldest() {
 	for _, b := range p.series {
 		if kept := p.keptBackups(b); len(kept) > 0 {
@@ -105,7 +106,8 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 	}
 }
 
-// expireBackups determines which of one branch's backups expire. It must be called for the branches in the order of p.series.
+// expireBackups determines which of one branch's backups expire. It must be called for the branches in the order of
+// p.series.
 //
 // Only intact backups can displace an intact backup. However, any backup can displace a backup that is not intact,
 // because backups in cold storage would otherwise never expire. For example, with a count of 3, newest first:
@@ -177,9 +179,9 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 	})
 }
 
-// needsDelta reports whether the delta must be kept. Only the branch that the delta was written to is considered. A later
-// branch can use an inherited delta only together with a backup that the original branch keeps too. Branches outside
-// the series keep all of their deltas.
+// needsDelta reports whether the delta must be kept. Only the branch that the delta was written to is considered. A
+// later branch can use an inherited delta only together with a backup that the original branch keeps too. Branches
+// outside the series keep all of their deltas.
 func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 	if p.age(d.Stored) < p.lockPeriod {
 		return true

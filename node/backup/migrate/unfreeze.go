@@ -102,7 +102,8 @@ func (m *migration) unfreeze(ctx context.Context) error {
 	defer stop()
 
 	for {
-		// An earlier request to raise the alarm may still arrive until m.freezeMayArriveUntil, so only a later removal is final.
+		// An earlier request to raise the alarm may still arrive until m.freezeMayArriveUntil, so only a later removal
+		// is final.
 		isFinal := time.Now().After(m.freezeMayArriveUntil)
 		err := m.setAlarm(retrying, pb.AlarmRequest_DEACTIVATE)
 		if err == nil && isFinal {

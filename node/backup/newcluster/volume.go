@@ -20,11 +20,12 @@ import (
 //
 // Data that fitted on a member's volume must be importable onto a volume of the same size. The store is therefore
 // opened like a member's store, with table and memtable sizes that suit the volume, and the import uses the free-space
-// thresholds of storage.Space:
+// thresholds of storage.Space. Each is a fraction of the volume's size, with an upper limit for large volumes:
 //
-//	LowBound    1/8 of the volume   a member would reject more data, but an import continues
-//	OutBound    1/16 of the volume  the import reclaims the space of replaced versions, and fails if that is not enough
-//	FlushBound  1/32 of the volume  flushes would wait for space indefinitely
+//	threshold   fraction  what happens with less free space
+//	LowBound    1/8       a member would reject more data, but an import continues
+//	OutBound    1/16      the import reclaims the space of replaced versions, and fails if that is not enough
+//	FlushBound  1/32      flushes would wait for space indefinitely
 //
 // An import writes faster than Pebble compacts. If a pending compaction no longer fitted, Pebble would stall all writes
 // until the compaction succeeded, which would be never. makeRoom therefore lets compactions catch up in time.
