@@ -5,6 +5,11 @@ import (
 	"testing"
 )
 
+// These tests put a single core into situations that cannot arise in a correct cluster, and check that it notices. They
+// call the core's internal methods directly. harnessInRole returns member 1 of three voters, in term 5. 3@2 and
+// Position{3, 2} are the entry with index 3 and term 2, and commands(n, terms...) returns one entry for each term,
+// starting at index n+1.
+
 // mustPanic fails the test unless do panics with a message that contains why.
 func mustPanic(t *testing.T, why string, do func()) {
 	t.Helper()
@@ -20,14 +25,17 @@ func mustPanic(t *testing.T, why string, do func()) {
 
 // TestAssertionsFire checks that the core panics on each state transition that the protocol forbids.
 func TestAssertionsFire(t *testing.T) {
+	// The term never decreases, and only a candidate becomes the leader.
 	mustPanic(t, "back from term 5 to 4", func() { harnessInRole(t, RoleFollower).becomeFollower(4, 0, "") })
 	harnessInRole(t, RoleFollower).becomeFollower(5, 2, "") // the same term is allowed
 	for _, role := range []Role{RoleFollower, RolePreCandidate, RoleLeader} {
 		mustPanic(t, "to leader in term 5", func() { harnessInRole(t, role).becomeLeader() })
 	}
 
+	// A leader does not campaign.
 	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomePreCandidate() })
 	mustPanic(t, "would campaign", func() { harnessInRole(t, RoleLeader).becomeCandidate(true) })
+	// Neither a leader nor a follower adds an undecodable membership to its log.
 	mustPanic(t, "cannot read", func() {
 		harnessInRole(t, RoleLeader).append(EntryMembership, []byte("no membership"))
 	})
@@ -43,6 +51,8 @@ func TestCommittedConflictIsDetected(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 1, 2, 3) // entries 2@1, 3@2 and 4@3, all committed by the next step
 	h.step(2, 3, Append{Prev: Position{4, 3}, Commit: 4})
 
+	// This member has compacted its log up to 10@3. All it knows about the earlier entries is that their terms are at
+	// most 3.
 	compacted := harnessOf(t, Config{ID: 1}, Restored{
 		LogStart: LogStart{Position: Position{10, 3}, Config: 1, Membership: voters(3)},
 		Hard:     HardState{Term: 3, Commit: 10},
@@ -90,6 +100,7 @@ func TestCommittedConflictIsDetected(t *testing.T) {
 
 // TestCommittedEntriesStay checks that truncating committed entries panics, while uncommitted entries can be truncated.
 func TestCommittedEntriesStay(t *testing.T) {
+	// The log is 1@1 2@2 3@2, and the append commits index 2.
 	for _, from := range []Index{1, 2} {
 		h := newHarness(t, 1, voters(3), 2, 2)
 		h.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})

@@ -6,6 +6,10 @@ import (
 	"testing"
 )
 
+// A member can be added to the cluster before its process starts. A log entry, the assignment, later gives that
+// member's ID to one data directory, the assignee. Until then the directory is known by an ID of its own (40 or 41 in
+// these tests), and it asks the members to confirm the assignment before it adopts the new ID.
+
 // leaderWithUnassigned returns the leader of three voters. Learners 4 and 5 were added in advance, and their IDs are
 // not assigned to a data directory yet (see Assignment).
 func leaderWithUnassigned(t *testing.T) *harness {
@@ -25,6 +29,8 @@ func assignmentOf(id, assignee MemberID) Change {
 	return Change{Assignments: []Assignment{{ID: id, Assignee: assignee, Name: "d"}}}
 }
 
+// TestAssignmentIsConfirmedFromItsCommitUntilThePromotion follows an assignment through its life, and checks at each
+// stage whether the leader confirms it.
 func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
 	h := leaderWithUnassigned(t)
 	wantVerdict := func(when string, assignee MemberID, want Verdict) {
@@ -34,16 +40,20 @@ func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
 		}
 	}
 
+	// The assignment is in the log, but a later leader could still replace it.
 	h.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
 	wantVerdict("before the commit", 40, VerdictNo)
 
+	// The acks of voter 2 commit it. Only directory 40 may take the ID.
 	h.ack(2, 4)
 	wantVerdict("after the commit", 40, VerdictYes)
 	wantVerdict("after the commit", 41, VerdictNo)
 
+	// The promotion clears the assignment, so that an old copy of the directory cannot take over a voter's ID.
 	h.input(func(c *Core) { c.ChangeMembership(2, Change{Promote: []MemberID{4}}) })
 	wantVerdict("during the promotion", 40, VerdictNo)
 
+	// Committing the joint membership completes the promotion, and leaves an ordinary voter without flags.
 	h.ack(2, 4)
 	want := Member{ID: 4, Name: "d", Suffrage: SuffrageVoter}
 	if got, _ := h.Membership().Find(4); !reflect.DeepEqual(got, want) {

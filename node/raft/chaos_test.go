@@ -8,23 +8,32 @@ import (
 )
 
 // This file is the random workload and fault injector behind TestChaos (see rules_test.go). It drives a world, which is
-// an in-memory cluster of cores that checks every step against the Raft safety rules (see world_test.go).
+// an in-memory cluster of cores (see world_test.go). There are two oracles. The world checks every step against the
+// Raft safety rules, and at the end of a run checkConverged checks that the cluster works again once all faults are
+// gone.
+//
+// Actions are selected by a random roll in [0, 100), so the gap between two thresholds is an action's share in percent.
+// The shares are not critical: TestChaos fails if they no longer exercise every rule.
 
 // Chaos runs one seed of TestChaos. It returns coverage counters: how often the run exercised each safety rule and each
 // documented departure from the thesis, and how many damaged entries and stores were repaired.
 func Chaos(t *testing.T, seed uint64) (reached map[string]int) {
+	// The seed selects the number of voters and how far the logs are compacted (0: never).
 	w := newWorld(t, seed, []int{3, 4, 5, 3, 5, 3, 1}[seed%7])
 	w.keepEntries = []Index{0, 2, 8, 8}[seed%4]
 
+	// Empty members fill the world up to seven. randomChange can add them to the cluster.
 	for id := len(w.ids) + 1; id <= 7; id++ {
 		w.add(MemberID(id), Restored{})
 	}
 
+	// The chaos phase.
 	w.batching = seed%3 != 0
 	for step := range 3000 {
 		w.chaosStep(step)
 	}
 
+	// The recovery phase: 200 ticks without faults.
 	w.batching = false
 	w.heal()
 	w.settle(200)
@@ -49,6 +58,7 @@ func (w *world) chaosStep(step int) {
 	}
 
 	n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
+	// Up to 6% of the steps are faults. They hit the leader more often than the other members.
 	if w.rng.IntN(1000) < 6*w.faultRate {
 		if l := w.leader(); l != nil && w.rng.IntN(3) == 0 {
 			n = l
@@ -158,6 +168,7 @@ func (w *world) request(n *node) {
 // fault injects a fault on n, or heals n. The action is selected by roll, a number in [0, 100).
 func (w *world) fault(n *node, roll int) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
+	// report passes an input to n, unless n is down.
 	report := func(pass func(*Core)) {
 		if n.up {
 			w.input(n, pass)
@@ -229,7 +240,8 @@ func (w *world) reportStopped(stopped *node) {
 }
 
 // powerFails simulates a power failure on n. A random prefix of its unacknowledged batches reaches the disk, the last
-// of them only partially. The store may lose applied entries that were not flushed.
+// of them only partially. The store may lose applied entries that were not flushed. Half of the power failures also
+// damage entries or the store (see world.damage).
 func (w *world) powerFails(n *node) {
 	if !n.up {
 		return
@@ -247,6 +259,7 @@ func (w *world) powerFails(n *node) {
 		n.write(torn)
 	}
 
+	// The store falls back to any index since the log's start.
 	if n.applied > n.disk.LogStart.Position.Index {
 		n.applied -= Index(w.rng.IntN(int(n.applied-n.disk.LogStart.Position.Index) + 1))
 	}
@@ -285,9 +298,12 @@ func (w *world) randomChange() {
 		m, ok := in.Find(id)
 		roll := w.rng.IntN(6)
 		switch {
+		// Only a member with an empty log is added. Those with an even ID are added in advance, so they need an
+		// assignment, which gives the ID to a data directory, before they can be promoted.
 		case !ok && roll == 0 && w.nodes[id].core.BasicStatus().Last == 0:
 			c.AddLearners = append(c.AddLearners, Member{ID: id, Name: fmt.Sprint("m", id), Unassigned: id%2 == 0})
 		case m.Unassigned, m.Assignee != 0 && roll == 5: // the leader must reject a second assignment
+			// The assignee is a made-up directory ID that differs from all member IDs.
 			c.Assignments = append(c.Assignments, Assignment{ID: id, Assignee: 100*id + MemberID(roll)})
 		case ok && m.Suffrage == SuffrageLearner && roll < 4:
 			c.Promote = append(c.Promote, id)

@@ -54,6 +54,8 @@ func TestEntryFormatIsFrozen(t *testing.T) {
 }
 
 func TestMembershipFormatIsFrozen(t *testing.T) {
+	// Each member is encoded as its ID, its suffrage, its length-prefixed name and peer address, the number of client
+	// URLs, and each length-prefixed URL. The members are those of sampleMembership.
 	const golden = "01" + "04" + // version 1, four members
 		"0100000000000000" + "02" + "04" + "64622d30" + "0c" + "64622d302e64623a32333830" + "01" + "10" +
 		"687474703a2f2f64622d303a32333739" +
@@ -174,6 +176,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		f.Add(append(bytes.Clone(encoded), encoded...))
 	}
 
+	// Two headers that announce a huge payload: one is truncated, the other is complete.
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
 	f.Add(append([]byte{0xff, 0xff, 0xff, 0x00}, make([]byte, 60)...))
 
@@ -206,6 +209,7 @@ func FuzzDecodeMembership(f *testing.F) {
 	f.Add(voters(5).AppendTo(nil))
 	f.Add(sampleMembership().AppendTo(nil))
 	f.Add(sampleMembership().AppendTo(nil)[:20])
+	// A membership that announces 1023 members, and a member that announces a name of 1023 bytes.
 	f.Add([]byte{membershipVersion, 0xff, 0x07})
 	f.Add([]byte{membershipVersion, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0xff, 0x07, 'x'})
 
@@ -267,7 +271,7 @@ func TestHostileSizesAllocateNothing(t *testing.T) {
 }
 
 // allocated returns the number of bytes that f allocates. Other goroutines may allocate at the same time, so it returns
-// the minimum of several runs.
+// the minimum of up to three runs. A result below 4096 bytes passes every check, and needs no further run.
 func allocated(f func()) uint64 {
 	least := uint64(1 << 62)
 	for range 3 {

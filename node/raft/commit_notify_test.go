@@ -13,6 +13,7 @@ import (
 // connection, they are never lost or reordered between two members.
 func TestCommitIndexNeedsNoTick(t *testing.T) {
 	for seed := range uint64(seeds.Count(400)) {
+		// Create three or five voters, and elect member 1 by firing its election timer.
 		w := newWorld(t, seed, 3+int(seed%2)*2)
 		first := w.nodes[1]
 		first.core.elapsed = first.core.timeout - 1
@@ -22,6 +23,7 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 
 		// Each round performs random operations without any tick, and then checks that all members have caught up.
 		for round := range 20 {
+			// reads maps the ID of each read in this round to the member that serves it.
 			reads := map[uint64]*node{}
 			for step := range 30 {
 				n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
@@ -43,6 +45,7 @@ func TestCommitIndexNeedsNoTick(t *testing.T) {
 
 			w.runUntilIdle()
 			w.requireAllApplied(seed, reads)
+			// Only now does time pass, so that an unfinished leadership transfer ends before the next round.
 			w.settle(first.core.cfg.ElectionTicks)
 		}
 	}
@@ -75,13 +78,15 @@ func (w *world) requireAllApplied(seed uint64, reads map[uint64]*node) {
 	}
 }
 
-// TestCommitNotifyKeepsDivergence checks that a peer whose store has diverged is notified of a commit like any other
-// peer, and that the next regular heartbeat still reports the divergence.
+// TestCommitNotifyKeepsDivergence covers a peer whose store has diverged, which means that its state checksum differs
+// from the majority's. The leader announces a commit to it with the same minimal heartbeat as to any other peer, and
+// the next regular heartbeat still reports the divergence.
 func TestCommitNotifyKeepsDivergence(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
 	h.takeSent()
+	// At index 1, member 2 has the checksum 2 while the majority has 3.
 	h.peer(2).divergence = Divergence{Index: 1, Own: 2, Majority: 3}
 	h.propose("a")
 	h.ack(2, 3)
@@ -91,6 +96,7 @@ func TestCommitNotifyKeepsDivergence(t *testing.T) {
 		}
 	}
 
+	// The regular heartbeat carries the index and the majority's checksum.
 	h.takeSent()
 	h.tick(h.cfg.HeartbeatTicks)
 	want := Heartbeat{Commit: h.commit, StateHash: StateHash{1, 3}, Diverged: true, Replicated: h.commit}

@@ -166,7 +166,7 @@ func TestRestoredMustFitTogether(t *testing.T) {
 }
 
 // TestRestoredCommitIndexIsClamped checks that a member starts with the stored commit index, limited to the range
-// between its applied index and the end of its log.
+// between its applied index and the end of its log, which is index 3 in all cases.
 func TestRestoredCommitIndexIsClamped(t *testing.T) {
 	for _, c := range []struct{ commit, applied, want Index }{{0, 0, 0}, {2, 1, 2}, {9, 1, 3}, {1, 3, 3}, {3, 3, 3}} {
 		entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 1, 1)...)

@@ -151,6 +151,7 @@ func (c *Core) Tick() {
 		return
 	}
 
+	// A follower or candidate waits for its election timeout, and then campaigns. The only voter does not need to wait.
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout+c.campaignExtension() && !onlyVoter:

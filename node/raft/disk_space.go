@@ -133,8 +133,10 @@ func (c *Core) peerLacksSpace(p *progress) bool {
 	case p.next <= c.log.start.Position.Index:
 		return false // the peer needs a snapshot, which may be smaller than its current store
 	case p.next < c.log.firstInMemory():
+		// The entries are no longer in memory, so assume that they include client commands.
 		return true
 	case c.clusterSpace.Out:
+		// Only repair commands are being added, and every member needs them.
 		return false
 	}
 	return !internalOnly(c.log.slice(p.next, c.log.last.Index, c.cfg.MaxAppendBytes))

@@ -41,7 +41,11 @@ func indexesOf(entries []Entry) []Index {
 }
 
 // harness runs a single Core. A test plays the role of the peers by passing in messages one at a time, and inspects the
-// recorded outputs. The simulated disk and applier complete their work immediately, unless holdWrites is set.
+// recorded outputs. The simulated disk and applier complete their work immediately, unless holdWrites is set. The
+// harness only records requests for disk reads and snapshots, so a test must answer them itself.
+//
+// Calling a method of the embedded Core directly leaves its output pending. Use step or input to process the output
+// too.
 type harness struct {
 	*Core
 	t            testing.TB
@@ -145,7 +149,7 @@ func (h *harness) tick(n int) {
 // fireElectionTimer ticks until the election timer fires.
 func (h *harness) fireElectionTimer() { h.tick(h.timeout - h.elapsed) }
 
-// run records the core's output until the core is idle.
+// run records the core's output, applies committed entries and completes writes, until the core is idle.
 func (h *harness) run() {
 	for {
 		out := h.Take()
@@ -175,7 +179,7 @@ func (h *harness) run() {
 	}
 }
 
-// flush makes all queued batches durable.
+// flush makes all queued batches durable, and sends the messages that were waiting for them.
 func (h *harness) flush() {
 	for _, b := range h.batches {
 		h.disk.write(b)
@@ -183,6 +187,7 @@ func (h *harness) flush() {
 	h.sent = append(h.sent, h.afterPersist...)
 	h.afterPersist, h.batches = nil, nil
 	h.Persisted(h.seq)
+	// Without holdWrites the caller is run, which continues by itself.
 	if h.holdWrites {
 		h.run()
 	}
@@ -268,10 +273,11 @@ func (h *harness) winElection() {
 	h.takeSent()
 }
 
-// grantVotes answers the current campaign with the votes of all voters.
+// grantVotes answers the current campaign with the votes of all voters, or with their pre-votes if pre is set.
 func (h *harness) grantVotes(pre bool) {
 	term, campaign := h.hard.Term, h.Core.campaign
 	if pre {
+		// A pre-vote is granted for the next term.
 		term++
 	}
 	for _, x := range h.log.config().membership.Members {
@@ -297,6 +303,7 @@ func (h *harness) ack(from ...MemberID) {
 	}
 }
 
+// propose proposes one command, with the request ID 1.
 func (h *harness) propose(payload string) {
 	h.t.Helper()
 	h.input(func(core *Core) { core.Propose([]Proposal{{Ref: 1, Payload: []byte(payload)}}) })

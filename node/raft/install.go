@@ -15,6 +15,7 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 
 	at := start.Position
 	switch {
+	// A leader needs no snapshot.
 	case c.role == RoleLeader:
 	case c.log.holds(at) && c.snapshotRepairs(at.Index):
 		c.keepLog(start)

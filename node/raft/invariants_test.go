@@ -50,6 +50,7 @@ func (c *Core) violatedInvariant() string {
 	return ""
 }
 
+// violatedLeaderInvariant is like violatedInvariant, for the fields that only a leader uses.
 func (c *Core) violatedLeaderInvariant() string {
 	uncommitted := 0
 	if c.commit < c.log.last.Index {
@@ -87,19 +88,23 @@ func (c *Core) violatedLeaderInvariant() string {
 	return ""
 }
 
-// lostAreListed reports whether repair.lost is sorted, lies within the log and includes all of repair.unknown, and
-// whether repair.unknown lists exactly the lost entries among those in memory.
+// lostAreListed reports whether the bookkeeping of damaged entries is consistent. repair.lost lists the entries whose
+// content is not durable on this member. repair.unknown lists those among them whose content has not even arrived from
+// a peer yet.
 func (c *Core) lostAreListed() bool {
+	// Every lost entry is within the log.
 	for _, i := range c.repair.lost {
 		if i <= c.log.start.Position.Index || i > c.log.last.Index {
 			return false
 		}
 	}
+	// Every unknown entry is also lost.
 	for _, e := range c.repair.unknown {
 		if !slices.Contains(c.repair.lost, e.Index) {
 			return false
 		}
 	}
+	// An entry in memory has no content if and only if it is listed as unknown.
 	for _, e := range c.log.entries {
 		if e.Lost() != (c.unknownAfter(e.Index-1) == e.Index) {
 			return false

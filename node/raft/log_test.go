@@ -7,8 +7,10 @@ import (
 	"testing"
 )
 
-// plainLog is a simple reference model for memlog. It keeps all entries since the log's start in one slice, and answers
-// every query by a linear search.
+// plainLog is a simple reference model for memlog. memlog keeps only the newest entries in memory, and answers
+// questions about terms and memberships from indexes of its own. plainLog keeps all entries since the log's start in
+// one slice, and answers every query by a linear search. Its methods specify the results of the memlog methods with the
+// same names.
 type plainLog struct {
 	start   LogStart
 	entries []Entry
@@ -34,6 +36,7 @@ func (p *plainLog) term(i Index) (Term, bool) {
 	return 0, false
 }
 
+// findConflictByTerm returns the last position at or before index i whose term is at most t, or zero if there is none.
 func (p *plainLog) findConflictByTerm(i Index, t Term) Position {
 	for at := min(i, p.last().Index); ; at-- {
 		term, ok := p.term(at)
@@ -49,6 +52,7 @@ func (p *plainLog) findConflictByTerm(i Index, t Term) Position {
 	}
 }
 
+// configUpTo returns the last membership at or before index i.
 func (p *plainLog) configUpTo(i Index) configAt {
 	c := configAt{p.start.Config, p.start.Membership}
 	for _, e := range p.entries {
@@ -60,6 +64,7 @@ func (p *plainLog) configUpTo(i Index) configAt {
 	return c
 }
 
+// inMemory returns the entries that memlog should still hold in memory.
 func (p *plainLog) inMemory() []Entry {
 	var kept []Entry
 	for _, e := range p.entries {
@@ -93,10 +98,12 @@ func TestMemlogAgainstModel(t *testing.T) {
 
 // applyRandomOp applies a random append, truncation, trim or compaction to both logs, and returns a description of it.
 func applyRandomOp(rng *rand.Rand, l *memlog, p *plainLog) string {
+	// The log holds the entries in the range (low, high].
 	low, high := p.start.Position.Index, p.last().Index
 	roll := rng.IntN(10)
 	switch {
 	case roll < 6:
+		// Append one to three entries, possibly in a new term. One in five is a membership.
 		term := p.last().Term + Term(rng.IntN(2))
 		var entries []Entry
 		for i := range 1 + rng.IntN(3) {
@@ -112,12 +119,14 @@ func applyRandomOp(rng *rand.Rand, l *memlog, p *plainLog) string {
 		p.entries = append(p.entries, entries...)
 		return fmt.Sprintf("append %d", len(entries))
 	case roll < 7 && high > low:
+		// Truncate the log at one of its entries.
 		from := low + 1 + Index(rng.IntN(int(high-low)))
 		l.truncate(from)
 		p.entries = p.entries[:from-low-1]
 		p.memory = min(p.memory, from)
 		return fmt.Sprintf("truncate from %d", from)
 	case roll < 9:
+		// Drop the oldest entries from memory, but none after upTo, until at most maxBytes of payload remain.
 		upTo, most := low+Index(rng.IntN(int(high-low)+1)), rng.IntN(60)
 		l.trim(upTo, most)
 		for bytes := sumPayloads(p.inMemory()); p.memory <= upTo && p.memory <= high && bytes > most; p.memory++ {
@@ -126,6 +135,7 @@ func applyRandomOp(rng *rand.Rand, l *memlog, p *plainLog) string {
 		return fmt.Sprintf("trim up to %d beyond %d bytes", upTo, most)
 	}
 
+	// Compact the log, so that it starts after the entry at a random index.
 	at := low + Index(rng.IntN(int(high-low)+1))
 	cut, ok := l.startAt(at)
 	if !ok {
@@ -156,6 +166,7 @@ func compareLogs(l *memlog, p *plainLog) string {
 		return fmt.Sprintf("config() = %+v, want %+v", l.config(), p.configUpTo(p.last().Index))
 	}
 
+	// Query every index and term, including some beyond both ends of the log.
 	for i := range p.last().Index + 3 {
 		gotTerm, got := l.term(i)
 		wantTerm, want := p.term(i)
@@ -180,7 +191,8 @@ func compareLogs(l *memlog, p *plainLog) string {
 	return compareSlices(l, kept)
 }
 
-// compareSlices checks memlog.slice on short ranges of the in-memory entries, with several size limits.
+// compareSlices checks memlog.slice on short ranges of the in-memory entries, with several size limits. The result must
+// be the longest prefix within the limit, but at least one entry, and must have no spare capacity.
 func compareSlices(l *memlog, kept []Entry) string {
 	for i := range kept {
 		for j := i; j < min(i+6, len(kept)); j++ {
@@ -209,6 +221,7 @@ func compareSlices(l *memlog, kept []Entry) string {
 // TestReturnedSlicesDoNotChange checks that a slice of entries, which the log writer or the transport may still be
 // reading, is not modified by a later truncation and append.
 func TestReturnedSlicesDoNotChange(t *testing.T) {
+	// The log has four entries of term 1. Entries 3 and 4 are then replaced with entries of term 2.
 	l, err := newMemlog(Restored{Entries: commands(0, 1, 1, 1, 1)})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,10 @@ import (
 	"testing"
 )
 
+// These tests check that the core's memory stays bounded. The "tail" is the most recent applied entries, which a member
+// keeps in memory for lagging followers, up to Config.TailBytes of payload. Limits on the heap are several times the
+// tail, to allow for entry headers and spare capacity, but far below the size of the whole log.
+
 // liveHeap returns the number of live heap bytes after a garbage collection.
 func liveHeap() int {
 	runtime.GC()
@@ -57,11 +61,13 @@ func TestLogTailIsFreedOnceReplicated(t *testing.T) {
 		h := harnessOf(t, Config{ID: 1, TailBytes: tail}, appliedLog(tail/size, size))
 		c := h.Core // use only the core from here on, because the harness also references the entries
 
+		// No leader has reported that all members hold the entries, so the tail stays.
 		c.Tick()
 		if c.log.bytes < tail-size {
 			t.Errorf("entry size %d: %d bytes are kept for followers, want at least %d", size, c.log.bytes, tail-size)
 		}
 
+		// After that report the member keeps only 1/replicatedTailShare of the tail, which is well below an eighth.
 		c.handleHeartbeat(2, Heartbeat{Replicated: c.log.last.Index})
 		c.Tick()
 		if held := liveHeap() - before; held > tail/8 {
@@ -84,9 +90,12 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 	h.cfg.TailBytes = tail
 	h.winElection()
 	h.ack(2)
+	// Use only the core from here on, because the harness would record every entry.
 	c := h.Core
 	before, most := liveHeap(), 0
 
+	// In each round, a batch is proposed, written, acknowledged by member 2 and applied. The log grows to about 64
+	// times the tail.
 	for round := range rounds {
 		var proposals []Proposal
 		for range batch {
@@ -110,6 +119,7 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 
 		c.Take()
 		c.Applied(c.commit, nil, false)
+		// Measure only occasionally, because garbage collections are slow.
 		if round%100 == 99 {
 			most = max(most, liveHeap()-before)
 		}
@@ -135,6 +145,7 @@ func TestRecordedIncarnationsAreBounded(t *testing.T) {
 		h.RecordIncarnation(id, 7)
 		most = max(most, len(h.incarnations))
 	}
+	// The map is purged when a new ID finds it above the limit, so its peak is one more than the limit.
 	checkEqual(t, "peak number of recorded incarnations", most, maxRecordedIncarnations+1)
 	checkEqual(t, "recorded incarnation of member 2", h.incarnations[2], 7)
 }
@@ -153,11 +164,13 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 		},
 		"old entries are on disk": func(r *Restored) { r.OnDisk = 3 },
 	} {
+		// Entries 2 to 5 are committed but not applied, and prepare keeps the store from applying them.
 		found := appliedLog(4, size)
 		found.Applied = 1
 		prepare(&found)
 		c := harnessOf(t, Config{ID: 1, TailBytes: tail}, found).Core
 
+		// The leader appends and commits ten times as much as fits into the tail.
 		for range 100 {
 			last := c.log.last
 			next := sealed(last.Index+1, 1, EntryCommand, make([]byte, size))
@@ -177,6 +190,7 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 // TestRepairOfAnEntryOnDisk damages an entry that is older than the entries in memory. The replacement must be verified
 // and written as usual, and then be read back from disk to be applied.
 func TestRepairOfAnEntryOnDisk(t *testing.T) {
+	// The log has entries 1 to 10, of which only 9 and 10 are in memory. Entry 5, the next to apply, is lost.
 	found := appliedLog(9, 10)
 	intact := found.Entries[4]
 	lost := Entry{Index: intact.Index, Term: intact.Term, Kind: EntryLost, Sum: intact.Sum}
@@ -185,17 +199,20 @@ func TestRepairOfAnEntryOnDisk(t *testing.T) {
 	found.Applied = 4
 
 	h := harnessOf(t, Config{ID: 1}, found)
+	// A copy with different content is ignored.
 	h.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
 	if got := h.firstUnknown(); got != intact.Index {
 		t.Fatalf("after a copy with another checksum, the first unknown entry is %d, want %d", got, intact.Index)
 	}
 
+	// The intact copy is passed to the log writer.
 	h.repairEntries([]Entry{intact})
 	batch := h.Take().Persist
 	if len(batch.Repairs) != 1 || batch.Repairs[0].Sum != intact.Sum {
 		t.Fatalf("the repairs for the log are %v, want entry %v", batch.Repairs, intact.Position())
 	}
 
+	// Once it is durable, the member (To: 1) reads it back in order to apply it.
 	h.Persisted(batch.Seq)
 	want := Fetch{To: 1, From: intact.Index, MaxBytes: maxCommitBytes}
 	if got := h.Take().Fetches; len(got) != 1 || got[0] != want {

@@ -13,6 +13,23 @@ import (
 	"testing"
 )
 
+// This file specifies how a member reacts to every kind of input in every role. For each cell of the two tables at the
+// end, the test creates a member in that role, passes it one input, describes the effects in words, and compares that
+// description with the cell. The member is always member 1 of three voters, in term 5, and every message comes from
+// member 2. The less obvious effects are:
+//
+//	enters the term     the member's term has increased
+//	follows             member 2 has become its leader
+//	votes for it        it has voted for member 2
+//	answers yes, no     it has sent a VoteReply that grants or denies the vote
+//	acks, rejects       it has sent an AppendReply
+//	answers             it has sent a HeartbeatReply, a ReadReply or a ForwardRefused
+//	accepts             it has started a membership change or a leadership transfer
+//	refuses to clients  it has rejected a local request, often the read that harnessInRole leaves pending
+//	updates its state   only internal state has changed
+//	ignored             nothing has changed
+//	malformed           Step has returned an error, because the protocol forbids the message
+
 // tableRow is one row of the behaviour table. It describes how a member reacts to one input, in each of the four roles.
 type tableRow struct {
 	// kind is a message type with an optional variant, such as "VoteRequest pre", or the name of a Core method.
@@ -22,9 +39,7 @@ type tableRow struct {
 	does [4]string
 }
 
-// TestEveryKindInEveryRole checks the core against peerTable and inputTable. The member under test is member 1 of three
-// voters. Every message comes from member 2, which is the leader if member 1 is a follower. "malformed" means that Step
-// returns an error because the protocol forbids the message.
+// TestEveryKindInEveryRole checks the core against every cell of peerTable and inputTable.
 func TestEveryKindInEveryRole(t *testing.T) {
 	for _, c := range append(peerTable(), inputTable()...) {
 		for role, want := range c.does {
@@ -38,6 +53,7 @@ func TestEveryKindInEveryRole(t *testing.T) {
 
 // TestEveryKindHasARow fails if a message type or an input method of Core is missing from the tables.
 func TestEveryKindHasARow(t *testing.T) {
+	// peer and own are the message types and the methods that have a row. rows holds "kind/term" for each message row.
 	peer, own := map[string]bool{}, map[string]bool{}
 	rows := map[string]bool{}
 	for _, c := range peerTable() {
@@ -92,7 +108,7 @@ func baseKind(kind string) string {
 	return name
 }
 
-// declaredKinds returns the names of all message types that are declared in message.go.
+// declaredKinds returns the names of all message types, which are the types in message.go that have a body method.
 func declaredKinds(t *testing.T) map[string]bool {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "message.go", nil, 0)
@@ -127,8 +143,8 @@ func declaredInputs() map[string]bool {
 }
 
 // harnessInRole returns member 1 of three voters in the given role, in term 5, with a log up to index 3 (term 4). A
-// leader has also committed its no-op and appended one uncommitted command. A follower and a leader have read 70
-// pending.
+// follower follows member 2. A leader has also committed its no-op and appended one uncommitted command. A follower and
+// a leader have a pending read with the request ID 70.
 func harnessInRole(t *testing.T, role Role) *harness {
 	h := newHarness(t, 1, voters(3), 4, 4)
 	switch role {
@@ -156,7 +172,8 @@ func harnessInRole(t *testing.T, role Role) *harness {
 	return h
 }
 
-// sampleBody returns a sample message of the given kind, with contents that the member is likely to accept.
+// sampleBody returns a sample message of the given kind, with contents that the member is likely to accept. The request
+// IDs are arbitrary, except that the ReadReply answers the pending read 70.
 func sampleBody(h *harness, kind string, term Term) Body {
 	last := h.log.last
 	switch baseKind(kind) {
@@ -259,6 +276,7 @@ func observe(t *testing.T, role Role, c tableRow) (does string) {
 		term++
 	}
 
+	// Give the leader a pending write, so that Persisted has something to report.
 	if c.kind == "Persisted" && role == RoleLeader {
 		h.propose("not durable")
 		h.takeSent()
@@ -345,6 +363,7 @@ func inAllRoles(what string) [4]string { return [4]string{what, what, what, what
 // peerTable lists the expected effects of each message. The columns are follower, pre-candidate, candidate and leader.
 func peerTable() []tableRow {
 	return []tableRow{
+		// A follower and a leader ignore campaigns for a higher term, unless they are part of a leadership transfer.
 		{"VoteRequest", "lower", inAllRoles("answers no")},
 		{"VoteRequest", "same", [4]string{"answers no", "votes for it, answers yes", "answers no", "answers no"}},
 		{"VoteRequest", "higher", [4]string{
@@ -368,6 +387,7 @@ func peerTable() []tableRow {
 			"enters the term, becomes follower, votes for it, answers yes",
 			"enters the term, becomes follower, votes for it, answers yes, refuses to clients",
 		}},
+		// Only a reply to the current campaign counts. A higher term is adopted, except from a granted pre-vote.
 		{"VoteReply", "lower", inAllRoles("ignored")},
 		{"VoteReply", "same", [4]string{"ignored", "ignored", "becomes leader, log grows, sends Append", "ignored"}},
 		{"VoteReply", "higher", [4]string{
@@ -391,6 +411,8 @@ func peerTable() []tableRow {
 			"higher",
 			[4]string{"ignored", "enters the term, becomes candidate, sends VoteRequest", "ignored", "ignored"},
 		},
+		// Appends and heartbeats from a lower term get a reply, so that their sender steps down. In the leader's own
+		// term they are malformed, because a term has only one leader.
 		{"Append", "lower", inAllRoles("rejects")},
 		{"Append", "same", [4]string{
 			"log grows, commits, acks",
@@ -467,6 +489,8 @@ func peerTable() []tableRow {
 			"enters the term, sends VoteRequest",
 			"enters the term, becomes candidate, sends VoteRequest, refuses to clients",
 		}},
+		// Client requests and their replies never change the term. Only a leader accepts requests, and only if the
+		// sender is not in a higher term.
 		{"Forward", "lower", [4]string{"answers", "answers", "answers", "log grows, sends Append"}},
 		{"Forward", "same", [4]string{"answers", "answers", "answers", "log grows, sends Append"}},
 		{"Forward", "higher", inAllRoles("answers")},
@@ -479,6 +503,7 @@ func peerTable() []tableRow {
 		{"ReadReply", "lower", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
 		{"ReadReply", "same", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
 		{"ReadReply", "higher", [4]string{"grants reads", "ignored", "ignored", "ignored"}},
+		// Repairs work in any role and term. The sample RepairReply is ignored because the member has lost no entry.
 		{"RepairRequest", "lower", inAllRoles("sends RepairReply")},
 		{"RepairRequest", "same", inAllRoles("sends RepairReply")},
 		{"RepairRequest", "higher", inAllRoles("sends RepairReply")},
@@ -488,6 +513,7 @@ func peerTable() []tableRow {
 		{"SnapshotRequest", "lower", inAllRoles("streams a snapshot")},
 		{"SnapshotRequest", "same", inAllRoles("streams a snapshot")},
 		{"SnapshotRequest", "higher", inAllRoles("streams a snapshot")},
+		// A leader holds all committed entries, so it does not believe that it was removed.
 		{
 			"NotMember",
 			"lower",

@@ -8,6 +8,7 @@ import (
 // TestNewCluster checks that the new cluster's log begins after the end of the old log, in a higher term, and that the
 // new member is the only voter and can elect itself.
 func TestNewCluster(t *testing.T) {
+	// The old log of a three-member cluster ends at 3@5, and the member has seen term 8.
 	found := Restored{
 		Hard:    HardState{Term: 8, Vote: 2, Commit: 1},
 		Entries: append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 2, 5)...),
@@ -21,6 +22,7 @@ func TestNewCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Start the new member from the result. Its log begins one index and one term later, at 4@9.
 	found = Restored{
 		LogStart: start,
 		Hard:     HardState{Term: start.Position.Term, Commit: start.Position.Index},
@@ -35,6 +37,7 @@ func TestNewCluster(t *testing.T) {
 	checkEqual(t, "initial commit index", h.commit, 4)
 	checkEqual(t, "initial term", h.hard.Term, 9)
 
+	// The only voter elects itself, and commits its no-op at index 5.
 	h.campaign()
 	checkEqual(t, "role after the election", h.role, RoleLeader)
 	checkEqual(t, "commit index after the election", h.commit, 5)
@@ -58,6 +61,7 @@ func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 // TestRestoredHolds checks that an entry omitted from Restored.Entries has the term of the preceding entry, or of the
 // log's start.
 func TestRestoredHolds(t *testing.T) {
+	// Only the entries 14 and 18 are listed, so 11 to 13 have term 1, and 15 to 17 have term 2.
 	log := Restored{
 		LogStart: LogStart{Position: Position{Index: 10, Term: 1}},
 		Entries:  []Entry{{Index: 14, Term: 2}, {Index: 18, Term: 2}},

@@ -2,9 +2,13 @@ package raft
 
 import "testing"
 
-// These tests check when a slow leader hands over leadership (see placement.go). A member's delay is the number of
-// ticks by which it would hold up a write as the leader. The member under test is member 1, and the election timeout is
-// 10 ticks.
+// These tests check when a slow leader hands over leadership, or "yields" (see placement.go). A member's delay is the
+// number of ticks by which it would hold up a write as the leader. At every tick, a follower gains an advantage of
+//
+//	min(the leader's delay - 3 × the follower's delay - 1, 10)
+//
+// and the leader yields once the sum reaches 150, provided that the clearly faster followers form a quorum. These
+// numbers follow from the election timeout of 10 ticks. The member under test is member 1, which leads term 2.
 
 // silent is a value for slowLeader.followers that stands for a follower that does not reply.
 const silent = -1
@@ -42,6 +46,7 @@ func (s slowLeader) run(h *harness, ticks int) int {
 	return 0
 }
 
+// leaderOfThree returns member 1 as the newly elected leader of three voters.
 func leaderOfThree(t *testing.T) *harness {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
@@ -51,6 +56,7 @@ func leaderOfThree(t *testing.T) *harness {
 // frozen is a write duration that is longer than any test.
 const frozen = 1 << 10
 
+// TestLeaderYieldsOnlyToBetterMember checks whether, when and to whom a leader yields, for various delays.
 func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 	for name, c := range map[string]struct {
 		slowLeader
@@ -58,12 +64,16 @@ func TestLeaderYieldsOnlyToBetterMember(t *testing.T) {
 		at int
 		to MemberID
 	}{
-		"frozen disk":                   {slowLeader{write: frozen}, 21, 2},
-		"far from both followers":       {slowLeader{reported: 4}, 50, 2},
-		"one follower is better":        {slowLeader{reported: 4, followers: [2]int{2, 0}}, 50, 3},
-		"a little slower":               {slowLeader{reported: 1}, 0, 0},
-		"all are far apart":             {slowLeader{reported: 4, followers: [2]int{2, 2}}, 0, 0},
-		"all disks are slow":            {slowLeader{write: 32, followers: [2]int{16, 16}}, 0, 0},
+		// The delay grows by one with each tick, so the gains are 0, 1, ..., 10, 10, ... and exceed 150 at tick 21.
+		"frozen disk": {slowLeader{write: frozen}, 21, 2},
+		// A follower without a delay gains 4 - 1 = 3 at each tick, and reaches 150 at tick 50.
+		"far from both followers": {slowLeader{reported: 4}, 50, 2},
+		"one follower is better":  {slowLeader{reported: 4, followers: [2]int{2, 0}}, 50, 3},
+		// No follower gains anything.
+		"a little slower":    {slowLeader{reported: 1}, 0, 0},
+		"all are far apart":  {slowLeader{reported: 4, followers: [2]int{2, 2}}, 0, 0},
+		"all disks are slow": {slowLeader{write: 32, followers: [2]int{16, 16}}, 0, 0},
+		// Member 2 gains enough, but is no quorum without member 3.
 		"every quorum has a slow disk":  {slowLeader{write: 16, followers: [2]int{0, 16}}, 0, 0},
 		"every quorum needs the leader": {slowLeader{write: frozen, followers: [2]int{0, silent}}, 0, 0},
 	} {
@@ -88,11 +98,13 @@ func TestOccasionalSlowWritesKeepLeader(t *testing.T) {
 func TestFailedYieldTriesOtherMember(t *testing.T) {
 	h := leaderOfThree(t)
 	s := slowLeader{write: frozen}
+	// Run until the first transfer starts.
 	s.run(h, 100)
 
 	h.propose("more")
 	h.wantRefused(RefusedTransferring)
 
+	// Neither follower reacts to TimeoutNow, so the first transfer times out.
 	for range h.cfg.ElectionTicks {
 		s.run(h, 1)
 	}
@@ -109,10 +121,12 @@ func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
 	for _, requested := range []bool{false, true} {
 		h := leaderOfThree(t)
 		h.ack(2, 3)
+		// The followers never acknowledge this entry, although they answer heartbeats.
 		h.propose("on its way")
 		if requested {
 			h.input(func(c *Core) { c.Transfer(1, 2) })
 		} else {
+			// This delay makes the leader yield after 15 ticks, and that transfer times out 10 ticks later.
 			h.ReportDelay(20)
 		}
 
@@ -135,13 +149,14 @@ func (h *harness) reportedDelay() int {
 }
 
 // TestLeadershipDoesNotReturnAtOnce checks that a former leader keeps reporting its old delay for resignedElections
-// timeouts, even though the delay disappeared when it stepped down.
+// timeouts, even though the delay disappeared when it stepped down. Otherwise leadership could move back and forth.
 func TestLeadershipDoesNotReturnAtOnce(t *testing.T) {
 	h := leaderOfThree(t)
 	slowLeader{reported: 4}.run(h, 100)
 	h.ReportDelay(0)
 	h.holdWrites = false
 
+	// The first heartbeat from member 2 makes the member a follower.
 	for range resignedElections * h.cfg.ElectionTicks {
 		if got := h.reportedDelay(); got != 4 {
 			t.Fatalf("reports a delay of %d at tick %d, want 4", got, h.now)
@@ -176,6 +191,7 @@ func TestElectionOnSlowDisks(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	write := 5 * h.cfg.ElectionTicks / 2
 	h.holdWrites = true
+	// TimeoutNow starts an election at once. The candidate's own vote then takes 25 ticks to write.
 	h.step(2, 1, TimeoutNow{})
 	h.tick(write)
 	h.flush()
@@ -199,8 +215,10 @@ func TestElectionOnSlowLinks(t *testing.T) {
 }
 
 // TestLateAnswersDeposeOnlyForFasterMember stops all replies to the leader. After two election timeouts, the leader
-// must have stepped down only if a fast successor exists. Eventually it must step down in either case.
+// must have stepped down only if a fast successor exists. If even the fastest follower has reported a long delay, the
+// replies may merely be late, so the leader waits longer. Eventually it must step down in either case.
 func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
+	// delay is the delay of member 3, which is the faster follower.
 	for delay, want := range map[int]Role{0: RoleFollower, 10: RoleLeader} {
 		h := leaderOfThree(t)
 		h.step(2, 2, HeartbeatReply{Delay: maxDelay})

@@ -3,10 +3,10 @@ package raft
 import "testing"
 
 // TestProgressWindow moves one peer through all replication modes, and checks the window of in-flight appends after
-// each step.
+// each step. The window holds three appends or ten bytes. An inflightAppend is written as {last index, bytes}.
 func TestProgressWindow(t *testing.T) {
 	cfg := Config{MaxInflightMessages: 3, MaxInflightBytes: 10}
-	// run returns consecutive entries with the given payload sizes.
+	// entriesFrom returns consecutive entries, starting at the given index, with the given payload sizes.
 	run := func(from Index, sizes ...int) []Entry {
 		var entries []Entry
 		for i, n := range sizes {
@@ -27,6 +27,7 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "next after the probe is sent", p.next, 5)
 	requireSlice(t, "in-flight appends while probing", p.inflight)
 
+	// An ack raises match. Duplicate and late acks report no progress.
 	requireEqual(t, "acked(4)", p.acked(4), true)
 	requireEqual(t, "match after acked(4)", p.match, 4)
 	requireEqual(t, "next after acked(4)", p.next, 5)
@@ -41,10 +42,12 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "probeSent of a new stream", p.probeSent, false)
 	requireEqual(t, "paused in a new stream", p.isPaused(&cfg), false)
 
+	// An empty append takes no room in the window.
 	p.sent(nil)
 	requireSlice(t, "in-flight appends after an empty append", p.inflight)
 	requireEqual(t, "next after an empty append", p.next, 5)
 
+	// Two appends with 5 and 4 bytes stay below both limits.
 	p.sent(run(5, 2, 3))
 	p.sent(run(7, 4))
 	requireEqual(t, "next after two appends", p.next, 8)
@@ -61,6 +64,7 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "match after acked(5)", p.match, 5)
 	requireEqual(t, "next after acked(5)", p.next, 9)
 
+	// An ack for the end of the first append makes room, which the next append uses up.
 	p.acked(6)
 	requireSlice(t, "in-flight appends after acked(6)", p.inflight, inflightAppend{7, 4}, inflightAppend{8, 1})
 	requireEqual(t, "in-flight bytes after acked(6)", p.inflightBytes, 5)
@@ -76,9 +80,11 @@ func TestProgressWindow(t *testing.T) {
 	requireSlice(t, "in-flight appends after acked(20)", p.inflight)
 	requireEqual(t, "in-flight bytes after acked(20)", p.inflightBytes, 0)
 
+	// One append can fill the window by itself.
 	p.sent(run(21, 10))
 	requireEqual(t, "paused after one append that reaches the byte limit", p.isPaused(&cfg), true)
 
+	// Going back to probing empties the window.
 	p.becomeProbe(3) // next must not go below match+1
 	requireEqual(t, "next after becomeProbe(3)", p.next, 21)
 	requireEqual(t, "probeSent after becomeProbe", p.probeSent, false)
@@ -86,6 +92,7 @@ func TestProgressWindow(t *testing.T) {
 	requireSlice(t, "in-flight appends after becomeProbe", p.inflight)
 	requireEqual(t, "in-flight bytes after becomeProbe", p.inflightBytes, 0)
 
+	// No appends are sent during a snapshot.
 	p.mode = ModeSnapshot
 	requireEqual(t, "paused during a snapshot", p.isPaused(&cfg), true)
 }

@@ -28,6 +28,7 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	h.winElection()
 
 	// Once its removal is committed, the member steps down and never campaigns again.
+	// The acks commit the new leader's no-op, and with it the final membership.
 	h.ack(2, 3)
 	h.wantRole(RoleFollower, 2)
 	if !h.removed {
@@ -42,12 +43,14 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 // Otherwise a follower whose clients are all waiting would send nothing, and so learn nothing, until its election
 // timeout.
 func TestRemovedMemberIsNotified(t *testing.T) {
+	// Removing a voter takes two entries, the joint and the final membership. Removing a learner takes one.
 	for suffrage, entries := range map[Suffrage]int{SuffrageVoter: 2, SuffrageLearner: 1} {
 		h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, suffrage))
 		h.winElection()
 		h.ack(2, 3)
 		h.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{3}}) })
 
+		// Each ack from member 2 commits one of these entries.
 		for range entries {
 			for _, m := range h.takeSent() {
 				if _, early := m.Body.(NotMember); early {
@@ -57,6 +60,7 @@ func TestRemovedMemberIsNotified(t *testing.T) {
 			h.ack(2)
 		}
 
+		// onlySent fails the test unless member 3 was notified exactly once.
 		onlySent[NotMember](h, 3)
 	}
 }
@@ -90,6 +94,7 @@ func TestVoteRequestsDoNotKeepALeader(t *testing.T) {
 // TestTimeoutNowIsRepeated checks that the leader repeats TimeoutNow, and that a target that is collecting pre-votes
 // acts on it. Otherwise the transfer would fail after an election timeout.
 func TestTimeoutNowIsRepeated(t *testing.T) {
+	// The leader sends TimeoutNow when the transfer starts, and again with the next heartbeat.
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
@@ -100,6 +105,7 @@ func TestTimeoutNowIsRepeated(t *testing.T) {
 	h.tick(h.cfg.HeartbeatTicks)
 	onlySent[TimeoutNow](h, 2)
 
+	// A target that is collecting pre-votes starts a real election, but only once.
 	target := newHarness(t, 2, voters(3))
 	target.fireElectionTimer()
 	target.wantRole(RolePreCandidate, 1)
@@ -126,6 +132,7 @@ func TestTransferPrefersReachableTarget(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
+	// Only member 3 keeps replying, so the core must choose it when the request specifies no target (0).
 	for range 3 * h.cfg.ElectionTicks {
 		h.tick(1)
 		h.step(3, 2, HeartbeatReply{})
@@ -151,16 +158,19 @@ func TestLearnerDropsSilentLeader(t *testing.T) {
 // TestStaleFetchStartsNoSnapshot checks that an empty result from a disk read does not start a snapshot if the peer has
 // caught up in the meantime.
 func TestStaleFetchStartsNoSnapshot(t *testing.T) {
+	// The leader's log ends with its no-op at index 5, which member 2 acknowledges.
 	h := newHarness(t, 1, voters(3), 1, 1, 1)
 	h.cfg.TailBytes = 1
 	h.winElection()
 	h.ack(2)
 	h.input(func(core *Core) { core.Applied(5, nil, false) }) // drops the applied entries from memory
+	// Member 3 turns out to have only entry 1, so the leader starts to read the later entries from disk.
 	h.step(3, 2, AppendReply{Match: 4, Rejected: true, Hint: Position{1, 1}})
 	if len(h.fetches) != 1 {
 		t.Fatalf("fetches %v, want one", h.fetches)
 	}
 
+	// Member 3 catches up before the read returns. An empty result normally means that the entries were compacted.
 	h.ack(3)
 	h.input(func(core *Core) { core.Fetched(Fetch{To: 3}, Span{}) })
 	if len(h.streams) != 0 {
@@ -171,6 +181,8 @@ func TestStaleFetchStartsNoSnapshot(t *testing.T) {
 // TestProbesAreSmall checks that the size limit for probes also applies to entries that are read from disk, because a
 // probe may be sent many times.
 func TestProbesAreSmall(t *testing.T) {
+	// The leader drops its applied entries 1 to 5 from memory. Member 3 turns out to have only entry 1, so the next
+	// probe must be read from disk.
 	h := newHarness(t, 1, voters(3), 1, 1, 1)
 	h.cfg.TailBytes = 1
 	h.winElection()
@@ -185,6 +197,7 @@ func TestProbesAreSmall(t *testing.T) {
 // TestSilentPeerGetsNoSnapshot checks that the leader does not start a new snapshot at every heartbeat for a peer that
 // is down.
 func TestSilentPeerGetsNoSnapshot(t *testing.T) {
+	// The leader has compacted its log up to index 10. Member 2 keeps it in office throughout the test.
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	h := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
 	h.winElection()
@@ -199,12 +212,14 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 		t.Fatalf("streams to %v, want one to 3", h.streams)
 	}
 
+	// The leader retries for up to two election timeouts, until it considers member 3 to be down.
 	for range 4 * h.cfg.ElectionTicks {
 		h.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
 		h.tick(1)
 		h.ack(2)
 	}
 
+	// From then on, it starts no more snapshots.
 	begun := len(h.streams)
 	for range 4 * h.cfg.ElectionTicks {
 		h.input(func(core *Core) { core.SnapshotSent(3, Position{}, false) })
@@ -216,6 +231,7 @@ func TestSilentPeerGetsNoSnapshot(t *testing.T) {
 		t.Fatalf("started %d more snapshots for a peer that is down, want 0", len(h.streams)-begun)
 	}
 
+	// As soon as member 3 replies again, it gets a snapshot.
 	h.step(3, 2, HeartbeatReply{})
 	h.tick(1)
 	requireEqual(t, "snapshots started after the peer replied again", len(h.streams)-begun, 1)
@@ -247,9 +263,11 @@ func TestRoundIsConfirmedByASmallerQuorum(t *testing.T) {
 	h.winElection()
 	h.ack(2, 3, 4, 5)
 	h.input(func(core *Core) { core.Read(7) })
+	// Together with the leader, two of five voters have now answered round 1, which is no quorum.
 	h.step(2, 2, HeartbeatReply{Read: 1})
 	h.input(func(core *Core) { core.ChangeMembership(8, Change{Remove: []MemberID{4, 5}}) })
 	h.ack(2, 3) // commits the joint membership and appends the final one, with voters 1, 2 and 3
+	// Any reply makes the leader count again, and two of three voters are a quorum.
 	h.step(2, 2, HeartbeatReply{})
 	if len(h.reads) != 1 {
 		t.Fatalf("granted %v, want read 7", h.reads)
@@ -272,6 +290,7 @@ func TestForwardOfHigherTermIsRefused(t *testing.T) {
 // committed. If the end of the batch were lost, the member would restart and apply the old entries that the batch was
 // meant to replace. The real log writes batches atomically, but the core must not depend on that.
 func TestTornBatchCommitsNothing(t *testing.T) {
+	// The log is 1@1 2@2 3@2. A new leader replaces entries 2 and 3, and commits them in the same append.
 	h := newHarness(t, 1, voters(3), 2, 2)
 	h.holdWrites = true
 	h.step(2, 3, Append{Prev: Position{1, 1}, Commit: 3, Entries: commands(1, 3, 3)})
@@ -285,6 +304,7 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 	}
 
 	h.flush()
+	// The old entries are still in the log, and must not count as committed.
 	again := h.restart()
 	requireEqual(t, "commit index after the restart", again.commit, 1)
 	requireEqual(t, "entries in the log after the restart", len(again.log.entries), 3)
@@ -294,6 +314,8 @@ func TestTornBatchCommitsNothing(t *testing.T) {
 // (run number) of the other. They must not drop each other's messages forever.
 func TestRestartedMembersReconnect(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
+	// receive delivers a heartbeat from the given incarnation of member 2, addressed to incarnation to of member 1, and
+	// returns the replies.
 	receive := func(incarnation, to Incarnation) []Message {
 		t.Helper()
 		if err := h.Step(Message{
@@ -311,6 +333,7 @@ func TestRestartedMembersReconnect(t *testing.T) {
 
 	mine := h.cfg.Incarnation
 	receive(3, mine) // member 1 learns an old incarnation of member 2
+	// Member 2 has restarted, and addresses the wrong incarnation of member 1. The reply lets it learn the right one.
 	replies := receive(4, mine+1)
 	requireEqual(t, "replies to a heartbeat for another incarnation", len(replies), 1)
 	requireEqual(t, "ToIncarnation of the reply to the heartbeat", replies[0].ToIncarnation, 4)
@@ -341,6 +364,8 @@ func TestRestartedMembersReconnect(t *testing.T) {
 // snapshot, but before the store has switched to it. They must not be kept as checksums of the new state, or a healthy
 // member would confirm a stale divergence report.
 func TestHashesOfReplacedStateAreDropped(t *testing.T) {
+	// A snapshot at index 8 is installed in one of two ways: it replaces a shorter log, or it only rebuilds the store
+	// and the log is kept.
 	for _, keep := range []bool{false, true} {
 		restored := Restored{
 			Hard:    HardState{Term: 1, Commit: 1},
@@ -362,6 +387,8 @@ func TestHashesOfReplacedStateAreDropped(t *testing.T) {
 		h := harnessOf(t, Config{ID: 1}, restored)
 		h.makeFollower(2, 2)
 		h.input(func(core *Core) { core.SnapshotReceived(2, start) })
+		// A StateHash is {index, checksum}. The old store reports a wrong checksum for index 4, and then the store
+		// switches to the snapshot.
 		h.input(func(core *Core) { core.Applied(4, []StateHash{{4, 99}}, false) })
 		h.input(func(core *Core) { core.Applied(8, []StateHash{{8, 8}}, true) })
 		// The leader reports a divergence with correct checksums, which the member must not confirm.

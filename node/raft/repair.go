@@ -152,6 +152,7 @@ func (c *Core) requestEntries(peer MemberID) {
 	}
 
 	to := from
+	// Extend the range for as long as the next entry is unknown too.
 	for to-from < maxRepairRun-1 && c.unknownAfter(to) == to+1 {
 		to++
 	}
@@ -268,6 +269,7 @@ func (c *Core) replyRepair(to MemberID, req RepairRequest, held []Entry) {
 func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	first := c.firstUnknown()
 	switch {
+	// If nothing is missing any more, the reply is a late duplicate.
 	case first == 0:
 	case c.repairEntries(reply.Entries):
 		c.requestEntries(from)
@@ -367,6 +369,7 @@ func (c *Core) sendSnapshot(to MemberID) {
 // the store was rebuilt. To limit memory use, at most two fetched batches are being applied at a time.
 func (c *Core) reread() {
 	r := &c.repair
+	// A read may start once everything before the previous read is applied.
 	earlierReadsApplied := c.applied+1 >= r.rereadFrom
 	if !r.rereading && r.rereadWaitTicks <= 0 && earlierReadsApplied {
 		r.rereading = true
@@ -377,6 +380,7 @@ func (c *Core) reread() {
 // handleReread passes the fetched entries to the applier, unless a snapshot has made them obsolete.
 func (c *Core) handleReread(s Span) {
 	c.repair.rereading = false
+	// Count the leading entries that may be applied and are still in the log.
 	n := 0
 	for n < len(s.Entries) && s.Entries[n].Index <= c.applyLimit() && c.log.holds(s.Entries[n].Position()) {
 		n++

@@ -9,7 +9,12 @@ import (
 )
 
 // These tests cover members with damaged disks (see repair.go). A "lost" entry is one whose content is unreadable,
-// while its index, term and checksum are still known. 3@1 is the entry with index 3 and term 1.
+// while its index, term and checksum are still known. A member repairs it with a copy from any peer, and rebuilds a
+// lost store from a snapshot.
+//
+// The tests drive member 1 through a harness, in which h.step(from, term, body) delivers a message. 3@1 and Position{3,
+// 1} are the entry with index 3 and term 1. commands(n, terms...) returns one entry for each term, starting at index
+// n+1, and the entry at index 3 has the payload "c3".
 
 // newDamagedHarness returns member 1 of three voters. Its log holds the membership at 1@1, followed by one command for
 // each given term. The entries at the indexes in lost are lost, and entries up to commit are committed.
@@ -56,6 +61,7 @@ func (h *harness) wantApplied(upTo Index) {
 // Votes depend only on log positions, so lost entries do not affect them. However, a member that cannot read its whole
 // log must not campaign, even after TimeoutNow.
 func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
+	// The member's log ends at 4@1, which is lost. The keys are the ends of the candidate's log.
 	for last, want := range map[Position]bool{{3, 1}: false, {4, 1}: true, {5, 1}: true, {2, 2}: true} {
 		h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
 		h.step(2, 2, VoteRequest{Campaign: 1, Last: last})
@@ -64,6 +70,7 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 		}
 	}
 
+	// With entry 2 lost, neither a timeout nor TimeoutNow starts a campaign.
 	h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 2)
 	h.tick(5 * h.cfg.ElectionTicks)
 	h.wantRole(RoleFollower, 1)
@@ -79,21 +86,26 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 // An ack for an uncommitted entry promises that the member has its content, so acks stop before the first lost entry
 // above the commit index. Lost entries that are already committed do not limit the ack.
 func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
+	// In all cases the member's log ends at 5@1.
 	for _, c := range []struct {
 		commit Index // known before the append
 		append Append
 		lost   []Index
 		want   Index
 	}{
+		// The first lost entry is not committed, so the ack stops before it.
 		{1, Append{Prev: Position{5, 1}, Commit: 1}, []Index{4}, 3},
 		{1, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 1},
+		// Committed entries do not count: first entry 2, then both lost entries.
 		{3, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 3},
 		{4, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 5},
 		{1, Append{Prev: Position{5, 1}, Commit: 4}, []Index{2, 4}, 5}, // the append advances the commit index
+		// A new entry does not move the ack past the lost entry.
 		{1, Append{Prev: Position{5, 1}, Entries: commands(5, 2)}, []Index{4}, 3},
 		// The append repairs the lost entry.
 		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 1, 1)}, []Index{4}, 5},
 		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 2)}, []Index{4}, 4}, // the append replaces it
+		// The ack covers all committed entries, even beyond the end of the append.
 		{5, Append{Prev: Position{1, 1}, Entries: commands(1, 1)}, []Index{3}, 5},
 	} {
 		h := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
@@ -109,6 +121,7 @@ func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 func TestRepairCountsOnceDurable(t *testing.T) {
 	h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 3)
 	h.holdWrites = true
+	// The append contains the lost entry 3 and commits entry 4, but its write is still pending.
 	h.step(2, 2, Append{Prev: Position{2, 1}, Commit: 4, Entries: commands(2, 1, 1)})
 	h.wantLost(3)
 	h.wantApplied(2)
@@ -153,6 +166,7 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 		}
 	}
 
+	// The correct copy is accepted, and lets the member apply entries 2 to 4.
 	h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	h.step(3, 7, RepairReply{First: 1, Entries: []Entry{good}})
 	h.wantLost()
@@ -195,10 +209,12 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 	}
 }
 
-// A lost entry that the leader overwrites is no longer lost, and a pending repair for it is dropped.
+// A lost entry that the leader overwrites is no longer lost.
 func TestTruncatedIsNotLost(t *testing.T) {
 	h := newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3, 5)
 	h.holdWrites = true
+	// Entries 3 and 5 are lost. A peer supplies entry 3, and the leader replaces entry 5. Entry 3 counts as lost until
+	// its write completes.
 	h.step(3, 1, RepairReply{First: 1, Entries: commands(2, 1)})
 	h.step(2, 2, Append{Prev: Position{4, 1}, Entries: commands(4, 2)})
 	h.wantLost(3)
@@ -235,6 +251,7 @@ func TestTruncatedIsNotLost(t *testing.T) {
 
 // A member in any role answers a repair request with its intact entries in the range, from memory or from disk.
 func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
+	// The log ends at index 4, and entry 3 is lost here too. The request's higher term is not adopted.
 	h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	h.step(2, 9, RepairRequest{From: 2, To: 9})
 	got := onlySent[RepairReply](h, 2)
@@ -242,6 +259,8 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	requireEqual(t, "First in the reply from memory", got.First, 1)
 	h.wantRole(RoleFollower, 1)
 
+	// This member's log holds entries 11 to 14, and the tiny TailBytes drops them from memory. The request begins
+	// before the log's start, so the disk read begins at 11.
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	h = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
 		LogStart: start,
@@ -255,6 +274,7 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 		t.Fatalf("fetches %+v, want from 11 on for member 2", h.fetches)
 	}
 	h.step(2, 1, RepairRequest{From: 12, To: 12}) // a second request does not start a second disk read
+	// The reply leaves out entry 13, which was read but not requested.
 	h.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
@@ -290,6 +310,7 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
+	// Entry 3 is durable on member 2, but not yet on the leader.
 	h.holdWrites = true
 	h.propose("not yet durable here")
 	h.ack(2)
@@ -297,11 +318,13 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 		t.Fatalf("commit %d, want 2: one of three holds 3@2 durably", h.commit)
 	}
 
+	// Member 2 restarts as incarnation 7. The leader's own write completes, but the old ack no longer counts.
 	h.input(func(core *Core) { core.RecordIncarnation(2, 7) })
 	h.flush()
 	requireEqual(t, "commit index after the peer's restart", h.commit, 2)
 	requireEqual(t, "match index after the peer's restart", h.peer(2).match, 0)
 
+	// The restarted member has indeed lost entry 3, and acknowledges only entry 2.
 	if err := h.Step(Message{
 		From:            2,
 		To:              1,
@@ -322,8 +345,9 @@ func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
 	}
 }
 
-// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and holds entries 11 to 14 of term 1.
-// If applied is 0, its store must be rebuilt from a snapshot.
+// newCompactedHarness returns member 1 of three voters. Its log begins after 10@1 and holds entries 11 to 14 of term 1,
+// of which 11 is committed. Its store has applied the log up to applied. If that is 0, the store must be rebuilt from a
+// snapshot.
 func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 	t.Helper()
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
@@ -339,6 +363,8 @@ func newCompactedHarness(t *testing.T, applied Index, lost ...Index) *harness {
 // snapshots. It requests a snapshot at or after its log's start, and then continues with its own log.
 func TestRebuildingStoreFromSnapshot(t *testing.T) {
 	h := newCompactedHarness(t, 0)
+	// In five election timeouts, the member does not campaign. It requests a snapshot every snapshotTimeoutElections
+	// (2) timeouts, from each peer in turn.
 	h.tick(5 * h.cfg.ElectionTicks)
 	h.wantRole(RoleFollower, 1)
 	asked := map[MemberID]int{}
@@ -356,6 +382,7 @@ func TestRebuildingStoreFromSnapshot(t *testing.T) {
 		t.Errorf("snapshot requests by peer = %v, want at least one for each peer and at most 4 in total", asked)
 	}
 
+	// It accepts and acknowledges entries, but has no store to apply them to or to take a snapshot of.
 	h.step(2, 2, Append{Prev: Position{14, 1}, Commit: 14, Entries: commands(14, 2)})
 	checkEqual(t, "acknowledged index", onlySent[AppendReply](h, 2).Match, 15)
 
@@ -370,6 +397,7 @@ func TestRebuildingStoreFromSnapshot(t *testing.T) {
 	requireEqual(t, "Rebuilding after a snapshot that is too old", h.BasicStatus().Rebuilding, true)
 	requireEqual(t, "log start after a snapshot that is too old", h.log.start.Position.Index, 10)
 
+	// A snapshot at index 12 rebuilds the store. The committed entries 13 and 14 are then applied from the log.
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
 	h.input(func(core *Core) { core.SnapshotReceived(3, at) })
 	h.wantApplied(14)
@@ -380,6 +408,7 @@ func TestRebuildingStoreFromSnapshot(t *testing.T) {
 	requireEqual(t, "last index after the snapshot", status.Last, 15)
 	requireSlice(t, "entries applied after the snapshot", indexesOf(h.applied), 13, 14)
 
+	// Now the member can serve snapshots itself.
 	h.step(3, 2, SnapshotRequest{Min: 12})
 	requireSlice(t, "snapshot receivers after the rebuild", h.streams, 3)
 }
@@ -392,6 +421,7 @@ func TestSnapshotReplacesLostEntries(t *testing.T) {
 		core.SnapshotReceived(3, LogStart{Position: Position{11, 1}, Config: 1, Membership: voters(3)})
 	})
 	h.wantLost(12, 14) // that snapshot ended before the first lost entry
+	// This snapshot covers the lost entry 12, but not 14.
 	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{13, 1}, Config: 1, Membership: voters(3)})
 	})
@@ -401,12 +431,12 @@ func TestSnapshotReplacesLostEntries(t *testing.T) {
 	requireEqual(t, "log start", h.log.start.Position.Index, 13)
 	requireEqual(t, "commit index", h.commit, 13)
 
+	// The log on disk was not restarted, and still has its four entries.
 	checkEqual(t, "pending log restart", h.writer.restart, nil)
 	checkEqual(t, "entries on disk", len(h.disk.disk.Entries), 4)
 }
 
-// A snapshot contains only committed state, so its receiver does not treat the sender as the leader. A leader ignores
-// snapshots.
+// A snapshot contains only committed state, so its receiver does not treat the sender as the leader.
 func TestSnapshotHasNoAuthority(t *testing.T) {
 	h := newCompactedHarness(t, 10)
 	h.input(func(core *Core) {
@@ -431,20 +461,24 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	h := newCompactedHarness(t, 10)
 	h.wantApplied(11)
+	// The log holds 13@1 and not 13@2, so only the second request proves that entry 13 is committed.
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 2}})
 	h.wantApplied(11)
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
 	h.wantApplied(13)
+	// The member has now applied entry 13, and answers the next request with a snapshot.
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}}) // one stream at a time
 	if !slices.Equal(h.streams, []MemberID{2}) {
 		t.Fatalf("streams to %v, want 2 once", h.streams)
 	}
 
+	// After that stream has ended, a request for index 14 starts none, because 14 is not applied.
 	h.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
 	h.step(2, 1, SnapshotRequest{Min: 14})
 	requireEqual(t, "snapshots after a request for an unapplied index", len(h.streams), 1)
 
+	// A leader's commit index does not move.
 	h = newCompactedHarness(t, 10)
 	h.winElection()
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
@@ -459,6 +493,7 @@ func TestTransferAvoidsFailedTarget(t *testing.T) {
 	h.takeSent()
 	h.input(func(core *Core) { core.Transfer(1, 0) })
 	first := h.transferTarget
+	// The transfer times out. The acks keep both followers alive, so only the failure distinguishes them.
 	h.tick(h.cfg.ElectionTicks - 1)
 	h.ack(2, 3)
 	h.tick(1)
@@ -499,6 +534,7 @@ func TestRereadEndsAtTheCommitIndex(t *testing.T) {
 // in chunks, and at most two chunks wait to be applied.
 func TestStartReadsChunks(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
+	// The log holds entries 11 to 30, which are committed up to 28. The payloads of entries 11 to 26 stay on disk.
 	entries := commands(10, slices.Repeat([]Term{1}, 20)...)
 	for i := range 16 {
 		entries[i].Payload = nil
@@ -549,6 +585,7 @@ func TestStartReadsChunks(t *testing.T) {
 func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	h := harnessOf(t, Config{ID: 1, TailBytes: 8}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}})
+	// The member has no store. It receives entries 11 to 40, of which 39 are committed, and keeps only a few in memory.
 	for i := Index(10); i < 40; i++ {
 		h.step(2, 1, Append{Prev: Position{i, 1}, Commit: i, Entries: commands(i, 1)})
 	}
@@ -557,6 +594,8 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 		t.Fatalf("entries in memory = %d, want at most 8", len(h.log.entries))
 	}
 
+	// A snapshot at index 12 rebuilds the store. Answer the member's disk reads, four entries at a time, until it has
+	// passed all committed entries to the applier.
 	at := LogStart{Position: Position{12, 1}, Config: 1, Membership: voters(3)}
 	h.input(func(core *Core) { core.SnapshotReceived(3, at) })
 	h.input(func(core *Core) { core.Applied(12, nil, false) })
@@ -582,6 +621,7 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 		})
 	}
 
+	// The 27 entries from 13 to 39 were applied.
 	for i, e := range h.applied {
 		if e.Index != Index(13+i) {
 			t.Fatalf("applied entry %d has index %d, want %d", i, e.Index, 13+i)

@@ -205,8 +205,10 @@ func (c *Core) handleFetched(to MemberID, s Span) {
 // unresponsive peer. The leader checks again at every heartbeat.
 func (c *Core) startSnapshot(p *progress) {
 	switch {
+	// If a snapshot is already on its way, there is nothing to do.
 	case p.mode == ModeSnapshot:
 	case !p.alive():
+		// Setting probeSent pauses replication until the next heartbeat.
 		p.becomeProbe(p.match + 1)
 		p.probeSent = true
 	default:
@@ -248,10 +250,13 @@ func (c *Core) Unreachable(peer MemberID) {
 	}
 }
 
-// detectLostAppends sends an empty append to a peer that has not answered its probe, or has not acknowledged any
-// streamed entries since the last heartbeat. The reply shows whether entries were lost. The leader does not simply
-// resend the entries, because they may still be in transit: one large entry can take many heartbeat intervals on a slow
-// link.
+// detectLostAppends finds out whether appends to a peer were lost. It is called at every heartbeat, and suspects a loss
+// if the peer has not answered its probe, or has acknowledged none of the outstanding streamed entries since the last
+// heartbeat.
+//
+// Resending the entries would be wasteful, because they may still be in transit: one large entry can take many
+// heartbeat intervals on a slow link. The leader sends an empty append instead, which the peer rejects if it lacks the
+// preceding entries.
 func (c *Core) detectLostAppends(p *progress) {
 	probeWaits := p.mode == ModeProbe && p.probeSent
 	streamWaits := p.mode == ModeStream && p.match == p.matchAtHeartbeat && p.match+1 < p.next

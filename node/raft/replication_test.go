@@ -8,11 +8,13 @@ import (
 	"testing"
 )
 
-// These tests drive a single core through a harness (see harness_test.go) and play the role of its peers. Positions are
-// written as Position{index, term}.
+// These tests check how entries get from the leader to its followers. They drive a single core through a harness (see
+// harness_test.go) and play the role of its peers: h.step(from, term, body) delivers a message. Positions are written
+// as Position{index, term}. A "fetch" is the core's request to read entries from disk, and a Span is its result.
 
 // TestTakeFillsInflightWindow checks that one Take sends as many appends as MaxInflightMessages allows.
 func TestTakeFillsInflightWindow(t *testing.T) {
+	// With MaxAppendBytes 1, each of the five proposals needs an append of its own.
 	h := harnessOf(t, Config{ID: 1, MaxAppendBytes: 1, MaxInflightMessages: 3}, Restored{
 		Hard:    HardState{Term: 1, Commit: 1},
 		Entries: []Entry{sealed(1, 1, EntryMembership, voters(2).AppendTo(nil))},
@@ -37,8 +39,7 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 	}
 }
 
-// TestProposalsAtTheBounds checks that a payload of MaxPayload is accepted and a larger one is rejected. A payload
-// above MaxUncommittedBytes is accepted if nothing else is uncommitted.
+// TestProposalsAtTheBounds checks that a payload of MaxPayload is accepted and a larger one is rejected.
 func TestProposalsAtTheBounds(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
@@ -63,6 +64,7 @@ func TestProposalsAtTheBounds(t *testing.T) {
 	h.propose("a")
 	h.wantRefused(RefusedBusy)
 
+	// The commit makes room again. wantRefused lists all rejections so far, so the second one is for "b".
 	h.ack(2)
 	h.propose("0123456789") // exactly the limit
 	h.propose("b")
@@ -76,6 +78,8 @@ func leaderWithTrimmedLog(t *testing.T) *harness {
 	h.cfg.TailBytes = 1
 	h.winElection()
 	h.ack(2)
+	// The log ends with the no-op at index 6. Applying it drops the entries from memory, and member 3 then reports that
+	// its log ends at 1@1.
 	h.input(func(core *Core) { core.Applied(6, nil, false) })
 	h.step(3, 2, AppendReply{Match: 5, Rejected: true, Hint: Position{1, 1}})
 	if len(h.fetches) != 1 || h.fetches[0].To != 3 || h.fetches[0].From != 2 {
@@ -132,6 +136,7 @@ func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 1)
 	h.ReportSpace(Space{Out: true})
 
+	// The member already has entry 2, but not entry 3. Only the first append is answered.
 	h.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
 	h.step(2, 1, Append{Prev: Position{2, 1}, Entries: commands(2, 1)})
 	if got := onlySent[AppendReply](h, 2); got.Match != 2 {
@@ -291,10 +296,12 @@ func TestPlanMembershipChange(t *testing.T) {
 		if reason != c.reason || got.String() != c.want.String() {
 			t.Errorf("%s: planChange = %v, %q; want %v, %q", name, got, refusals[reason], c.want, refusals[c.reason])
 		}
+		// The comparison above covers only IDs and suffrages. Check the name and addresses of newMember too.
 		if x, ok := got.Find(7); ok && (x.Name != "m7" || x.PeerAddress != "h:1" || len(x.ClientURLs) != 1) {
 			t.Errorf("%s: new member = %+v, want the name and addresses of %+v", name, x, newMember)
 		}
 
+		// An address update must appear in the planned membership, and must not modify the current one.
 		for _, move := range c.change.UpdateAddresses {
 			x, ok := got.Find(move.ID)
 			if ok && (x.PeerAddress != move.PeerAddress || !slices.Equal(x.ClientURLs, move.ClientURLs)) {
@@ -307,9 +314,11 @@ func TestPlanMembershipChange(t *testing.T) {
 	}
 }
 
-// TestChangeNeedsAnActiveQuorum makes one of three voters fail in various ways. In each case, the failed voter is the
-// only one that can be removed without a replacement.
+// TestChangeNeedsAnActiveQuorum checks that the leader rejects a change after which the working voters would be no
+// quorum. Of the voters 1 to 3, member 3 fails in various ways. In each case it is the only voter that can be removed,
+// unless learner 4 is promoted as a replacement.
 func TestChangeNeedsAnActiveQuorum(t *testing.T) {
+	// report returns a fault in which member 3 still answers heartbeats, with r, but misses a committed entry.
 	report := func(r HeartbeatReply) func(*harness) {
 		return func(h *harness) {
 			h.step(3, h.hard.Term, r)
@@ -359,6 +368,7 @@ func TestTransferEndsWhenItsTargetExits(t *testing.T) {
 	h := newHarness(t, 1, voters(5))
 	h.winElection()
 	h.ack(2, 3, 4, 5)
+	// With member 2 unreachable, the core chooses member 3. The exit of another member does not affect the transfer.
 	h.Unreachable(2)
 
 	h.Transfer(1, 0)
@@ -367,6 +377,7 @@ func TestTransferEndsWhenItsTargetExits(t *testing.T) {
 		t.Fatalf("the first target is %v, want 3", h.transferTarget)
 	}
 
+	// When the target exits, only member 4 is left.
 	h.PeerStopped(3)
 	h.Transfer(2, 0)
 	if h.transferTarget != 4 {
@@ -460,6 +471,7 @@ func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 // TestDiskTimeoutToTheTick checks that a member stops campaigning exactly when a write has been pending for
 // maxWaitElections election timeouts.
 func TestDiskTimeoutToTheTick(t *testing.T) {
+	// The limit is 3 election timeouts of 10 ticks.
 	for _, c := range []struct {
 		age  int
 		want Role
@@ -467,6 +479,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		h := newHarness(t, 1, voters(3))
 		h.holdWrites = true
 		h.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
+		// Arrange that the election timer fires at the next tick, and that the pending write is then c.age ticks old.
 		h.elapsed, h.timeout = h.cfg.ElectionTicks-1, h.cfg.ElectionTicks
 		h.writer.pending[0].at = h.now + 1 - uint64(c.age)
 		h.tick(1)
@@ -480,6 +493,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 // TestIgnoredAppendsAreRequestedAgain checks that a follower that ignored appends during an apply backlog requests them
 // once when the backlog ends, and that the leader resends them without waiting for a tick.
 func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
+	// Replicate the leader's no-op, so that the leader streams to the follower.
 	leader := newHarness(t, 1, voters(3))
 	leader.winElection()
 	follower := newHarness(t, 2, voters(3))
@@ -496,6 +510,7 @@ func TestIgnoredAppendsAreRequestedAgain(t *testing.T) {
 		t.Fatalf("a backlogged follower sent %v, want nothing", sent)
 	}
 
+	// The end of the backlog is reported twice, but must cause only one rejection, which makes the leader resend.
 	for range 2 {
 		follower.input(func(core *Core) { core.Backlogged(false) })
 	}

@@ -7,8 +7,11 @@ import (
 	"testing"
 )
 
-// TestAnswersToReports checks the verdict that a member gives when a peer asks it to confirm each kind of Report. The
-// member is one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at that index.
+// TestAnswersToReports checks how a member answers a peer that asks it to confirm a Report. A report is a statement
+// about that peer, such as "you were removed", on which the peer acts only if other members confirm it.
+//
+// The answering member is one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at
+// that index. Member 4 is not in the membership. A Question is written as {report, index, term, checksum}.
 func TestAnswersToReports(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 2, 2)
 	h.step(2, 2, Heartbeat{Commit: 2})
@@ -25,14 +28,17 @@ func TestAnswersToReports(t *testing.T) {
 		{3, Question{Report: ReportRemoved, Index: 1}, VerdictNo},
 		{4, Question{Report: ReportRemoved, Index: 1}, VerdictYes},
 		{4, Question{Report: ReportRemoved, Index: 2}, VerdictUnknown}, // member 4 may have been added later
+		// "This entry is committed." A checksum of 0 matches any content.
 		{3, Question{ReportConflict, 2, 2, 0}, VerdictYes},
 		{3, Question{ReportConflict, 2, 2, sum}, VerdictYes},
 		{3, Question{ReportConflict, 2, 2, sum + 1}, VerdictNo},
 		{3, Question{ReportConflict, 2, 3, 0}, VerdictNo},
 		{3, Question{ReportConflict, 3, 2, 0}, VerdictNo}, // not committed
+		// "Your state checksum at this index is wrong." The member has no checksum at index 4.
 		{3, Question{ReportDiverged, 2, 0, 7}, VerdictNo},
 		{3, Question{ReportDiverged, 2, 0, 8}, VerdictYes},
 		{3, Question{ReportDiverged, 4, 0, 8}, VerdictUnknown},
+		// "The cluster has reached this term." An election for the next term is plausible.
 		{3, Question{Report: ReportTerm, Term: 3}, VerdictYes},
 		{3, Question{Report: ReportTerm, Term: 4}, VerdictNo},
 		{3, Question{Report: 200}, VerdictUnknown},
@@ -67,6 +73,7 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 	}
 }
 
+// TestFutureReadRoundIsRejected checks that a reply to a read round that has not begun is an error, and grants no read.
 func TestFutureReadRoundIsRejected(t *testing.T) {
 	h := harnessInRole(t, RoleLeader)
 	err := h.Step(Message{
@@ -84,6 +91,7 @@ func TestFutureReadRoundIsRejected(t *testing.T) {
 	requireSlice(t, "granted reads", h.reads)
 }
 
+// TestCommitBeyondTheLogIsIgnored checks that a follower ignores a heartbeat's commit index if its log is shorter.
 func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
 	h := harnessInRole(t, RoleFollower)
 	h.step(2, 5, Heartbeat{Commit: h.log.last.Index + 1})
@@ -92,6 +100,8 @@ func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
 	}
 }
 
+// TestImpossibleSnapshotsAreIgnored checks that a follower in term 5 installs no snapshot with an implausible position
+// or membership. A LogStart is written as {position, index of the membership, membership}.
 func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 	for _, start := range []LogStart{
 		{Position{math.MaxUint64, 5}, 1, voters(3)}, {Position{9, 6 + MaxTermJump}, 1, voters(3)},
@@ -110,6 +120,7 @@ func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 // some are near the maximum.
 type fuzzInput []byte
 
+// number consumes one byte. It returns a number from 0 to 9 or, rarely, one of the six largest uint64 values.
 func (in *fuzzInput) number() uint64 {
 	if len(*in) == 0 {
 		return 0
@@ -126,6 +137,7 @@ func (in *fuzzInput) flag() bool         { return in.number()%2 == 1 }
 func (in *fuzzInput) index() Index       { return Index(in.number()) }
 func (in *fuzzInput) position() Position { return Position{in.index(), Term(in.number())} }
 
+// membership returns a subset of the members 1 to 4, with any suffrages.
 func (in *fuzzInput) membership() Membership {
 	var m Membership
 	for id := range MemberID(4) {
@@ -136,6 +148,7 @@ func (in *fuzzInput) membership() Membership {
 	return m
 }
 
+// entries returns up to two entries that follow at. The payload is always a membership, so it is valid for any kind.
 func (in *fuzzInput) entries(at Position) (all []Entry) {
 	for range in.number() % 3 {
 		at = Position{at.Index + 1, at.Term + Term(in.number()%2)}
@@ -144,12 +157,15 @@ func (in *fuzzInput) entries(at Position) (all []Entry) {
 	return all
 }
 
+// body returns a message body of any type, or nil. All types are filled from the same few values: a position, a number
+// and two flags.
 func (in *fuzzInput) body(h *harness) Body {
 	kind := in.number()*10 + in.number()
 	at := in.position()
 	n := in.number()
 	x := in.flag()
 	y := in.flag()
+	// Often use a position that the member's log holds, so that the message gets past the consistency check.
 	if term, ok := h.log.term(at.Index); ok && in.flag() {
 		at.Term = term
 	}
@@ -161,6 +177,7 @@ func (in *fuzzInput) body(h *harness) Body {
 		Heartbeat{at.Index, n, Space{x, y}, hash, x, y, Index(n), at.Index},
 		HeartbeatReply{n, Space{x, y}, hash, int(n)}, TimeoutNow{},
 		Forward{[]Proposal{{n, x, !x, []byte("p")}}}, ForwardRefused{[]uint64{n}, Refusal(n)}, ReadRequest{n},
+		// 70 is the request ID of the read that harnessInRole leaves pending.
 		ReadReply{70, at.Index, Refusal(n)},
 		NotMember{at.Index}, RepairRequest{at.Index, Index(n)}, RepairReply{Index(n), entries},
 		SnapshotRequest{Index(n), at}, nil,
@@ -194,6 +211,7 @@ func FuzzStep(f *testing.F) {
 			case 2:
 				h.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
 			default:
+				// number()/9 is usually 0, so most messages have the sender's known incarnation and the member's term.
 				m := Message{
 					From:            from,
 					To:              1,
@@ -215,6 +233,7 @@ func FuzzStep(f *testing.F) {
 			}
 		}
 
+		// restart fails the test if New rejects the state on the disk.
 		h.restart()
 	})
 }

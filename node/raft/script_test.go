@@ -99,6 +99,7 @@ func (s *script) text() string {
 		})
 	}
 
+	// Member IDs are printed as 16 hex digits.
 	id := regexp.MustCompile(`\b0*([0-9a-f]+)\b`)
 	return regexp.MustCompile(`\b[0-9a-f]{16}\b`).ReplaceAllStringFunc(strings.Join(lines, "\n"),
 		func(hex string) string {
@@ -106,6 +107,8 @@ func (s *script) text() string {
 		})
 }
 
+// run executes the current command. It handles the commands that control time, the network and the disks, and leaves
+// the others to runRequest.
 func (s *script) run() {
 	w := s.w
 	switch s.d.Cmd {
@@ -125,6 +128,8 @@ func (s *script) run() {
 		}
 	case "lapse":
 		for _, n := range s.members() {
+			// The minimum election timeout has passed, so the member answers vote requests. Its own timer is set far
+			// beyond that.
 			n.core.elapsed, n.core.timeout = n.core.cfg.ElectionTicks, 2*n.core.cfg.ElectionTicks
 		}
 	case "settle":
@@ -201,6 +206,7 @@ func (s *script) runRequest() {
 	case "points":
 		w.hashInterval = Index(s.number("every", 1))
 	case "spoil":
+		// The offset differs by member, so that two spoiled stores do not agree with each other.
 		s.node().hashOffset = 0xbad + uint32(s.node().id)
 	case "space":
 		w.input(s.node(), func(core *Core) { core.ReportSpace(Space{Low: s.d.HasArg("low"), Out: s.d.HasArg("out")}) })
@@ -326,6 +332,8 @@ func (s *script) messages() {
 			continue
 		}
 
+		// Earlier iterations have changed w.inflight, so find the message again. Bodies with slices cannot be compared
+		// with ==.
 		at := slices.IndexFunc(w.inflight, func(x Message) bool {
 			return fmt.Sprintf("%+v", x) == fmt.Sprintf("%+v", m)
 		})
@@ -377,6 +385,7 @@ func (s *script) send() {
 	s.w.deliver(len(s.w.inflight) - 1)
 }
 
+// state prints one line with the member's role, term, log and membership, or with its disk's contents if it is down.
 func (s *script) state(n *node) {
 	if !n.up {
 		last := n.disk.LogStart.Position.Index + Index(len(n.disk.Entries))

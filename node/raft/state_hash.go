@@ -62,7 +62,8 @@ type stateCheck struct {
 	diverged Divergence  // set if this member's own state has diverged
 
 	// The remaining fields are used only on the leader. It compares one index at a time, until all peers have replied
-	// or an election timeout has passed.
+	// or an election timeout has passed. requested is the leader's own checksum at that index, requestedAt is the tick
+	// at which the comparison began, and sums holds the answers so far.
 	requested   StateHash
 	requestedAt uint64
 	sums        map[MemberID]uint32
@@ -107,6 +108,7 @@ func (c *Core) tickStateCheck() {
 		}
 	}
 
+	// Start comparing the newest checksum, unless it is the one that was compared last.
 	missing := slices.ContainsFunc(c.peers, func(p *progress) bool {
 		_, ok := sc.sums[p.id]
 		return !ok
@@ -118,6 +120,7 @@ func (c *Core) tickStateCheck() {
 		c.findMajorityHash()
 	}
 
+	// A diverged leader hands over to a peer that has not diverged.
 	if sc.diverged.Index == 0 || c.transferTarget != 0 {
 		return
 	}
@@ -214,6 +217,7 @@ func (c *Core) compareWithMajority(agreed StateHash) {
 	for _, p := range c.peers {
 		sum, ok := c.stateCheck.sums[p.id]
 		switch {
+		// A peer that has not answered keeps its previous status.
 		case !ok:
 		case sum == agreed.Sum:
 			p.divergence = Divergence{}

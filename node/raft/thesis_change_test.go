@@ -7,8 +7,12 @@ import (
 )
 
 // These tests continue thesis_test.go. Each checks one statement of the Raft thesis (Ongaro, 2014) about leadership
-// transfer, membership changes, snapshots, clients, pre-votes or pipelining. They drive a single core through a harness
-// (see harness_test.go) and play the role of its peers. 3@2 is the entry with index 3 and term 2.
+// transfer, membership changes, snapshots, clients, pre-votes or pipelining.
+//
+// They drive a single core through a harness (see harness_test.go) and play the role of its peers: h.step(from, term,
+// body) delivers a message, and h.ack acknowledges the leader's whole log. 3@2 is the entry with index 3 and term 2. A
+// log begins with the membership at 1@1, so a newly elected leader usually leads term 2 and has its no-op at 2@2. The
+// first argument of Transfer, ChangeMembership and Read is an arbitrary request ID.
 
 // ---- §3.10, leadership transfer
 
@@ -86,6 +90,7 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 
+	// request asks the leader to add a learner with an unused ID, and checks the outcome.
 	request := func(want Refusal) {
 		t.Helper()
 		h.refused, h.accepted = nil, nil
@@ -115,12 +120,14 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	checkEqual(t, "vote requests to a learner", len(sentTo[VoteRequest](h, 4)), 0)
 
 	h.grantVotes(false)
+	// The learners' acks would make three of five members, but commit nothing.
 	h.ack(4, 5)
 	requireEqual(t, "commit index after acks from learners only", h.commit, 1)
 
 	h.ack(2)
 	requireEqual(t, "commit index after an ack from a voter", h.commit, 2)
 
+	// Learner 4 now lacks three committed entries, which is one too many for a promotion.
 	h.cfg.CaughtUpLag = 2
 	h.peer(4).match = 0
 	h.propose("a")
@@ -128,6 +135,7 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	h.input(func(core *Core) { core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}}) })
 	h.wantRefused(RefusedLagging)
 
+	// A learner never campaigns.
 	learner := newHarness(t, 4, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	learner.tick(100)
 	learner.wantRole(RoleFollower, 1)
@@ -261,6 +269,7 @@ func TestSection43AcksAreJudgedByTheConfigurationInForce(t *testing.T) {
 	h.winElection()
 	h.ack(2, 3, 4, 5)
 	h.holdWrites = true // the leader's own copies do not count
+	// Entry 3 is sent under the voters {1, 2, 3}. Entry 4 is the joint membership that leads to {1, 4, 5}.
 	h.propose("a")
 	h.input(func(core *Core) {
 		core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}, Remove: []MemberID{2, 3}})
@@ -310,6 +319,7 @@ func TestFigure53Snapshot(t *testing.T) {
 // until the snapshot transfer has succeeded or failed.
 func TestSection54SnapshotIsSentOnce(t *testing.T) {
 	for _, ok := range []bool{true, false} {
+		// The leader has compacted its log up to index 10, and member 3 reports that it lacks that entry.
 		start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 		h := harnessOf(t, Config{ID: 1}, Restored{LogStart: start, Hard: HardState{Term: 1, Commit: 10}, Applied: 10})
 		h.winElection()
@@ -327,6 +337,8 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 		requireEqual(t, "snapshots started", len(h.streams), 1)
 		requireEqual(t, "appends sent during the snapshot", len(sentTo[Append](h, 3)), 0)
 
+		// A failed snapshot is retried at the next heartbeat. After a successful snapshot, appends continue from its
+		// index.
 		h.input(func(core *Core) { core.SnapshotSent(3, Position{10, 1}, ok) })
 		if !ok {
 			h.tick(1)
@@ -348,6 +360,7 @@ func TestSection54SnapshotIsSentOnce(t *testing.T) {
 func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
 	h := newHarness(t, 1, voters(5))
 	h.winElection()
+	// With two of its four followers replying, in either way, the leader has a majority.
 	for range 5 * h.cfg.ElectionTicks {
 		h.tick(1)
 		h.step(2, 2, HeartbeatReply{})
@@ -372,21 +385,25 @@ func TestSection62LeaderWithoutQuorumStepsDown(t *testing.T) {
 func TestSection64ReadIndex(t *testing.T) {
 	h := newHarness(t, 1, voters(5), 1, 1)
 	h.winElection()
+	// Step 1: the no-op at index 4 is not committed, so no round begins.
 	h.input(func(core *Core) { core.Read(7) })
 	h.input(func(core *Core) { core.Read(8) })
 	h.step(2, 2, HeartbeatReply{})
 	requireEqual(t, "read rounds before the no-op is committed", len(h.rounds), 0)
 
+	// Steps 2 and 5: its commit starts one round for both reads.
 	h.ack(2, 3)
 	requireEqual(t, "read rounds after the no-op is committed", len(h.rounds), 1)
 	requireEqual(t, "index of the round", h.rounds[0].index, 4)
 	requireEqual(t, "reads in the round", len(h.rounds[0].reads), 2)
 
+	// Step 3: only member 2 has answered round 1 so far.
 	h.step(2, 2, HeartbeatReply{}) // answers a heartbeat that was sent before the round
 	h.step(3, 2, HeartbeatReply{})
 	h.step(2, 2, HeartbeatReply{Read: 1})
 	requireSlice(t, "reads granted before a majority answered the round", h.reads)
 
+	// Member 3 completes the majority. The read index is still 4, although the commit index has advanced.
 	h.propose("later")
 	h.ack(2, 3)
 	h.step(3, 2, HeartbeatReply{Read: 1})
@@ -402,6 +419,7 @@ func TestSection64JointRead(t *testing.T) {
 		membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner, SuffrageLearner))
 	h.winElection()
 	h.ack(2, 3, 4, 5, 6)
+	// The joint membership has the old voters {1, 2, 3} and the new voters {1, 4, 5}. Member 6 stays a learner.
 	h.input(func(core *Core) {
 		core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}, Remove: []MemberID{2, 3}})
 	})
@@ -473,6 +491,7 @@ func TestSection96PreVoteChangesNothing(t *testing.T) {
 	h.step(3, 5, VoteRequest{Pre: true, Last: h.log.last})
 	requireEqual(t, "second pre-vote for the same term granted", onlySent[VoteReply](h, 3).Granted, true)
 
+	// The member's own pre-votes do not raise its term either.
 	for range 5 {
 		h.fireElectionTimer()
 	}
@@ -495,6 +514,8 @@ func TestSection1022AppendsArePipelined(t *testing.T) {
 		t.Fatalf("sent %d appends before any ack, want 5", len(sent))
 	}
 
+	// A follower that receives each append in order at least once ends up with the whole log: the no-op and five
+	// commands.
 	f := newHarness(t, 2, voters(3))
 	f.step(1, 2, Append{Prev: Position{1, 1}, Entries: []Entry{sealed(2, 2, EntryNoop, nil)}})
 	for _, i := range []int{1, 0, 1, 3, 2, 3, 4, 2, 0} { // reordered and duplicated
@@ -523,6 +544,7 @@ func TestSection1021ParallelWrites(t *testing.T) {
 	h.propose("a")
 	requireEqual(t, "appends sent before the leader's write completes", len(sentTo[Append](h, 2)), 1)
 
+	// The leader's copy of entry 3 is not durable, so it takes three followers to commit it.
 	h.ack(2, 3)
 	requireEqual(t, "commit index with two durable copies", h.commit, 2)
 
@@ -533,6 +555,7 @@ func TestSection1021ParallelWrites(t *testing.T) {
 	h.flush()
 	requireEqual(t, "applied index after the leader's write completes", h.applied[len(h.applied)-1].Index, 3)
 
+	// Two followers suffice once the leader's own copy is durable.
 	h.propose("b")
 	h.ack(2)
 	h.ack(3)

@@ -6,22 +6,26 @@ import (
 	"testing"
 )
 
-// These tests check the statements of the Raft thesis (Ongaro, 2014) that thesis_test.go and thesis_change_test.go do
-// not cover. They drive a single core through a harness (see harness_test.go) and play the role of its peers. 3@2 is
-// the entry with index 3 and term 2.
+// These tests check corner cases of the statements of the Raft thesis (Ongaro, 2014), most of which concern late
+// messages and slow disks. They drive a single core through a harness (see harness_test.go) and play the role of its
+// peers: h.step(from, term, body) delivers a message, and h.ack acknowledges the leader's whole log. 3@2 is the entry
+// with index 3 and term 2. A log begins with the membership at 1@1, so a newly elected leader usually leads term 2 and
+// has its no-op at 2@2.
 
 // ---- §3.4, elections
 
-// A reply counts only for the campaign that requested it, and a pre-vote does not count as a vote.
+// A reply counts only for the campaign that requested it, and a pre-vote does not count as a vote. Most replies in the
+// table are denials, which are counted like grants. With five voters, one reply never ends the campaign.
 func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 	for _, role := range []Role{RolePreCandidate, RoleCandidate} {
 		for name, c := range map[string]struct {
 			reply  VoteReply
 			counts bool
 		}{
-			"matching":                  {VoteReply{Pre: role == RolePreCandidate}, true},
-			"of the other kind":         {VoteReply{Pre: role != RolePreCandidate}, false},
-			"from another campaign":     {VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
+			"matching":              {VoteReply{Pre: role == RolePreCandidate}, true},
+			"of the other kind":     {VoteReply{Pre: role != RolePreCandidate}, false},
+			"from another campaign": {VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
+			// A granted pre-vote must carry the next term, but all replies here carry the current term.
 			"granted in the wrong term": {VoteReply{Pre: true, Granted: true}, false},
 		} {
 			h := newHarness(t, 1, voters(5))
@@ -60,6 +64,7 @@ func TestSection37AppendsAreRepeated(t *testing.T) {
 		}
 	}
 
+	// The reply shows that member 2 has only entry 1, so the leader resends its no-op.
 	h.takeSent()
 	h.step(2, h.hard.Term, AppendReply{Match: 1})
 	if a := onlySent[Append](h, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 1 {
@@ -110,6 +115,7 @@ func TestSection38OwnVoteOfAnEarlierTerm(t *testing.T) {
 func TestSection38CommitIndexMayBeForgotten(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 2, 2, 2)
 	h.step(2, 2, Append{Prev: Position{4, 2}, Commit: 4})
+	// The member has committed entry 4. It restarts without a stored commit index, and with entry 3 applied.
 	r := h.disk.disk
 	r.Hard.Commit, r.Applied = 0, 3
 	again := harnessOf(t, Config{ID: 1}, r)
@@ -160,6 +166,8 @@ func TestSection51SnapshotCarriesTheConfiguration(t *testing.T) {
 func TestSection52BatchesOfTheLogBefore(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.holdWrites = true
+	// Entries 2 to 12 are still being written when a snapshot at 5@3 restarts the log. Entries 6 and 7 of the new log
+	// follow.
 	h.step(2, 2, Append{Prev: Position{1, 1}, Entries: commands(1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2)})
 	before := h.seq
 	h.receiveSnapshot(3, 3, LogStart{Position: Position{5, 3}, Config: 1, Membership: voters(3)})
@@ -194,6 +202,7 @@ func TestSection64LaterReadsNeedALaterRound(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
+	// Each read starts its own round: read 7 is in round 1, and read 8 in round 2.
 	h.input(func(core *Core) { core.Read(7) })
 	h.input(func(core *Core) { core.Read(8) })
 	h.step(2, 2, HeartbeatReply{Read: 1})
@@ -238,6 +247,7 @@ func TestSection1023ProposalsAreBatched(t *testing.T) {
 		at = a.Entries[len(a.Entries)-1].Position()
 	}
 
+	// Two payloads of 4 bytes fit into an append of 10 bytes. The seven entries follow the no-op at index 2.
 	requireSlice(t, "entries per append", sizes, 2, 2, 2, 1)
 	requireEqual(t, "last position sent", at, Position{9, 2})
 }
@@ -248,6 +258,7 @@ func TestSection64WaitingReadsAreRefused(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.input(func(core *Core) { core.Read(7) }) // waits for the no-op
+	// Member 2 forwards a read too. A reply from a higher term then makes the leader step down.
 	h.step(2, 2, ReadRequest{Ref: 9})
 	h.takeSent()
 	h.step(3, 3, HeartbeatReply{})

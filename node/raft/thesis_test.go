@@ -9,9 +9,10 @@ import (
 // Where the core deliberately differs, the test follows the core, and divergence.md gives the reason. Sections 3.10 and
 // later are in thesis_change_test.go.
 //
-// The tests drive a single core through a harness (see harness_test.go) and play the role of its peers. Usually the
-// core is member 1 of three voters. Its log begins with the committed membership entry 1@1 (index 1, term 1), followed
-// by one command for each term that is passed to newHarness.
+// The tests drive a single core through a harness (see harness_test.go) and play the role of its peers: h.step(from,
+// term, body) delivers a message. Usually the core is member 1 of three voters. Its log begins with the committed
+// membership entry 1@1 (index 1, term 1; in code Position{1, 1}), followed by one command for each term that is passed
+// to newHarness. commands(n, terms...) likewise returns one entry for each term, starting at index n+1.
 
 // ---- Figure 3.1, AppendEntries: receiver
 
@@ -27,6 +28,7 @@ func TestFigure31AppendOfALowerTermIsRejected(t *testing.T) {
 
 // 2. Reply false if the log has no entry at prevLogIndex whose term matches prevLogTerm.
 func TestFigure31AppendMustFollowTheLog(t *testing.T) {
+	// The log ends at 3@4, so the first position has the wrong term, and the others are beyond the end.
 	for _, prev := range []Position{{3, 5}, {4, 4}, {9, 5}} {
 		h := newHarness(t, 1, voters(3), 4, 4)
 		h.step(2, 5, Append{Prev: prev, Entries: commands(prev.Index, 5)})
@@ -42,6 +44,7 @@ func TestFigure31AppendMustFollowTheLog(t *testing.T) {
 // 3. An existing entry that conflicts with a new one is deleted, with all that follow it.
 // 4. Entries not already in the log are appended.
 func TestFigure31ConflictsAreReplaced(t *testing.T) {
+	// The member's log is 1@1 2@2 3@2 4@3.
 	for _, c := range []struct {
 		name string
 		prev Position
@@ -175,6 +178,7 @@ func TestFigure31FollowerTimesOut(t *testing.T) {
 		h.wantRole(RolePreCandidate, 1)
 	}
 
+	// A denied vote does not reset the timer.
 	h := newHarness(t, 1, voters(3), 4)
 	h.tick(3)
 	h.step(2, 4, VoteRequest{Last: Position{1, 1}}) // refused: not up to date
@@ -367,6 +371,7 @@ func TestSection35AppendsAreIdempotent(t *testing.T) {
 
 // §3.5: after a rejection the leader finds the matching position with at most one probe for each differing term.
 func TestSection35HintsSkipTerms(t *testing.T) {
+	// terms returns runs[0] entries of term 2, followed by runs[1] entries of term 3, and so on.
 	terms := func(runs ...int) (all []Term) {
 		for i, n := range runs {
 			all = append(all, slices.Repeat([]Term{Term(i + 2)}, n)...)
@@ -380,6 +385,8 @@ func TestSection35HintsSkipTerms(t *testing.T) {
 	leader.grantVotes(false)
 	questions := 0
 
+	// Exchange messages until the follower has the leader's no-op. The logs differ in 80 entries, but in only a few
+	// terms.
 	for follower.log.last.Term != leader.hard.Term {
 		questions++
 		if questions > 4 {
@@ -422,6 +429,7 @@ func TestSection361UpToDate(t *testing.T) {
 func TestFigure37OldTermEntryCanBeOverwritten(t *testing.T) {
 	// (c) S1 leads term 4. 2@2 is on a majority (S1, S2 and S3), S1's own entry is not.
 	s1 := newHarness(t, 1, voters(5), 2)
+	// Move S1 to term 3, so that it wins term 4.
 	s1.hard.Term, s1.writer.durableHard.Term = 3, 3
 	s1.winElection()
 	s1.step(2, 4, AppendReply{Match: 2})

@@ -103,6 +103,7 @@ func (n *node) hasThreeVoters() bool {
 
 	for i, m := range all {
 		in, out := m.Voters()
+		// An empty log start (i == 0) has no members, and does not count.
 		if (len(in) < 3 && !(i == 0 && len(in) == 0)) || (m.Joint() && len(out) < 3) {
 			return false
 		}
@@ -111,8 +112,11 @@ func (n *node) hasThreeVoters() bool {
 	return len(n.lost()) == 0
 }
 
-// loseStore destroys the member's store, provided that another member can supply a snapshot and no lost entry depends
-// on this store for its repair.
+// loseStore destroys the member's store, unless the cluster could not recover from that. It requires that:
+//   - another member can supply a snapshot, or the member's log was never compacted;
+//   - all lost entries in the cluster are committed, because replacing an uncommitted entry takes a leader, and a
+//     member without a store cannot lead;
+//   - each lost entry still has a copy on another member without this store.
 func (w *world) loseStore(n *node) {
 	start := n.disk.LogStart.Position.Index
 	before, replaced := n.applied, start == 0
@@ -128,6 +132,7 @@ func (w *world) loseStore(n *node) {
 		return
 	}
 
+	// Drop the store, and undo that if it held the last copy of a lost entry.
 	n.applied = 0
 	for _, id := range w.ids {
 		for _, e := range w.nodes[id].lost() {

@@ -7,8 +7,14 @@ import (
 	"testing"
 )
 
-// world is a small, deterministic in-memory cluster of cores. Tests deliver its messages, sync its disks and advance
-// its time explicitly. It checks every step against the Raft safety rules and the core's invariants.
+// world is a small, deterministic in-memory cluster of cores, used by TestChaos and TestScripts. Each node has a
+// simulated disk, which completes queued writes only when it is synced, and a store, which is no more than an applied
+// index. Sent messages wait in one list. Nothing happens by itself: tests deliver messages, sync disks and advance time
+// explicitly, or call settle to do all of that in order.
+//
+// The world checks every step in three ways: against the Raft safety rules in package rules, against the core's own
+// invariants, and by comparing the entries that different members apply at the same index. A "ref" is a request ID, and
+// an incarnation is one run of a member.
 type world struct {
 	t            testing.TB
 	rng          *rand.Rand
@@ -88,7 +94,8 @@ type job struct {
 	afterPersist []Message
 }
 
-// newWorld returns a cluster of n voters with small limits. The seed selects the election timeout.
+// newWorld returns a cluster of n voters. Its limits are tiny, so that a few entries suffice to fill an append or to
+// leave memory. The seed selects an election timeout of 3, 7 or 11 ticks.
 func newWorld(t testing.TB, seed uint64, n int) *world {
 	w := emptyWorld(t, seed, Config{
 		ElectionTicks:       3 + int(seed/3%3)*4,
@@ -100,6 +107,7 @@ func newWorld(t testing.TB, seed uint64, n int) *world {
 	return w
 }
 
+// emptyWorld returns a world without members. The caller must call populate.
 func emptyWorld(t testing.TB, seed uint64, tuning Config) *world {
 	return &world{
 		t:         t,
@@ -132,6 +140,7 @@ func (w *world) populate(m Membership) {
 	}
 }
 
+// add creates and starts a member whose disk holds r.
 func (w *world) add(id MemberID, r Restored) {
 	w.ids = append(w.ids, id)
 	w.nodes[id] = &node{id: id, disk: r}
@@ -195,6 +204,7 @@ func (w *world) connect() {
 // crash stops a member and drops what was not synced.
 func (w *world) crash(id MemberID) { w.nodes[id].up, w.nodes[id].queue = false, nil }
 
+// write applies a batch to the member's disk. Its entries replace the log from their first index on.
 func (n *node) write(b Batch) {
 	if b.LogStart != nil {
 		n.disk.LogStart, n.disk.Entries = *b.LogStart, nil
@@ -209,7 +219,7 @@ func (n *node) write(b Batch) {
 	n.repair(b.Repairs)
 }
 
-// sync makes the oldest queued batches durable, and reports that to the core.
+// sync makes up to jobs of the oldest queued batches durable, and reports that to the core.
 func (w *world) sync(n *node, jobs int) {
 	for _, j := range n.queue[:min(jobs, len(n.queue))] {
 		w.traceDurable(n, j.batch)
@@ -237,6 +247,7 @@ func (w *world) write(n *node, jobs int) (seq uint64) {
 	return seq
 }
 
+// send reports the messages to the rule checker and puts them in flight.
 func (w *world) send(messages []Message) {
 	for _, m := range messages {
 		w.rules.Sent(m)
@@ -297,6 +308,7 @@ func (w *world) install(n *node, in *Install) {
 
 	w.rules.Installed(n.id, in.LogStart)
 	n.applied, n.hashOffset = in.LogStart.Position.Index, 0
+	// Complete all queued writes, which include the restart of the log.
 	if seq := w.write(n, len(n.queue)); seq > 0 {
 		n.core.Persisted(seq)
 	}
@@ -371,7 +383,8 @@ func (w *world) endStream(i int, ok bool) {
 	w.input(from, func(core *Core) { core.SnapshotSent(s.to, at, ok) })
 }
 
-// apply applies entries to the store of a member.
+// apply applies entries to a member's store, and fails the test if they are out of order or differ from those that
+// other members have applied. It then compacts the log, if that holds more than twice keepEntries applied entries.
 func (w *world) apply(n *node, entries []Entry) {
 	for _, e := range entries {
 		if e.Index != n.applied+1 {
@@ -409,6 +422,7 @@ func (w *world) stateHashes(n *node, entries []Entry) []StateHash {
 	return hashes
 }
 
+// compact compacts the member's log up to the given index, if the log holds that index.
 func (w *world) compact(n *node, at Index) {
 	start, ok := n.core.LogStartAt(at)
 	if !ok {
@@ -434,6 +448,7 @@ func (w *world) check(n *node, out Output) {
 		}
 	}
 
+	// Votes and acks are promises about the disk, so they must wait for it.
 	for _, m := range out.Messages {
 		ack, isAck := m.Body.(AppendReply)
 		if strings.HasPrefix(kind(m.Body), "Vote") || (isAck && !ack.Rejected) {
@@ -446,6 +461,8 @@ func (w *world) check(n *node, out Output) {
 	}
 }
 
+// deliver removes message i from w.inflight and passes it to its receiver. The message is lost if the receiver is down
+// or the link is cut.
 func (w *world) deliver(i int) {
 	m := w.inflight[i]
 	w.inflight = slices.Delete(w.inflight, i, i+1)
@@ -520,12 +537,14 @@ func (w *world) leader() *node {
 	return best
 }
 
+// propose proposes a command on n, and returns its ref.
 func (w *world) propose(n *node, payload string) uint64 {
 	w.nextRef++
 	w.input(n, func(core *Core) { core.Propose([]Proposal{{Ref: w.nextRef, Payload: []byte(payload)}}) })
 	return w.nextRef
 }
 
+// read requests a linearizable read on n, and returns its ref.
 func (w *world) read(n *node) uint64 {
 	w.nextRef++
 	w.readWithRef(n, w.nextRef)
@@ -537,6 +556,7 @@ func (w *world) readWithRef(n *node, ref uint64) {
 	w.input(n, func(core *Core) { core.Read(ref) })
 }
 
+// change requests a membership change on n, and returns its ref.
 func (w *world) change(n *node, c Change) uint64 {
 	w.nextRef++
 	w.input(n, func(core *Core) { core.ChangeMembership(w.nextRef, c) })

@@ -407,7 +407,8 @@ func (c *Checker) checkTruncation(m *member, before, now state) {
 	}
 }
 
-// mayDrop reports whether a member was allowed to drop entry e while moving from term from to term to.
+// mayDrop reports whether a member was allowed to drop entry e while moving from term from to term to. It was if the
+// leader of one of these terms lacks e, or if a different entry is committed at e's index.
 func (c *Checker) mayDrop(e raft.Position, from, to raft.Term) bool {
 	for t := from; t <= to; t++ {
 		if c.terms[t] != nil && !c.holds(logOfLeader(t), e) {
@@ -426,10 +427,12 @@ func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
 	c.require(m, "a follower acknowledges only entries that it held while it was in its leader's term (§3.3, §3.5)",
 		!found || c.mayDrop(missing, t, t))
 
-	// One disk write may cover several steps, so a later leader's entries may replace an entry before its ack is sent.
-	// Such an ack is harmless. The earlier leader could only commit this entry together with later entries of its own
-	// term. The first later leader without those entries was elected by a quorum that lacks them, and that quorum will
-	// never acknowledge them.
+	// One disk write may cover several steps. By the time an ack is sent, a later leader may therefore have replaced
+	// the acknowledged entry, which then never reached the disk. The rule allows such an ack, because it cannot lead to
+	// a commit:
+	//  1. The earlier leader could commit the entry only together with entries of its own term.
+	//  2. The first later leader without those entries was elected by a quorum that lacks them.
+	//  3. That quorum has left the earlier term, and will never acknowledge them.
 	missing, found = c.firstMissing(m.disk.log, entry)
 	c.require(m, "a follower acknowledges only entries of its leader that are on its disk (§3.8, departure 3)",
 		m.disk.term >= t && (!found || c.mayDrop(missing, t, m.disk.term)))
@@ -616,6 +619,8 @@ func (c *Checker) confirmReads(m *member) {
 	}
 
 	voters := c.membershipIn(m.memory.log)
+	// Confirm the reads in order. The next read, whose number is confirmedReads, is confirmed if a quorum has answered
+	// a round that was first sent after that read began.
 	for c.confirmedReads < len(c.reads) && voters.isQuorum(func(id raft.MemberID) bool {
 		newestAnswered := m.inbox.rounds[origin{id, m.memory.term}]
 		return id == m.id || t.rounds[newestAnswered] > c.confirmedReads
@@ -639,6 +644,7 @@ func logOfLeader(t raft.Term) raft.Position { return raft.Position{Index: math.M
 
 // entryAt returns the position of the entry that a log has at an index. The index must not be after the log's end.
 func (c *Checker) entryAt(log raft.Position, index raft.Index) raft.Position {
+	// Walk toward the root, from each term to its base, until reaching the term that wrote the index.
 	for t := c.terms[log.Term]; t != nil && index <= t.base.Index; t = c.terms[log.Term] {
 		log = t.base
 	}
