@@ -63,7 +63,7 @@ func TestCommittedConflictIsDetected(t *testing.T) {
 		name string
 		h    *harness
 		a    Append
-		at   Index
+		at   Index // the first conflicting index, or 0 if there is no conflict
 	}{
 		{"identical entries", h, Append{Prev: Position{1, 1}, Entries: commands(1, 1, 2, 3)}, 0},
 		{
@@ -87,10 +87,12 @@ func TestCommittedConflictIsDetected(t *testing.T) {
 	if got := h.conflictAt(2, Append{Prev: Position{2, 1}, Entries: []Entry{other}}, 3); got.Sum != other.Sum {
 		t.Errorf("conflictAt: Sum = %d, want the checksum of the leader's entry, %d", got.Sum, other.Sum)
 	}
+}
 
-	// The leader's log may also end before a follower's committed entries. An ack beyond the end of the log must not
-	// change the leader's state.
-	h = harnessInRole(t, RoleLeader)
+// TestAckBeyondTheLogIsIgnored covers a leader whose log ends before a follower's committed entries, which happens if
+// disks were restored to an older state. The follower's ack must not change the leader's match or commit index.
+func TestAckBeyondTheLogIsIgnored(t *testing.T) {
+	h := harnessInRole(t, RoleLeader)
 	before := h.Status()
 	h.handleAppendReply(2, AppendReply{Match: h.log.last.Index + 1})
 	after := h.Status()
@@ -106,6 +108,7 @@ func TestCommittedEntriesStay(t *testing.T) {
 		h.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
 		mustPanic(t, "is committed", func() { h.truncate(from) })
 	}
+
 	h := newHarness(t, 1, voters(3), 2, 2)
 	h.step(2, 2, Append{Prev: Position{2, 2}, Commit: 2})
 	h.truncate(3)

@@ -92,8 +92,10 @@ func TestGoldenAssignments(t *testing.T) {
 		{ID: 1, Suffrage: SuffrageLearner, Unassigned: true},
 		{ID: 2, Suffrage: SuffrageLearner, AutoPromote: true, Assignee: 3},
 	}}
-	const want = "0102" + "0100000000000000" + "21" + "000000" +
-		"0200000000000000" + "c1" + "0300000000000000" + "000000"
+	const want = "01" + "02" + // version 1, two members
+		"0100000000000000" + "21" + "000000" + // ID, flagUnassigned|learner, no name, address or URLs
+		"0200000000000000" + "c1" + // ID, flagAssignee|flagAutoPromote|learner
+		"0300000000000000" + "000000" // assignee, no name, address or URLs
 
 	encoded := m.AppendTo(nil)
 	if got := hex.EncodeToString(encoded); got != want {

@@ -81,12 +81,13 @@ func (w *world) chaosStep(step int) {
 		w.syncRandom()
 	case roll < 69:
 		if len(w.streams) > 0 {
-			w.endStream(w.rng.IntN(len(w.streams)), w.rng.IntN(3) > 0)
+			arrives := w.rng.IntN(3) > 0
+			w.endStream(w.rng.IntN(len(w.streams)), arrives)
 		}
-	case roll < 74:
+	case roll < 74: // one member's clock advances
 		n.core.Tick()
 		w.drain(n)
-	case roll < 78:
+	case roll < 78: // all clocks advance
 		for _, id := range w.ids {
 			if m := w.nodes[id]; m.up {
 				m.core.Tick()
@@ -187,7 +188,7 @@ func (w *world) fault(n *node, roll int) {
 		}
 	case roll < 35:
 		w.powerFails(n)
-	case roll < 42:
+	case roll < 42: // as above, but the other members notice at once
 		w.powerFails(n)
 		w.reportStopped(n)
 	case roll < 48:
@@ -201,7 +202,7 @@ func (w *world) fault(n *node, roll int) {
 		}
 	case roll < 62: // cut one direction of one link
 		w.cut[[2]MemberID{n.id, other}] = true
-	case roll < 68:
+	case roll < 68: // the disk stops completing writes, or resumes
 		n.hung = !n.hung
 	case roll < 73: // the member's clock jumps ahead
 		for range 2 * w.tuning.ElectionTicks {
@@ -215,9 +216,9 @@ func (w *world) fault(n *node, roll int) {
 		report(func(core *Core) { core.ReportDelay(w.rng.IntN(2 * w.tuning.ElectionTicks)) })
 	case roll < 86:
 		report(func(core *Core) { core.ReportSpace(Space{Out: w.rng.IntN(2) == 0}) })
-	case roll < 93:
+	case roll < 93: // heal the member's links
 		w.isolate(n.id, false)
-	default:
+	default: // heal its links and its disk
 		n.hung = false
 		w.isolate(n.id, false)
 	}

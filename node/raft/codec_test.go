@@ -260,11 +260,13 @@ func TestHostileSizesAllocateNothing(t *testing.T) {
 		"entry":      func() { _, _, _ = DecodeEntry(big) },
 		"membership": func() { _, _ = DecodeMembership(many) },
 	} {
-		if each := allocated(func() {
-			for range 1000 {
+		const runs = 1000
+		total := allocated(func() {
+			for range runs {
 				decode()
 			}
-		}) / 1000; each > 4096 {
+		})
+		if each := total / runs; each > 4096 {
 			t.Errorf("%s: decoding allocated %d bytes, want at most 4096", name, each)
 		}
 	}

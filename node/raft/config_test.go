@@ -168,7 +168,13 @@ func TestRestoredMustFitTogether(t *testing.T) {
 // TestRestoredCommitIndexIsClamped checks that a member starts with the stored commit index, limited to the range
 // between its applied index and the end of its log, which is index 3 in all cases.
 func TestRestoredCommitIndexIsClamped(t *testing.T) {
-	for _, c := range []struct{ commit, applied, want Index }{{0, 0, 0}, {2, 1, 2}, {9, 1, 3}, {1, 3, 3}, {3, 3, 3}} {
+	for _, c := range []struct{ commit, applied, want Index }{
+		{commit: 0, applied: 0, want: 0},
+		{commit: 2, applied: 1, want: 2},
+		{commit: 9, applied: 1, want: 3},
+		{commit: 1, applied: 3, want: 3},
+		{commit: 3, applied: 3, want: 3},
+	} {
 		entries := append([]Entry{sealed(1, 1, EntryMembership, voters(3).AppendTo(nil))}, commands(1, 1, 1)...)
 		h := harnessOf(t, Config{ID: 1}, Restored{
 			Hard:    HardState{Term: 1, Commit: c.commit},

@@ -49,20 +49,22 @@ func indexesOf(entries []Entry) []Index {
 type harness struct {
 	*Core
 	t            testing.TB
-	holdWrites   bool // if set, writes complete only when flush is called
-	seq          uint64
+	holdWrites   bool      // if set, writes complete only when flush is called
+	seq          uint64    // sequence number of the newest batch
 	batches      []Batch   // writes that are not durable yet
 	afterPersist []Message // messages that are waiting for those writes
 	disk         node      // the durable state
 	sent         []Message // messages sent since the last call of takeSent
-	applied      []Entry
-	reads        []ReadGrant
-	accepted     []Accepted
-	refused      []Refused
-	fetches      []Fetch
-	streams      []MemberID
-	removed      bool
-	events       []Event
+
+	// The remaining fields accumulate the core's outputs.
+	applied  []Entry
+	reads    []ReadGrant
+	accepted []Accepted
+	refused  []Refused
+	fetches  []Fetch    // requests to read entries from disk
+	streams  []MemberID // the receiver of each snapshot that was started
+	removed  bool
+	events   []Event
 }
 
 // membershipOf returns a membership in which members 1, 2, ... have the given suffrages.

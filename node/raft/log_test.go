@@ -127,12 +127,12 @@ func applyRandomOp(rng *rand.Rand, l *memlog, p *plainLog) string {
 		return fmt.Sprintf("truncate from %d", from)
 	case roll < 9:
 		// Drop the oldest entries from memory, but none after upTo, until at most maxBytes of payload remain.
-		upTo, most := low+Index(rng.IntN(int(high-low)+1)), rng.IntN(60)
-		l.trim(upTo, most)
-		for bytes := sumPayloads(p.inMemory()); p.memory <= upTo && p.memory <= high && bytes > most; p.memory++ {
-			bytes -= len(p.inMemory()[0].Payload)
+		upTo, maxBytes := low+Index(rng.IntN(int(high-low)+1)), rng.IntN(60)
+		l.trim(upTo, maxBytes)
+		for p.memory <= min(upTo, high) && sumPayloads(p.inMemory()) > maxBytes {
+			p.memory++
 		}
-		return fmt.Sprintf("trim up to %d beyond %d bytes", upTo, most)
+		return fmt.Sprintf("trim up to %d beyond %d bytes", upTo, maxBytes)
 	}
 
 	// Compact the log, so that it starts after the entry at a random index.

@@ -32,17 +32,17 @@ type progress struct {
 	id             MemberID
 	match, next    Index
 	mode           Mode
-	active         bool  // the peer has replied since the last CheckQuorum
-	activeBefore   bool  // the peer replied in the CheckQuorum period before that
-	probeSent      bool  // in ModeProbe: an append was sent and is not answered yet
-	fetching       bool  // entries for the peer are being read from disk
-	transferFailed bool  // a leadership transfer to the peer was aborted
-	sentCommit     Index // the last commit index sent to the peer
-	readAck        uint64
-	space          Space // free space on the peer's disk, as last reported
-	spaceReported  bool  // the peer has reported its free space in this term
-	delay          int   // the peer's last reported delay; see placement.go
-	advantage      int   // how much faster than the leader the peer has been; see compareDelays
+	active         bool   // the peer has replied since the last CheckQuorum
+	activeBefore   bool   // the peer replied in the CheckQuorum period before that
+	probeSent      bool   // in ModeProbe: an append was sent and is not answered yet
+	fetching       bool   // entries for the peer are being read from disk
+	transferFailed bool   // a leadership transfer to the peer was aborted
+	sentCommit     Index  // the last commit index sent to the peer
+	readAck        uint64 // the newest read round that the peer has answered
+	space          Space  // free space on the peer's disk, as last reported
+	spaceReported  bool   // the peer has reported its free space in this term
+	delay          int    // the peer's last reported delay; see placement.go
+	advantage      int    // how much faster than the leader the peer has been; see compareDelays
 
 	divergence       Divergence       // set if the peer's store has diverged in its current run
 	matchAtHeartbeat Index            // match at the last heartbeat tick

@@ -355,6 +355,8 @@ func TestRestartedMembersReconnect(t *testing.T) {
 	requireEqual(t, "immediate replies to a vote request for another incarnation", len(out.Messages), 1)
 	requireEqual(t, "ToIncarnation of the reply to the vote request", out.Messages[0].ToIncarnation, 4)
 	requireEqual(t, "votes sent in reply", len(out.MessagesAfterPersist), 0)
+
+	// Member 1 now knows incarnation 4, and drops messages from incarnation 3.
 	if late := receive(3, mine); len(late) != 0 {
 		t.Fatalf("replies to a late heartbeat from incarnation 3 = %+v, want none", late)
 	}

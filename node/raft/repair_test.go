@@ -77,6 +77,8 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 	h.makeFollower(2, 2)
 	h.step(2, 2, TimeoutNow{})
 	h.wantRole(RoleFollower, 2)
+
+	// After the repair, TimeoutNow does.
 	h.step(3, 1, RepairReply{First: 1, Entries: commands(1, 1)})
 	h.wantLost()
 	h.step(2, 2, TimeoutNow{})
@@ -155,7 +157,10 @@ func TestRepairAcceptsOnlyLostEntries(t *testing.T) {
 	alsoLost.Payload = nil
 	alsoLost.Kind = EntryLost
 
-	for _, e := range []Entry{otherContent, corrupt, otherTerm, alsoLost, commands(3, 1)[0], commands(9, 1)[0]} {
+	notLost := commands(3, 1)[0]
+	beyondLog := commands(9, 1)[0]
+
+	for _, e := range []Entry{otherContent, corrupt, otherTerm, alsoLost, notLost, beyondLog} {
 		h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 		h.step(3, 7, RepairReply{First: 1, Entries: []Entry{e}})
 		h.wantLost(3)
@@ -193,13 +198,12 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 		Applied: 1,
 	})
 
-	for _, c := range []struct {
-		bring Entry
-		want  Index
-	}{{entries[2], 3}, {entries[1], 3}} {
-		h.step(2, 1, RepairReply{First: 1, Entries: []Entry{c.bring}})
-		if h.configIndex != c.want || h.log.configUpTo(2).index > 2 {
-			t.Fatalf("after repairing %v: membership index = %d, want %d", c.bring.Position(), h.configIndex, c.want)
+	// Entry 3 is repaired first. It must stay in force when the older entry 2 is repaired.
+	for _, repaired := range []Entry{entries[2], entries[1]} {
+		h.step(2, 1, RepairReply{First: 1, Entries: []Entry{repaired}})
+		if h.configIndex != 3 || h.log.configUpTo(2).index > 2 {
+			t.Fatalf("after repairing %v: membership index = %d, and %d as of entry 2; want 3, and at most 2",
+				repaired.Position(), h.configIndex, h.log.configUpTo(2).index)
 		}
 	}
 
@@ -220,8 +224,13 @@ func TestTruncatedIsNotLost(t *testing.T) {
 	h.wantLost(3)
 	h.flush()
 	h.wantLost()
+}
 
-	h = newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3)
+// If the leader overwrites an entry whose repair has not been passed to the log writer yet, the repair is dropped.
+func TestRepairOfTruncatedEntryIsDropped(t *testing.T) {
+	h := newDamagedHarness(t, 1, []Term{1, 1, 1, 1}, 3)
+
+	// Bypass the harness, so that there is no Take between the repair of entry 3 and its replacement.
 	c := h.Core
 	for _, m := range []Message{
 		{
@@ -282,6 +291,11 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	requireSlice(t, "entries in the reply from disk", indexesOf(got.Entries), 11, 12)
 	requireEqual(t, "First in the reply from disk", got.First, 11)
 	requireEqual(t, "disk reads", len(h.fetches), 1)
+}
+
+// A repair request with an impossible range is rejected, and so is an append that contains a lost entry.
+func TestMalformedRepairMessagesAreRejected(t *testing.T) {
+	h := newCompactedHarness(t, 10)
 	for _, bad := range []RepairRequest{{From: 0, To: 1}, {From: 2, To: 1}} {
 		if err := h.Step(Message{
 			From:            2,
@@ -446,8 +460,11 @@ func TestSnapshotHasNoAuthority(t *testing.T) {
 	checkEqual(t, "leader after the snapshot", h.leader, 0)
 	checkEqual(t, "last index after the snapshot", h.log.last.Index, 30)
 	checkEqual(t, "acks to the snapshot's sender", len(sentTo[AppendReply](h, 3)), 0)
+}
 
-	h = newCompactedHarness(t, 10)
+// A leader holds all committed entries, so it ignores snapshots. Its log still ends with its no-op, at index 15.
+func TestLeaderIgnoresSnapshots(t *testing.T) {
+	h := newCompactedHarness(t, 10)
 	h.winElection()
 	h.input(func(core *Core) {
 		core.SnapshotReceived(3, LogStart{Position: Position{30, 4}, Config: 1, Membership: voters(3)})
@@ -555,6 +572,8 @@ func TestStartReadsChunks(t *testing.T) {
 		t.Errorf("entries in memory = %d, want the 4 entries after OnDisk", len(c.log.entries))
 	}
 
+	// Answer each disk read with one chunk. next is the first index of the chunk.
+	const chunkEntries = 4
 	next := Index(11)
 	for chunks := 0; next <= 26; chunks++ {
 		out := c.Take()
@@ -562,7 +581,7 @@ func TestStartReadsChunks(t *testing.T) {
 			if len(out.Fetches) > 0 {
 				t.Fatalf("fetches while two chunks are waiting to be applied = %+v, want none", out.Fetches)
 			}
-			c.Applied(next-5, nil, false)
+			c.Applied(next-1-chunkEntries, nil, false) // the end of the older of the two chunks
 			out = c.Take()
 		}
 
@@ -574,7 +593,7 @@ func TestStartReadsChunks(t *testing.T) {
 		out = c.Take()
 		requireSlice(t, "entries to apply", indexesOf(out.Commit), next, next+1, next+2, next+3)
 
-		next += 4
+		next += chunkEntries
 	}
 
 	requireSlice(t, "entries to apply from memory", indexesOf(c.Take().Commit), 27, 28)

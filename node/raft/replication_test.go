@@ -43,18 +43,19 @@ func TestTakeFillsInflightWindow(t *testing.T) {
 func TestProposalsAtTheBounds(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
-	for _, c := range []struct {
-		size int
-		want Refusal
-	}{{MaxPayload + 1, RefusedInvalid}, {MaxPayload, NotRefused}} {
-		h.refused = nil
-		h.input(func(core *Core) { core.Propose([]Proposal{{Ref: 5, Payload: make([]byte, c.size)}}) })
-		if refused := len(h.refused) == 1 && h.refused[0].Reason == c.want; refused != (c.want != NotRefused) {
-			t.Errorf("a payload of %d bytes: refused %v, want %s", c.size, h.refused, refusals[c.want])
-		}
-	}
 
-	h = newHarness(t, 1, voters(3))
+	h.propose(strings.Repeat("x", MaxPayload+1))
+	h.wantRefused(RefusedInvalid)
+
+	h.refused = nil
+	h.propose(strings.Repeat("x", MaxPayload))
+	h.wantRefused()
+}
+
+// TestUncommittedBytesAreLimited checks that the leader rejects proposals once its uncommitted entries have reached
+// MaxUncommittedBytes. A payload above that limit is accepted if nothing else is uncommitted.
+func TestUncommittedBytesAreLimited(t *testing.T) {
+	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)
 	h.cfg.MaxUncommittedBytes = 10
@@ -94,7 +95,7 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 	entries := commands(1, 1, 1, 1, 1)
 	for name, c := range map[string]struct {
 		span Span
-		sent int
+		sent int // number of appends that the result causes
 	}{
 		"one entry":        {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
 		"all of them":      {Span{Prev: Position{1, 1}, Entries: entries}, 1},

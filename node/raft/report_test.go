@@ -104,9 +104,11 @@ func TestCommitBeyondTheLogIsIgnored(t *testing.T) {
 // or membership. A LogStart is written as {position, index of the membership, membership}.
 func TestImpossibleSnapshotsAreIgnored(t *testing.T) {
 	for _, start := range []LogStart{
-		{Position{math.MaxUint64, 5}, 1, voters(3)}, {Position{9, 6 + MaxTermJump}, 1, voters(3)},
-		{Position{9, 0}, 1, voters(3)},
-		{Position{9, 5}, 10, voters(3)}, {Position{9, 5}, 1, Membership{}},
+		{Position{math.MaxUint64, 5}, 1, voters(3)},  // the index would overflow
+		{Position{9, 6 + MaxTermJump}, 1, voters(3)}, // the term is too far ahead
+		{Position{9, 0}, 1, voters(3)},               // no entry has term 0
+		{Position{9, 5}, 10, voters(3)},              // the membership is newer than the snapshot
+		{Position{9, 5}, 1, Membership{}},            // there are no voters
 	} {
 		h := harnessInRole(t, RoleFollower)
 		h.SnapshotReceived(2, start)

@@ -107,7 +107,7 @@ func TestSection41OneChangeAtATime(t *testing.T) {
 	request(RefusedInFlight) // the no-op is not committed
 	h.ack(2)
 	request(NotRefused)
-	request(RefusedInFlight)
+	request(RefusedInFlight) // the previous change is not committed
 	h.ack(2)
 	request(NotRefused)
 }
@@ -209,8 +209,8 @@ func TestSection43BothHalvesDecide(t *testing.T) {
 	// {1 2 3} to {1 4 5}
 	joint := membershipOf(SuffrageVoter, SuffrageOutgoing, SuffrageOutgoing, SuffrageIncoming, SuffrageIncoming)
 	for _, c := range []struct {
-		of   []MemberID
-		both bool
+		of   []MemberID // the members that reply to member 1
+		both bool       // with member 1, they are a majority of both halves
 	}{
 		{[]MemberID{2}, false}, {[]MemberID{2, 3}, false}, {[]MemberID{4, 5}, false},
 		{[]MemberID{2, 4}, true}, {[]MemberID{3, 5}, true}, {[]MemberID{2, 3, 4, 5}, true},
@@ -292,7 +292,7 @@ func TestFigure53Snapshot(t *testing.T) {
 		name string
 		at   Position
 		last Position // of the log afterwards
-		base Index
+		base Index    // the index after which the log starts afterwards
 	}{
 		{"older than what is committed", Position{1, 1}, Position{4, 2}, 0},
 		{"in the log", Position{3, 2}, Position{4, 2}, 0},

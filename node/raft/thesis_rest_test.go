@@ -100,11 +100,15 @@ func TestSection38OwnVoteOfAnEarlierTerm(t *testing.T) {
 	h.holdWrites = true
 	h.fireElectionTimer()
 	h.grantVotes(true) // term 3, not durable yet
-	earlier := h.seq
-	h.propose("x")
+	termThreeBatch := h.seq
+	h.propose("x") // rejected, so it adds no batch
+
+	// The other voter grants its vote, but the candidate's own vote for term 3 is still missing.
 	h.grantVotes(false)
 	h.wantRole(RoleCandidate, 3)
-	h.input(func(core *Core) { core.Persisted(earlier - 1) })
+
+	// Reporting the batch of term 2 as durable again changes nothing. Only the batch of term 3 completes the election.
+	h.input(func(core *Core) { core.Persisted(termThreeBatch - 1) })
 	h.wantRole(RoleCandidate, 3)
 	h.flush()
 	h.wantRole(RoleLeader, 3)

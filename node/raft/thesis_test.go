@@ -83,8 +83,8 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 func TestFigure31CommitFollowsTheLeader(t *testing.T) {
 	for _, c := range []struct {
 		prev   Position
-		n      int
-		commit Index
+		n      int   // number of entries in the append
+		commit Index // the leader's commit index
 		want   Index
 	}{
 		{Position{3, 2}, 1, 4, 4}, {Position{3, 2}, 1, 3, 3}, {Position{3, 2}, 1, 9, 4},
@@ -295,28 +295,18 @@ func TestFigure31CommandsAreReplicated(t *testing.T) {
 // until it succeeds (§3.5).
 func TestFigure31NextIndexFindsTheLog(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 1, 1, 1, 1)
-	h.winElection()
-	for rounds := 0; ; rounds++ {
-		a := h.takeSent()
-		if len(a) == 0 {
-			a = []Message{{To: 3, Body: Append{Prev: Position{h.peer(3).next - 1, 1}}}}
-		}
+	h.winElection() // the no-op is 6@2
 
-		prev := Position{}
-		for _, m := range a {
-			if b, ok := m.Body.(Append); ok && m.To == 3 {
-				prev = b.Prev
-			}
-		}
-
-		if prev.Index <= 1 {
-			break
-		}
-		if rounds > 5 {
-			t.Fatalf("after %d rejections the leader probes at %v, want index 1", rounds, prev)
+	// Member 3 has only entry 1, and rejects every append that does not follow that entry.
+	prev := Position{h.peer(3).next - 1, 1} // of the first append, which winElection has discarded
+	for rejections := 0; prev.Index > 1; rejections++ {
+		if rejections > 5 {
+			t.Fatalf("after %d rejections the leader probes at %v, want index 1", rejections, prev)
 		}
 
 		h.step(3, 2, AppendReply{Match: prev.Index, Rejected: true, Hint: Position{1, 1}})
+		prev = onlySent[Append](h, 3).Prev
+		h.takeSent()
 	}
 
 	h.step(3, 2, AppendReply{Match: 6})

@@ -103,8 +103,10 @@ func (n *node) hasThreeVoters() bool {
 
 	for i, m := range all {
 		in, out := m.Voters()
-		// An empty log start (i == 0) has no members, and does not count.
-		if (len(in) < 3 && !(i == 0 && len(in) == 0)) || (m.Joint() && len(out) < 3) {
+		if i == 0 && len(in) == 0 {
+			continue // a log that was never compacted has no membership at its start
+		}
+		if len(in) < 3 || (m.Joint() && len(out) < 3) {
 			return false
 		}
 	}

@@ -20,15 +20,15 @@ type world struct {
 	rng          *rand.Rand
 	nodes        map[MemberID]*node
 	ids          []MemberID
-	inflight     []Message
-	cut          map[[2]MemberID]bool
+	inflight     []Message            // sent, but neither delivered nor dropped yet
+	cut          map[[2]MemberID]bool // links {from, to} on which all messages are lost
 	rules        Rules
 	forged       bool    // a script has injected a fake message, so rule violations are ignored
 	batching     bool    // several inputs of a member may share one Take
 	committed    []Entry // committed entries by index-1, as first applied by any member
 	nextRef      uint64
-	granted      map[uint64]Index
-	refused      map[uint64]Refusal
+	granted      map[uint64]Index                 // the read index of each granted read, by ref
+	refused      map[uint64]Refusal               // the reason for each rejected request, by ref
 	reads        map[uint64]int                   // maps each read's ref to the ID from Rules.ReadBegan
 	faultRate    int                              // rate of faults, see chaosStep
 	commonFault  int                              // the most frequent fault of this phase, see chaosStep
