@@ -65,6 +65,8 @@ func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
 func TestOneDirectoryGetsOneID(t *testing.T) {
 	h := leaderWithUnassigned(t)
 	h.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
+	// The ack from voter 2 commits the assignment. Learner 5 catches up, so only its missing assignment prevents its
+	// promotion.
 	h.ack(2, 5)
 
 	for name, c := range map[string]struct {
