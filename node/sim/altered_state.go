@@ -40,6 +40,7 @@ func (h *host) alterStore() {
 	if !healthy || !slices.Contains(v.all(), h) {
 		return
 	}
+	// The change stays hidden for a while, and the altered store sends no snapshots, so no voter may need one.
 	if !w.canDamageStore(h, false) || !v.logsOverlap() {
 		return
 	}
@@ -99,13 +100,15 @@ func (w *World) exposeAlterations() {
 	}
 }
 
-// purge garbage-collects compacted history, as an idle applier does. Each write removes only two old events, so the few
-// writes of the recovery phase would not reach a recent version in time.
+// purge garbage-collects compacted history, as an idle applier does. Garbage collection otherwise runs as part of each
+// write and removes only two old events, so the few writes of the recovery phase would not reach the altered version in
+// time.
 func (h *host) purge() {
 	_, err := h.replica.Applier().GC()
 	h.stoppedBy(err)
 }
 
+// flush flushes the host's store. If the disk is full, it leaves the store waiting for space.
 func (h *host) flush() {
 	err := h.store.Flush()
 	if h.storeWaits(err) || h.stoppedBy(err) {

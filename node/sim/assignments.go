@@ -29,6 +29,7 @@ func (w *World) addUnstarted() raft.Member {
 	h.diskFault.kind = notStarted
 
 	for i := range raft.MemberID(2) {
+		// The directories get made-up IDs that differ from all member IDs.
 		h.contend(&contender{id: 100*h.id + i, disk: vfstest.NewMem()})
 	}
 	return raft.Member{ID: h.id, Unassigned: true}
@@ -90,6 +91,7 @@ func (h *host) isAssignmentConfirmed(c *contender) bool {
 		w.checker.rules.ConfirmedAssignment(x.id, answer.Membership.AssignedTo(c.id), c.id)
 
 		agree = append(agree, x)
+		// Each answer is counted against the membership of the member that gave it.
 		if w.votersOf(answer.Membership).majority(func(v *host) bool { return slices.Contains(agree, v) }) {
 			return true
 		}

@@ -8,7 +8,8 @@ import (
 )
 
 // TestNoFaultsAfterChaosPhase checks that faults that were scheduled during the chaos phase are dropped once the
-// recovery phase has begun, because nothing would heal them.
+// recovery phase has begun, because nothing would heal them. Some faults strike shortly after a trigger, such as a vote
+// or a write, so they can still be pending when the phase ends.
 func TestNoFaultsAfterChaosPhase(t *testing.T) {
 	const always = 1_000_000
 	plan := FaultPlan{
@@ -25,7 +26,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// Wait until the leader's disk is idle, and then schedule one fault of each delayed kind.
+		// Wait without faults until the leader's disk is idle, so that WriterReady will schedule a new write.
 		l := w.leader()
 		w.noFaults = true
 		w.runUntil(w.now+second, func() bool { return !l.writing })
@@ -42,7 +43,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 			t.Fatalf("seed %d: %d events are scheduled, want 6", seed, got)
 		}
 
-		// End the chaos phase before any of the faults is due.
+		// End the chaos phase before any of the faults is due. None of their counters may increase.
 		w.heal()
 		w.runUntil(w.now+second, nil)
 		for _, name := range []string{

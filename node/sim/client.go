@@ -62,6 +62,7 @@ type ackedWrite struct {
 	key, value string
 }
 
+// addClient starts a client, which sends its first request within a second.
 func (w *World) addClient(id int) *client {
 	c := &client{w: w, id: id, lastRead: map[string]string{}}
 	w.after(w.between(0, second), c.sendRequest)
@@ -77,6 +78,7 @@ const (
 
 // sendRequest sends the next request to a random running member.
 func (c *client) sendRequest() {
+	// Clients stop at the end of the chaos phase.
 	if c.w.noFaults {
 		return
 	}
@@ -170,6 +172,7 @@ func put(key, value string) []command.Op {
 	return []command.Op{{Put: &command.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }
 
+// propose sends the pending write, and records it as answered, unknown or rejected.
 func (c *client) propose(txn command.Txn) {
 	p, err := c.member.propose(command.Command{Txn: txn})
 	if err != nil {
@@ -195,6 +198,7 @@ func (c *client) propose(txn command.Txn) {
 	})
 }
 
+// read performs the pending linearizable read. A read that fails is not recorded.
 func (c *client) read() {
 	rules := c.w.checker.rules
 	read := rules.ReadBegan()
@@ -224,6 +228,7 @@ func awaitAnswer[T any](c *client, answer <-chan T, f func(T)) {
 	requested, runID := c.requestID, c.member.runID
 	await(c.w, answer, func(x T) {
 		switch {
+		// If the client has moved on to another request, the reply is dropped.
 		case c.requestID != requested:
 		case c.member.runID != runID:
 			c.unknown()
@@ -233,7 +238,8 @@ func awaitAnswer[T any](c *client, answer <-chan T, f func(T)) {
 	})
 }
 
-// answered records a request with a known outcome.
+// answered records a request with a known outcome, and continues with the next request. It sometimes also checks a
+// serializable read on the same member.
 func (c *client) answered() {
 	op := c.pending
 	if (c.member.alteration.active || c.member.diverged) && op.Kind != Put {
@@ -267,8 +273,8 @@ func (c *client) unknown() {
 	c.scheduleNext()
 }
 
-// recordUnknown records a write that may take effect at any time until the end of the run. Unanswered reads are not
-// recorded.
+// recordUnknown records a write that may take effect at any time until the end of the run, and sometimes decides to
+// retry it. Unanswered reads are not recorded.
 func (c *client) recordUnknown() {
 	if op := c.pending; op.Kind != Get {
 		op.Unknown = true

@@ -52,7 +52,8 @@ func (h *host) corruptLog() {
 const corruptTries = 8
 
 // tryCorruptLog damages a copy of the disk, and installs the copy if the cluster is expected to survive the damage. It
-// returns false if the caller may try again.
+// returns false if the caller may try again, which includes harmless damage. Most harmless and fatal damage is skipped,
+// in favour of damage that the member must repair.
 func (h *host) tryCorruptLog() (done bool) {
 	w := h.w
 	disk := h.disk.Clone()
@@ -110,6 +111,7 @@ func (v verdict) String() string {
 // set, at most one record was damaged, and the log must detect the loss of anything that a later write recorded as
 // durable.
 func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.Position) {
+	// Any change to the identity file prevents the start.
 	if compareFiles(disk, h.disk, "data/member/identity") != nil {
 		return fatal, nil // the identity file has its own checksum
 	}
@@ -125,6 +127,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 	}
 
 	h.failOnError("close a log", log.Close())
+	// The log opens. If it lacks durable data without saying so, that is either a bug or undetectable damage.
 	if err := h.w.checker.checkRestored(h, found); err != nil {
 		if single && h.w.checker.lacksProvenData(h, found) {
 			h.w.fail("member %d opens a damaged log without an error: %w", h.id, err)
@@ -190,6 +193,7 @@ func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 		return "", false
 	}
 
+	// Choose a segment file, with a bias toward the newest one.
 	name := path.Join(logDir, pick(w, names))
 	if w.rng.IntN(2) == 0 {
 		name = path.Join(logDir, names[len(names)-1])
@@ -219,7 +223,8 @@ func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 	return kind, single
 }
 
-// damageSegment corrupts the contents b of a log segment file, whose first used bytes hold data.
+// damageSegment corrupts the contents b of a log segment file, in which the bytes up to offset used hold data. It
+// returns the name of the damage, whether at most one record is affected, and the new contents.
 func (w *World) damageSegment(b []byte, used int) (kind string, single bool, after []byte) {
 	at := w.rng.IntN(used)
 	blockAt := at / block * block
@@ -238,6 +243,7 @@ func (w *World) damageSegment(b []byte, used int) (kind string, single bool, aft
 	case 3:
 		clear(b[blockAt:min(blockAt+block, len(b))])
 		return "block zeroed", false, b
+	// Overwrite the block with the contents of another block.
 	case 4:
 		from := w.rng.IntN(used) / block * block
 		copy(b[blockAt:min(blockAt+block, len(b))], bytes.Clone(b[from:min(from+block, len(b))]))

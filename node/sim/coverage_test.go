@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// A simulation that never injects a fault passes without testing anything. This file therefore checks that the faults
+// really occur. The simulator counts each fault by name in World.Faults, and the table below maps the faults that we
+// care about to those counters.
+
 // coveredFault is a fault that long simulator runs must exercise. counters holds prefixes of the names under which
 // World.Faults counts it.
 type coveredFault struct {
@@ -18,6 +22,7 @@ type coveredFault struct {
 
 // coveredFaults lists all faults that the simulator must exercise.
 func coveredFaults() []coveredFault {
+	// Damage to the log counts only if it had consequences: entries had to be repaired, or the member could not start.
 	damage := func(kind string) []string { return []string{kind + ": repairable", kind + ": fatal"} }
 	return []coveredFault{
 		{"message lost", []string{"message lost"}},
@@ -130,7 +135,7 @@ func coveredFaults() []coveredFault {
 const minPerHour = 100
 
 // checkCoverage prints how often each listed fault occurred. In a run of an hour or more it fails the test if a fault
-// occurred fewer than minPerHour times.
+// occurred fewer than minPerHour times. Runs on Pebble are exempt, because faults cannot be injected into its store.
 func (s *summary) checkCoverage(t *testing.T) {
 	elapsed := time.Since(s.began)
 	for _, l := range coveredFaults() {

@@ -59,6 +59,7 @@ func (h *host) injectDiskFault() {
 
 	fault := pick(w, append(w.fileFaults(), w.storeFaults()...))
 	fault.rule.Path = "data"
+	// Let a few operations succeed first, so that the fault can hit any step of a write.
 	if fault.rule.Ops&(vfstest.OpWrite|vfstest.OpSync) != 0 {
 		fault.rule.After = w.rng.IntN(6)
 	}
@@ -69,6 +70,7 @@ func (h *host) injectDiskFault() {
 	h.diskFault = fault
 	w.trace(h.id, "disk fault: %s", fault.kind)
 	h.faulty.Set(fault.rule)
+	// "disk full" injects no error, but really shrinks the simulated disk.
 	if fault.full && fault.rule.Err == nil {
 		h.fillDisk()
 	}
@@ -201,7 +203,8 @@ func (h *host) startFailed(err error) {
 	h.afterDiskFault()
 }
 
-// afterDiskFault updates the fault after it has stopped the process or prevented it from starting.
+// afterDiskFault updates the fault after it has stopped the process or prevented it from starting. A one-time fault is
+// over, and a permanent fault means that the member has lost its data.
 func (h *host) afterDiskFault() {
 	switch {
 	case h.diskFault.once:

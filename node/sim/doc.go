@@ -9,109 +9,39 @@
 // After that, no request, message or snapshot may remain pending. Finally, the client histories are checked for
 // linearizability.
 //
-// # Production code
-//
-//	package                     part in the simulator
-//	raft                        runs
-//	raft/quorum                 runs
-//	raft/codec                  runs
-//	raft/rules                  checks every step
-//	outcome                     its errors are used
-//	logging                     warnings are discarded
-//	shell                       only formats messages
-//	metrics                     log and store count, without a clock; nothing reads the counts
-//	metrics/metricstest         none: it is for other tests
-//	compatibility               none: it has only tests
-//	invariants                  not needed: the simulator calls the checks itself
-//	version                     runs: hosts are upgraded and rolled back, and the upgrade is finalized
-//
-//	disk                        the layer of files
-//	disk/wal                    runs, on a simulated disk
-//	disk/datadir                runs
-//	disk/vfs                    its interfaces are used
-//	disk/vfs/vfstest            the disk in memory, which loses power and injects errors
-//	disk/extsort                none: it sorts only for backups and imports
-//
-//	store                       the layer of the replicated state
-//	store/kv                    runs, with its state hashes
-//	store/mvcc                  runs; its invariants are checked at every start and at the end
-//	store/command               runs
-//	store/engine                runs
-//	store/engine/lsm            runs if FaultPlan.Pebble is set
-//	store/engine/memory         the engine otherwise; for tests only, because Pebble is not deterministic
-//	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
-//	store/compactor             none: compactions are proposed at random (housekeeping.go)
-//	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
-//	store/watch                 runs, with watchers of all keys; ticks call Hub.Step (watchers.go)
-//	store/prefixes              none: it only reads
-//
-//	replication                 the layer of the replicated log
-//	replication/replica         runs, with the batching of proposals
-//	replication/storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
-//	replication/storage/ondisk  none: it connects storage to a real disk and clock
-//	replication/snapshot        runs, with resume and rate limit; events call the steps of Send and Receive
-//	replication/transport       the decisions of the handshake and the records of peers run; connections do not
-//	replication/runner          none: events call the replica, the log writer and the applier (env.go)
-//	replication/membership      none: the simulated operator requests changes and assignments from the replica
-//	replication/activity        none: it only observes the runner
-//	replication/handover        none: it passes on connections
-//	replication/wait            none: nothing blocks in virtual time
-//
-//	backup                      none: it works on stopped members and on files. Its tests use real members
-//	backup/archive              none: it only reads the store
-//	backup/migrate              none: it needs a running etcd
-//	backup/newcluster           none: it works on a stopped member
-//	backup/etcdfile             none: it converts the state of one store
-//	backup/etcdclient           none: a client
-//	backup/objectstore          none: files, S3 and Azure
-//	backup/progress             none: output for people
-//
-//	server                      the layer of the ports
-//	server/etcdapi              none: simulated clients call the replica
-//	server/intercept            none: it serves ports
-//	server/etcderr              none: it serves ports
-//	server/adminport            none: the simulated operator calls the replica
-//	server/login                none: authentication stays disabled
-//	server/clientport           none: it serves ports
-//	server/gate                 none: it serves ports
-//	server/gateway              none: it serves ports
-//	server/certs                none: it serves ports
-//	server/listen               none: it serves ports
-//	server/health               none: it serves ports
-//	server/admission            none: it serves ports
-//	server/admission/grpclimit  none: it serves ports
-//	server/admission/fair       none: it serves ports
-//
-//	config                      none: the fault plan holds the settings
-//	nodetest                    none: it starts real members for other tests
-//	integration                 none: it has those tests
-//
-// The network and the operator are simulated.
-//
 // # Faults
 //
-// When a process exits, its peers are notified (raft.Core.PeerStopped). They are not notified of a power loss. These
-// notifications may be lost, late or false. failover_test.go checks that true notifications lead to an immediate
-// election, and that false notifications to a minority do not.
+// The simulator loses, delays and duplicates messages, partitions the network, kills and pauses processes, cuts the
+// power, disturbs clocks, and makes disks slow, full or faulty. recurringFaults in fault_plan.go has the list. When a
+// process exits, its peers are notified (raft.Core.PeerStopped), but the notification may be lost, late or false. They
+// are not notified of a power loss.
 //
-// Links can have a limited bandwidth and a queue. steady_load_test.go checks that such a cluster recovers from a burst
-// or a fault even though the load never pauses.
+// # Limits on damage
 //
-// A fault is counted only once it has taken effect. A member's data is destroyed only if each half of the current
-// membership keeps a majority of intact copies. The simulated operator then replaces the member with a new member that
-// has a new ID and an empty disk. Log damage is first tried on a copy of the disk. The damaged log must fail to open,
-// report the entries that it lost, or still hold everything that matters. The exception is the last write before a
-// crash, which can disappear without a trace until a later write records it as durable. There is no guarantee for such
-// a write, so the simulator does not damage it.
+// No protocol can recover data whose last copy is gone, so a run with unlimited damage would fail without showing a
+// bug. The simulator therefore damages data only if a correct cluster can recover, and then requires that it does
+// recover. tolerated_faults.go implements most of these limits.
 //
-// Any number of members may lose an entry, provided that another voter still has it in its log or store, or that a
-// quorum never received it (see tolerated_faults.go). By the end of the recovery phase, each lost entry must be
-// repaired, replaced or truncated. A minority of the stores may be damaged at any time. More stores are damaged only if
-// the damage is detected immediately and an intact store covers the start of their logs.
+// A whole disk. The simulated operator replaces a member that has lost its data with a new member. That membership
+// change needs a quorum, so a disk is destroyed only if a majority of the voters keep theirs.
 //
-// The simulator may also silently alter a row in one store at a time. Until the change is detected, that member sends
-// no snapshots, so that the altered state does not spread. The change must be detected by the end of the recovery
-// phase, and no other member may be reported as diverged. Reads from an altered store are not checked.
+// Log entries. A member repairs a damaged entry with a copy from a peer. Any number of members may therefore lose an
+// entry, as long as one voter still has it in its log or store. The last copy may be lost only if a quorum never
+// received the entry, because that quorum can elect a leader that overwrites it.
+//
+// The end of the log. A damaged log must fail to open, or report the entries that it has lost. It cannot do that for
+// its last write: until a later write records it as durable, damage to that write looks like a write that a crash
+// interrupted. The simulator first tries each damage on a copy of the disk, and skips it if it is undetectable.
+//
+// Stores. A member rebuilds a damaged store from a peer's snapshot and its own log. If the damage is detected
+// immediately, one intact peer whose state reaches the start of that log is enough. Damage that stays hidden is limited
+// to a minority of the stores, because the member keeps compacting its log in the meantime, and may discard entries
+// that the rebuild needs.
+//
+// Silent changes. The simulator may alter a row in one store at a time, which only a comparison of the members' state
+// checksums can detect. That must happen by the end of the recovery phase, and no other member may be reported as
+// diverged. Until then the altered member sends no snapshots, which would spread the change, and its reads are not
+// checked.
 //
 // # Checks
 //
@@ -125,7 +55,50 @@
 // in-memory engine. With FaultPlan.Pebble, the stores use real Pebble on an in-memory file system that simulates power
 // loss. Pebble's own goroutines decide when to flush, so such a run does not always replay exactly.
 //
-// Only this package's own tests use it.
+// # Production code in the simulator
+//
+// The table shows which packages under node take part in a simulation. A package without a row of its own is covered by
+// the row of its parent directory. A test in hack/lint checks that every package is covered by some row.
+//
+//	raft                        runs
+//	raft/rules                  checks every step
+//	version                     runs: hosts are upgraded and rolled back, and the upgrade is finalized
+//	outcome                     provides errors
+//	shell                       formats messages
+//	logging                     its output is discarded
+//	metrics                     the log and the store update counters, which nothing reads
+//
+//	disk                        runs, on the in-memory disk of vfs/vfstest, which loses power and injects errors
+//	disk/extsort                not used: only backups and imports sort
+//
+//	store                       runs; its invariants are checked at every start and at the end
+//	store/engine/lsm            runs only if FaultPlan.Pebble is set, because Pebble is not deterministic
+//	store/engine/memory         replaces Pebble otherwise
+//	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
+//	store/watch                 runs, with watchers of all keys; ticks call Hub.Step (watchers.go)
+//	store/compactor             not used: compactions are proposed at random (housekeeping.go)
+//	store/auth                  not used: authentication stays disabled; the tests of kv cover its commands
+//	store/prefixes              not used: it only reads
+//
+//	replication/replica         runs, with the batching of proposals
+//	replication/storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
+//	replication/storage/ondisk  not used: it connects storage to a real disk and clock
+//	replication/snapshot        runs, with resume and rate limit; events call the steps of Send and Receive
+//	replication/transport       its handshake decisions and peer records run; connections are simulated
+//	replication/runner          replaced by events that call the replica, the log writer and the applier (env.go)
+//	replication/membership      replaced by the simulated operator, which calls the replica
+//	replication/repair          replaced by a model of its reactions to damage (store.go, altered_state.go)
+//	replication/activity        not used: it only observes the runner
+//	replication/handover        not used: it passes on connections
+//	replication/wait            not used: nothing blocks in virtual time
+//
+//	server                      not used: the simulated clients call the replica directly
+//	backup                      not used: its tests use real members and files
+//	config                      not used: the fault plan holds the settings
+//	invariants                  not used: the simulator calls the checks itself
+//	nodetest                    not used: it starts real members for other tests
+//	integration                 not used: it has only tests
+//	compatibility               not used: it has only tests
 //
 // # Replay a seed
 //

@@ -70,6 +70,8 @@ func (b backend) crash(w *World) backend {
 // their own checksum.
 func (b backend) alter(w *World) (key []byte, ok bool) {
 	row, ok := b.Alter(w.rng, func(key, row []byte) []byte {
+		// Only rows of key versions qualify. Skip those that are too short to hold a value, or that begin with a zero
+		// byte.
 		hasValue := key[0] == engine.VersionedKind && len(row) >= 5 && row[0] != 0
 		if !hasValue {
 			return nil
@@ -81,6 +83,7 @@ func (b backend) alter(w *World) (key []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	// Simulated keys contain no zero bytes, so nothing is escaped.
+	// Extract the user's key from the row's key, which is the kind byte, the escaped key, a terminator and the
+	// revision. Simulated keys contain no zero bytes, so nothing is escaped.
 	return row[1 : engine.Split(row)-len(engine.PrefixEnd)], true
 }

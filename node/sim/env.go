@@ -84,7 +84,8 @@ func (h *host) deliverResult(report func()) {
 	})
 }
 
-// sealAfter is the time after which an idle log is sealed, as in package runner.
+// sealAfter is the time after which an idle log is sealed, as in package runner. Sealing records that the last write is
+// durable, so that damage to that write can be detected.
 const sealAfter = 20 * millisecond
 
 // sealSoon seals the log after sealAfter, unless another write happens first.
@@ -145,6 +146,8 @@ func (h *host) apply() {
 	}
 
 	if result.Installed {
+		// The store has switched to a snapshot, which ends any damage to it. The log restarts at the snapshot in a
+		// later write, so tell the log checker to expect that.
 		h.w.countFault("snapshot installed")
 		h.maybeInject(5*h.w.plan.TargetedFault, 200,
 			"power lost between the switch of the store and of the log", h.crash)
@@ -196,6 +199,8 @@ func (h *host) CompactLog(start raft.LogStart) {
 	h.later(h.w.between(millisecond, 10*millisecond)+h.diskDelay, func() { h.compactLog(start) })
 }
 
+// compactLog compacts the log up to start and reports the result to the replica. It tries again a second later if the
+// store has no space to flush, or if an altered store makes the old entries indispensable.
 func (h *host) compactLog(start raft.LogStart) {
 	err := h.storage.PrepareCompaction(start, h.w.plan.KeepEntries)
 	mustKeep := err == nil && h.w.mustKeepLogs()
@@ -209,6 +214,7 @@ func (h *host) compactLog(start raft.LogStart) {
 		h.checkSpace()
 	}
 
+	// ErrNotDurable is no failure of the member. The log stays as it is, and the replica is told so.
 	if !errors.Is(err, replica.ErrNotDurable) {
 		if h.stoppedBy(err) {
 			return
@@ -235,7 +241,8 @@ func (h *host) Events(events []raft.Event) {
 	for _, e := range events {
 		h.w.trace(h.id, "%v", e)
 		h.w.checker.rules.Emitted(h.id, e)
-		// A deposed leader may lack entries that were committed after its term (departure 27 in raft/divergence.md).
+		// A conflict with committed entries is a bug, unless the leader was deposed: it may then lack entries that were
+		// committed in a later term (departure 27 in raft/divergence.md).
 		c, conflicts := e.(raft.CommittedConflict)
 		if conflicts && h.w.checker.rules.Committed().Term <= h.replica.BasicStatus().Term {
 			h.w.fail("member %d holds committed entries that its leader does not have: %v", h.id, c)
@@ -256,6 +263,8 @@ func (h *host) stoppedBy(err error) bool {
 		return false
 	case errors.Is(err, errPower):
 		h.w.countFault("power lost in a write")
+	// The next two errors are expected as well, and have been counted already: the host's release is too old, or the
+	// store has reported injected damage.
 	case h.isTooOld(err):
 	case h.damageDetected && errors.Is(err, kv.ErrCorrupt):
 	case h.diskFault.explains(err):

@@ -10,8 +10,9 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// inBusyGroups runs a scenario with many seeds, on simulated clusters of three and five members. Clients read and write
-// throughout, and only the scenario injects faults. The client history must be linearizable.
+// forEachBusyCluster runs a scenario with many seeds, on simulated clusters of three and five members. Clients read and
+// write throughout, and only the scenario injects faults. The test fails if the scenario calls World.fail, or if the
+// client history is not linearizable.
 func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *host, followers []*host)) {
 	t.Helper()
 	for _, members := range []int{3, 5} {
@@ -74,6 +75,7 @@ func TestSimFailover(t *testing.T) {
 			h.failOnError("write during the failover", (<-writes[i]).Err)
 			h.failOnError("read during the failover", <-reads[i])
 		}
+		// Let the clients continue under the new leader, so that the history covers the failover.
 		w.runUntil(w.now+2*tick, nil)
 	})
 
@@ -114,6 +116,7 @@ func TestSimFalseReports(t *testing.T) {
 			w.runUntil(w.now+w.between(0, 2*tick), nil)
 		}
 
+		// Once the links work again, every member must follow the original leader.
 		w.net.healPartitions()
 		w.runUntil(w.now+2*tick, nil)
 		for _, h := range w.hosts {

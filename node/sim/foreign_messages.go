@@ -21,6 +21,7 @@ func (h *host) receiveForeignMessage() {
 	}
 
 	b := h.replica.BasicStatus()
+	// The high incarnation and term ensure that the core would not drop the message as stale.
 	from := transport.Identity{Member: pick(w, w.hosts).id, Cluster: otherCluster, Incarnation: 1 << 20}
 	intended := h.id
 	if w.rng.IntN(4) == 0 { // from our cluster, but addressed to another member
@@ -37,6 +38,7 @@ func (h *host) receiveForeignMessage() {
 		Term:            b.Term + 100,
 		Body:            w.harmfulMessage(b),
 	}
+	// If the handshake wrongly accepts the sender, deliver the message, so that the safety checks fail the run.
 	if w.net.handshake(h, from, intended) {
 		h.receive(m, true)
 		return

@@ -298,7 +298,8 @@ func (h *host) deferIfPaused(do func()) bool {
 	return true
 }
 
-// pump runs the replica and checks its state. If the replica hit a crash point, pump ends the process.
+// pump lets the replica carry out the work that its inputs have caused, and checks its state. If the replica hit a
+// crash point (see maybeCrash), pump ends the process.
 func (h *host) pump() {
 	h.replica.Pump()
 	h.w.checker.check(h)
@@ -308,7 +309,8 @@ func (h *host) pump() {
 }
 
 // crash ends the process. By default it simulates a power loss, in which each unsynced write is kept or lost at random.
-// If h.killed is set, all writes are kept.
+// If h.killed is set, all writes are kept and the peers are notified. crash may also schedule an immediate restart.
+// Otherwise the host stays down until the recurring "restart" event or the recovery phase starts it.
 func (h *host) crash() {
 	if !h.up() {
 		return
@@ -322,6 +324,7 @@ func (h *host) crash() {
 		h.w.net.reportStopped(h)
 	}
 
+	// Copy the store's data before closing the store, which would flush writes that the crash must lose.
 	stores := h.crashBackends(h.w)
 	_ = h.sender.Close() // errors from a dead process are irrelevant
 	h.backend().Set()

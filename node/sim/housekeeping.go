@@ -71,6 +71,7 @@ func await[T any](w *World, answer <-chan T, f func(T)) {
 // maxLeases is the number of lease IDs that housekeeping commands use.
 const maxLeases = 8
 
+// housekeepingCommand returns a random command. It may well be invalid, for example if its lease does not exist.
 func (h *host) housekeepingCommand() command.Command {
 	w := h.w
 	id := int64(1 + w.rng.IntN(maxLeases))
@@ -89,6 +90,7 @@ func (h *host) housekeepingCommand() command.Command {
 	case 2:
 		return command.Command{Revoke: &command.Revocation{Leases: []int64{id}}}
 	case 3:
+		// A revocation as a leader proposes it for expired leases, with the term and index at which it decided.
 		return command.Command{Revoke: &command.Revocation{
 			Term:         at.Term,
 			AppliedIndex: at.Index,

@@ -119,6 +119,8 @@ func (w *World) holdLease() {
 	w.grantLease(held)
 }
 
+// grantLease requests the lease, and retries while the request certainly has no effect. Once the lease is granted, the
+// client starts to renew it.
 func (w *World) grantLease(held *heldLease) {
 	if w.noFaults {
 		return
@@ -150,7 +152,9 @@ func (w *World) grantLease(held *heldLease) {
 	})
 }
 
-// renewLease renews the lease on a member that considers itself the leader, and schedules the next renewal.
+// renewLease renews the lease on a member that considers itself the leader, and schedules the next renewal. Like a real
+// member, it first tries the fast path (renewAhead), and falls back to a renewal after a linearizable read
+// (confirmRenewal). The client sometimes abandons or releases the lease instead.
 func (w *World) renewLease(held *heldLease) {
 	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the client abandons the lease
 		return

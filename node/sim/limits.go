@@ -56,6 +56,8 @@ func (h *host) limitedCommand(marker []byte) command.Command {
 		scan.Range.Revision = h.store.Revision()
 	}
 
+	// The transaction needs the work for the range plus a little for each key, so these limits are sometimes just
+	// enough.
 	return command.Command{
 		Limits: command.Limits{
 			Work:          scanWork + rng.IntN(16),

@@ -17,7 +17,8 @@ type durableLog struct {
 	start   raft.Index // the log begins after this index
 	entries []logEntry
 	hard    raft.HardState
-	// proven is the last index that a later write has recorded as durable. Damage up to that index must be detected.
+	// proven is the last index that a later write has recorded as durable, and provenTerm is the same for the hard
+	// state's term. Damage up to that index must be detected. Damage to later entries looks like an interrupted write.
 	proven     raft.Index
 	provenTerm raft.Term
 	// restarting is set if the store has switched to a snapshot at restartAt, and the log has not been restarted there
@@ -145,6 +146,7 @@ func (c *stateChecker) readBack(h *host) {
 	before := log.end()
 
 	log.appended = stats.Entries
+	// This write proves that the previous one was durable.
 	log.proven = before
 	log.provenTerm = log.hard.Term
 
@@ -157,6 +159,7 @@ func (c *stateChecker) readBack(h *host) {
 		return
 	}
 
+	// If the log has not become shorter, the appended entries begin no earlier than this, even if they replaced others.
 	from := max(log.start+1, before-min(before, appended)+1)
 	if stats.Repaired != log.repaired {
 		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread
@@ -191,6 +194,7 @@ func (c *stateChecker) readEntries(h *host, from raft.Index) {
 
 	for {
 		span, err := h.log.Read(log.end()+1, 1<<20)
+		// An entry that is known to be lost cannot be read, so keep its old record.
 		if at := int(log.end() + 1 - from); errors.Is(err, wal.ErrLost) && at < len(old) && old[at].lost {
 			log.entries = append(log.entries, old[at])
 			continue
@@ -226,7 +230,9 @@ func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", now.end(), s.log.start)
 	}
 
-	// A log that conflicts with an installed snapshot is discarded. If it is also damaged, wal.Open already does that.
+	// A committed entry must always survive. An uncommitted entry may be gone in two cases. The process may have
+	// crashed in a write that replaced it. Or the log may conflict with an installed snapshot, in which case it is
+	// discarded.
 	overruled := s.log.restarting && !s.log.holds(now.start, c.committedTerm(now.start))
 	mayBeGone := s.log.uncertain || overruled
 

@@ -8,14 +8,16 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// maxMembers limits the cluster size. maxHostsOfChanges limits the total number of hosts, including removed ones, up to
-// which random changes add members.
+// maxMembers limits the cluster size. Random changes stop adding members once the run has created maxHostsOfChanges
+// hosts, including those that were removed since.
 const (
 	maxMembers        = 7
 	maxHostsOfChanges = 16
 )
 
-// changeMembership requests a random membership change from the leader. The core decides whether it is possible.
+// changeMembership requests a random membership change from the leader. The change promotes all learners that have
+// caught up. It may instead add a learner or change an address, and it removes a voter if there are more than three.
+// The core decides whether the change is possible.
 func (w *World) changeMembership() {
 	l := w.leader()
 	if l == nil {
@@ -67,9 +69,10 @@ func (w *World) change(l *host, voters []raft.MemberID, c raft.Change, name stri
 }
 
 // isSafeChange reports whether the change leaves a quorum of existing, healthy voters, as the real operator's planner
-// requires. The core's own check is not enough, for two reasons. A leader still considers a member alive right after
-// its data was destroyed. Also, a new member may hold extra entries from a failed leader, in which case it denies its
-// vote but cannot campaign until it learns that it is a voter.
+// requires. The core's own check is not enough, for two reasons:
+//   - A leader still considers a member alive right after its data was destroyed.
+//   - A promoted member cannot be counted on. It may hold extra entries from a failed leader, and then denies its vote
+//     to the others, but cannot campaign itself until it learns that it is a voter.
 func (w *World) isSafeChange(voters []raft.MemberID, c raft.Change) bool {
 	isDamaged := func(id raft.MemberID) bool { return w.host(id).losesData() || w.host(id).alteration.pending() }
 	if slices.ContainsFunc(c.Promote, isDamaged) {
@@ -79,6 +82,8 @@ func (w *World) isSafeChange(voters []raft.MemberID, c raft.Change) bool {
 		return slices.Contains(c.Remove, id)
 	})
 	healthy := slices.DeleteFunc(slices.Clone(remain), isDamaged)
+	// If any remaining voter is damaged, the healthy ones must be a majority of the new voters without the promoted
+	// members.
 	return len(healthy) == len(remain) || len(healthy) > (len(remain)+len(c.Promote))/2
 }
 

@@ -66,6 +66,7 @@ func (n *network) canReach(from, to raft.MemberID) bool {
 	return !x.cut && n.w.now >= x.cloggedUntil
 }
 
+// send schedules the delivery of each message, unless a fault drops it. A message may also be duplicated.
 func (n *network) send(from *host, msgs []raft.Message) {
 	w := n.w
 	for _, m := range msgs {
@@ -217,6 +218,7 @@ func (n *network) clog(l link) {
 	n.w.after(x.cloggedUntil-n.w.now, func() { n.unclog(x) })
 }
 
+// unclog delivers the held messages, unless the link has been clogged again in the meantime.
 func (n *network) unclog(x *linkState) {
 	if n.w.now < x.cloggedUntil {
 		return

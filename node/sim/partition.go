@@ -88,5 +88,6 @@ func (n *network) shapes() []shape {
 // majority.
 func neighbours(n int, a, b raft.MemberID) bool {
 	apart := int(max(a, b) - min(a, b))
+	// A majority is n/2+1 members, so each member reaches half of that on either side of the ring.
 	return min(apart, n-apart) <= (n/2+1)/2
 }

@@ -30,6 +30,7 @@ type runResult struct {
 	err    string
 }
 
+// recordRun runs a seed with the same fault plan as runSeed, and records its trace.
 func recordRun(seed uint64) runResult {
 	h := sha256.New()
 	var t runResult
@@ -65,6 +66,7 @@ func TestReplay(t *testing.T) {
 		}
 		powerLosses += first.report.Faults["crash"]
 	}
+	// Power losses involve the most randomness, so the comparison means little unless the seeds include many.
 	if powerLosses < 50 {
 		t.Fatalf("only %d power losses, want at least 50", powerLosses)
 	}

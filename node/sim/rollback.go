@@ -37,8 +37,8 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 }
 
 // checkWithPeers compares the member's disk state with what the reachable peers have seen. reason is the rollback error
-// that the handshake would return. promised reports whether a peer has seen a later incarnation, in which case
-// detection is guaranteed.
+// that the handshake would return, or nil. mustDetect reports whether a peer has seen a later incarnation, in which
+// case the rollback must not go unnoticed.
 func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason error) {
 	for _, p := range h.w.runningHosts() {
 		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
@@ -53,8 +53,10 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 	return promised, reason
 }
 
-// checkRollback is the last step of a process start. It returns an error if the volume was rolled back. It fails the
-// run if a guaranteed detection is missed, or if any member's history would reject a volume that was not rolled back.
+// checkRollback is the last step of a process start. It returns an error if the volume was rolled back, whether or not
+// a peer has noticed. It also checks the production code's detection in both directions, and fails the run if:
+//   - a peer has seen a later incarnation, but no peer reports a rollback;
+//   - the volume was not rolled back, but some member would report a rollback on the basis of all it has ever seen.
 func (h *host) checkRollback(restored raft.Restored) error {
 	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
 	promised, reason := h.checkWithPeers(held)
@@ -99,6 +101,7 @@ func (h *host) rollBack() {
 	h.volume, h.olderVolume = *h.olderVolume, nil
 	h.diskFault = diskFault{kind: "volume rolled back", rolledBack: true}
 	h.start()
+	// A detected rollback makes the failed start mark the data as lost.
 	if !h.diskFault.dataLost {
 		w.countFault("volume rolled back: no peer can detect it, skipped")
 		h.volume, h.diskFault = newer, diskFault{}

@@ -298,6 +298,7 @@ func (w *World) describeHosts() string {
 	return text
 }
 
+// report returns the Result of the run. Requests that are still pending count as having an unknown outcome.
 func (w *World) report(clients []*client) Result {
 	r := Result{
 		Seed:     w.seed,

@@ -38,7 +38,8 @@ var options = flags{
 	hours:     flag.Float64("sim.hours", 0, "run seeds for this many hours; replaces -sim.seeds"),
 }
 
-// TestSim runs the simulator with random seeds, one simulation per CPU at a time.
+// TestSim runs the simulator with random seeds, one simulation per CPU at a time. A seed fails if the simulator finds a
+// violation, or if the clients' history is not linearizable. The failure message includes the command that replays it.
 func TestSim(t *testing.T) {
 	t.Parallel()
 	if *options.seed != 0 {
@@ -75,6 +76,7 @@ func TestPastBugs(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The rows of the table in BUGS.md begin with "| date | seed |".
 	rows := regexp.MustCompile(`(?m)^\| \d{4}-\d\d-\d\d \| (\d+) \|`).FindAllStringSubmatch(string(text), -1)
 	if len(rows) == 0 {
 		t.Fatal("found no seeds in BUGS.md, want at least one")
@@ -142,6 +144,8 @@ func (s *summary) print() {
 	}
 }
 
+// runSeed simulates one seed with its random fault plan, checks the history, and fails the test on any violation. If
+// report is not nil, it receives the trace.
 func runSeed(t *testing.T, seed uint64, onPebble bool, report func(string)) Result {
 	t.Helper()
 	plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
@@ -177,8 +181,11 @@ func runSeed(t *testing.T, seed uint64, onPebble bool, report func(string)) Resu
 // takes milliseconds, but can take half a minute on a busy machine.
 const checkTimeout = 10 * time.Minute
 
-// linearizable checks the history of each key. There must be an order of all completed operations, plus any subset of
-// the operations with an unknown outcome, that explains all replies.
+// checkLinearizable checks the history of each key. There must be an order of all completed operations, plus any subset
+// of the operations with an unknown outcome, that explains all replies.
+//
+// An operation with an unknown outcome is modelled as one that returns at the end of time. The checker may then place
+// it anywhere after its call, including after all other operations, which is the same as never taking effect.
 func linearizable(r Result) error {
 	byKey := map[string][]porcupine.Operation{}
 	end := int64(1) << 62
@@ -247,6 +254,7 @@ func register() porcupine.Model {
 			case op.Swapped:
 				return state == op.Expected, op.Value
 			}
+			// A failed compare-and-swap must have seen a different value.
 			return state != op.Expected, state
 		},
 		DescribeOperation: func(input, _ any) string { return fmt.Sprintf("%+v", input) },

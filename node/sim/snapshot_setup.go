@@ -70,6 +70,8 @@ func (h *host) checkRate(due int64, size int) {
 	if h.sent.since == 0 {
 		h.sent.since = due
 	}
+	// earliest is the time at which the bytes sent so far are paid for at snapshotRate. One more millisecond allows for
+	// rounding.
 	if earliest := h.sent.since + h.sent.bytes*second/snapshotRate - 50*millisecond; due < earliest-millisecond {
 		h.w.fail("member %d sends a snapshot faster than %d bytes a second: %d bytes in %d us",
 			h.id, snapshotRate, h.sent.bytes, due-h.sent.since)

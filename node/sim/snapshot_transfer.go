@@ -61,6 +61,7 @@ func (h *host) SendSnapshot(to raft.MemberID) {
 func (s *snapshotTransfer) injectFault() {
 	w := s.from.w
 	w.maybeInject(3*w.plan.TargetedFault, 80*millisecond, func() {
+		// The victim is the sender, the receiver or, in half of the cases, the connection (nil).
 		end := pick(w, []*host{s.from, s.to, nil, nil})
 		if !s.isConnected() || s.to.incoming == nil || s.installing {
 			return
@@ -90,6 +91,7 @@ func (s *snapshotTransfer) receiverRuns() bool { return s.to.runID == s.toRun &&
 // open connects both ends and delivers the first chunk.
 func (s *snapshotTransfer) open() {
 	s.toRun = s.to.runID
+	// An altered store must not spread to other members, so its transfers always break.
 	if s.senderRuns() && s.from.alteration.active {
 		s.from.pauseLeadership()
 		s.broken = true
@@ -154,7 +156,8 @@ func (s *snapshotTransfer) writeChunks(hello io.Reader) error {
 	})
 }
 
-// deliverChunk delivers one chunk, and schedules the next one for the time at which the sender's throttle releases it.
+// deliverChunk delivers one chunk, and checks that the receiver rejects it if and only if it was corrupted. It then
+// installs the complete snapshot, or schedules the next chunk for the time at which the sender's throttle releases it.
 func (s *snapshotTransfer) deliverChunk() {
 	w := s.from.w
 	if !s.isConnected() {
@@ -171,9 +174,9 @@ func (s *snapshotTransfer) deliverChunk() {
 		w.countFault("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
 	case s.to.isTooOld(err):
-		// A real member with an outdated release is rejected in the next handshake. Here, every retry would charge a
-		// whole snapshot to the sender's throttle and delay snapshots to other members by minutes, so upgrade the
-		// receiver now.
+		// The receiver's release is too old for this snapshot, so upgrade it now. A real member would be rejected in
+		// the next handshake. The simulated sender would instead retry, and each retry would charge a whole snapshot to
+		// its throttle, which would delay snapshots to other members by minutes.
 		s.fail(err)
 		s.to.restartAs(true)
 	case err != nil || s.corrupted:

@@ -14,6 +14,7 @@ const (
 
 // fillDisk shrinks the host's disk so that little or no free space remains.
 func (h *host) fillDisk() {
+	// The disk has no size limit by default. Give it a huge one, in order to measure how much is in use.
 	h.disk.SetSize(1 << 40)
 	free, size, err := h.disk.Free("data")
 	h.failOnError("measure the disk", err)

@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// These sizes are a real case divided by 100: values of 100 KB, on machines with 100 Mbit/s links.
+// These sizes are a real case divided by 100: values of 100 KB, machines with 100 Mbit/s links, and the default limit
+// of 16 MiB on appends in flight. machineRate is in bytes per second.
 const (
 	loadValueBytes = 1000
 	machineRate    = 125_000
@@ -26,16 +27,19 @@ type steadyLoad struct {
 	writes []*loadWrite
 }
 
+// loadWrite is one write of a steadyLoad. sent is in virtual time.
 type loadWrite struct {
 	sent   int64
 	served bool // acknowledged within a second
 }
 
+// run sends one write now, and another after each interval.
 func (l *steadyLoad) run(interval int64) {
 	l.write()
 	l.w.after(interval, func() { l.run(interval) })
 }
 
+// write sends one write, and records a second later whether it has been acknowledged.
 func (l *steadyLoad) write() {
 	w := l.w
 	write := &loadWrite{sent: w.now}
@@ -116,6 +120,8 @@ func TestSimSteadyLoadIsServedAgain(t *testing.T) {
 	}
 }
 
+// disturbSteadyLoad runs one seed. It returns an error unless all writes are served before the disturbance, and again
+// within recoveryTime after it.
 func disturbSteadyLoad(seed uint64, disturbance string) error {
 	const recoveryTime = 60 * second
 
@@ -129,6 +135,7 @@ func disturbSteadyLoad(seed uint64, disturbance string) error {
 	w.net.limitMachines(machineRate)
 	leader := w.leader()
 	load := &steadyLoad{w: w, member: pick(w, w.selectHosts(func(h *host) bool { return h != leader }))}
+	// The leader sends each value to two followers, so 35 writes a second use 70 of its 125 KB/s.
 	perSecond := w.between(20, 35)
 	load.run(second / perSecond)
 	if !load.servesAll() {

@@ -46,6 +46,8 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 		return nil, err
 	}
 
+	// Damage that is found during Open is returned as its error. Callbacks from the store of an earlier process are
+	// ignored.
 	runID, opening := h.runID, true
 	opts := h.backend().options(h.w.plan.Pebble)
 

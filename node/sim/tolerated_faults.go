@@ -66,6 +66,7 @@ func (v voters) majority(meets func(*host) bool) bool {
 // intact copies, and h must not be the only source for data that other members have lost.
 func (w *World) canDestroy(h *host) bool {
 	v, certain := w.voters()
+	// Usually spare the leader, so that most data losses do not also cause an election.
 	if !certain || (h == w.leader() && w.rng.IntN(4) > 0) {
 		return false
 	}
@@ -83,6 +84,7 @@ func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 	}
 	log := &h.checked.log
 	was := log.entries
+	// Evaluate the conditions as if the entries were already lost.
 	log.entries = slices.Clone(was)
 	log.markLost(lost)
 	defer func() { log.entries = was }()
@@ -90,13 +92,17 @@ func (w *World) canLoseEntries(h *host, lost []raft.Position) bool {
 }
 
 // canDamageStore reports whether h's store may be damaged. atOnce specifies whether the damage will be detected
-// immediately. If it will not, the log may be compacted past entries that the rebuilt store needs, so the store counts
-// as a destroyed copy. In either case, the store must not be the only source for an entry that another member has lost.
+// immediately.
+//
+// While damage stays hidden, the member keeps compacting its log, and may discard entries that the rebuilt store needs.
+// Such a store counts as a destroyed copy, so a majority must remain intact. In either case, the store must not be the
+// only source for an entry that another member has lost.
 func (w *World) canDamageStore(h *host, atOnce bool) bool {
 	v, certain := w.voters()
 	if !certain {
 		return false
 	}
+	// Evaluate the conditions as if the store were already damaged.
 	was, known := h.storeCorrupt, h.corruptionKnown
 	h.storeCorrupt, h.corruptionKnown = true, atOnce
 	defer func() { h.storeCorrupt, h.corruptionKnown = was, known }()
@@ -148,7 +154,8 @@ func (h *host) isStoreDamaged() bool { return h.storeCorrupt || h.rebuilding || 
 // isIntact reports whether a host has its data and an intact store.
 func (h *host) isIntact() bool { return !h.losesData() && !h.isStoreDamaged() }
 
-// canRebuildStores reports whether each voter with a damaged store can be rebuilt.
+// canRebuildStores reports whether each voter with a damaged store can be rebuilt. Hidden damage requires a majority of
+// intact stores (see canDamageStore). Detected damage requires only one source for a snapshot.
 func (v voters) canRebuildStores() bool {
 	for _, x := range v.all() {
 		if x.losesData() || !x.isStoreDamaged() {
@@ -166,8 +173,9 @@ func (v voters) canRebuildStores() bool {
 	return true
 }
 
-// haveStateFor reports whether some voter can supply a snapshot for h. The voter's intact store must cover the start of
-// h's log, or be able to reach it by applying entries.
+// haveStateFor reports whether some voter can supply a snapshot from which h can continue with its own log. A log that
+// was never compacted needs no snapshot. Otherwise some intact store must have reached the start of h's log, or be able
+// to reach it by applying its own entries, none of which may be lost.
 func (v voters) haveStateFor(h *host) bool {
 	start := h.checked.log.start
 	term := h.w.checker.committedTerm(start)

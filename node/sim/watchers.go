@@ -131,6 +131,7 @@ func (h *host) checkWatchersCatchUp() {
 	revision := h.store.Revision()
 	behind := func(c watchClient) bool { return c.next <= revision }
 
+	// The limit is generous. It only turns a watcher that is stuck into a failure.
 	for range 1000 + 100*revision {
 		if h.watchers == nil || !slices.ContainsFunc(h.watchers.clients[:], behind) {
 			return
