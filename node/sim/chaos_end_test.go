@@ -11,7 +11,7 @@ import (
 // recovery phase has begun, because nothing would heal them. Some faults strike shortly after a trigger, such as a vote
 // or a write, so they can still be pending when the phase ends.
 func TestNoFaultsAfterChaosPhase(t *testing.T) {
-	const always = 1_000_000
+	const always = 1_000_000 // probabilities are in parts per million
 	plan := FaultPlan{
 		TargetedFault: always,
 		CrashInWrite:  always,
@@ -31,6 +31,8 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 		w.noFaults = true
 		w.runUntil(w.now+second, func() bool { return !l.writing })
 		w.noFaults = false
+
+		// Report a role change, a transfer and a joint membership, each of which schedules one fault.
 		before := len(w.queue)
 		l.injectTargetedFault(raft.RoleChanged{})
 		l.injectTargetedFault(raft.TransferStarted{To: 2})
@@ -38,9 +40,11 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 		joint.Members = slices.Clone(joint.Members)
 		joint.Members[1].Suffrage = raft.SuffrageIncoming
 		l.injectTargetedFault(raft.ConfigChanged{Membership: joint})
+
+		// A write schedules a power loss, a pause, and the log writer itself.
 		l.WriterReady()
-		if got := len(w.queue) - before; got != 6 { // five faults and the next run of the log writer
-			t.Fatalf("seed %d: %d events are scheduled, want 6", seed, got)
+		if got, want := len(w.queue)-before, 3+3; got != want {
+			t.Fatalf("seed %d: %d events are scheduled, want %d", seed, got, want)
 		}
 
 		// End the chaos phase before any of the faults is due. None of their counters may increase.

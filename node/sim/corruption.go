@@ -17,7 +17,7 @@ import (
 
 const (
 	logDir = "data/member/log"
-	block  = 512
+	block  = 512 // the size of a disk sector, in bytes
 )
 
 // openLog opens the host's existing log on the given file system, with the same options that the member uses.

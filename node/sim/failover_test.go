@@ -42,7 +42,7 @@ func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *ho
 // within half an election timeout. In some runs, followers lack the last entries and therefore cannot win the election.
 func TestSimFailover(t *testing.T) {
 	t.Parallel()
-	const limit = 5 * tick
+	const limit = 5 * tick // the election timeout is 10 ticks
 	var times []int64
 
 	inBusyGroups(t, 200, func(w *World, leader *host, followers []*host) {

@@ -40,7 +40,8 @@ func (h *host) receiveForeignMessage() {
 	}
 	// If the handshake wrongly accepts the sender, deliver the message, so that the safety checks fail the run.
 	if w.net.handshake(h, from, intended) {
-		h.receive(m, true)
+		const newIncarnation = true
+		h.receive(m, newIncarnation)
 		return
 	}
 

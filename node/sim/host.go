@@ -34,10 +34,10 @@ type host struct {
 	olderVolume    *volume   // an older copy of the volume, for simulating a rollback
 	// peerHistory holds everything that this host has learned about the other members, across process restarts.
 	peerHistory     map[raft.MemberID]transport.PeerRecord
-	storeCorrupt    bool // the simulator has corrupted the store
-	corruptionKnown bool // the corruption will be detected at the next start
-	rebuilding      bool // an empty store has replaced the damaged store, and is waiting for a snapshot
-	checked         memberState
+	storeCorrupt    bool        // the simulator has corrupted the store
+	corruptionKnown bool        // the corruption will be detected at the next start
+	rebuilding      bool        // an empty store has replaced the damaged store, and is waiting for a snapshot
+	checked         memberState // what the checkers have observed of this member
 	// joined is set once the member has definitely joined the cluster.
 	joined bool
 	// upgraded is set if the host runs the next release.
@@ -58,15 +58,15 @@ type host struct {
 type process struct {
 	pausedUntil    int64    // virtual time at which a pause ends
 	results        []func() // results of the log writer and the applier that the replica has not received yet
-	deferred       []func()
-	diskDelay      int64
-	lag            int64 // extra delay for everything that the process does
+	deferred       []func() // events that became due during the pause
+	diskDelay      int64    // extra delay for each disk operation
+	lag            int64    // extra delay for everything that the process does
 	clock          clock
-	stopped        bool // the process has crashed in the middle of its work, so further side effects are dropped
-	killed         bool // the process dies without a power loss, so unsynced writes survive
-	writing        bool
-	writes         int // number of log writer runs
-	applying       bool
+	stopped        bool                                // the process has crashed in the middle of its work, so further side effects are dropped
+	killed         bool                                // the process dies without a power loss, so unsynced writes survive
+	writing        bool                                // a run of the log writer is scheduled
+	writes         int                                 // number of log writer runs
+	applying       bool                                // a run of the applier is scheduled
 	incoming       *snapshotTransfer                   // the snapshot being received
 	transfers      map[raft.MemberID]*snapshotTransfer // outgoing snapshots
 	leases         *lease.Manager

@@ -39,15 +39,20 @@ func (w *World) runOperator() {
 		what = "learner promoted"
 	}
 
+	// A lost learner is simply removed. A lost voter is sometimes removed first too, if at least two voters remain.
+	removeFirst := func() bool {
+		return !slices.Contains(voters, lost[0]) || (len(voters) > 2 && w.rng.IntN(2) == 0)
+	}
+
 	switch {
 	case len(caughtUp) > 0:
 		change.Promote = caughtUp
 		change.Remove = lost
-	case !slices.Contains(voters, lost[0]) || (len(voters) > 2 && w.rng.IntN(2) == 0):
+	case removeFirst():
 		change.Remove = lost[:1]
 	case !hasLearner && len(w.hosts) < maxHosts:
 		change.AddLearners = []raft.Member{w.unjoinedHost().member()}
-	default:
+	default: // wait for the learner to catch up
 		return
 	}
 

@@ -109,8 +109,12 @@ type summary struct {
 func (s *summary) next() (seed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	lasts := max(*options.duration, time.Duration(*options.hours*float64(time.Hour)))
-	if (lasts > 0 && time.Since(s.began) >= lasts) || (lasts == 0 && s.started >= *options.seeds) {
+	timeLimit := max(*options.duration, time.Duration(*options.hours*float64(time.Hour)))
+	finished := s.started >= *options.seeds
+	if timeLimit > 0 {
+		finished = time.Since(s.began) >= timeLimit
+	}
+	if finished {
 		return 0, false
 	}
 	s.started++
