@@ -101,8 +101,8 @@ func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 	c.AwaitReady(names...)
 }
 
-// Join adds a running member that has no cluster yet as a learner, and then promotes it. It sends both requests with
-// the client through.
+// Join adds a running member that has no cluster yet as a learner, and then promotes it. through is a client of an
+// existing member, and is used for both requests.
 func (c *Cluster) Join(through pb.ClusterClient, name string) {
 	c.t.Helper()
 	ctx := Context(c.t)
@@ -183,6 +183,7 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 	m := &Member{Member: started, Components: started.Components()}
 	c.members[cfg.Name] = m
 
+	// Save the configuration for the next start, which must reuse the addresses and must not bootstrap again.
 	if slices.Equal(cfg.InitialCluster, config.Alone(cfg.Name)) {
 		cfg.InitialCluster = nil
 	}

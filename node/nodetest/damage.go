@@ -56,8 +56,8 @@ func FlipText(t testing.TB, dir, pattern, text string) {
 	}
 }
 
-// Tables returns the paths of the sstables in a stopped member's store, grouped by the row kind of their first key (see
-// package kv).
+// Tables returns the paths of the sstables in a stopped member's store, so that a test can damage one kind of data.
+// They are grouped by the first byte of their smallest key, which identifies the kind of row (see package kv).
 func Tables(t testing.TB, dataDir string) map[byte][]string {
 	t.Helper()
 	generations, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "gen-*"))

@@ -58,7 +58,8 @@ func PutMany(t testing.TB, client pb.KVClient, n int) {
 	}
 }
 
-// PutLeased grants a lease that outlasts the test, and attaches a key to it.
+// PutLeased grants a lease that outlasts the test, and attaches a key to it. The TTL is 1000 seconds plus the lease ID,
+// so that each lease has a different TTL.
 func (c *Cluster) PutLeased(name, key string, lease int64) {
 	c.t.Helper()
 	conn := c.Dial(name)

@@ -56,6 +56,8 @@ func newPipe(n *Network, r, dialed route) *pipe {
 func (p *pipe) transmit(s *packet) {
 	delay, lost := p.network.transmit(p, s.timeout)
 	if lost {
+		// The sender notices the loss after a round trip plus the timeout, and doubles the timeout for the next
+		// attempt.
 		delay = 2*delay + s.timeout
 		s.timeout *= 2
 	}

@@ -27,6 +27,7 @@ func connect(t *testing.T, n *Network) (a, b net.Conn) {
 	return a, b
 }
 
+// TestContractOfConn runs the standard conformance tests for net.Conn.
 func TestContractOfConn(t *testing.T) {
 	nettest.TestConn(t, func() (a, b net.Conn, stop func(), err error) {
 		a, b = connect(t, New())
@@ -38,6 +39,8 @@ func TestContractOfConn(t *testing.T) {
 	})
 }
 
+// TestCutDialedSparesAcceptedConnections blocks the connections that "b" opens to "a", and checks that "b" can still
+// send on a connection that "a" has opened.
 func TestCutDialedSparesAcceptedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
@@ -62,8 +65,9 @@ func TestFaultsDelayBytes(t *testing.T) {
 		{Delay: 3 * time.Second}: 3 * time.Second,
 		{Cut: true}:              1400 * time.Millisecond,
 		{CutDialed: true}:        1400 * time.Millisecond,
-		{BytesPerSecond: 10}:     700 * time.Millisecond,
-		{Loss: 1}:                1400 * time.Millisecond,
+		// The message has seven bytes.
+		{BytesPerSecond: 10}: 700 * time.Millisecond,
+		{Loss: 1}:            1400 * time.Millisecond,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := New()
