@@ -21,6 +21,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// This file checks backups in both directions: this build must restore what an earlier release wrote, and must write
+// what that release can read. The report functions compute golden files, which TestRecordedReleases compares with the
+// ones that the release recorded. A backup location holds full backups and an archive, which consists of "deltas", each
+// with the changes in a range of revisions.
+
 // Each directory in backups.zip contains a backup location, a file that lists the points to restore, and any keys that
 // the restore needs.
 const (
@@ -41,7 +46,8 @@ func reportRestores(t *testing.T, r release) string {
 		restorePoints(t, filepath.Join(dir, "encrypted"), keys)
 }
 
-// restorePoints restores four points in time from the backup location in dir, and describes each resulting state.
+// restorePoints restores from the backup location in dir in four ways: by backup name, by revision, by time, and
+// without a target. It describes each resulting state.
 func restorePoints(t *testing.T, dir string, keys format.Keys) string {
 	store, err := objectstore.Open(filepath.Join(dir, locationDir))
 	nodetest.NoError(t, err)
@@ -88,6 +94,7 @@ var varyingFields = regexp.MustCompile(`("(?:data|bytes|sha256|signature)": ?)[^
 // describeNewBackup backs up the store, and describes the manifest and the uncompressed snapshot.
 func describeNewBackup(t *testing.T, store *kv.Store) string {
 	repository := nodetest.NewRepository(t)
+	// A fixed key and clock make the manifest reproducible.
 	repository.Keys.SigningKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	repository.Clock = func() time.Time { return time.Unix(writtenSecond, 0) }
 	repository.MustCreate(backup.Request{
@@ -115,6 +122,7 @@ func describeNewDelta(t *testing.T, store *kv.Store) string {
 		nodetest.NoError(t, draft.AddEvent(e.KV))
 		return true
 	}))
+	// Add a lease and a mark, which maps a time to a revision, so that the delta has every kind of record.
 	draft.AddLease(kv.Lease{ID: 1, TTL: 60})
 	mark := format.Mark{Time: writtenSecond, Revision: int64(view.Revision()), Repeated: true}
 	nodetest.NoError(t, draft.AddMark(mark, store.Auth()))
@@ -122,6 +130,7 @@ func describeNewDelta(t *testing.T, store *kv.Store) string {
 	s, object, err := format.Keys{}.EncodeDelta(writtenCluster, 1, nil, draft)
 	nodetest.NoError(t, err)
 
+	// The object is an uncompressed prefix followed by a zstd stream, which holds a header line and then the events.
 	const zstdMagic = "\x28\xb5\x2f\xfd"
 	start, _, _ := bytes.Cut(object, []byte(zstdMagic))
 	content, err := zstd.DecodeTo(nil, object[len(start):])

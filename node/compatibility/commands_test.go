@@ -21,7 +21,9 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// A command log is a text file that is replayed on an empty store. It has these kinds of lines:
+// This file replays the command logs that each release has recorded, so that TestRecordedReleases can check that every
+// command still has the same result. A command log is a text file that is replayed on an empty store. It has these
+// kinds of lines:
 //
 //	# TEXT        a comment
 //	command DATA  a command to apply in term logTerm; DATA is hexadecimal or, if long, "zstd:" and base64
@@ -93,7 +95,9 @@ func parseCommand(t *testing.T, line string) (encoded []byte, ok bool) {
 	return encoded, true
 }
 
-// replayCommand applies one command, and returns its result lines.
+// replayCommand applies one command, and returns its result lines: the result, the store's state hash and the count
+// from countVariants. If the command does not decode, or is now encoded differently, it returns a line that says so
+// instead.
 func replayCommand(t *testing.T, store *kv.Store, encoded []byte) string {
 	c, err := command.Decode(encoded)
 	if err != nil {
@@ -115,9 +119,11 @@ func apply(t *testing.T, store *kv.Store, encoded []byte) kv.Result {
 	return results[0]
 }
 
-// countVariants mutates a short command one byte at a time, and counts the variants that still decode. This detects a
-// build that accepts new flags or operations at an old version. No recorded command can contain them, but some variant
-// does, and the release rejected that variant.
+// countVariants detects a build that accepts new flags or operations at an old cluster version. No recorded command can
+// contain them, because they did not exist yet. However, a slightly modified command may contain them by accident. The
+// release rejected that variant, so a build that decodes it counts more valid variants than the release did.
+//
+// The variants add each power of two to each byte after the version. Long commands are skipped, and count as 0.
 func countVariants(v version.Version, encoded []byte) (count int) {
 	if len(encoded) > 48 {
 		return 0
@@ -143,6 +149,7 @@ func decodes(encoded []byte) bool {
 // existingKinds returns the command kinds that decode at version v. It tries each kind with short bodies of all zeros
 // and all ones.
 func existingKinds(v version.Version) (kinds []byte) {
+	// The encoding of an Open command ends with its kind, so the bytes before that are a valid header for any kind.
 	open := command.Command{Version: v, Open: true}
 	header := bytes.TrimSuffix(open.AppendTo(nil), []byte{command.KindOpen})
 
@@ -190,6 +197,7 @@ func TestLogsAreComplete(t *testing.T) {
 	for _, name := range r.logs(t) {
 		logs += r.read(t, name)
 	}
+	// Every error must be the recorded result of some command.
 	for name := range rejections {
 		// "member too old" cannot occur at the first version, because no cluster is upgraded to it. "user roles" would
 		// take a thousand commands, so reportConstants covers it.
@@ -199,6 +207,7 @@ func TestLogsAreComplete(t *testing.T) {
 		}
 	}
 
+	// Every exported field of a command, and of a transaction's operation, must be set in some recorded command.
 	var commands []command.Command
 	var operations []command.Op
 	for line := range strings.Lines(logs) {

@@ -23,22 +23,26 @@ const (
 	rootPassword = "recorded"
 )
 
-// reportMember computes member.txt. It starts this build on the release's recorded data directory, as in an upgrade
-// that is not finalized. It describes the member's state, and the format versions of the files that the member then
-// writes.
+// reportMember computes the golden file member.txt, which TestRecordedReleases compares with the one that the release
+// recorded. It starts this build on the release's recorded data directory, as in an upgrade that is not finalized. The
+// member must arrive at the same state as the release did, and must keep writing the release's formats, so that the
+// upgrade can still be rolled back.
 func reportMember(t *testing.T, r release) string {
 	repository := nodetest.NewRepository(t)
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig(memberName)
 	cfg.DataDir = r.unpack(t, "member.zip")
+	// The directory was recorded at another path, and would otherwise be rejected as a copy.
 	cfg.Moved = true
 	cfg.Archive = archive.Config{Location: repository.Dir, Interval: time.Second}
 
+	// The member was killed while its log was ahead of its store. Record how far the store had got.
 	var text strings.Builder
 	index, revision, err := kv.Inspect(filepath.Join(cfg.DataDir, "member", "store"))
 	nodetest.NoError(t, err)
 	fmt.Fprintf(&text, "flushed: entry %d, revision %d\n", index, revision)
 
+	// Start the member, wait until it has replayed its log, and describe the resulting state.
 	m := cluster.Start(cfg)
 	cluster.AwaitReady(memberName)
 	nodetest.NoError(t, m.Runner.Barrier(nodetest.Context(t)))
@@ -46,10 +50,12 @@ func reportMember(t *testing.T, r release) string {
 	text.WriteString(describeState(t, m.Disk.Store))
 	text.WriteString(describeHistory(t, m.Disk.Store))
 
+	// The recorded password hash must still be accepted.
 	login := &pb.AuthenticateRequest{Name: "root", Password: rootPassword}
 	nodetest.Expect(t, nil)(pb.NewAuthClient(cluster.Dial(memberName)).Authenticate(nodetest.Context(t), login))
 
-	// The value is larger than the recorded log segment, which forces this build to create a new segment.
+	// Make the member write a log segment, an archive delta and a backup. The value is larger than the recorded log
+	// segment, which forces this build to create a new segment.
 	propose(t, m, txn(put("new", noise(2*recordedSegmentBytes))))
 	awaitArchived(t, cluster)
 	source := cluster.BackupSource()
@@ -58,6 +64,7 @@ func reportMember(t *testing.T, r release) string {
 	manifest := repository.MustCreate(backup.Request{Name: "new", Source: source})
 	cluster.Stop(memberName)
 
+	// Describe the format version of everything that it has written.
 	delta, err := format.ParseDeltaName("", filepath.Base(glob(t, repository.Dir, "*/archive/*.delta")[0]))
 	nodetest.NoError(t, err)
 	fmt.Fprintf(&text, "written:\n\tbackup %v\n\tarchive %v\n", manifest.Version, delta.Version)

@@ -30,7 +30,8 @@ var record = flag.Bool("record", false, "record the data of version.Highest")
 // recordedSegmentBytes is the size of the segments in the recorded log.
 const recordedSegmentBytes = 64 << 10
 
-// TestRecord writes the golden data for the current release to testdata. If it fails, it writes nothing.
+// TestRecord is a generator rather than a test, and runs only with -record. It writes the golden data for the current
+// release to testdata, against which all later builds are checked. If it fails, it writes nothing.
 func TestRecord(t *testing.T) {
 	if !*record {
 		t.Skip("it needs -record")
@@ -40,6 +41,7 @@ func TestRecord(t *testing.T) {
 		t.Fatalf("%s exists, and the data of a release never changes; %s", target, needsVersion)
 	}
 
+	// Generate each command log, and add this build's results to it.
 	r := release{version: version.Highest, dir: t.TempDir()}
 	nodetest.NoError(t, os.Mkdir(r.path("commands"), 0o700))
 	for name, write := range scripts {
@@ -49,6 +51,7 @@ func TestRecord(t *testing.T) {
 		nodetest.WriteFile(t, r.path("commands/"+name+".txt"), []byte(log))
 	}
 
+	// Record two members, one of which encrypts and signs its backups. Then compute the other golden files from them.
 	backups := t.TempDir()
 	plain := recordMember(t, filepath.Join(backups, "plain"), false)
 	encrypted := recordMember(t, filepath.Join(backups, "encrypted"), true)
@@ -92,7 +95,7 @@ type recordedMember struct {
 }
 
 // recordMember runs a member that writes a backup and an archive to dir, which becomes one directory of backups.zip. It
-// then kills the member.
+// then kills the member. The writes pass through four states, one for each way to specify a restore point.
 func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	repository, archiveConfig := newLocation(t, dir, encrypted)
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -103,6 +106,7 @@ func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	store := m.Disk.Store
 	awaitArchived(t, cluster)
 
+	// State 1 is flushed to the store, and is restored by the name of its backup.
 	writeFirstState(t, m)
 	nodetest.NoError(t, store.Flush())
 	source := cluster.BackupSource()
@@ -111,16 +115,19 @@ func recordMember(t *testing.T, dir string, encrypted bool) recordedMember {
 	manifest := repository.MustCreate(backup.Request{Name: "manual", Source: source})
 	states := []string{describeState(t, store)}
 
-	// The remaining writes are not flushed or backed up, so they exist only in the log and in the archive.
+	// The remaining writes are not flushed or backed up, so they exist only in the log and in the archive. State 2 is
+	// restored by its revision.
 	propose(t, m, txn(put("a", "4"), put("large", noise(3000))))
 	revision := store.Revision()
 	states = append(states, describeState(t, store))
 	awaitArchived(t, cluster)
 
+	// State 3 is restored by its time.
 	propose(t, m, grant(3, 300_000), txn(attach("leased/3", 3), remove("c", "d")), password(auth.AddUser, "later", ""))
 	states = append(states, describeState(t, store))
 	second := awaitArchived(t, cluster)
 
+	// State 4 is the newest, which a restore selects by default.
 	propose(t, m, txn(keep("large"), attach("leased/1", 2), attach("leased/2", 1)), txn(remove("a", "")))
 	states = append(states, describeState(t, store))
 	awaitArchived(t, cluster)

@@ -13,6 +13,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// Each release has recorded golden files in testdata/VERSION, which describe how it behaves on recorded inputs:
+// commands, a data directory and backups. These tests compute the same descriptions with this build. A difference means
+// that members of this build and of that release could not safely run in one cluster.
+
 const needsVersion = `this needs a new version: see "Change a rule or a format" in CONTRIBUTING.md`
 
 // release refers to the golden data that was recorded for one cluster version.
@@ -61,6 +65,7 @@ func TestRecordedReleases(t *testing.T) {
 	}
 }
 
+// TestHighestVersionIsRecorded fails if the cluster version was raised without recording its golden data.
 func TestHighestVersionIsRecorded(t *testing.T) {
 	if !slices.Contains(recordedReleases(t), releaseOf(version.Highest)) {
 		t.Errorf("version %v has no data: run go test ./node/compatibility -run 'TestRecord$' -args -record",
@@ -78,6 +83,7 @@ func (r release) compare(t *testing.T, name string, report func(*testing.T, rele
 			}
 		}()
 
+		// The marker makes a missing or an extra last line show up as a difference.
 		want := strings.Split(r.read(t, name)+"(end)", "\n")
 		got := strings.Split(report(t, r)+"(end)", "\n")
 		for i := range min(len(want), len(got)) {

@@ -10,11 +10,11 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// keys covers puts, deletes, nested transactions and compaction.
 // The methods in this file generate the command logs that are recorded for a new release (see script in
 // script_test.go). They contain no expectations, because the recorder stores whatever results the release produces.
-// Each call to add has a title, followed by the commands to apply.
+// Each call to add has a title, followed by the commands to apply. Many of the commands are meant to be rejected.
 
+// keys covers puts, deletes, nested transactions and compaction.
 func (s *script) keys() {
 	s.add("put", txn(put("a", "1")), txn(put("a", "2"), put("b", ""), put("c\x00\x01\xff", "3")), txn())
 	s.add("return the previous version",
@@ -72,6 +72,8 @@ func (s *script) reads() {
 	}
 	s.add("empty ranges", txn(get("missing", ""), get("z", "a")))
 
+	// These are the version, create revision and mod revision of the key "c", so that the compares have equal cases
+	// too.
 	numbersOfC := map[command.CompareTarget]int64{
 		command.CompareVersion: 3,
 		command.CompareCreate:  3,
@@ -97,7 +99,11 @@ func (s *script) compares(c command.Compare) {
 	s.add("compare each key, and then a range", txn(ops...), when(c))
 }
 
-// leases covers granting, attaching, checkpointing and revoking leases, including stale decisions of the leader.
+// leases covers granting, attaching, checkpointing and revoking leases.
+//
+// Checkpoints and expiries carry the term and the applied index at which the leader decided on them, and are ignored if
+// that decision is stale. The calls are checkpoint(term, index, lease) and expire(term, index, leases...), and the
+// index 99 is later than all grants.
 func (s *script) leases() {
 	s.add("grant", grant(1, 1), grant(2, 60), grant(3, 9_000_000_000), grant(-4, 0), grant(5, 10), grant(1, 5))
 	s.add("attach", txn(attach("a", 1), attach("b", 1), attach("c", 2), attach("d", 3)), txn(attach("e", 9)))

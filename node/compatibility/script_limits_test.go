@@ -13,11 +13,12 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// work covers the limits on a transaction's work (the cost of its scans) and on its response size.
 // The methods in this file generate the command logs that test limits, which are recorded for a new release (see script
-// in script_test.go). Each limit is approached from both sides, so that a build that counts differently produces
-// different results.
+// in script_test.go). They contain no expectations, because the recorder stores whatever results the release produces.
+// Each limit is approached from both sides, so that a build that counts differently produces different results.
+// addAtLimit searches for the exact limit at which a command starts to succeed.
 
+// work covers the limits on a transaction's work (the cost of its scans) and on its response size.
 func (s *script) work() {
 	fill := txn(put("a", "1"), put("b", filler(100_000)), put("c", "3"), put(filler(1000), ""))
 	s.add("keys with a history", fill, txn(put("d", ""), put("e", "")), txn(remove("d", "")), compact(4),
@@ -29,6 +30,7 @@ func (s *script) work() {
 	page := getWith("a", "z", command.RangeRequest{Limit: 1})
 	past := command.RangeRequest{Revision: 4, KeysOnly: true}
 	byValue := command.RangeRequest{Target: command.SortByValue, Order: command.SortAscend, Limit: 1}
+	// Record each case without and with FreePass, which changes how scans are charged.
 	for _, s.limits.FreePass = range []bool{false, true} {
 		s.addAtLimit("work of a scan", work, txn(all))
 		s.addAtLimit("work of four passes", work, txn(all, all, all, all))
@@ -69,6 +71,7 @@ func (s *script) sizes() {
 		bound := filler(limit.BoundBytes + beyond)
 		s.add("a key"+where, txn(put(filler(limit.KeyBytes+beyond), "")))
 		s.add("a bound"+where, txn(get("x", bound)), txn(remove(bound, "")), when(command.Compare{Key: []byte(bound)}))
+		// The value of "c" fills the limit, so the one byte in "b1" exceeds it, while the empty "b0" does not.
 		s.add("kept values"+where, txn(keep("a"), keep(fmt.Sprint("b", beyond)), keep("c")))
 		s.add("a list"+where, revoke(make([]int64, maxListed+beyond)...))
 
@@ -88,7 +91,8 @@ func (s *script) sizes() {
 }
 
 // encodeExpanding returns an encoded put with a compressed value. The value's uncompressed size is exactly factor times
-// its compressed size, plus more bytes.
+// its compressed size, plus more bytes. The encoder never exceeds the permitted ratio, so this function compresses the
+// value itself, and then sets the flag in the encoded bytes.
 func (s *script) encodeExpanding(factor, more int) []byte {
 	const key, flagCompressed = "expanding", 8
 	for size := range 10_000 {

@@ -32,11 +32,12 @@ var scripts = map[string]func(*script){
 	"user-limits": (*script).userLimits,
 }
 
-// script builds a command log, which is a text file of encoded commands. TestRecord later applies the commands and adds
-// their results.
+// script builds a command log, which is a text file of encoded commands. TestRecord applies the commands when a release
+// is recorded, and adds their results to the file. Later builds must produce the same results.
 type script struct {
-	t       *testing.T
-	text    strings.Builder
+	t    *testing.T
+	text strings.Builder
+	// encoded holds the commands so far, so that accepts can replay them.
 	encoded [][]byte
 	// caller and limits are applied to the commands that are added next.
 	caller auth.Caller
@@ -87,6 +88,7 @@ func (s *script) addEncoded(encoded []byte) {
 // s.limits.
 func (s *script) addAtLimit(title string, limit *int, c command.Command) {
 	const most = 1 << 20
+	// Search for the lowest limit that is enough. A limit of 0 would mean "no limit", so the search tries n+1.
 	tooLow := sort.Search(most, func(n int) bool {
 		*limit = n + 1
 		return s.accepts(c)

@@ -6,11 +6,12 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// change returns a command that modifies a user or a role.
 // This file generates the command logs for users, roles and permissions, which are recorded for a new release (see
 // script in script_test.go). They contain no expectations, because the recorder stores whatever results the release
-// produces.
+// produces. Each call to add has a title, followed by the commands to apply on behalf of s.caller. Many of the commands
+// are meant to be rejected.
 
+// change returns a command that modifies a user or a role.
 func change(op auth.Op, user, role string) command.Command {
 	return command.Command{Auth: &auth.Change{Op: op, User: user, Role: role}}
 }
@@ -61,6 +62,7 @@ func (s *script) users() {
 	s.addTwice("delete", change(auth.DeleteRole, "", "r"), change(auth.DeleteUser, "v", ""))
 
 	s.caller = auth.Caller{Name: auth.Root}
+	// Enabling fails without the user root, and again while that user lacks the role root.
 	s.add("enable", enable(), password(auth.AddUser, auth.Root, "3"), enable(),
 		change(auth.GrantRole, auth.Root, auth.Root), enable(), enable())
 	s.add("remove root", change(auth.DeleteUser, auth.Root, ""), change(auth.DeleteRole, "", auth.Root),
@@ -91,6 +93,7 @@ func (s *script) permissions() {
 	s.add("commands that need no caller", command.Command{Open: true}, checkpoint(logTerm, 99, 9),
 		expire(logTerm, 1, 9), versions(version.Highest, false))
 
+	// The loop assigns to s.caller, and leaves it at the last value for the commands that follow.
 	for _, s.caller = range []auth.Caller{{}, {Name: "missing"}, {Name: "u", Number: 1}, {Name: "u", Number: 2}} {
 		s.add("who may write", txn(put("b", "")))
 	}
