@@ -36,6 +36,7 @@ func (s *fakeNode) Migrate(_ context.Context, r MigrateRequest) error     { retu
 func (s *fakeNode) Finalize(_ context.Context, r FinalizeRequest) error   { return s.record(r) }
 func (s *fakeNode) Open(_ context.Context, r OpenRequest) error           { return s.record(r) }
 
+// serve starts an admin port for m, and returns its URL.
 func serve(t *testing.T, m Node) string {
 	t.Helper()
 	server := httptest.NewServer(NewHandler(m))
@@ -43,6 +44,8 @@ func serve(t *testing.T, m Node) string {
 	return server.URL
 }
 
+// TestRequestsArriveAsTheyWereMade sends requests through the Client and the handler, and checks that the member
+// receives them unchanged.
 func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	m := &fakeNode{}
 	base := serve(t, m)
@@ -93,6 +96,7 @@ func TestRequestsArriveAsTheyWereMade(t *testing.T) {
 	}
 }
 
+// TestRefusalsKeepTheirReason checks that an *Error from the member reaches the client with its reason and its leader.
 func TestRefusalsKeepTheirReason(t *testing.T) {
 	for _, reason := range []Reason{
 		ReasonNotLeader, ReasonNotJoined, ReasonOtherCluster, ReasonOtherMember, ReasonStaleIndex, ReasonInFlight,
@@ -107,6 +111,8 @@ func TestRefusalsKeepTheirReason(t *testing.T) {
 	}
 }
 
+// TestAnUnexpectedErrorIsAnUnknownOutcome checks that any other error reaches the client as ReasonUnavailable, because
+// the request may have taken effect.
 func TestAnUnexpectedErrorIsAnUnknownOutcome(t *testing.T) {
 	var refusal *Error
 	err := Client{}.Open(t.Context(), serve(t, &fakeNode{err: io.ErrClosedPipe}), OpenRequest{})
@@ -115,6 +121,7 @@ func TestAnUnexpectedErrorIsAnUnknownOutcome(t *testing.T) {
 	}
 }
 
+// TestBadRequestsAreRefusedWithAReason checks that the handler rejects invalid bodies without calling the member.
 func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 	m := &fakeNode{}
 	base := serve(t, m)
@@ -151,6 +158,8 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 	}
 }
 
+// TestClientRejectsInvalidResponses uses a server that answers Open with an error page that is not JSON, and Status
+// with an oversized body.
 func TestClientRejectsInvalidResponses(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/open" {

@@ -206,7 +206,9 @@ func (o Observation) find(e Member) ObservedMember {
 
 func (o Observation) isActive(id string) bool { return o.Active != nil && o.Active(id) }
 
-// provesQuorum reports whether m's report shows that the cluster has a quorum.
+// provesQuorum reports whether m's report shows that the cluster has a quorum. There are three kinds of evidence: a
+// completed linearizable read, heartbeats among a majority (if the observer supplies Active), or a slow leader whose
+// term a majority confirms.
 func (o Observation) provesQuorum(m ObservedMember) bool {
 	r := m.Report
 	switch {
@@ -228,7 +230,8 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 }
 
 // excludesQuorum reports whether the observation proves that clients have no quorum, whatever the silent members are
-// doing.
+// doing. It does so if no reporting member completes reads, and either no silent member can be serving clients, or too
+// few voters are left to form a majority.
 func (o Observation) excludesQuorum() bool {
 	mayServe := !o.Complete
 	for _, m := range o.Members {
@@ -273,8 +276,10 @@ func (o Observation) verdictOf(leader *Status) Verdict {
 	for _, e := range leader.Membership.Members {
 		m := o.find(e)
 		progress, _ := leader.ProgressOf(e.ID)
+		// While the cluster is not open to clients, even healthy members are not ready.
 		probeProvesNothing := m.Probe == ProbeUnknown || (m.Probe == ProbeNotReady && !leader.Open)
 
+		// Sort the member into one of the three lists. A member that lags, has diverged or is impaired belongs to none.
 		switch {
 		case m.Report != nil && m.Report.DiskFails():
 			failingDisks = append(failingDisks, e.ID)

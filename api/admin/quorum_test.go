@@ -6,6 +6,8 @@ import "testing"
 // "c" are known only through probes. This includes cases in which "a" is partitioned from the others, which the
 // operator's randomized tests do not generate.
 func TestVerdictWithSilentMembers(t *testing.T) {
+	// In these two states the reads of "a" fail, but it still acknowledges entries, so it can be part of a quorum. With
+	// an empty Status, its read has failed for no known reason, and it does not count toward a quorum.
 	lagging := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseLagging}}
 	full := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseDiskFull}}
 	tests := []struct {

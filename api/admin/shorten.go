@@ -32,6 +32,7 @@ func (r JobResult) Encode() ([]byte, error) {
 		step     = 64
 	)
 
+	// Lower the limit for each text step by step, until the whole result fits or the texts cannot become shorter.
 	for most := maxResultBytes; ; most -= step {
 		short := r.shortened(max(most, shortest))
 		text, err := json.Marshal(short)

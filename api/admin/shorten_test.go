@@ -11,6 +11,8 @@ import (
 // TestResultKeepsItsRemedies checks that an encoded JobResult always fits into a termination message, and that each
 // text keeps its beginning and its end, which holds the remedy. Texts that fit must not be shortened.
 func TestResultKeepsItsRemedies(t *testing.T) {
+	// The key is the middle of each text, and the value is whether the texts fit unshortened. The result has ten texts,
+	// so each may take about 400 bytes.
 	for quoted, whole := range map[string]bool{
 		strings.Repeat("x", 350):  true,
 		strings.Repeat("x", 5000): false,
