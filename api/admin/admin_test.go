@@ -146,8 +146,11 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 	if m.received != nil {
 		t.Errorf("the member received %+v, want no request", m.received)
 	}
+}
 
-	response, err := http.Get(base + "/v1/form")
+// TestChangesNeedPost checks that a GET request cannot bootstrap a cluster.
+func TestChangesNeedPost(t *testing.T) {
+	response, err := http.Get(serve(t, &fakeNode{}) + "/v1/form")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,8 +48,12 @@ func (s *Status) KeepsUp(id string) bool {
 	}
 
 	p, _ := s.ProgressOf(id)
+	if !p.Active {
+		return false
+	}
+
 	isLearner := func(e Member) bool { return e.ID == id && e.Suffrage == SuffrageLearner }
-	return p.Active && (p.Caught || (p.Mode == "stream" && !slices.ContainsFunc(s.Membership.Members, isLearner)))
+	return p.Caught || (p.Mode == "stream" && !slices.ContainsFunc(s.Membership.Members, isLearner))
 }
 
 // CompletesReads reports whether the member completes linearizable reads. A slow member with a leader also counts,
