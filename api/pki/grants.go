@@ -77,6 +77,7 @@ func (g Grants) Check(chain []*x509.Certificate) error {
 	return nil
 }
 
+// hasEnded reports whether grant is a number of this series that was issued and that no holder has any more.
 func (g Grants) hasEnded(grant string) bool {
 	digits, ofSeries := strings.CutPrefix(grant, g.prefix())
 	number, err := strconv.ParseUint(digits, 10, 64)

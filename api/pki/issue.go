@@ -130,6 +130,7 @@ func (r *CA) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.
 // RenewalTime returns the time at which two thirds of the certificate's lifetime have passed. The certificate must have
 // been issued by this package.
 func RenewalTime(c *x509.Certificate) time.Time {
+	// The backdated part does not count as lifetime.
 	return c.NotAfter.Add(-(c.NotAfter.Sub(c.NotBefore) - Backdate) / 3)
 }
 

@@ -25,6 +25,8 @@ func chainOf(r *CA, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
 	return must(ParseCertificates(must(r.Issue(leaf, issuedAt, lifetime)).Cert))
 }
 
+// TestVerify checks which certificate chains pass as a member of the cluster "ns.a", with two trusted CAs. Each leaf
+// certificate is valid for an hour, and is verified at the given time after it was issued.
 func TestVerify(t *testing.T) {
 	one := testCA()
 	two := testCA()
@@ -45,6 +47,7 @@ func TestVerify(t *testing.T) {
 		"another role":          {of(one, Identity{"ns.a", RoleOperator}), 0, false},
 		"another cluster":       {of(one, Identity{"ns.b", RoleMember}), 0, false},
 		"brings its own CA":     {append(of(untrusted, member), untrusted.Certificate), 0, false},
+		// Only the first certificate counts. It has no URI, and the member's public certificate after it must not help.
 		"followed by a member": {
 			append(chainOf(one, Leaf{CommonName: member.String()}, time.Hour), of(one, member)...),
 			0,
@@ -59,6 +62,8 @@ func TestVerify(t *testing.T) {
 	}
 }
 
+// TestUserOf checks the user name of a certificate with the Common Name "alice" and various URIs. The Common Name
+// counts only if there is no URI in Raftsman's trust domain.
 func TestUserOf(t *testing.T) {
 	for uri, want := range map[string]string{
 		"spiffe://raftsman.dev/ns/shop/sa/web":      "system:serviceaccount:shop:web",
@@ -74,6 +79,7 @@ func TestUserOf(t *testing.T) {
 	}
 }
 
+// TestLifetimes checks that a certificate is renewed after two thirds of its lifetime, and never outlives its CA.
 func TestLifetimes(t *testing.T) {
 	r := testCA()
 	if after := RenewalTime(chainOf(r, Leaf{}, time.Minute)[0]).Sub(issuedAt); after != 40*time.Second {
@@ -84,6 +90,8 @@ func TestLifetimes(t *testing.T) {
 	}
 }
 
+// TestParse checks that ParseCertificates skips keys but rejects incomplete input, and that ParseCA needs a CA
+// certificate with its own key.
 func TestParse(t *testing.T) {
 	one, two := testCA(), testCA()
 	if all, err := ParseCertificates(slices.Concat(one.Key, one.Cert, two.Cert)); len(all) != 2 {
@@ -120,6 +128,7 @@ func TestDigest(t *testing.T) {
 	if want := len(Files()) + 1; len(seen) != want {
 		t.Errorf("got %d distinct digests, want %d", len(seen), want)
 	}
+	// This is the digest of one of the directories above.
 	if frozen := "7c74166c14b454a9"; !seen[frozen] {
 		t.Errorf("digests = %v, want them to include %s", seen, frozen)
 	}

@@ -19,6 +19,7 @@ MCowBQYDK2VwAyEATjM29vjjySb0iDB419OP8RSL/Yq1tyvHZp6xXkuVJfo=
 `
 )
 
+// TestSigningKeyOfOpenSSL checks that keys from OpenSSL are parsed, and that public keys are encoded in the same way.
 func TestSigningKeyOfOpenSSL(t *testing.T) {
 	key := must(ParseSigningKey([]byte(opensslPublicKey + opensslPrivateKey)))
 
@@ -27,6 +28,8 @@ func TestSigningKeyOfOpenSSL(t *testing.T) {
 	}
 }
 
+// TestParsePublicKeys parses a file with a public key, an unrelated public key and the matching private key. The first
+// and the last must verify a signature made with that private key.
 func TestParsePublicKeys(t *testing.T) {
 	private, public, err := NewSigningKey()
 	if err != nil {
