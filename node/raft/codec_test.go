@@ -6,6 +6,7 @@ import (
 	"errors"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"unsafe"
@@ -286,4 +287,56 @@ func allocated(f func()) uint64 {
 		}
 	}
 	return least
+}
+
+// TestMembershipIsReadToItsEnd checks that an encoded membership with trailing bytes is rejected.
+func TestMembershipIsReadToItsEnd(t *testing.T) {
+	if _, err := DecodeMembership(append(sampleMembership().AppendTo(nil), 0)); !errors.Is(err, ErrMalformed) {
+		t.Errorf("a byte too many: error %v, want %v", err, ErrMalformed)
+	}
+}
+
+// TestEncodingRoundTrip checks that entries and memberships survive encoding and decoding, up to the format's size
+// limits.
+func TestEncodingRoundTrip(t *testing.T) {
+	wide := Membership{}
+	for i := range maxMembers {
+		wide.Members = append(wide.Members, Member{ID: MemberID(i + 1), Suffrage: SuffrageLearner})
+	}
+
+	long := strings.Repeat("x", maxString)
+	full := Membership{Members: []Member{{
+		ID:          1,
+		Name:        long,
+		PeerAddress: long,
+		ClientURLs:  slices.Repeat([]string{long}, maxClientURLs),
+		Suffrage:    SuffrageVoter,
+	}}}
+
+	for name, m := range map[string]Membership{
+		"sample":         sampleMembership(),
+		"empty":          {},
+		"most members":   wide,
+		"longest fields": full,
+	} {
+		got, err := DecodeMembership(m.AppendTo(nil))
+		checkEqual(t, name+": DecodeMembership error", err, nil)
+		checkEqual(t, name+": Check error", m.Check(), nil)
+		if !reflect.DeepEqual(got, m) {
+			t.Errorf("%s: the decoded membership differs from the original", name)
+		}
+	}
+
+	for name, e := range map[string]Entry{
+		"empty":   sealed(1, 1, EntryNoop, nil),
+		"largest": sealed(9, 2, EntryCommand, make([]byte, MaxPayload)),
+	} {
+		got, rest, err := DecodeEntry(e.AppendTo(nil))
+		checkEqual(t, name+": DecodeEntry error", err, nil)
+		checkEqual(t, name+": bytes left over", len(rest), 0)
+		checkEqual(t, name+": Check error", e.Check(), nil)
+		if !reflect.DeepEqual(got, e) {
+			t.Errorf("%s: the decoded entry differs from the original", name)
+		}
+	}
 }

@@ -186,36 +186,3 @@ func TestMemoryWhileTheStoreCannotKeepUp(t *testing.T) {
 		}
 	}
 }
-
-// TestRepairOfAnEntryOnDisk damages an entry that is older than the entries in memory. The replacement must be verified
-// and written as usual, and then be read back from disk to be applied.
-func TestRepairOfAnEntryOnDisk(t *testing.T) {
-	// The log has entries 1 to 10, of which only 9 and 10 are in memory. Entry 5, the next to apply, is lost.
-	found := appliedLog(9, 10)
-	intact := found.Entries[4]
-	lost := Entry{Index: intact.Index, Term: intact.Term, Kind: EntryLost, Sum: intact.Sum}
-	found.Entries = []Entry{found.Entries[0], lost, found.Entries[8], found.Entries[9]}
-	found.OnDisk = 8
-	found.Applied = 4
-
-	h := harnessOf(t, Config{ID: 1}, found)
-	// A copy with different content is ignored.
-	h.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
-	if got := h.firstUnknown(); got != intact.Index {
-		t.Fatalf("after a copy with another checksum, the first unknown entry is %d, want %d", got, intact.Index)
-	}
-
-	// The intact copy is passed to the log writer.
-	h.repairEntries([]Entry{intact})
-	batch := h.Take().Persist
-	if len(batch.Repairs) != 1 || batch.Repairs[0].Sum != intact.Sum {
-		t.Fatalf("the repairs for the log are %v, want entry %v", batch.Repairs, intact.Position())
-	}
-
-	// Once it is durable, the member (To: 1) reads it back in order to apply it.
-	h.Persisted(batch.Seq)
-	want := Fetch{To: 1, From: intact.Index, MaxBytes: maxCommitBytes}
-	if got := h.Take().Fetches; len(got) != 1 || got[0] != want {
-		t.Errorf("the reads from the log are %+v, want %+v", got, want)
-	}
-}

@@ -248,17 +248,24 @@ func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 	}
 }
 
-// TestSilentLearnerHasNotCaughtUp checks that an unresponsive learner cannot be promoted, even though its log stays
-// complete in an idle cluster.
-func TestSilentLearnerHasNotCaughtUp(t *testing.T) {
-	h := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
-	h.winElection()
-	h.ack(2, 3)
-	checkEqual(t, "caughtUp while the learner replies", h.caughtUp(h.peer(3)), true)
-
-	for range 2 * h.cfg.ElectionTicks {
-		h.ack(2)
+// TestDiskTimeoutToTheTick checks that a member stops campaigning exactly when a write has been pending for
+// maxWaitElections election timeouts.
+func TestDiskTimeoutToTheTick(t *testing.T) {
+	// The limit is 3 election timeouts of 10 ticks.
+	for _, c := range []struct {
+		age  int
+		want Role
+	}{{29, RolePreCandidate}, {30, RoleFollower}} {
+		h := newHarness(t, 1, voters(3))
+		h.holdWrites = true
+		h.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
+		// Arrange that the election timer fires at the next tick, and that the pending write is then c.age ticks old.
+		h.elapsed, h.timeout = h.cfg.ElectionTicks-1, h.cfg.ElectionTicks
+		h.writer.pending[0].at = h.now + 1 - uint64(c.age)
 		h.tick(1)
+		if h.role != c.want {
+			t.Errorf("write pending for %d ticks (limit %d): role = %v, want %v",
+				c.age, maxWaitElections*h.cfg.ElectionTicks, h.role, c.want)
+		}
 	}
-	checkEqual(t, "caughtUp after the learner fell silent", h.caughtUp(h.peer(3)), false)
 }

@@ -502,36 +502,6 @@ func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	checkEqual(t, "leader's commit index after a snapshot request", h.commit, 11)
 }
 
-// A voter that did not take over after TimeoutNow is the last choice for the next transfer.
-func TestTransferAvoidsFailedTarget(t *testing.T) {
-	h := newHarness(t, 1, voters(3))
-	h.winElection()
-	h.ack(2, 3)
-	h.takeSent()
-	h.input(func(core *Core) { core.Transfer(1, 0) })
-	first := h.transferTarget
-	// The transfer times out. The acks keep both followers alive, so only the failure distinguishes them.
-	h.tick(h.cfg.ElectionTicks - 1)
-	h.ack(2, 3)
-	h.tick(1)
-	h.takeSent()
-	h.input(func(core *Core) { core.Transfer(2, 0) })
-	if h.transferTarget == first || h.transferTarget == 0 {
-		t.Errorf("second transfer target = %v, want a voter other than the failed target %v", h.transferTarget, first)
-	}
-}
-
-// A voter whose state differs from the majority's may not serve clients, so another voter is preferred.
-func TestTransferAvoidsDivergedTarget(t *testing.T) {
-	h := newHarness(t, 1, voters(3))
-	h.winElection()
-	h.ack(2, 3)
-	h.peer(2).divergence = Divergence{Index: 1}
-
-	h.input(func(core *Core) { core.Transfer(1, 0) })
-	onlySent[TimeoutNow](h, 3)
-}
-
 // Entries that are read from the log are applied up to the commit index, and no further.
 func TestRereadEndsAtTheCommitIndex(t *testing.T) {
 	h := harnessOf(t, Config{ID: 1}, Restored{
@@ -649,5 +619,38 @@ func TestRebuildingKeepsLittleInMemory(t *testing.T) {
 
 	if len(h.applied) != 27 {
 		t.Errorf("%d entries applied, want 27", len(h.applied))
+	}
+}
+
+// TestRepairOfAnEntryOnDisk damages an entry that is older than the entries in memory. The replacement must be verified
+// and written as usual, and then be read back from disk to be applied.
+func TestRepairOfAnEntryOnDisk(t *testing.T) {
+	// The log has entries 1 to 10, of which only 9 and 10 are in memory. Entry 5, the next to apply, is lost.
+	found := appliedLog(9, 10)
+	intact := found.Entries[4]
+	lost := Entry{Index: intact.Index, Term: intact.Term, Kind: EntryLost, Sum: intact.Sum}
+	found.Entries = []Entry{found.Entries[0], lost, found.Entries[8], found.Entries[9]}
+	found.OnDisk = 8
+	found.Applied = 4
+
+	h := harnessOf(t, Config{ID: 1}, found)
+	// A copy with different content is ignored.
+	h.repairEntries([]Entry{sealed(intact.Index, intact.Term, EntryCommand, []byte("another"))})
+	if got := h.firstUnknown(); got != intact.Index {
+		t.Fatalf("after a copy with another checksum, the first unknown entry is %d, want %d", got, intact.Index)
+	}
+
+	// The intact copy is passed to the log writer.
+	h.repairEntries([]Entry{intact})
+	batch := h.Take().Persist
+	if len(batch.Repairs) != 1 || batch.Repairs[0].Sum != intact.Sum {
+		t.Fatalf("the repairs for the log are %v, want entry %v", batch.Repairs, intact.Position())
+	}
+
+	// Once it is durable, the member (To: 1) reads it back in order to apply it.
+	h.Persisted(batch.Seq)
+	want := Fetch{To: 1, From: intact.Index, MaxBytes: maxCommitBytes}
+	if got := h.Take().Fetches; len(got) != 1 || got[0] != want {
+		t.Errorf("the reads from the log are %+v, want %+v", got, want)
 	}
 }

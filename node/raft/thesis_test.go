@@ -7,7 +7,7 @@ import (
 
 // Each test checks one statement of the Raft thesis (Ongaro, 2014) that the core relies on, in the order of the thesis.
 // Where the core deliberately differs, the test follows the core, and divergence.md gives the reason. Sections 3.10 and
-// later are in thesis_change_test.go.
+// later are in thesis_extensions_test.go.
 //
 // The tests drive a single core through a harness (see harness_test.go) and play the role of its peers: h.step(from,
 // term, body) delivers a message. Usually the core is member 1 of three voters. Its log begins with the committed
