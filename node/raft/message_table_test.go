@@ -35,14 +35,14 @@ type tableRow struct {
 	// kind is a message type with an optional variant, such as "VoteRequest pre", or the name of a Core method.
 	kind string
 	term string // the message's term relative to the member's: lower, same or higher; empty for a method call
-	// does lists the expected effects, as described by observe, indexed by Role.
-	does [4]string
+	// effects lists the expected effects, as described by observe, indexed by Role.
+	effects [4]string
 }
 
 // TestEveryKindInEveryRole checks the core against every cell of peerTable and inputTable.
 func TestEveryKindInEveryRole(t *testing.T) {
 	for _, c := range append(peerTable(), inputTable()...) {
-		for role, want := range c.does {
+		for role, want := range c.effects {
 			got := observe(t, Role(role), c)
 			if got != want {
 				t.Errorf("%s (term: %s) in role %v: effects = %q, want %q", c.kind, c.term, Role(role), got, want)
@@ -265,7 +265,7 @@ func fingerprint(h *harness) string {
 }
 
 // observe passes the row's input to a member in the given role, and describes the effects in the wording of the tables.
-func observe(t *testing.T, role Role, c tableRow) (does string) {
+func observe(t *testing.T, role Role, c tableRow) string {
 	h := harnessInRole(t, role)
 	h.holdWrites = true // hold back disk writes, so that only the input itself has effects
 	term := h.hard.Term
@@ -283,7 +283,7 @@ func observe(t *testing.T, role Role, c tableRow) (does string) {
 	}
 
 	before := fingerprint(h)
-	role0 := h.role
+	roleBefore := h.role
 	leader := h.leader
 	hard := h.hard
 	last := h.log.last
@@ -302,33 +302,33 @@ func observe(t *testing.T, role Role, c tableRow) (does string) {
 
 	h.run()
 	h.flush()
-	var did []string
+	var effects []string
 
-	say := func(when bool, what string) {
+	record := func(when bool, what string) {
 		if when {
-			did = append(did, what)
+			effects = append(effects, what)
 		}
 	}
 
-	say(h.hard.Term != hard.Term, "enters the term")
-	say(h.role != role0, fmt.Sprintf("becomes %v", h.role))
-	say(h.leader == 2 && leader != 2, "follows")
-	say(h.leader == 0 && leader == 2 && h.role == role0, "forgets the leader")
-	say(h.hard.Vote == 2, "votes for it")
-	say(h.log.last.Index > last.Index, "log grows")
-	say(h.commit > commit, "commits")
-	did = append(did, describeSent(h)...)
-	say(len(h.reads) > 0, "grants reads")
-	say(len(h.accepted) > 0, "accepts")
-	say(len(h.refused) > 0, "refuses to clients")
-	say(h.removed, "learns that it was removed")
-	say(len(h.streams) > 0, "streams a snapshot")
-	if len(did) == 0 {
-		say(fingerprint(h) == before, "ignored")
-		say(fingerprint(h) != before, "updates its state")
+	record(h.hard.Term != hard.Term, "enters the term")
+	record(h.role != roleBefore, fmt.Sprintf("becomes %v", h.role))
+	record(h.leader == 2 && leader != 2, "follows")
+	record(h.leader == 0 && leader == 2 && h.role == roleBefore, "forgets the leader")
+	record(h.hard.Vote == 2, "votes for it")
+	record(h.log.last.Index > last.Index, "log grows")
+	record(h.commit > commit, "commits")
+	effects = append(effects, describeSent(h)...)
+	record(len(h.reads) > 0, "grants reads")
+	record(len(h.accepted) > 0, "accepts")
+	record(len(h.refused) > 0, "refuses to clients")
+	record(h.removed, "learns that it was removed")
+	record(len(h.streams) > 0, "streams a snapshot")
+	if len(effects) == 0 {
+		record(fingerprint(h) == before, "ignored")
+		record(fingerprint(h) != before, "updates its state")
 	}
 
-	return strings.Join(did, ", ")
+	return strings.Join(effects, ", ")
 }
 
 // describeSent describes the sent messages. Replies are described by their outcome, and other messages by their type.

@@ -7,7 +7,7 @@ import "testing"
 func TestProgressWindow(t *testing.T) {
 	cfg := Config{MaxInflightMessages: 3, MaxInflightBytes: 10}
 	// entriesFrom returns consecutive entries, starting at the given index, with the given payload sizes.
-	run := func(from Index, sizes ...int) []Entry {
+	entriesFrom := func(from Index, sizes ...int) []Entry {
 		var entries []Entry
 		for i, n := range sizes {
 			entries = append(entries, Entry{Index: from + Index(i), Payload: make([]byte, n)})
@@ -22,7 +22,7 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "next of a new probe", p.next, 5)
 	requireEqual(t, "paused before the probe is sent", p.isPaused(&cfg), false)
 
-	p.sent(run(5, 1))
+	p.sent(entriesFrom(5, 1))
 	requireEqual(t, "paused after the probe is sent", p.isPaused(&cfg), true)
 	requireEqual(t, "next after the probe is sent", p.next, 5)
 	requireSlice(t, "in-flight appends while probing", p.inflight)
@@ -48,14 +48,14 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "next after an empty append", p.next, 5)
 
 	// Two appends with 5 and 4 bytes stay below both limits.
-	p.sent(run(5, 2, 3))
-	p.sent(run(7, 4))
+	p.sent(entriesFrom(5, 2, 3))
+	p.sent(entriesFrom(7, 4))
 	requireEqual(t, "next after two appends", p.next, 8)
 	requireEqual(t, "in-flight bytes after two appends", p.inflightBytes, 9)
 	requireSlice(t, "in-flight appends", p.inflight, inflightAppend{6, 5}, inflightAppend{7, 4})
 	requireEqual(t, "paused after two appends", p.isPaused(&cfg), false)
 
-	p.sent(run(8, 1)) // reaches both limits
+	p.sent(entriesFrom(8, 1)) // reaches both limits
 	requireEqual(t, "in-flight bytes after three appends", p.inflightBytes, 10)
 	requireEqual(t, "paused after three appends", p.isPaused(&cfg), true)
 
@@ -70,7 +70,7 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "in-flight bytes after acked(6)", p.inflightBytes, 5)
 	requireEqual(t, "paused after acked(6)", p.isPaused(&cfg), false)
 
-	p.sent(run(9, 5))
+	p.sent(entriesFrom(9, 5))
 	requireEqual(t, "in-flight appends after refilling the window", len(p.inflight), 3)
 	requireEqual(t, "paused after refilling the window", p.isPaused(&cfg), true)
 
@@ -81,7 +81,7 @@ func TestProgressWindow(t *testing.T) {
 	requireEqual(t, "in-flight bytes after acked(20)", p.inflightBytes, 0)
 
 	// One append can fill the window by itself.
-	p.sent(run(21, 10))
+	p.sent(entriesFrom(21, 10))
 	requireEqual(t, "paused after one append that reaches the byte limit", p.isPaused(&cfg), true)
 
 	// Going back to probing empties the window.

@@ -33,7 +33,7 @@ func init() {
 // With -v it prints how often each rule, and each departure from the thesis (see divergence.md), was exercised.
 func TestChaos(t *testing.T) {
 	began := time.Now()
-	goesOn := func(done uint64) bool {
+	shouldContinue := func(done uint64) bool {
 		if *chaosFor > 0 {
 			return time.Since(began) < *chaosFor
 		}
@@ -42,7 +42,7 @@ func TestChaos(t *testing.T) {
 
 	reached := map[string]int{}
 	var done uint64
-	for ; goesOn(done); done++ {
+	for ; shouldContinue(done); done++ {
 		seed := *chaosFrom + done
 		func() {
 			passed := false

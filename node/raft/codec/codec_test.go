@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// reads returns a decoding function for each kind of value, keyed by name.
-func reads() map[string]func(*Decoder) any {
+// readers returns a decoding function for each kind of value, keyed by name.
+func readers() map[string]func(*Decoder) any {
 	return map[string]func(*Decoder) any{
 		"byte":    func(d *Decoder) any { return d.Byte() },
 		"flags":   func(d *Decoder) any { return d.Flags(0b101) },
@@ -55,7 +55,7 @@ func TestValues(t *testing.T) {
 		{"bytes", "026162", []byte("ab")},
 		{"text", "026162", "ab"},
 	} {
-		read, input := reads()[c.kind], fromHex(t, c.input)
+		read, input := readers()[c.kind], fromHex(t, c.input)
 		d := NewDecoder(input)
 		if got := read(&d); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s %s: decoded %#v, want %#v", c.kind, c.input, got, c.want)
@@ -85,9 +85,9 @@ func TestFailureIsFinal(t *testing.T) {
 		{"bytes", "ffffffffffffffffff01"},
 		{"text", "7f"},
 	} {
-		for next, read := range reads() {
+		for next, read := range readers() {
 			d := NewDecoder(append(fromHex(t, c.input), bytes.Repeat([]byte{1}, 16)...))
-			invalid := reads()[c.kind](&d)
+			invalid := readers()[c.kind](&d)
 			later := read(&d)
 			if !reflect.ValueOf(invalid).IsZero() || !reflect.ValueOf(later).IsZero() {
 				t.Errorf("%s %s, then %s: decoded %#v and %#v, want zero values", c.kind, c.input, next, invalid, later)
@@ -133,7 +133,7 @@ func TestBytesAreNotCopied(t *testing.T) {
 // a failure.
 func FuzzDecoder(f *testing.F) {
 	kinds := []string{"byte", "flags", "uint32", "uint64", "uvarint", "varint", "bool", "count", "bytes", "text"}
-	all := reads()
+	all := readers()
 	f.Add([]byte{8, 4, 3, 9}, []byte("\x02ab\xac\x02abcdefgh\x01a"))
 	f.Add([]byte{7, 8, 0}, []byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
 
