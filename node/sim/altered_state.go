@@ -57,7 +57,7 @@ func (h *host) alterStore() {
 	}
 
 	h.alteration.value = value
-	w.countFault("state altered by the simulator")
+	w.count("state altered by the simulator")
 	w.trace(h.id, "the simulator alters key %s in its store", key)
 	for range 1 + w.rng.IntN(4) {
 		w.after(w.between(0, 5*second), func() { w.probe(h) })
@@ -148,7 +148,7 @@ func (h *host) recordDivergence(e raft.Diverged) {
 			h.id, e)
 	}
 
-	w.countFault("altered state detected")
+	w.count("altered state detected")
 	h.diverged, h.alteration.recorded = true, true
 
 	h.later(0, func() {
@@ -191,7 +191,7 @@ func (h *host) endAlteration() { h.alteration.active = false }
 func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
 	first, known := c.stateHashes[applied.Index]
 	if known && first.sum == applied.StateHash && !h.backend().Altered() {
-		h.w.countFault("altered state overwritten before it was detected")
+		h.w.count("altered state overwritten before it was detected")
 		h.endAlteration()
 	}
 }

@@ -41,7 +41,7 @@ func (h *host) contend(c *contender) {
 	w.after(w.between(millisecond, second), func() {
 		switch {
 		case !w.noFaults && w.rng.IntN(20) == 0:
-			w.countFault("assignee loses its disk")
+			w.count("assignee loses its disk")
 			h.abandonUnlessStarted()
 			return
 		case h.isAssignmentConfirmed(c):
@@ -120,7 +120,7 @@ func (h *host) takeID(c *contender) {
 	h.failOnError("take the assigned ID", dir.TakeID(h.id))
 	h.failOnError("release the lock of the data directory", dir.Close())
 
-	w.countFault("assigned ID taken")
+	w.count("assigned ID taken")
 	w.trace(h.id, "directory %d takes the ID", c.id)
 	h.disk = disk.Crash(w.rng)
 	h.diskFault = diskFault{}

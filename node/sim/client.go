@@ -91,7 +91,7 @@ func (c *client) sendRequest() {
 
 	c.member = pick(c.w, up)
 	if c.member.diverged {
-		c.w.countFault("request rejected: state differs")
+		c.w.count("request rejected: state differs")
 		c.scheduleNext()
 		return
 	}
@@ -117,7 +117,7 @@ func (c *client) chooseRequest() *Operation {
 	w := c.w
 	if retry := c.retry; retry != nil {
 		c.retry = nil
-		w.countFault("request repeated")
+		w.count("request repeated")
 		w.checker.repeated[retry.Key] = true
 		return &Operation{
 			Client:   c.id,
@@ -152,7 +152,7 @@ func (c *client) chooseRequest() *Operation {
 // timeOut gives up on the given request, if it is still pending.
 func (c *client) timeOut(requested int) {
 	if c.requestID == requested {
-		c.w.countFault("client gave up")
+		c.w.count("client gave up")
 		c.unknown()
 	}
 }
@@ -181,13 +181,13 @@ func (c *client) propose(txn command.Txn) {
 	}
 	awaitAnswer(c, p.Done(), func(o replica.Outcome) {
 		if errors.Is(o.Err, outcome.ErrNoSpace) { // count this even if the outcome is unknown
-			c.w.countFault("write rejected: no space")
+			c.w.count("write rejected: no space")
 		}
 		switch {
 		case o.Err == nil:
 			c.pending.Swapped = o.Result.Succeeded
 			if c.pending.Swapped && c.pending.Kind == Swap {
-				c.w.countFault("compare-and-swap")
+				c.w.count("compare-and-swap")
 			}
 			c.answered()
 		case errors.Is(o.Err, outcome.ErrUnknown) || errors.Is(o.Err, outcome.ErrStopped):
@@ -215,7 +215,7 @@ func (c *client) read() {
 			return
 		}
 
-		c.w.countFault("linearizable read")
+		c.w.count("linearizable read")
 		c.pending.Value = value
 		c.lastRead[c.pending.Key] = value
 		c.answered()

@@ -67,7 +67,7 @@ func (h *host) tryCorruptLog() (done bool) {
 	v, lost := h.classifyDamage(disk, single && intact)
 	switch v {
 	case unprovable:
-		w.countFault(kind + ": undetectable, skipped")
+		w.count(kind + ": undetectable, skipped")
 		return false
 	case harmless:
 		if w.rng.IntN(3) > 0 {
@@ -81,13 +81,13 @@ func (h *host) tryCorruptLog() (done bool) {
 		h.diskFault = diskFault{kind: kind, damaged: true}
 	case repairable:
 		if !w.canLoseEntries(h, lost) {
-			w.countFault(kind + ": no intact copy elsewhere, skipped")
+			w.count(kind + ": no intact copy elsewhere, skipped")
 			return false
 		}
 		h.checked.log.markLost(lost)
 	}
 
-	w.countFault(kind + ": " + v.String())
+	w.count(kind + ": " + v.String())
 	w.trace(h.id, "damaged: %s: %v %v", kind, v, lost)
 	h.disk = disk
 	return v != harmless
@@ -121,7 +121,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 	log, found, err := h.openLog(disk.Clone(), start)
 	if err != nil {
 		if !errors.Is(err, wal.ErrCorrupt) && !errors.Is(err, wal.ErrMissing) {
-			h.w.countFault("damage taken for another format version")
+			h.w.count("damage taken for another format version")
 		}
 		return fatal, nil
 	}

@@ -196,7 +196,7 @@ func (h *host) startFailed(err error) {
 		return
 	}
 
-	w.countFault("start refused: " + h.diskFault.kind)
+	w.count("start refused: " + h.diskFault.kind)
 	w.trace(h.id, "start refused: %v", err)
 	h.disk = h.disk.Crash(w.rng) // drops what the failed start did not sync
 	h.backends = h.crashBackends(w)
@@ -218,7 +218,7 @@ func (h *host) afterDiskFault() {
 func (h *host) markDataLost() {
 	if !h.diskFault.dataLost {
 		h.diskFault.dataLost = true
-		h.w.countFault("copy destroyed")
+		h.w.count("copy destroyed")
 		h.w.trace(h.id, "data lost: %s", h.diskFault.kind)
 	}
 }

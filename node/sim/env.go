@@ -18,7 +18,7 @@ func (h *host) maybeCrash() bool {
 	if !h.stopped && !h.w.noFaults && h.w.chance(h.w.plan.CrashAnywhere) {
 		h.stopped = true
 		h.killed = h.w.rng.IntN(2) == 0
-		h.w.countFault("process ended between two effects")
+		h.w.count("process ended between two effects")
 	}
 	return h.stopped
 }
@@ -106,7 +106,7 @@ func (h *host) sealSoon() {
 func (h *host) diskTime() int64 {
 	d := h.w.between(30, 300) + h.diskDelay
 	if !h.w.healed && h.w.chance(h.w.plan.DiskStutter) {
-		h.w.countFault("disk stutters")
+		h.w.count("disk stutters")
 		d += h.w.between(millisecond, second)
 	}
 	return d
@@ -148,7 +148,7 @@ func (h *host) apply() {
 	if result.Installed {
 		// The store has switched to a snapshot, which ends any damage to it. The log restarts at the snapshot in a
 		// later write, so tell the log checker to expect that.
-		h.w.countFault("snapshot installed")
+		h.w.count("snapshot installed")
 		h.maybeInject(5*h.w.plan.TargetedFault, 200,
 			"power lost between the switch of the store and of the log", h.crash)
 		h.storeCorrupt = false
@@ -182,11 +182,11 @@ func (h *host) Fetch(f raft.Fetch) {
 		span, err := h.log.Read(f.From, f.MaxBytes)
 		if err != nil {
 			if h.diskFault.explains(err) {
-				h.w.countFault("log read failed: " + h.diskFault.kind)
+				h.w.count("log read failed: " + h.diskFault.kind)
 			}
 			span = raft.Span{}
 		}
-		h.w.countFault("entries read back from the log")
+		h.w.count("entries read back from the log")
 		h.replica.Fetched(f, span)
 	})
 }
@@ -219,7 +219,7 @@ func (h *host) compactLog(start raft.LogStart) {
 		if h.stoppedBy(err) {
 			return
 		}
-		h.w.countFault("log cut")
+		h.w.count("log cut")
 		h.checked.log.compact(start.Position.Index)
 	}
 
@@ -262,13 +262,13 @@ func (h *host) stoppedBy(err error) bool {
 	case err == nil:
 		return false
 	case errors.Is(err, errPower):
-		h.w.countFault("power lost in a write")
+		h.w.count("power lost in a write")
 	// The next two errors are expected as well, and have been counted already: the host's release is too old, or the
 	// store has reported injected damage.
 	case h.isTooOld(err):
 	case h.damageDetected && errors.Is(err, kv.ErrCorrupt):
 	case h.diskFault.explains(err):
-		h.w.countFault("stopped by its disk: " + h.diskFault.kind)
+		h.w.count("stopped by its disk: " + h.diskFault.kind)
 		h.w.trace(h.id, "stopped: %v", err)
 		h.killed = h.diskFault.full
 	default:

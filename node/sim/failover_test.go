@@ -13,7 +13,7 @@ import (
 // forEachBusyCluster runs a scenario with many seeds, on simulated clusters of three and five members. Clients read and
 // write throughout, and only the scenario injects faults. The test fails if the scenario calls World.fail, or if the
 // client history is not linearizable.
-func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *host, followers []*host)) {
+func forEachBusyCluster(t *testing.T, seeds uint64, scenario func(w *World, leader *host, followers []*host)) {
 	t.Helper()
 	for _, members := range []int{3, 5} {
 		for seed := uint64(1); seed <= seeds; seed++ {
@@ -28,7 +28,7 @@ func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *ho
 			scenario(w, leader, w.selectHosts(func(h *host) bool { return h != leader }))
 
 			if w.failed == nil {
-				w.failed = linearizable(w.report(clients))
+				w.failed = checkLinearizable(w.report(clients))
 			}
 			w.close()
 			if w.failed != nil {
@@ -45,7 +45,7 @@ func TestSimFailover(t *testing.T) {
 	const limit = 5 * tick // the election timeout is 10 ticks
 	var times []int64
 
-	inBusyGroups(t, 200, func(w *World, leader *host, followers []*host) {
+	forEachBusyCluster(t, 200, func(w *World, leader *host, followers []*host) {
 		// Make some followers miss the last write.
 		for _, h := range followers {
 			w.net.link(link{leader.id, h.id}).cut = w.rng.IntN(3) == 0
@@ -102,7 +102,7 @@ func haveAnswers[T any](requests []<-chan T) bool {
 // both directions.
 func TestSimFalseReports(t *testing.T) {
 	t.Parallel()
-	inBusyGroups(t, 10, func(w *World, leader *host, followers []*host) {
+	forEachBusyCluster(t, 10, func(w *World, leader *host, followers []*host) {
 		term := leader.replica.BasicStatus().Term
 		minority := followers[:len(followers)/2]
 

@@ -180,7 +180,7 @@ func (w *World) restartOne() {
 }
 
 func (w *World) crashAll() {
-	w.countFault("power lost everywhere")
+	w.count("power lost everywhere")
 	for _, h := range w.runningHosts() {
 		h.crash()
 	}

@@ -14,7 +14,7 @@ func (c *stateChecker) checkFinalStates(members []*host) error {
 			return err
 		}
 
-		h.checkStore()
+		h.checkStoreInvariants()
 		sum, at, err := h.store.Hash(context.Background())
 		if err != nil {
 			return err

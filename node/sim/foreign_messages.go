@@ -46,9 +46,9 @@ func (h *host) receiveForeignMessage() {
 	}
 
 	if from.Cluster == otherCluster {
-		w.countFault("rejected: of another cluster")
+		w.count("rejected: of another cluster")
 	} else {
-		w.countFault("rejected: addressed to another member")
+		w.count("rejected: addressed to another member")
 	}
 }
 

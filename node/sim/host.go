@@ -56,17 +56,18 @@ type host struct {
 
 // process is the state that a host loses when its process ends.
 type process struct {
-	pausedUntil    int64    // virtual time at which a pause ends
-	results        []func() // results of the log writer and the applier that the replica has not received yet
-	deferred       []func() // events that became due during the pause
-	diskDelay      int64    // extra delay for each disk operation
-	lag            int64    // extra delay for everything that the process does
-	clock          clock
-	stopped        bool                                // the process has crashed in the middle of its work, so further side effects are dropped
-	killed         bool                                // the process dies without a power loss, so unsynced writes survive
-	writing        bool                                // a run of the log writer is scheduled
-	writes         int                                 // number of log writer runs
-	applying       bool                                // a run of the applier is scheduled
+	pausedUntil int64    // virtual time at which a pause ends
+	results     []func() // results of the log writer and the applier that the replica has not received yet
+	deferred    []func() // events that became due during the pause
+	diskDelay   int64    // extra delay for each disk operation
+	lag         int64    // extra delay for everything that the process does
+	clock       clock
+	stopped     bool // the process has crashed in the middle of its work, so further side effects are dropped
+	killed      bool // the process dies without a power loss, so unsynced writes survive
+	writing     bool // a run of the log writer is scheduled
+	writes      int  // number of log writer runs
+	applying    bool // a run of the applier is scheduled
+
 	incoming       *snapshotTransfer                   // the snapshot being received
 	transfers      map[raft.MemberID]*snapshotTransfer // outgoing snapshots
 	leases         *lease.Manager
@@ -284,7 +285,7 @@ func (h *host) endStep() {
 // maybeInject is like World.maybeInject, but counts the fault under name, and drops it if the process has exited first.
 func (h *host) maybeInject(perMillion int, within int64, name string, inject func()) {
 	h.w.maybeInject(perMillion, within, h.inThisRun(func() {
-		h.w.countFault(name)
+		h.w.count(name)
 		inject()
 	}))
 }
@@ -357,12 +358,12 @@ func (h *host) canRestart() bool {
 func (h *host) powerOff() {
 	h.closeDir()
 	if h.killed {
-		h.w.countFault("process killed")
+		h.w.count("process killed")
 		h.w.trace(h.id, "killed")
 		return
 	}
 
-	h.w.countFault("crash")
+	h.w.count("crash")
 	h.w.trace(h.id, "power lost")
 	h.disk = h.disk.Crash(h.w.rng)
 	names, sectors := h.disk.Lost()

@@ -80,7 +80,7 @@ func (h *host) applyLeaseChanges(c kv.Changes) error {
 		}
 
 		held.revoked = true
-		h.w.countFault("lease expired")
+		h.w.count("lease expired")
 		if held.expiryDecided < held.promisedUntil && !held.released {
 			h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us",
 				x.ID, held.expiryDecided, held.promisedUntil)
@@ -177,7 +177,7 @@ func (w *World) renewLease(held *heldLease) {
 	h.renewAhead(held.id, func(renewed bool) {
 		if renewed {
 			held.promisedUntil = max(held.promisedUntil, requested+held.ttl*second)
-			w.countFault("lease renewed")
+			w.count("lease renewed")
 			return
 		}
 		await(w, h.barrier(), func(err error) {
@@ -237,7 +237,7 @@ func (w *World) confirmRenewal(h *host, held *heldLease, requested int64, tries 
 	switch {
 	case err == nil:
 		held.promisedUntil = max(held.promisedUntil, requested+held.ttl*second)
-		w.countFault("lease renewed")
+		w.count("lease renewed")
 	case tries > 0 && (errors.Is(err, lease.ErrExpiring) || errors.Is(err, lease.ErrPending)):
 		w.after(50*millisecond, h.inThisRun(func() { w.confirmRenewal(h, held, requested, tries-1) }))
 	}

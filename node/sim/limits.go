@@ -25,9 +25,9 @@ func (h *host) writeAtLimits() {
 		await(w, p.Done(), func(o replica.Outcome) {
 			switch {
 			case errors.Is(o.Result.Err, limit.ErrWork):
-				w.countFault("write rejected: work")
+				w.count("write rejected: work")
 			case errors.Is(o.Result.Err, limit.ErrResponseBytes):
-				w.countFault("write rejected: response")
+				w.count("write rejected: response")
 			default:
 				return
 			}

@@ -164,7 +164,7 @@ func (c *stateChecker) readBack(h *host) {
 	if stats.Repaired != log.repaired {
 		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread
 		// everything.
-		h.w.countFault("lost entries repaired")
+		h.w.count("lost entries repaired")
 		log.repaired = stats.Repaired
 		from = log.start + 1
 	} else if appended == 0 {

@@ -108,7 +108,7 @@ func (w *World) request(l *host, ask func(chan<- replica.ChangeOutcome), name st
 		select {
 		case o := <-done:
 			if o.Err == nil {
-				w.countFault(name)
+				w.count(name)
 			}
 		default:
 		}

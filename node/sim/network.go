@@ -73,25 +73,25 @@ func (n *network) send(from *host, msgs []raft.Message) {
 		l := link{from.id, m.To}
 		x := n.link(l)
 		if x.cut {
-			w.countFault("message cut off")
+			w.count("message cut off")
 			continue
 		}
 		if !w.noFaults && w.chance(w.plan.Loss) {
-			w.countFault("message lost")
+			w.count("message lost")
 			continue
 		}
 
 		p := packet{l: l, from: from.identity(), connection: x.connection, m: m}
 		delay, fits := n.delay(x, m)
 		if !fits {
-			w.countFault("message dropped by a throttled link")
+			w.count("message dropped by a throttled link")
 			from.stepLater(0, func() { from.replica.Unreachable(m.To) })
 			continue
 		}
 
 		n.schedule(x, delay, p)
 		if !w.noFaults && w.chance(w.plan.Duplication) {
-			w.countFault("message duplicated")
+			w.count("message duplicated")
 			n.schedule(x, delay+w.between(0, 2*second), p)
 		}
 	}
@@ -108,7 +108,7 @@ type packet struct {
 // schedule delivers a message after its delay, or when the link is no longer clogged.
 func (n *network) schedule(x *linkState, delay int64, p packet) {
 	if n.w.now < x.cloggedUntil {
-		n.w.countFault("message clogged")
+		n.w.count("message clogged")
 		x.waiting = append(x.waiting, func() { n.deliver(p) })
 		return
 	}
@@ -133,7 +133,7 @@ func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 
 		// As in the real transport, data messages stay in order. Other messages use bandwidth, but do not queue behind
 		// data.
-		n.w.countFault("message throttled")
+		n.w.count("message throttled")
 		sending := messageBytes(m) * second / x.wire.rate
 		x.wire.busyUntil = n.w.now + queued + sending
 		d = maxLatency + sending
@@ -143,7 +143,7 @@ func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 	}
 
 	if !n.w.noFaults && n.w.chance(n.w.plan.Delay) {
-		n.w.countFault("message delayed")
+		n.w.count("message delayed")
 		d += n.w.between(millisecond, 3*second)
 	}
 
@@ -170,7 +170,7 @@ func messageBytes(m raft.Message) int64 {
 func (n *network) deliver(p packet) {
 	x, at := n.link(p.l), p.l.to
 	if x.connection != p.connection {
-		n.w.countFault("message lost with its connection")
+		n.w.count("message lost with its connection")
 		return
 	}
 	if x.misdirectedTo != 0 {
@@ -187,7 +187,7 @@ func (n *network) deliver(p packet) {
 
 	if !n.handshake(h, p.from, p.l.to) {
 		if at != p.l.to {
-			n.w.countFault("rejected at a stale address")
+			n.w.count("rejected at a stale address")
 		}
 		return
 	}
@@ -266,7 +266,7 @@ func (n *network) disconnect(l link) {
 	}
 
 	n.link(l).connection++
-	n.w.countFault("connection broken")
+	n.w.count("connection broken")
 	from.stepLater(0, func() { from.replica.Unreachable(l.to) })
 
 	from.stepLater(n.w.between(millisecond, second), func() {
@@ -294,7 +294,7 @@ func (n *network) reportStopped(ended *host) {
 			name = "late report of a stopped process"
 		}
 
-		w.countFault(name)
+		w.count(name)
 		h.stepLater(delay, func() { h.replica.PeerStopped(ended.id) })
 	}
 }
@@ -302,7 +302,7 @@ func (n *network) reportStopped(ended *host) {
 // reportLeaderStopped tells the member that its leader's process has exited, even if it has not.
 func (h *host) reportLeaderStopped() {
 	if leader := h.replica.BasicStatus().Leader; leader != 0 && leader != h.id {
-		h.w.countFault("false report of a stopped process")
+		h.w.count("false report of a stopped process")
 		h.stepLater(0, func() { h.replica.PeerStopped(leader) })
 	}
 }

@@ -17,7 +17,7 @@ func (n *network) partition() {
 		cut = cut || x.cut
 	}
 	if cut {
-		n.w.countFault("partition: " + s.name)
+		n.w.count("partition: " + s.name)
 	}
 	n.w.trace(0, "partition: %s", s.name)
 }
@@ -32,7 +32,7 @@ func (n *network) leaveBehind(h *host) {
 
 	x := n.link(link{leader.id, h.id})
 	x.cut = true
-	n.w.countFault("follower left behind")
+	n.w.count("follower left behind")
 	n.w.after(n.w.between(second, 5*second), func() { x.cut = false })
 }
 
@@ -47,7 +47,7 @@ func (n *network) forkLog() {
 	for l, x := range n.all() {
 		x.cut = l.from == leader.id || l.to == leader.id
 	}
-	n.w.countFault("log forked")
+	n.w.count("log forked")
 	n.w.writeBurst()
 	n.w.writeBurst()
 	// Otherwise the old leader would propose its commands again to the new leader.

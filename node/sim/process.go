@@ -2,7 +2,7 @@ package sim
 
 // pause freezes the host's process for up to a minute. Events that are due during the pause run when it ends.
 func (h *host) pause() {
-	h.w.countFault("process paused")
+	h.w.count("process paused")
 	length := h.w.between(100*millisecond, 20*second)
 	if h.w.rng.IntN(4) == 0 {
 		length = h.w.between(20*second, 60*second)
@@ -28,10 +28,10 @@ func (h *host) resume() {
 
 // slowDisk slows down the host's disk for a while. A single operation may hang for up to 30 seconds.
 func (h *host) slowDisk() {
-	h.w.countFault("disk slow")
+	h.w.count("disk slow")
 	h.diskDelay = h.w.between(5*millisecond, second)
 	if h.w.rng.IntN(2) == 0 {
-		h.w.countFault("disk hangs")
+		h.w.count("disk hangs")
 		h.diskDelay = h.w.between(second, 30*second)
 	}
 	h.later(h.w.between(second, 10*second), func() { h.diskDelay = 0 })
@@ -39,7 +39,7 @@ func (h *host) slowDisk() {
 
 // slowProcess slows down everything that the process does, for a while.
 func (h *host) slowProcess() {
-	h.w.countFault("member slow")
+	h.w.count("member slow")
 	lag := h.w.between(millisecond, 60*millisecond)
 	h.lag = lag
 	h.w.after(h.w.between(second, 20*second), h.inThisRun(func() {
@@ -75,12 +75,12 @@ func (h *host) disturbClock() {
 	switch w.rng.IntN(3) {
 	case 0:
 		h.clock.percent = w.between(30, 300)
-		w.countFault("clock drifts")
+		w.count("clock drifts")
 	case 1:
 		h.clock.frozen = w.now + w.between(500*millisecond, 30*second)
-		w.countFault("clock frozen")
+		w.count("clock frozen")
 	default:
-		w.countFault("clock jumps")
+		w.count("clock jumps")
 		for range w.between(5, 100) {
 			h.stepLater(0, h.replica.Tick)
 		}

@@ -62,6 +62,6 @@ func (c *client) readSerializable(key string) {
 		if got, ok := h.readLocal(k.key); ok && got != k.value {
 			c.w.fail("member %d returns %q for %s after it acknowledged %q", h.id, got, k.key, k.value)
 		}
-		c.w.countFault("serializable read")
+		c.w.count("serializable read")
 	}
 }

@@ -39,18 +39,18 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 // checkWithPeers compares the member's disk state with what the reachable peers have seen. reason is the rollback error
 // that the handshake would return, or nil. mustDetect reports whether a peer has seen a later incarnation, in which
 // case the rollback must not go unnoticed.
-func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason error) {
+func (h *host) checkWithPeers(held transport.DiskState) (mustDetect bool, reason error) {
 	for _, p := range h.w.runningHosts() {
 		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
 			continue
 		}
 		s := p.peers[h.id]
-		promised = promised || s.incarnation > held.Incarnation
+		mustDetect = mustDetect || s.incarnation > held.Incarnation
 		if reason == nil {
 			reason = s.record.CheckRollback(h.identity(), held)
 		}
 	}
-	return promised, reason
+	return mustDetect, reason
 }
 
 // checkRollback is the last step of a process start. It returns an error if the volume was rolled back, whether or not
@@ -59,9 +59,9 @@ func (h *host) checkWithPeers(held transport.DiskState) (promised bool, reason e
 //   - the volume was not rolled back, but some member would report a rollback on the basis of all it has ever seen.
 func (h *host) checkRollback(restored raft.Restored) error {
 	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
-	promised, reason := h.checkWithPeers(held)
+	mustDetect, reason := h.checkWithPeers(held)
 	switch {
-	case promised && reason == nil:
+	case mustDetect && reason == nil:
 		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation",
 			h.id, h.incarnation)
 	case h.diskFault.rolledBack && reason != nil:
@@ -103,10 +103,10 @@ func (h *host) rollBack() {
 	h.start()
 	// A detected rollback makes the failed start mark the data as lost.
 	if !h.diskFault.dataLost {
-		w.countFault("volume rolled back: no peer can detect it, skipped")
+		w.count("volume rolled back: no peer can detect it, skipped")
 		h.volume, h.diskFault = newer, diskFault{}
 		return
 	}
 
-	w.countFault("volume rolled back: rejected")
+	w.count("volume rolled back: rejected")
 }

@@ -170,7 +170,7 @@ func runSeed(t *testing.T, seed uint64, onPebble bool, report func(string)) Resu
 	seeds.Try(t, replay, func() bool {
 		r, err = Run(seed, plan, report)
 		if err == nil {
-			err = linearizable(r)
+			err = checkLinearizable(r)
 		}
 		return err == nil
 	})
@@ -190,7 +190,7 @@ const checkTimeout = 10 * time.Minute
 //
 // An operation with an unknown outcome is modelled as one that returns at the end of time. The checker may then place
 // it anywhere after its call, including after all other operations, which is the same as never taking effect.
-func linearizable(r Result) error {
+func checkLinearizable(r Result) error {
 	byKey := map[string][]porcupine.Operation{}
 	end := int64(1) << 62
 	for _, op := range r.History {

@@ -49,9 +49,9 @@ func (h *host) SendSnapshot(to raft.MemberID) {
 	}
 
 	h.transfers[to] = s
-	h.w.countFault("snapshot begun")
+	h.w.count("snapshot begun")
 	if x, _ := h.replica.Status().Membership.Find(to); x.Suffrage == raft.SuffrageLearner {
-		h.w.countFault("learner further behind than the log reaches")
+		h.w.count("learner further behind than the log reaches")
 	}
 
 	h.w.after(h.w.between(millisecond, 20*millisecond), s.open)
@@ -71,7 +71,7 @@ func (s *snapshotTransfer) injectFault() {
 		case nil:
 			s.broken = true
 		case s.to:
-			w.countFault("receiver of a snapshot crashes between chunks")
+			w.count("receiver of a snapshot crashes between chunks")
 			end.crash()
 		default:
 			end.crash()
@@ -125,10 +125,10 @@ func (s *snapshotTransfer) connect() bool {
 
 	s.resumed = s.in.HeldChunks().Chunks > 0
 	if s.resumed {
-		s.to.w.countFault("snapshot continued after an interruption")
+		s.to.w.count("snapshot continued after an interruption")
 		s.to.w.trace(s.to.id, "resumes a snapshot after %d chunks", held.Chunks)
 	} else if held.Chunks > 0 {
-		s.to.w.countFault("interrupted snapshot discarded")
+		s.to.w.count("interrupted snapshot discarded")
 	}
 
 	return true
@@ -161,7 +161,7 @@ func (s *snapshotTransfer) writeChunks(hello io.Reader) error {
 func (s *snapshotTransfer) deliverChunk() {
 	w := s.from.w
 	if !s.isConnected() {
-		w.countFault("snapshot cut off")
+		w.count("snapshot cut off")
 		s.fail(errBroken())
 		return
 	}
@@ -171,7 +171,7 @@ func (s *snapshotTransfer) deliverChunk() {
 	more, err := s.in.Next()
 	switch {
 	case err != nil && s.corrupted && errors.Is(err, snapshot.ErrMalformed):
-		w.countFault("snapshot rejected: a chunk was corrupted")
+		w.count("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
 	case s.to.isTooOld(err):
 		// The receiver's release is too old for this snapshot, so upgrade it now. A real member would be rejected in
@@ -256,7 +256,7 @@ func (s *snapshotTransfer) install() {
 	s.installing = true
 	err := s.in.Finish()
 	if errors.Is(err, syscall.ENOSPC) && s.to.diskFault.flushFails {
-		s.to.w.countFault("snapshot rejected: no space for it")
+		s.to.w.count("snapshot rejected: no space for it")
 		s.fail(err)
 		return
 	}
@@ -269,7 +269,7 @@ func (s *snapshotTransfer) install() {
 	// switches to it, or before the log has restarted.
 	s.from.w.maybeInject(3*s.from.w.plan.TargetedFault, 5*millisecond, func() {
 		if s.installing && s.receiverRuns() {
-			s.from.w.countFault("receiver of a snapshot crashes as it is installed")
+			s.from.w.count("receiver of a snapshot crashes as it is installed")
 			s.to.crash()
 		}
 	})
@@ -293,7 +293,7 @@ func (s *snapshotTransfer) await(done chan error) {
 		s.to.receiver.End(s.in, err)
 		s.to.receiver.Release()
 		if err == nil && s.resumed {
-			s.to.w.countFault("snapshot resumed")
+			s.to.w.count("snapshot resumed")
 		}
 		s.finish(err)
 	default:

@@ -29,7 +29,7 @@ func (h *host) measureSpace() {
 		return
 	}
 	if space != h.space {
-		h.w.countFault("disk " + space.String())
+		h.w.count("disk " + space.String())
 		h.w.trace(h.id, "disk %v", space)
 	}
 
@@ -60,7 +60,7 @@ func (h *host) checkSpace() {
 	case full && !h.logFull && !h.diskFault.full:
 		h.w.fail("member %d: the log finds no space on a disk that has some", h.id)
 	case full && !h.logFull:
-		h.w.countFault("log found no space and will retry: " + h.diskFault.kind)
+		h.w.count("log found no space and will retry: " + h.diskFault.kind)
 	}
 	h.logFull = full
 }
@@ -76,7 +76,7 @@ func (h *host) storeWaits(err error) bool {
 		return false
 	}
 	if !h.waitsForSpace {
-		h.w.countFault("store found no space for a flush and will retry")
+		h.w.count("store found no space for a flush and will retry")
 		h.w.trace(h.id, "the store waits for space: %v", err)
 	}
 	h.waitsForSpace = true
@@ -86,7 +86,7 @@ func (h *host) storeWaits(err error) bool {
 // flushed records that a flush has succeeded.
 func (h *host) flushed() {
 	if h.waitsForSpace {
-		h.w.countFault("store found space again")
+		h.w.count("store found space again")
 	}
 	h.waitsForSpace, h.unflushed = false, 0
 }
@@ -107,6 +107,6 @@ func (h *host) applierWaits() bool {
 		return false
 	}
 
-	h.w.countFault("applier waits for space")
+	h.w.count("applier waits for space")
 	return true
 }

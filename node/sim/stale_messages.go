@@ -25,7 +25,7 @@ func (h *host) receive(m raft.Message, newIncarnation bool) {
 	stale := m.ToIncarnation != 0 && m.ToIncarnation != h.incarnation && !newIncarnation
 	var before raft.Status
 	if stale {
-		h.w.countFault("message for an earlier incarnation")
+		h.w.count("message for an earlier incarnation")
 		before = h.replica.Status()
 	}
 

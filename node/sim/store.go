@@ -36,7 +36,7 @@ func (h *host) openStorage() (raft.Restored, error) {
 	h.storage = disk
 	h.log = disk.Log
 	h.store = disk.Store
-	h.checkStore()
+	h.checkStoreInvariants()
 	return restored, nil
 }
 
@@ -81,9 +81,9 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 func (h *host) quarantined(reason error) {
 	switch {
 	case h.alteration.recorded:
-		h.w.countFault("altered store quarantined")
+		h.w.count("altered store quarantined")
 	case h.storeCorrupt:
-		h.w.countFault("damaged store quarantined")
+		h.w.count("damaged store quarantined")
 	default:
 		h.w.fail("member %d takes an intact store for damaged: %w", h.id, reason)
 	}
@@ -102,7 +102,7 @@ func (h *host) deleteReplacedStore() {
 	}
 	h.later(0, func() {
 		if err := h.storage.DeleteQuarantined(); !h.stoppedBy(err) {
-			h.w.countFault("quarantined store removed")
+			h.w.count("quarantined store removed")
 		}
 	})
 }
@@ -119,7 +119,7 @@ func (h *host) storeFailed(err error) {
 		h.w.fail("member %d reports damage in an intact store while running: %w", h.id, err)
 	}
 
-	h.w.countFault("store found damaged while running")
+	h.w.count("store found damaged while running")
 	h.w.trace(h.id, "the store is damaged: %v", err)
 	recorded := storage.RecordDamage(h.dir, err)
 	reason, _ := h.dir.StoreDamage()
@@ -188,7 +188,7 @@ func (h *host) corruptStore() {
 
 	h.storeCorrupt = true
 	h.corruptionKnown = inRecord
-	w.countFault(kind)
+	w.count(kind)
 	w.trace(h.id, "damaged: %s", kind)
 }
 
@@ -208,7 +208,7 @@ func (h *host) scrub() {
 	if h.up() && h.storeCorrupt && !h.damageDetected {
 		if _, _, err := h.store.Hash(context.Background()); err == nil {
 			h.storeCorrupt = false // the corrupted rows were overwritten
-			h.w.countFault("corrupted rows overwritten")
+			h.w.count("corrupted rows overwritten")
 		}
 	}
 }
@@ -224,8 +224,8 @@ func lostEntries(found raft.Restored) []raft.Position {
 	return lost
 }
 
-// checkStore checks the invariants of the store's rows, unless a fault could make the reads fail.
-func (h *host) checkStore() {
+// checkStoreInvariants checks the invariants of the store's rows, unless a fault could make the reads fail.
+func (h *host) checkStoreInvariants() {
 	if h.storeCorrupt || h.diskFault.kind != "" {
 		return
 	}

@@ -23,20 +23,20 @@ func (h *host) injectTargetedFault(e raft.Event) {
 func (w *World) injectJointFault(m raft.Membership) {
 	switch w.rng.IntN(4) {
 	case 0:
-		w.countFault("partition while joint")
+		w.count("partition while joint")
 		w.net.partition()
 	case 1:
 		if l := w.leader(); l != nil {
-			w.countFault("leader crashes while joint")
+			w.count("leader crashes while joint")
 			l.crash()
 		}
 	case 2:
 		if x := w.host(pick(w, m.Members).ID); x.up() {
-			w.countFault("member crashes while joint")
+			w.count("member crashes while joint")
 			x.crash()
 		}
 	default:
-		w.countFault("transfer while joint")
+		w.count("transfer while joint")
 		w.transfer("leadership transfer")
 	}
 }
@@ -47,7 +47,7 @@ func (h *host) injectTransferFault(e raft.TransferStarted) {
 	if !end.up() {
 		return
 	}
-	h.w.countFault("member crashes or pauses in a transfer")
+	h.w.count("member crashes or pauses in a transfer")
 	if h.w.rng.IntN(2) == 0 {
 		end.crash()
 	} else {
@@ -65,7 +65,7 @@ func (h *host) injectReadIndexFault(msgs []raft.Message) {
 		beat, asks := m.Body.(raft.Heartbeat)
 		_, grants := m.Body.(raft.ReadReply)
 		if (asks && beat.Read > 0) || grants {
-			h.w.countFault("paused in a ReadIndex")
+			h.w.count("paused in a ReadIndex")
 			h.pause()
 			return
 		}

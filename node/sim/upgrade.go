@@ -27,13 +27,13 @@ func (h *host) changeRelease() {
 	w := h.w
 	switch {
 	case !h.upgraded:
-		w.countFault("member upgraded")
+		w.count("member upgraded")
 	case w.rng.IntN(6) != 0:
 		return
 	case w.finalizing:
-		w.countFault("member rolled back too late")
+		w.count("member rolled back too late")
 	default:
-		w.countFault("member rolled back to the previous release")
+		w.count("member rolled back to the previous release")
 	}
 	h.restartAs(!h.upgraded)
 }
@@ -60,7 +60,7 @@ func (w *World) stepUpgrade() {
 
 	if _, err := w.propose(command.Command{Version: nextVersion, Versions: &change}); err == nil {
 		w.finalizing = true
-		w.countFault("upgrade finalized")
+		w.count("upgrade finalized")
 	}
 }
 
@@ -70,7 +70,7 @@ func (h *host) isTooOld(err error) bool {
 	if h.upgraded || !h.w.finalizing || !version.IsUnsupported(err) {
 		return false
 	}
-	h.w.countFault("previous release refuses the next version")
+	h.w.count("previous release refuses the next version")
 	h.w.trace(h.id, "too old: %v", err)
 	return true
 }

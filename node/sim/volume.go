@@ -16,7 +16,7 @@ func (h *host) emptyVolume() {
 	}
 	h.kill()
 	h.diskFault = diskFault{kind: "empty volume", damaged: true}
-	w.countFault("empty volume under an old name")
+	w.count("empty volume under an old name")
 	h.markDataLost()
 	w.addNamed(h.name)
 }
@@ -41,6 +41,6 @@ func (w *World) swapVolumes() {
 		if err := compareFiles(before, try.volume.disk, "data/member/identity"); err != nil {
 			w.fail("member %d has changed the volume of member %d: %w", try.process.id, try.volume.id, err)
 		}
-		w.countFault("swapped volume rejected")
+		w.count("swapped volume rejected")
 	}
 }

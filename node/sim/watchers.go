@@ -94,7 +94,7 @@ func (h *host) readEvents(c *watchClient) error {
 		case r.Canceled && c.next >= h.store.Compacted():
 			return fmt.Errorf("a watcher is canceled, although revision %d is not compacted: %+v", c.next, r)
 		case r.Canceled:
-			h.w.countFault("watcher compacted")
+			h.w.count("watcher compacted")
 			c.next = 0
 		}
 
@@ -119,7 +119,7 @@ func (w *World) checkEvents(c *watchClient, events []*watch.Event) error {
 			return fmt.Errorf("watchers receive both %q and %q for revision %d", other, encoded, c.next)
 		}
 
-		w.countFault("revision watched")
+		w.count("revision watched")
 		w.watched[c.next] = encoded
 		c.next++
 	}

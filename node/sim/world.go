@@ -130,8 +130,8 @@ func (w *World) between(lo, hi int64) int64 { return lo + w.rng.Int64N(hi-lo+1) 
 // pick returns a random element of a list that is not empty.
 func pick[T any](w *World, from []T) T { return from[w.rng.IntN(len(from))] }
 
-// countFault increments the coverage counter for a fault or other notable event.
-func (w *World) countFault(name string) { w.Faults[name]++ }
+// count increments the coverage counter for a fault or other notable event.
+func (w *World) count(name string) { w.Faults[name]++ }
 
 // trace writes a trace line for the given member, or for the whole world if member is 0.
 func (w *World) trace(member raft.MemberID, format string, args ...any) {
