@@ -32,7 +32,7 @@ func reportMember(t *testing.T, r release) string {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig(memberName)
 	cfg.DataDir = r.unpack(t, "member.zip")
-	// The directory was recorded at another path, and would otherwise be rejected as a copy.
+	// The directory was recorded at another address, and would otherwise be rejected as a copy.
 	cfg.Moved = true
 	cfg.Archive = archive.Config{Location: repository.Dir, Interval: time.Second}
 

@@ -71,7 +71,7 @@ func (s *script) sizes() {
 		bound := filler(limit.BoundBytes + beyond)
 		s.add("a key"+where, txn(put(filler(limit.KeyBytes+beyond), "")))
 		s.add("a bound"+where, txn(get("x", bound)), txn(remove(bound, "")), when(command.Compare{Key: []byte(bound)}))
-		// The value of "c" fills the limit, so the one byte in "b1" exceeds it, while the empty "b0" does not.
+		// The first kept value is free, and "c" fills the limit. The empty "b0" still fits, but "b1" does not.
 		s.add("kept values"+where, txn(keep("a"), keep(fmt.Sprint("b", beyond)), keep("c")))
 		s.add("a list"+where, revoke(make([]int64, maxListed+beyond)...))
 
