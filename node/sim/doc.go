@@ -80,6 +80,7 @@
 //	store/auth                  not used: authentication stays disabled; the tests of kv cover its commands
 //	store/prefixes              not used: it only reads
 //
+//	replication                 runs in part, as follows
 //	replication/replica         runs, with the batching of proposals
 //	replication/storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
 //	replication/storage/ondisk  not used: it connects storage to a real disk and clock
