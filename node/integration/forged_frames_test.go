@@ -33,6 +33,10 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
+// Without TLS, any program can connect to a member's peer port and pretend to be another member. These tests check that
+// the member survives such input. A peer connection begins with a handshake, and then carries frames with one Raft
+// message each. A message consists of msgpack arrays, whose fields are identified only by their position.
+
 // forger impersonates a member towards the member to. It encodes the peer protocol by hand, following the documentation
 // of package transport.
 type forger struct {
@@ -54,7 +58,9 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 
 // handshake returns the two messages that open a connection of the given kind: a hello, and a last-seen message which
 // reports that the sender has seen seenIncarnation of the receiver. An incarnation is the number of one run of a
-// member.
+// member. A number that the receiver has not reached yet accuses it of running on a rolled back volume.
+//
+// The hello accepts all cluster versions (0 to 0xffff). All fields that are not listed by name are zero.
 func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
 		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Incarnation))
@@ -82,7 +88,8 @@ type forgedFrame struct {
 	entries []byte
 }
 
-// array is a msgpack array of up to 15 elements: uint64, bool, short []byte, or array.
+// array is a msgpack array of up to 15 elements: uint64, bool, short []byte, or array. The hexadecimal constants in
+// appendTo are msgpack's type codes.
 type array []any
 
 func (a array) appendTo(b []byte) []byte {
@@ -126,7 +133,8 @@ func fieldsOfEveryKind(n uint64) map[byte]array {
 	}
 }
 
-// frame returns a handshake and one frame.
+// frame returns the handshake of a message connection, followed by one frame: its header, the checksum of header and
+// body, and its body.
 func (f forger) frame(x forgedFrame) []byte {
 	envelope := array{x.term, uint64(f.as.Incarnation)}
 	body := slices.Concat(envelope.appendTo(nil), x.fields.appendTo(nil), x.entries)
@@ -212,6 +220,7 @@ func (f forger) sendInvalidInputs() {
 		},
 	}
 
+	// Every kind of message is invalid if its term is far ahead of the member's term.
 	for kind, fields := range fieldsOfEveryKind(1) {
 		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, fields: fields}
 	}
@@ -220,6 +229,7 @@ func (f forger) sendInvalidInputs() {
 		f.send(what, f.frame(x), true)
 	}
 
+	// Send garbage after a valid handshake, and handshakes with impossible incarnations.
 	f.send("no frame", append(f.handshake(1, 0), bytes.Repeat(garbage, 9)...), true)
 	f.send("no snapshot", append(f.handshake(2, 0), bytes.Repeat(garbage, 9)...), true)
 	f.send("no question", append(f.handshake(5, 0), bytes.Repeat(garbage, 9)...), true)
@@ -229,6 +239,8 @@ func (f forger) sendInvalidInputs() {
 	f.send("a far incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), true)
 }
 
+// sendSnapshotOfAnotherMembership sends a snapshot whose header lists only one member, while its state lists all of
+// them. The member must reject it.
 func (f forger) sendSnapshotOfAnotherMembership() {
 	view := f.to.Disk.Store.View()
 	defer view.Close()
@@ -278,8 +290,9 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 		}
 	}
 
-	// Send false reports that would stop a follower. The follower must check them with its peers and log the
-	// refutation.
+	// Send false reports that would stop a follower: that it was removed, that its first entry conflicts with the
+	// leader's, and that its state has diverged. The follower must check each report with its peers, and log the
+	// refutation. The test repeats the frame until that line appears.
 	const commit, read = uint64(0), uint64(0)
 	const diverged = true
 	space := array{false, false}
@@ -359,8 +372,8 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 	}
 }
 
-// A new member that knows the address of one member does not join just because an incoming connection says so. It joins
-// once it has been added, and gives up its ID once it has been removed.
+// A new member does not join a cluster just because an incoming connection claims to come from that cluster. It joins
+// once the cluster has added it. Likewise, a member gives up its ID once the cluster has really removed it.
 func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
@@ -370,6 +383,7 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 		{Name: "c", Address: cfg.ListenPeer},
 	}
 
+	// Forged handshakes leave the new member unjoined.
 	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
 	f.send("a cluster that has not added it", f.handshake(1, 0), true)
 	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
@@ -379,6 +393,7 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 		t.Fatalf("State of the new member = %s, want %s", s.State, admin.StateUnjoined)
 	}
 
+	// A real addition works, and so does the real removal of a follower and of the leader.
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "c")
 	cluster.AwaitReady("c")
 	for _, choose := range []func() string{cluster.Follower, cluster.Leader} {

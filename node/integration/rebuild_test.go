@@ -44,6 +44,7 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 func TestStoresAreRebuilt(t *testing.T) { inVirtualTime(t, testStoresAreRebuilt) }
 
 func testStoresAreRebuilt(t *testing.T) {
+	// Write enough to compact the logs, so that a store cannot be rebuilt from the member's own log.
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 10 }, "a", "b", "c")
 	client := cluster.KV("a")
 	for i := range 120 {
@@ -59,6 +60,7 @@ func testStoresAreRebuilt(t *testing.T) {
 		})
 	}
 
+	// Damage the file that names the store's current directory: its checksum is wrong.
 	cluster.Stop("a", "b", "c")
 	for _, name := range []string{"b", "c"} {
 		current := filepath.Join(cluster.Config(name).DataDir, "member", "store", "current")
@@ -66,6 +68,7 @@ func testStoresAreRebuilt(t *testing.T) {
 		cluster.Restart(name)
 	}
 
+	// Without a, no member has a store from which to send a snapshot.
 	for _, name := range []string{"b", "c"} {
 		s := cluster.Status(name)
 		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(cluster, name) {
@@ -126,6 +129,8 @@ func testLostEntriesAreRepaired(t *testing.T) {
 	// Avoid an election during the stop. It might be won by a member whose log begins after its damaged entry, while
 	// other members lack earlier entries.
 	cluster.StopLeaderLast()
+	// Damage a different entry in each log. Delete the stores of a and b, so that they need their damaged entries.
+	// Member c keeps its store, which has already applied its damaged entry.
 	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {
 		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.LogFiles, key)
 		if name == "c" {
@@ -143,6 +148,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 		t.Errorf("a repaired %d entries, want the %d that it lost", repaired, lost)
 	}
 
+	// Only a and b have fetched entries, and no member has needed a snapshot.
 	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
 		s := cluster.Status(name)
 		// All entries of a damaged write are lost, so the number varies.
@@ -206,6 +212,8 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	corruptStore(t, cluster, victim)
 	cluster.Restart(victim)
 
+	// Both the member itself and the leader report the divergence. Attested is the index up to which the leader has
+	// compared the hashes.
 	nodetest.Eventually(t, "detection of the different state", func() error {
 		s := cluster.Status(victim)
 		l := cluster.Status(cluster.Leader())
@@ -235,6 +243,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 	})
 	nodetest.Put(t, client, "after", "all")
 
+	// The other members are not affected.
 	for _, name := range []string{"a", "b", "c"} {
 		if name != victim {
 			if s := cluster.Status(name); s.Diverged != nil || !s.Ready {
@@ -243,6 +252,7 @@ func testDivergedStoreIsRebuilt(t *testing.T) {
 		}
 	}
 
+	// At its next start, the member rebuilds the store that it has marked as damaged.
 	cluster.Restart(victim)
 	nodetest.Eventually(t, "the rebuilt store", func() error {
 		if s := cluster.Status(victim); s.Diverged != nil || !s.Ready {

@@ -10,6 +10,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// These tests check that a member can replace its damaged store although its volume has no room for a second store. A
+// member finds the damage when a read hits it, stops, and receives a new store from a peer after its restart.
+//
+// damageStore (in repair_test.go) damages the value of the key that is named after the member. checkListFails reads all
+// keys, and thereby makes the member notice the damage.
+
 // startOnFullVolumes starts three members. The named members run on small volumes, more than half of which their stores
 // use.
 func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {

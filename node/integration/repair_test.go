@@ -23,7 +23,8 @@ import (
 
 // A member that finds damage in its store keeps serving the rest, and asks its peers about their stores. It restarts to
 // replace its store only if the data can be rebuilt, from a peer or from its own log, and only one member does so at a
-// time.
+// time. To replace its store, a member stops with repair.ErrRestart. At its next start it moves the store aside, into
+// the directory aside-store. Most tests restart the member themselves, as a supervisor would.
 
 // repairValue returns a value that fills a whole table block, and that begins with a unique text.
 func repairValue(key string) string {
@@ -32,8 +33,7 @@ func repairValue(key string) string {
 	return "value of " + key + string(incompressible)
 }
 
-// startRepairCluster starts members whose store tables contain the keys "a", "b", "c" and "intact". Unless wholeLog is
-// set, the logs are compacted, so that only the stores contain these keys.
+// startRepairCluster starts members whose store tables contain the keys "a", "b", "c" and "intact".
 func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration, names ...string) *nodetest.Cluster {
 	t.Helper()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -73,6 +73,7 @@ func damageStore(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	}
 }
 
+// restartAll restarts the named members, and waits until they are ready.
 func restartAll(cluster *nodetest.Cluster, names ...string) {
 	for _, name := range names {
 		cluster.Restart(name)
@@ -128,11 +129,13 @@ func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 	restartAll(cluster, "a")
 	client, ctx := cluster.KV("a"), nodetest.Context(t)
 
+	// A list fails. A transaction that reads the value is applied, and the error says that only its response is lost.
 	checkListFails(t, client)
 	_, err := client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), nodetest.OpGet("a")}})
 	checkErrorContains(t, "Txn that writes k and reads the damaged value", err, "was applied")
 	checkEqual(t, "k after the Txn", nodetest.Get(t, client, "k"), "v")
 
+	// The member has no source from which to rebuild its store, so it keeps running and advises a salvage.
 	awaitRepairDecisionTime(t, cluster.Member("a"))
 	if names := stoppingMembers(cluster); len(names) > 0 {
 		t.Fatalf("stopping members = %v, want none", names)
@@ -140,6 +143,7 @@ func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 	checkEqual(t, "raftsman_store_damaged", cluster.Metric("a", "raftsman_store_damaged"), 1)
 	checkContains(t, "/v1/status", cluster.MetricsPage("a", "/v1/status").Text, "--salvage")
 
+	// A restart does not discard the store either.
 	restartAll(cluster, "a")
 	client = cluster.KV("a")
 	if nodetest.Get(t, client, "intact") != repairValue("intact") {
@@ -147,6 +151,7 @@ func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 	}
 	checkEqual(t, "store moved aside", hasFile(cluster, "a", "aside-store"), false)
 
+	// A client can repair the key by overwriting it.
 	_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: []byte("new"), PrevKv: true})
 	checkErrorContains(t, "Put that returns the damaged value", err, "was applied")
 	checkEqual(t, "a after the Put", nodetest.Get(t, client, "a"), "new")
@@ -178,6 +183,7 @@ func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 // The only member of a cluster cannot start. It leaves its store in place, and tells the user how to salvage it.
 func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 	t.Parallel()
+	// Each function damages the directory of the stopped member.
 	damages := map[string]func(t *testing.T, cluster *nodetest.Cluster, dir string){
 		"a missing table": func(t *testing.T, _ *nodetest.Cluster, dir string) {
 			nodetest.NoError(t, os.Remove(nodetest.Tables(t, dir)['v'][0]))
@@ -189,6 +195,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 			nodetest.FlipBit(t, filepath.Join(dir, "member", "identity"), 20)
 		},
 		"an entry that only the log has": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
+			// Restart with the default log length, so that the next writes cause no log compaction and no flush.
 			cluster.RestartWith("a", func(cfg *node.Config) { cfg.KeepEntries = 0 })
 			nodetest.Put(t, cluster.KV("a"), "unflushed", "v")
 			nodetest.Put(t, cluster.KV("a"), "later", "v")
@@ -196,6 +203,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 			nodetest.FlipText(t, dir, nodetest.LogFiles, "unflushed")
 		},
 		"a key that is written": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
+			// The member starts with this damage, but must stop when it cannot apply a write to the damaged key.
 			for _, table := range nodetest.Tables(t, dir)['k'] {
 				nodetest.FlipBit(t, table, 0)
 			}
@@ -249,6 +257,7 @@ func testNoStoreIsDiscardedIfAllAreDamaged(t *testing.T) {
 	})
 	awaitRepairDecisionTime(t, cluster.Member("a"))
 
+	// Each member still fails a list, accepts writes, and serves the value that is damaged at the next member.
 	for i, name := range all {
 		client, key := cluster.KV(name), all[(i+1)%len(all)]
 		checkListFails(t, client)
@@ -274,6 +283,7 @@ func TestRepairOneAtATime(t *testing.T) {
 
 			for i := range damaged {
 				name := awaitMemberStoppingForRepair(t, cluster)
+				// While the first member is down, give the others time to stop too, which they must not do.
 				if i == 0 {
 					awaitRepairDecisionTime(t, cluster.Member(name))
 				}

@@ -21,16 +21,23 @@ import (
 
 // A salvage reads whatever is still readable in a damaged data directory, as a last resort. It must return a state that
 // the cluster really had or report the result as Inconsistent, and it must report every loss.
+//
+// Each test writes to a member, records its keys in a model (crashedMember), damages its files, and calls
+// salvageAndVerify, which compares the result with the model.
+//
+// The files are the log segments and the store's tables (Pebble's sstables). A table holds rows of one kind: the
+// versions of keys (mvcc.KindVersion), large values (mvcc.KindValue), the history of changes, or metadata.
 
+// salvageKeys is the number of keys that newCrashedMember writes.
 const salvageKeys = 600
 
-// crashedMember is the data directory of a single-member cluster, together with a model of its keys. Its tables contain
-// old versions of keys that later tables replace or delete, and the last writes are only in its log.
+// crashedMember is the data directory of a single-member cluster, together with a model of its keys.
 type crashedMember struct {
-	t    *testing.T
-	dir  string
+	t   *testing.T
+	dir string
+	// want holds the keys and values after the last write.
 	want map[string]string
-	// states has the keys at each revision at which a salvage may stop.
+	// states holds the keys and values at each revision at which a salvage may stop.
 	states map[kv.Revision]map[string]string
 }
 
@@ -51,7 +58,9 @@ func (m *crashedMember) record(cluster *nodetest.Cluster) {
 	m.states[cluster.Member("a").Disk.Store.Revision()] = maps.Clone(m.want)
 }
 
-// newCrashedMember creates the data directory. If purge is set, the first writes are compacted out of its history.
+// newCrashedMember creates a data directory in which lost data could easily go unnoticed: newer tables replace or
+// delete keys of older tables, and the last writes are only in the log. If purge is set, the first writes are compacted
+// out of the history, so that their table is their only copy.
 func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := recordMember(t, cluster)
@@ -87,6 +96,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		m.record(cluster)
 	}
 
+	// The first table has the first version of all keys.
 	write(1, "first")
 	cluster.PutLeased("a", "leased", 7)
 	m.want["leased"] = nodetest.Get(t, cluster.KV("a"), "leased")
@@ -95,6 +105,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		nodetest.Expect(t, nil)(cluster.KV("a").Compact(nodetest.Context(t), compaction))
 	}
 	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+	// The second table replaces or deletes some of them.
 	write(3, "second")
 	write(7, "")
 	client := cluster.KV("a")
@@ -105,6 +116,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 	m.record(cluster)
 	cluster.Restart("a") // flushes
 
+	// The last writes stay in the log, because a crash does not flush the store.
 	write(101, "unflushed")
 	write(203, "")
 	cluster.Crash("a")
@@ -120,8 +132,8 @@ type salvageResult struct {
 	missing int
 }
 
-// salvage salvages the directory. It checks that the result is a state that existed or is reported as Inconsistent, and
-// that every difference from the last state is reported. what describes the damage.
+// salvageAndVerify salvages the directory, and fails the test unless the result satisfies the five rules below. It
+// holds the main assertions of the salvage tests. what describes the damage, for failure messages.
 func (m *crashedMember) salvage(what string) (r salvageResult) {
 	m.t.Helper()
 	scratch := m.t.TempDir()
@@ -141,24 +153,29 @@ func (m *crashedMember) salvage(what string) (r salvageResult) {
 	nodetest.NoError(m.t, errors.Join(err, view.Close(), stopped.Close()))
 	checkDirEmpty(m.t, scratch)
 
+	// Rule 1: the result is at a revision that the cluster had.
 	state, existed := m.states[revision]
 	if !existed {
 		m.t.Fatalf("%s: got revision %d, want one of %v", what, revision, slices.Sorted(maps.Keys(m.states)))
 	}
+	// Rule 2: every key in the result has the value that it had at that revision.
 	for key, value := range r.keys {
 		if value != state[key] {
 			m.t.Fatalf("%s: %s is %.10q, want %.10q as at revision %d", what, key, value, state[key], revision)
 		}
 	}
 
+	// Rule 3: if keys of that revision are missing, the result is reported as Inconsistent.
 	r.missing = len(state) - len(r.keys)
 	if r.missing > 0 && !r.Inconsistent {
 		m.t.Fatalf("%s: %d keys are missing, and got %+v, want Inconsistent", what, r.missing, r.Salvage)
 	}
+	// Rule 4: if the result is not the last state, Lacks says so.
 	if !maps.Equal(r.keys, m.want) && len(r.Lacks) == 0 {
 		m.t.Fatalf("%s: revision %d is not the last state, and got %+v, want Lacks", what, revision, r.Salvage)
 	}
 
+	// Rule 5: for every key that differs from the last state, some reported loss explains the difference.
 	for _, key := range slices.Concat(slices.Collect(maps.Keys(r.keys)), slices.Collect(maps.Keys(m.want))) {
 		value, present := r.keys[key]
 		explains := func(l kv.Loss) bool { return explainsLoss(l, []byte(key), present) }
@@ -179,6 +196,7 @@ func explainsLoss(l kv.Loss, key []byte, present bool) bool {
 	case kv.UncertainKeys:
 		return bytes.Equal(key, l.Key)
 	}
+	// An unreadable log entry may have written any key.
 	return l.Kind == kv.LostEntries
 }
 
@@ -191,7 +209,8 @@ func whileMissing(t *testing.T, path string, f func()) {
 	nodetest.NoError(t, os.Rename(moved, path))
 }
 
-// This test damages each table in three ways: in a data block, in its footer, and by removing it.
+// This test damages each table in three ways: in a data block, in its footer, and by removing it. One damaged block may
+// cost only a part of the keys, and only the tables with versions or values may cost any keys at all.
 func TestSalvageOfEveryTable(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -222,6 +241,7 @@ func TestSalvageOfEveryTable(t *testing.T) {
 		}
 	}
 
+	// With a single table of versions, no old version could have replaced a lost one, and the test would be too easy.
 	if len(tables['k']) < 2 {
 		t.Errorf("key tables = %v, want at least 2", tables['k'])
 	}
@@ -240,6 +260,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 		info, err := os.Stat(path)
 		nodetest.NoError(t, err)
 
+		// Flip one bit in every block, from the end of the table to its start.
 		const blockBytes = 4 << 10
 		for offset := int(info.Size()) - 1000; offset > 0; offset -= blockBytes {
 			nodetest.FlipBit(t, path, offset)
@@ -252,7 +273,8 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 	}
 }
 
-// Nothing is lost if other parts of the directory contain the same information as the damaged part.
+// Nothing is lost if other parts of the directory contain the same information as the damaged part. For example, the
+// versions in a lost table can be rebuilt from the history, as long as it has not been compacted.
 func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
@@ -272,7 +294,8 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 		whileMissing(t, path, func() { checkNoLoss("no " + path) })
 	}
 
-	// Pebble would take this for a torn write, and delete the tables of the last flush.
+	// Damage the last record of Pebble's manifest, the file that lists the tables. Pebble would take that for a torn
+	// write, and delete the tables of the last flush.
 	manifests, err := filepath.Glob(filepath.Join(m.dir, "member", "store", "*", "MANIFEST-*"))
 	nodetest.NoError(t, err)
 	nodetest.FlipBit(t, slices.Max(manifests), -1)
@@ -281,6 +304,7 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	}
 	checkNoLoss("manifest")
 
+	// In addition, remove the marker file that tells Pebble which manifest is current.
 	markers, err := filepath.Glob(filepath.Join(m.dir, "member", "store", "*", "marker.manifest.*"))
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, os.Remove(markers[0]))
@@ -291,10 +315,12 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.WriteFile(t, newer, nil)
 	checkNoLoss("an empty manifest after a readable one")
 
+	// A member moves a damaged store aside before it rebuilds it. The salvage must find the store there too.
 	nodetest.NoError(t, os.Rename(m.dir+"/member/store", m.dir+"/member/aside-store"))
 	checkNoLoss("quarantined")
 }
 
+// If the log is missing or damaged, the salvage returns the earlier state in the store, and reports the lost writes.
 func TestSalvageOfTheLog(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, true)
@@ -306,7 +332,8 @@ func TestSalvageOfTheLog(t *testing.T) {
 
 	whileMissing(t, filepath.Join(m.dir, "member", "log"), func() { checkReport("no log", "lost: the log") })
 	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() {
-		// The identity file holds the log's checksum salt.
+		// The identity file holds the cluster ID and the salt of the log's checksums. The salt can be recovered from
+		// the log, so only the cluster ID is lost.
 		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
 			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
@@ -338,6 +365,8 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	intact, err := os.ReadFile(segments[0])
 	nodetest.NoError(t, err)
 
+	// check salvages a log with the given content, which is damaged from the offset damagedFrom on. All writes before
+	// that offset must be kept, and the losses must mention report.
 	check := func(what string, content []byte, damagedFrom int, report string) {
 		nodetest.WriteFile(t, segments[0], content)
 		r := m.salvage(what)
@@ -360,7 +389,8 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	}
 	check("truncated", intact[:end/2], end/2, "lost: any entries after")
 
-	// Garbage over the last writes is indistinguishable from an interrupted write, so it only causes a warning.
+	// Garbage over the last writes is indistinguishable from an interrupted write, so it only causes a warning. The
+	// warning must appear whether or not the log also has a gap in its second block.
 	for _, zeroedBytes := range []int{0, blockBytes} {
 		garbled := bytes.Clone(intact)
 		copy(garbled[end:], bytes.Repeat([]byte{0xff}, blockBytes))

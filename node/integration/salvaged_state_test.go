@@ -26,11 +26,18 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A salvage reads whatever is still readable in a damaged data directory. These tests check that it never applies a log
-// entry to a state from which earlier writes are missing, because the entry could then have a different outcome.
+// A salvage reads whatever is still readable in a damaged data directory, and then applies the readable log entries. If
+// earlier writes are missing, an entry could have a different outcome than it had in the cluster. These tests check
+// that the salvage stops before such an entry, rather than skip it and produce a state that never existed.
+//
+// The main assertion of every test is salvageAndVerify (in salvage_test.go). It compares the result with the states
+// that the test has recorded: each key must have the value that it really had at the salvaged revision, and each lost
+// write must be reported. A report is "lost: ..." for unreadable data, or "uncertain: key ..." for a key that an entry
+// would have written if it had been applied.
 
-// bank transfers amounts between accounts. Each transfer compares revisions, as the API server and etcd's STM do, so
-// its outcome changes if an earlier write or one of its accounts is missing.
+// bank is a single-member cluster whose client transfers amounts between accounts. Each transfer compares the revisions
+// of its two accounts, as the API server and etcd's STM do, so its outcome changes if an earlier write or one of its
+// accounts is missing. The embedded crashedMember records the expected keys after each write.
 type bank struct {
 	*crashedMember
 	cluster   *nodetest.Cluster
@@ -58,7 +65,8 @@ func newBank(t *testing.T) *bank {
 	return b
 }
 
-// write puts some keys in one transaction, which compares the revisions of some keys.
+// write commits puts in one transaction, on the condition that the keys in compared have not changed since the bank
+// last wrote them. It records the new state.
 func (b *bank) write(compared []string, puts map[string]string) {
 	txn := &pb.TxnRequest{}
 	for _, key := range compared {
@@ -84,6 +92,8 @@ func (b *bank) write(compared []string, puts map[string]string) {
 	b.record(b.cluster)
 }
 
+// transfer makes count random transfers. Each also puts a key with its number (transfer-000, transfer-001, ...), which
+// shows in a salvaged state whether the transfer was applied.
 func (b *bank) transfer(count int) {
 	for range count {
 		pair := b.rng.Perm(bankAccounts)
@@ -103,7 +113,7 @@ func (b *bank) transfer(count int) {
 	}
 }
 
-// zeroLogBlock overwrites the block of the log that contains a text.
+// zeroLogBlock overwrites with zeros the 4 KiB block of the log that contains text.
 func zeroLogBlock(t *testing.T, dataDir, text string) {
 	const blockBytes = 4 << 10
 	segments, err := filepath.Glob(filepath.Join(dataDir, nodetest.LogFiles))
@@ -191,6 +201,7 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	nodetest.Expect(t, nil)(b.cluster.KV("a").Compact(nodetest.Context(t), compaction))
 	b.cluster.Restart("a") // flushes
 
+	// These writes are only in the log, because a crash does not flush the store.
 	b.transfer(5)
 	b.write(nil, map[string]string{"unconditional": "v"})
 	b.cluster.Crash("a")
@@ -201,6 +212,7 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	result := b.salvage("lost keys")
 	checkContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
 
+	// A restore of the salvaged state must warn that this state may never have existed.
 	r := nodetest.NewRepository(t)
 	_, state := backUpSalvaged(t, r, b.dir)
 	done := r.CheckRestore(restore.Request{}, state)
@@ -211,6 +223,8 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 func TestSalvageStopsAtALostValue(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
+	// The value is large enough to be stored apart from its key, so that damage can hit the value alone. The recovery
+	// into a new cluster starts a new log, which leaves the store with the only copy of the value.
 	large := "flipped" + string(nodetest.Incompressible(5000))
 	b.write(nil, map[string]string{"secret-name": large})
 	b.cluster.Stop("a")
@@ -218,6 +232,8 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
 	b.cluster.Restart("a")
 
+	// Write three entries. The transfer does not need the value and must be applied. The comparison needs it, so
+	// neither the comparison nor the entry after it may be applied.
 	b.transfer(1)
 	sameValue := &pb.Compare{
 		Key:         []byte("secret-name"),
@@ -240,14 +256,16 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	}
 }
 
-// The history of a restored store lacks the restored keys, although nothing has been compacted away. The salvage must
-// not assume that the history is complete.
+// A salvage rebuilds lost keys from the history of changes if that history is complete. The history of a restored store
+// lacks the restored keys, although nothing has been compacted away. The salvage must not take it for complete, and
+// must report the lost keys.
 func TestSalvageOfARestoredStore(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
 	r := nodetest.NewRepository(t)
 	r.MustCreate(b.cluster.BackupRequest("intact"))
 
+	// Restore into a new directory, and salvage that directory instead of the original.
 	b.dir = t.TempDir()
 	target := newcluster.Target{DataDir: b.dir, Name: "a", PeerAddress: "localhost:1"}
 	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, restore.Request{Target: target, KeepRevision: true}))
@@ -260,7 +278,8 @@ func TestSalvageOfARestoredStore(t *testing.T) {
 	}
 }
 
-// Everything in a diverged store is readable, but the cluster never had that state.
+// A member that has found that its state differs from the majority's records that in its directory. Everything in its
+// store is readable, but the cluster never had that state, so the salvage must report it as Inconsistent.
 func TestSalvageOfADivergedStore(t *testing.T) {
 	t.Parallel()
 	m := newCrashedMember(t, false)

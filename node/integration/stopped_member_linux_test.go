@@ -20,6 +20,8 @@ func chmodTree(t *testing.T, dir string, mode fs.FileMode) {
 	}))
 }
 
+// A backup of a stopped member must work on a read-only volume. filemodes.Obey makes the file modes apply even if the
+// test runs as root, and readStopped reads the directory with newcluster.OpenStopped.
 func TestOpenStoppedReadsReadOnlyDirectory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -81,6 +81,7 @@ func TestOpenStoppedReplaysLogAfterCrash(t *testing.T) {
 	cluster.AwaitKeyCount("a", 2)
 }
 
+// In a cluster with several members, the entries after the last known commit are counted, but still applied.
 func TestOpenStoppedCountsUncommittedEntries(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -105,6 +106,7 @@ func TestOpenStoppedIgnoresEntriesReplacedBySnapshot(t *testing.T) {
 	dataDir := cluster.Config("a").DataDir
 	first := appendUncommitted(t, dataDir, "replaced", "also replaced")
 
+	// Simulate the snapshot: move the store to the index of the first appended entry, but in a later term.
 	store, err := kv.Open(filepath.Join(dataDir, "member", "store"), kv.Options{CacheSlots: 16})
 	nodetest.NoError(t, err)
 	at := store.Applied()
@@ -116,6 +118,7 @@ func TestOpenStoppedIgnoresEntriesReplacedBySnapshot(t *testing.T) {
 	checkEqual(t, "state", state, want)
 }
 
+// Each unusable directory is rejected with an error that tells the user what to do.
 func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -123,6 +126,7 @@ func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 	cluster.Start(cluster.NewConfig("unjoined"))
 	cluster.Stop("unjoined", "a")
 
+	// changed returns a modified copy of a's data directory, and withMarker a copy with the given marker file.
 	changed := func(change func(dir string)) string {
 		dir := nodetest.CopyDir(t, cluster.Config("a").DataDir)
 		change(dir)
@@ -135,6 +139,7 @@ func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "log")))
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
 	})
+	// A new cluster starts a new log, so that the missing store cannot be rebuilt from the log.
 	withoutStore := changed(func(dir string) {
 		nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: dir, PeerAddress: "h:1"}))
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))

@@ -29,6 +29,13 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
+// A member has four ports. With a TLS directory, as under the operator, each port admits one kind of caller: members on
+// the peer port, the operator on the admin port, and clients on the client and metrics ports. Certificates for members
+// and for the operator carry a Raftsman identity, which specifies the cluster and the role. An ordinary certificate, as
+// used for etcd, has no such identity.
+//
+// The first functions encode the peer handshake by hand, so that tests can send it with any certificate.
+
 func peerChecksum(parts ...[]byte) []byte {
 	return binary.LittleEndian.AppendUint32(nil,
 		crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
@@ -94,7 +101,8 @@ func checkOnlyPortsServe(t *testing.T, cluster *nodetest.TLSCluster, who string,
 	}
 }
 
-// This test tries every kind of certificate on every port.
+// This test tries every kind of certificate on every port. A valid certificate works only on its own ports, and no port
+// accepts it with an old TLS version, after its expiry, or from the wrong CA.
 func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -148,6 +156,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	}, "a", "b")
 	nodetest.Put(t, cluster.KV("b"), "k", "v")
 
+	// A certificate that meets all conditions is accepted. Each of the other certificates violates one condition.
 	peer := leaf("b", "peer.example")
 	onlyClient := peer
 	onlyClient.Server = false
@@ -163,6 +172,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	checkOnlyPortsServe(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
 	checkOnlyPortsServe(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
 
+	// Under the operator, a member needs a certificate with an identity.
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
@@ -170,8 +180,8 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	checkErrorContains(t, "Start under the operator", err, "does not identify a member")
 }
 
-// Both the dialing member and the accepting member compare the other side's certificate with its address, by etcd's
-// rules.
+// Both sides of a peer connection compare the other side's certificate with its address, by etcd's rules. Here the
+// other side is always at 127.0.0.1, and the test varies the hosts in its certificate.
 func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
@@ -180,6 +190,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 		cert, key := ca.SignLoopback(cfg.Name)
 		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, ca)
 
+		// In this fake DNS, 127.0.0.1 has the names here.example and, by reverse lookup, b.pods.example.
 		cfg.LookupAddr = func(context.Context, string) ([]string, error) { return []string{"b.pods.example."}, nil }
 		cfg.LookupHost = func(ctx context.Context, host string) ([]string, error) {
 			if host == "hangs.example" {
@@ -189,6 +200,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 		}
 	}, "a")
 
+	// The second round turns off the check of incoming connections, and turns on discovery.
 	for _, skip := range []bool{false, true} {
 		cluster.RestartWith("a", func(cfg *node.Config) {
 			if skip {
@@ -198,6 +210,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 		})
 		m := cluster.Member("a")
 
+		// isHere tells whether any of the hosts, which are separated by spaces, leads to 127.0.0.1.
 		for hosts, isHere := range map[string]bool{
 			"127.0.0.1":                  true,
 			"127.0.0.2 here.example":     true,
@@ -210,11 +223,14 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 		} {
 			leaf := pki.Leaf{CommonName: "b", Hosts: strings.Fields(hosts), Server: true, Client: true}
 
+			// An incoming connection is also accepted if the certificate lists no host at all.
 			accepts := sendToPeerPort(t, m, ca.Presenting(leaf), helloOf(m, m, 3))
 			if want := isHere || skip || hosts == ""; accepts != want {
 				t.Errorf("certificate for %q, check skipped %t: accepted = %t, want %t", hosts, skip, accepts, want)
 			}
 
+			// For an outgoing connection, the certificate must list the dialed address itself. With discovery, members
+			// dial IP addresses that a certificate cannot list in advance, so a DNS name of the address is enough.
 			mayDial := hosts == "127.0.0.1" || (isHere && m.Config.Discover != "")
 			if err := dialPeerWithCertificate(t, m, ca, leaf); (err == nil) != mayDial {
 				t.Errorf("dialing a peer with a certificate for %q: error = %v, want success: %t", hosts, err, mayDial)
@@ -291,6 +307,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
 		peerChecksum(header, body), body)
 
+	// None of these callers may get a response, or change the member's term.
 	for who, config := range map[string]*tls.Config{
 		"plain text":     nil,
 		"no certificate": {InsecureSkipVerify: true},
@@ -311,6 +328,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	checkEqual(t, "number of members", len(s.Membership.Members), 2)
 	checkEqual(t, "failures of a", len(target.Failed()), 0)
 
+	// With a member certificate, the same bytes do raise the term.
 	nodetest.Eventually(t, "the effect of the frame with a member's certificate", func() error {
 		sendToPeerPort(t, target, cluster.MemberCA.Presenting(nodetest.MemberLeaf()), forged)
 		if term := cluster.Status("a").Term; term < forgedTerm {
@@ -392,6 +410,7 @@ func TestProbesNeedNoCertificate(t *testing.T) {
 		checkProbe(t, cluster, path, 403, "this page requires a client certificate")
 	}
 
+	// Damage the data directory. The member is then alive but not ready, and the probe does not reveal the reason.
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true

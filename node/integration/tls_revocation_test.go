@@ -42,11 +42,14 @@ func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config)
 	return der
 }
 
+// clientOf returns the TLS settings of a client with a new certificate from a.
 func clientOf(t *testing.T, a *nodetest.Authority) *tls.Config {
 	t.Helper()
 	return clientWithGrant(t, a, "")
 }
 
+// clientWithGrant is like clientOf, but writes grant (see pki.Grants) into the certificate. Unlike Authority.Client, it
+// exposes the certificate in Certificates, where revocationList finds its serial number.
 func clientWithGrant(t *testing.T, a *nodetest.Authority, grant string) *tls.Config {
 	t.Helper()
 	leaf := nodetest.ClientLeaf()
@@ -107,6 +110,7 @@ func TestRevokedCertificatesAreRejected(t *testing.T) {
 		t.Errorf("open watch of a revoked certificate: error = %v, want Unavailable", err)
 	}
 
+	// An invalid file leaves the previous list in force, and is reported as a problem.
 	for name, invalid := range map[string][]byte{
 		"an empty file":           nil,
 		"a truncated second list": slices.Concat(inPEM(stolen), inPEM(stolenLater)[:100]),
@@ -133,6 +137,8 @@ func TestRevocationInDirectory(t *testing.T) {
 	})
 
 	member := cluster.Member("a")
+	// checkStillRevoked publishes the changed files, and checks that the stolen certificate is still rejected and that
+	// the member reports the problem with the file.
 	checkStillRevoked := func(problem string) {
 		cluster.Publish("a")
 		member.Certs.Reload(t.Context())
@@ -152,9 +158,9 @@ func TestRevocationInDirectory(t *testing.T) {
 	})
 }
 
-// The operator writes a numbered grant into each client certificate that it issues, and lists the current grants in a
-// file. Removing a grant from that file, or withdrawing a CA, rejects new connections and closes open ones. Other
-// certificates of the same user keep working.
+// The operator writes a grant into each client certificate that it issues: a serial number within the cluster's series.
+// A file lists the last number issued and the numbers that are still valid. Removing a grant from that file, or
+// withdrawing a CA, rejects new connections and closes open ones. Other certificates of the same user keep working.
 func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -162,6 +168,8 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 	cluster.Files[pki.FileClientCA] = slices.Concat(own.Cert, company.Cert)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 
+	// The file below will end only the first two of these clients. The others have a grant that it lists, a grant that
+	// is newer than the file, a grant from another series, or no grant.
 	issued := pki.Grants{Series: "own", Holders: map[string]uint64{"removed": 1, "kept": 2, "new": 3}}
 	foreign := issued
 	foreign.Series = "other"
@@ -175,6 +183,7 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 	}
 	clients["withdrawn"].RootCAs = clients["kept"].RootCAs
 
+	// Open a watch for each client.
 	watches := map[string]pb.Watch_WatchClient{}
 	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
 	useWatch := func(name string) error {
@@ -189,6 +198,7 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 		nodetest.NoError(t, useWatch(name))
 	}
 
+	// The file lists only grant 2, so grant 1 has ended. It also withdraws the company's CA.
 	grants := pki.Grants{
 		Series:       "own",
 		Last:         2,

@@ -18,6 +18,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// These tests change the TLS files of running members. TLSCluster.RollOut does that as the operator does: one member at
+// a time reloads the changed files, and a callback runs after each member.
+
 // startTLSLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries.
 // The returned function waits until each member has completed two more rounds.
 func startTLSLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()) {
@@ -59,6 +62,8 @@ func startTLSLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress fun
 	return awaitProgress
 }
 
+// tlsLoadRound is one round of startTLSLoad. It puts key, checks that the key then has the given version, and sends two
+// requests that a follower forwards to the leader. They work although lease 1 does not exist.
 func tlsLoadRound(
 	ctx context.Context,
 	conn *grpc.ClientConn,
@@ -92,6 +97,7 @@ func checkMetric(t *testing.T, cluster *nodetest.TLSCluster, name, metric string
 	}
 }
 
+// checkClientURLScheme checks that MemberList on conn shows the client URLs of all members with the scheme.
 func checkClientURLScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientConn, scheme string) {
 	t.Helper()
 	r, err := pb.NewClusterClient(conn).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
@@ -114,6 +120,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	cluster.ClientTLS = nil
 	cluster.Bootstrap(nil, names...)
 
+	// Restart with TLS directories. In the mode Disable, clients still use plain text.
 	cluster.Files[pki.FileClientMode] = []byte("Disable")
 	cluster.Stop(names...)
 	for _, name := range names {
@@ -126,6 +133,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 		cluster.AwaitKeyCount(name, 0)
 	}
 
+	// Allow accepts both. A plaintext client is given http URLs, and the status lists it as one that has yet to move.
 	plain := cluster.Dial("a")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() {
 		checkClientURLScheme(t, cluster, plain, "http")
@@ -134,11 +142,13 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 		t.Errorf("PlainClients = %+v, want only 127.0.0.1", listed)
 	}
 
+	// A TLS client is given https URLs. From here on, a load over TLS must never fail.
 	cluster.ClientTLS = secure
 	encrypted := cluster.Dial("a")
 	progress := startTLSLoad(t, cluster)
 	checkClientURLScheme(t, cluster, encrypted, "https")
 
+	// Require locks out plain text, and closes the remaining plaintext connections.
 	checkOnlyPortsServe(t, cluster, "plain text under Allow", nil, "client", "metrics")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Require")}, progress)
 	checkOnlyPortsServe(t, cluster, "plain text under Require", nil)
@@ -148,6 +158,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 		checkMetric(t, cluster, name, `raftsman_tls_plain_connections{port="client"}`, 0)
 	}
 
+	// Go back to Disable, which must not break the open TLS connections of the load.
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, progress)
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Disable")}, progress)
 	checkOnlyPortsServe(t, cluster, "plain text under Disable", nil, "client", "metrics")
@@ -173,6 +184,7 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 	cluster.RollOut(nil, progress)
 	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
 
+	// Only the new certificates work now, and the metrics show their expiry times.
 	checkOnlyPortsServe(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
 	checkOnlyPortsServe(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
 	checkOnlyPortsServe(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
@@ -201,6 +213,8 @@ func TestReplacingCAsDisconnectsThief(t *testing.T) {
 	}
 	requireStream := func() { nodetest.NoError(t, useStream()) }
 
+	// Trust both CAs, and switch to new certificates. The thief's stream still works. Then drop the old CA, under a
+	// load that uses a new certificate.
 	both := slices.Concat(cluster.ClientCA.Cert, clients.Cert)
 	cluster.RollOut(map[string][]byte{pki.FileClientCA: both}, requireStream)
 	cluster.Renew(cluster.MemberCA, clients)

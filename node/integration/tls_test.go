@@ -21,6 +21,7 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
+// checkHandshakeRejected checks that the named member rejects a client with the TLS settings, which what describes.
 func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, client *tls.Config) {
 	t.Helper()
 	if err := cluster.TryRead(name, client); status.Code(err) != codes.Unavailable {
@@ -55,6 +56,7 @@ func TestClientCertificatesAndReload(t *testing.T) {
 	two := nodetest.NewAuthority(t, "two")
 	cert, key := one.SignLoopback("a")
 	files := cluster.WriteTLSFiles("a", cert, key, one)
+	// Both clients trust the CA "one". They present a certificate from "one" and from "two".
 	ofOne := one.Client(one)
 	ofTwo := one.Client(two)
 	cluster.BootstrapWithTLS("a", files, one.Client(one))
@@ -62,6 +64,7 @@ func TestClientCertificatesAndReload(t *testing.T) {
 	checkHandshakeRejected(t, cluster, "no certificate", "a", one.Client(nil))
 	checkHandshakeRejected(t, cluster, "a certificate of another authority", "a", ofTwo)
 
+	// Replace the CA file, which swaps the two clients' access.
 	nodetest.WriteFile(t, files.CA, two.Cert)
 	nodetest.Eventually(t, "clients of the new authority", func() error { return cluster.TryRead("a", ofTwo) })
 	checkHandshakeRejected(t, cluster, "a certificate of the previous authority", "a", ofOne)
@@ -74,6 +77,7 @@ func TestClientCertificatesAndReload(t *testing.T) {
 	nodetest.NoError(t, cluster.TryRead("a", ofTwo))
 	checkContains(t, "TLS.Problem", cluster.Status("a").TLS.Problem, files.Key)
 
+	// With the matching key, the member loads all three files: it presents a certificate from "two", and trusts "one".
 	nodetest.WriteFile(t, files.Key, key)
 	nodetest.Eventually(t, "the new certificate", func() error { return cluster.TryRead("a", two.Client(one)) })
 	checkHandshakeRejected(t, cluster,
@@ -102,6 +106,8 @@ func TestTLSBetweenMembers(t *testing.T) {
 	}
 }
 
+// checkMembersOverTLS grows a cluster to five members, and sends the last two additions through followers. issue
+// returns the TLS files for a member.
 func checkMembersOverTLS(
 	t *testing.T,
 	cluster *nodetest.Cluster,
@@ -123,6 +129,7 @@ func checkMembersOverTLS(
 	cluster.Join(clusters["a"], "b")
 	cluster.Join(clusters["a"], "c")
 
+	// follower returns one of the first three members that is running and is not the leader.
 	follower := func() string {
 		leader := cluster.Leader()
 		for _, name := range []string{"a", "b", "c"} {
@@ -244,6 +251,7 @@ func TestGRPCWorksWithAnyOfferedProtocols(t *testing.T) {
 		conn := cluster.DialTLS("a", secure)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		// The HTTP server would allow only 250 concurrent streams.
 		for i := range 300 {
 			if _, err := pb.NewWatchClient(conn).Watch(ctx); err != nil {
 				t.Fatalf("%s: stream %d: %v", protocol, i+1, err)
