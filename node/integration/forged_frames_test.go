@@ -68,6 +68,20 @@ func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 		withChecksum(append(appendIntegers(nil, f.as.RunID, seenIncarnation, 0, 0, 0, 0), 0))...)
 }
 
+// The kinds of peer connection.
+const (
+	connMessages = 1
+	connSnapshot = 2
+	connIdentity = 3 // only asks which member answers at the address
+	connQuestion = 5 // asks whether a report about the dialer is true
+)
+
+// The values for the mustClose argument of send.
+const (
+	expectClose = true
+	mayStayOpen = false
+)
+
 // The frame kinds that the tests refer to by name.
 const (
 	frameAppend         = 3
@@ -78,6 +92,7 @@ const (
 	frameForwardRefused = 9
 	frameNotMember      = 12
 	frameRepairReply    = 14
+	framePing           = 16 // the last kind that a dialer sends
 )
 
 // forgedFrame holds the parts of a frame. The receiver treats trailing fields that are omitted as zero.
@@ -115,21 +130,21 @@ func fieldsOfEveryKind(n uint64) map[byte]array {
 	position := array{n, n}
 	space := array{false, false}
 	return map[byte]array{
-		1:  {false, false, n, position},
-		2:  {false, false, n},
-		3:  {position, n},
-		4:  {n, false, position},
-		5:  {n, n, space, array{n, sum}, false, false, n},
-		6:  {n, space, array{n, sum}, n},
-		7:  {},
-		8:  {array{array{n, false, false, []byte{}}}},
-		9:  {array{n}, reason},
-		10: {n},
-		11: {n, n, reason},
-		12: {n},
-		13: {n, n},
-		14: {n},
-		15: {n, position},
+		1:  {false, false, n, position},                   // VoteRequest
+		2:  {false, false, n},                             // VoteReply
+		3:  {position, n},                                 // Append
+		4:  {n, false, position},                          // AppendReply
+		5:  {n, n, space, array{n, sum}, false, false, n}, // Heartbeat
+		6:  {n, space, array{n, sum}, n},                  // HeartbeatReply
+		7:  {},                                            // TimeoutNow
+		8:  {array{array{n, false, false, []byte{}}}},     // Forward
+		9:  {array{n}, reason},                            // ForwardRefused
+		10: {n},                                           // ReadRequest
+		11: {n, n, reason},                                // ReadReply
+		12: {n},                                           // NotMember
+		13: {n, n},                                        // RepairRequest
+		14: {n},                                           // RepairReply
+		15: {n, position},                                 // SnapshotRequest
 	}
 }
 
@@ -139,7 +154,8 @@ func (f forger) frame(x forgedFrame) []byte {
 	envelope := array{x.term, uint64(f.as.Incarnation)}
 	body := slices.Concat(envelope.appendTo(nil), x.fields.appendTo(nil), x.entries)
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), x.kind, 0, 0, 0)
-	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
+	checksum := withChecksum(slices.Concat(head, body))[len(head)+len(body):]
+	return slices.Concat(f.handshake(connMessages, 0), head, checksum, body)
 }
 
 // send sends data on a new connection, and returns the response once the member has closed the connection. If mustClose
@@ -178,7 +194,8 @@ func (f forger) sendInvalidInputs() {
 	garbage := []byte("garbage")
 	futureID := command.ID{Origin: uint64(f.as.Member), Incarnation: math.MaxUint64, Seq: 1}
 	future := command.Command{ID: futureID, Open: true}
-	ref := uint64(1)
+	ref := uint64(1)          // the number that matches a refusal to its proposal
+	const changeRef = 1 << 63 // the first ref of a membership change, which is never forwarded
 
 	frames := map[string]forgedFrame{
 		"an appended command that does not decode": {
@@ -211,7 +228,7 @@ func (f forger) sendInvalidInputs() {
 		"a refusal of a membership change": {
 			kind:   frameForwardRefused,
 			term:   term,
-			fields: array{array{uint64(1 << 63)}, uint64(raft.RefusedNoLeader)},
+			fields: array{array{uint64(changeRef)}, uint64(raft.RefusedNoLeader)},
 		},
 		"a repaired command that does not decode": {
 			kind:    frameRepairReply,
@@ -281,7 +298,7 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 	for i, name := range names {
 		f := as(names[(i+1)%3], name)
 		f.sendInvalidInputs()
-		for kind := byte(1); kind <= 16; kind++ {
+		for kind := byte(1); kind <= framePing; kind++ {
 			f.send("large values", f.frame(forgedFrame{
 				kind:   kind,
 				term:   uint64(f.to.Runner.Status().Term),

@@ -22,7 +22,7 @@ func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {
 	t.Helper()
 	const (
 		volumeMiB  = 64
-		values     = 136
+		values     = 136 // 34 MiB in total
 		valueBytes = 256 << 10
 	)
 	volumes := map[string]nodetest.Volume{}

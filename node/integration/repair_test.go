@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/repair"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // A member that finds damage in its store keeps serving the rest, and asks its peers about their stores. It restarts to
@@ -33,15 +34,24 @@ func repairValue(key string) string {
 	return "value of " + key + string(incompressible)
 }
 
+// repairOptions are the settings for startRepairCluster.
+type repairOptions struct {
+	// wholeLog keeps all log entries, so that a member can rebuild its store from its own log. Otherwise the logs are
+	// compacted, and only the stores contain the keys.
+	wholeLog bool
+	// checkInterval is the pause between two integrity checks of a store. The default is longer than any test.
+	checkInterval time.Duration
+}
+
 // startRepairCluster starts members whose store tables contain the keys "a", "b", "c" and "intact".
-func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration, names ...string) *nodetest.Cluster {
+func startRepairCluster(t *testing.T, options repairOptions, names ...string) *nodetest.Cluster {
 	t.Helper()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
-		cfg.StoreCheckInterval = checkInterval
+		cfg.StoreCheckInterval = options.checkInterval
 		if len(names) == 1 { // a single member cannot lose an election
 			cfg.ElectionTimeout = 3 * cfg.HeartbeatInterval
 		}
-		if !wholeLog {
+		if !options.wholeLog {
 			cfg.KeepEntries = 10
 		}
 	}, names...)
@@ -52,7 +62,7 @@ func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration
 	}
 	for _, name := range names {
 		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
-			if wholeLog || cluster.Member(name).Runner.Status().First > 1 {
+			if options.wholeLog || cluster.Member(name).Runner.Status().First > 1 {
 				return nil
 			}
 			nodetest.PutMany(t, client, 20)
@@ -204,9 +214,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 		},
 		"a key that is written": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
 			// The member starts with this damage, but must stop when it cannot apply a write to the damaged key.
-			for _, table := range nodetest.Tables(t, dir)['k'] {
-				nodetest.FlipBit(t, table, 0)
-			}
+			damageKeyTables(t, dir)
 			restartAll(cluster, "a")
 
 			client := cluster.KV("a")
@@ -277,7 +285,8 @@ func TestRepairOneAtATime(t *testing.T) {
 	t.Parallel()
 	for _, damaged := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		runInVirtualTime(t, fmt.Sprint(damaged), func(t *testing.T) {
-			cluster := startRepairCluster(t, len(damaged) == 3, time.Second, "a", "b", "c")
+			options := repairOptions{wholeLog: len(damaged) == 3, checkInterval: time.Second}
+			cluster := startRepairCluster(t, options, "a", "b", "c")
 			damageStore(t, cluster, damaged...)
 			restartAll(cluster, "a", "b", "c")
 

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // A salvage reads whatever is still readable in a damaged data directory, as a last resort. It must return a state that
@@ -30,6 +31,12 @@ import (
 
 // salvageKeys is the number of keys that newCrashedMember writes.
 const salvageKeys = 600
+
+// The values for the purge argument of newCrashedMember.
+const (
+	withCompactedHistory = true
+	withFullHistory      = false
+)
 
 // crashedMember is the data directory of a single-member cluster, together with a model of its keys.
 type crashedMember struct {
@@ -222,21 +229,22 @@ func TestSalvageOfEveryTable(t *testing.T) {
 		for _, path := range paths {
 			check := func(damage string, mayMiss int) {
 				what := fmt.Sprintf("table %s of kind %c, %s", filepath.Base(path), kind, damage)
-				if kind != 'k' && kind != 'v' {
+				if kind != mvcc.KindVersion && kind != mvcc.KindValue {
 					mayMiss = 0
 				}
 				if r := m.salvage(what); r.missing > mayMiss {
 					t.Errorf("%s: %d keys are missing, want at most %d: %v", what, r.missing, mayMiss, r.losses)
 				}
 			}
-			flipped := func(offset, mayMiss int) {
+			checkWithFlippedBit := func(offset, mayMiss int) {
 				nodetest.FlipBit(t, path, offset)
 				check(fmt.Sprint("offset ", offset), mayMiss)
 				nodetest.FlipBit(t, path, offset)
 			}
 
-			flipped(0, salvageKeys/3)
-			flipped(-1, salvageKeys)
+			const firstDataBlock, footer = 0, -1 // a negative offset counts from the end
+			checkWithFlippedBit(firstDataBlock, salvageKeys/3)
+			checkWithFlippedBit(footer, salvageKeys)
 			whileMissing(t, path, func() { check("missing", salvageKeys) })
 		}
 	}

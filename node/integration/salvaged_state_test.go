@@ -24,13 +24,14 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // A salvage reads whatever is still readable in a damaged data directory, and then applies the readable log entries. If
 // earlier writes are missing, an entry could have a different outcome than it had in the cluster. These tests check
 // that the salvage stops before such an entry, rather than skip it and produce a state that never existed.
 //
-// The main assertion of every test is salvageAndVerify (in salvage_test.go). It compares the result with the states
+// The main assertion of most tests is salvageAndVerify (in salvage_test.go). It compares the result with the states
 // that the test has recorded: each key must have the value that it really had at the salvaged revision, and each lost
 // write must be reported. A report is "lost: ..." for unreadable data, or "uncertain: key ..." for a key that an entry
 // would have written if it had been applied.
@@ -42,8 +43,8 @@ type bank struct {
 	*crashedMember
 	cluster   *nodetest.Cluster
 	rng       *rand.Rand
-	revisions map[string]int64
-	transfers int
+	revisions map[string]int64 // the revision of the last write to each key
+	transfers int              // the number of transfers so far
 }
 
 const bankAccounts = 40
@@ -113,6 +114,19 @@ func (b *bank) transfer(count int) {
 	}
 }
 
+// writeUnconditionally puts a key without comparing anything. Such a write succeeds on any state, so it exposes a
+// salvage that continues after a loss: the result would have this key, but lack earlier writes.
+func (b *bank) writeUnconditionally() {
+	b.write(nil, map[string]string{"unconditional": "v"})
+}
+
+// damageKeyTables damages the first block of each of the store's tables that hold the versions of keys.
+func damageKeyTables(t *testing.T, dataDir string) {
+	for _, table := range nodetest.Tables(t, dataDir)[mvcc.KindVersion] {
+		nodetest.FlipBit(t, table, 0)
+	}
+}
+
 // zeroLogBlock overwrites with zeros the 4 KiB block of the log that contains text.
 func zeroLogBlock(t *testing.T, dataDir, text string) {
 	const blockBytes = 4 << 10
@@ -145,44 +159,61 @@ func backUpSalvaged(t *testing.T, r nodetest.Repository, dataDir string) (format
 	return m, nodetest.DescribeStore(t, member.Store)
 }
 
-// This test zeroes one log block in the middle of the transfers.
-func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
-	t.Parallel()
-	b := newBank(t)
-	b.cluster.PutLeased("a", "leased", 7)
+// newBankWithLogGap returns a crashed bank whose log has a zeroed block in the middle of its 120 transfers. After the
+// transfers, the log revokes the lease of the key "leased". The bank's last state is in the backup intact, in r.
+func newBankWithLogGap(t *testing.T) (b *bank, r nodetest.Repository, intact format.Manifest) {
+	const lease = 7
+	b = newBank(t)
+	b.cluster.PutLeased("a", "leased", lease)
 	b.want["leased"] = ""
 	b.record(b.cluster)
 	b.transfer(120)
 
 	leases := pb.NewLeaseClient(b.cluster.Dial("a"))
-	nodetest.Expect(t, nil)(leases.LeaseRevoke(nodetest.Context(t), &pb.LeaseRevokeRequest{ID: 7}))
+	nodetest.Expect(t, nil)(leases.LeaseRevoke(nodetest.Context(t), &pb.LeaseRevokeRequest{ID: lease}))
 	delete(b.want, "leased")
-	b.write(nil, map[string]string{"unconditional": "v"})
+	b.writeUnconditionally()
 
-	r := nodetest.NewRepository(t)
-	intact := r.MustCreate(b.cluster.BackupRequest("intact"))
+	r = nodetest.NewRepository(t)
+	intact = r.MustCreate(b.cluster.BackupRequest("intact"))
 	b.cluster.Crash("a")
 	zeroLogBlock(t, b.dir, "transfer-060")
+	return b, r, intact
+}
 
+func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
+	t.Parallel()
+	b, _, _ := newBankWithLogGap(t)
+
+	// Transfer 20 is well before the zeroed block, so it must be in the result.
 	result := b.salvage("one zeroed block")
 	if result.Inconsistent || result.keys["transfer-020"] == "" {
 		t.Errorf("got %d keys and %+v, want the state before the block", len(result.keys), result.Salvage)
 	}
+
+	// The entries after the gap are readable, so the report lists their keys, even the key of the revoked lease.
 	checkContains(t, "the report", fmt.Sprint(result.losses),
 		"lost: entries", `uncertain: key "transfer-119"`, `uncertain: key "leased"`)
+}
+
+func TestRestoreOfSalvagedBackupReportsTheSalvage(t *testing.T) {
+	t.Parallel()
+	b, r, intact := newBankWithLogGap(t)
+	salvaged, state := backUpSalvaged(t, r, b.dir)
 
 	// The salvaged backup is the newest, but a restore must not silently prefer it to the backup with more writes.
-	m, state := backUpSalvaged(t, r, b.dir)
 	r.CheckRestoreFails(restore.Request{}, "salvaged with an earlier state that existed")
 
+	// If the user selects it by name, the result says what it lacks, and points to the intact backup.
 	done := r.CheckRestore(restore.Request{Point: catalog.Point{Backup: "salvaged"}}, state)
 	checkContains(t, "Salvage", done.Salvage, intact.ClusterID, "an earlier state that existed", "log entries")
 	checkContains(t, "Unused", fmt.Sprint(done.Unused), intact.BranchID())
 	if !done.Time.IsZero() {
-		t.Errorf("Time = %v, want none: the state lacks earlier writes", done.Time)
+		t.Errorf("Time = %v, want none: the state lacks writes from before the salvage", done.Time)
 	}
 
-	if file := r.CheckRestore(restore.Request{File: m.DataPath()}, state); file.Salvage != done.Salvage {
+	// The same holds if the user selects its snapshot file.
+	if file := r.CheckRestore(restore.Request{File: salvaged.DataPath()}, state); file.Salvage != done.Salvage {
 		t.Errorf("restored as a file, Salvage = %q, want %q", file.Salvage, done.Salvage)
 	}
 }
@@ -192,7 +223,8 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
 
-	// The store cannot be rebuilt from the log, because a new cluster starts a new log, nor from the compacted history.
+	// Leave the accounts only in the store's tables. A recovery into a new cluster removes them from the log, because
+	// it starts a new log, and a compaction removes them from the history.
 	b.cluster.Stop("a")
 	survivor := newcluster.Survivor{DataDir: b.dir, PeerAddress: b.cluster.Config("a").ListenPeer}
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
@@ -203,11 +235,9 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 
 	// These writes are only in the log, because a crash does not flush the store.
 	b.transfer(5)
-	b.write(nil, map[string]string{"unconditional": "v"})
+	b.writeUnconditionally()
 	b.cluster.Crash("a")
-	for _, table := range nodetest.Tables(t, b.dir)['k'] {
-		nodetest.FlipBit(t, table, 0)
-	}
+	damageKeyTables(t, b.dir)
 
 	result := b.salvage("lost keys")
 	checkContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
@@ -243,7 +273,7 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{sameValue}, Success: []*pb.RequestOp{nodetest.OpPut("compared", "v")}}
 	nodetest.Expect(t, nil)(b.cluster.KV("a").Txn(nodetest.Context(t), txn))
 	b.want["compared"] = "v"
-	b.write(nil, map[string]string{"unconditional": "v"})
+	b.writeUnconditionally()
 	b.cluster.Crash("a")
 	nodetest.FlipText(t, b.dir, nodetest.TableFiles, "flipped")
 
@@ -269,9 +299,7 @@ func TestSalvageOfARestoredStore(t *testing.T) {
 	b.dir = t.TempDir()
 	target := newcluster.Target{DataDir: b.dir, Name: "a", PeerAddress: "localhost:1"}
 	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, restore.Request{Target: target, KeepRevision: true}))
-	for _, table := range nodetest.Tables(t, b.dir)['k'] {
-		nodetest.FlipBit(t, table, 0)
-	}
+	damageKeyTables(t, b.dir)
 
 	if result := b.salvage("restored"); !result.Inconsistent {
 		t.Errorf("got %+v, want Inconsistent", result.Salvage)

@@ -132,7 +132,7 @@ func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 		change(dir)
 		return dir
 	}
-	with := func(file string) string {
+	withMarker := func(file string) string {
 		return changed(func(dir string) { nodetest.WriteFile(t, filepath.Join(dir, "member", file), []byte("junk")) })
 	}
 	withoutBoth := changed(func(dir string) {
@@ -147,16 +147,16 @@ func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 
 	tests := map[string]struct {
 		dataDir string
-		err     error
+		err     error // nil accepts any error
 		remedy  string
 	}{
 		"running":       {cluster.Config("a").DataDir, vfs.ErrLocked, "stop the member"},
 		"empty":         {t.TempDir(), datadir.ErrForeign, "of a stopped member"},
 		"unjoined":      {cluster.Config("unjoined").DataDir, datadir.ErrForeign, "of another member"},
-		"marked store":  {with("store-damaged"), kv.ErrCorrupt, "--salvage"},
+		"marked store":  {withMarker("store-damaged"), kv.ErrCorrupt, "--salvage"},
 		"missing store": {withoutStore, kv.ErrCorrupt, "of another member"},
 		"missing both":  {withoutBoth, wal.ErrMissing, "of another member"},
-		"unfinished":    {with("new-cluster-unfinished"), nil, "run it again"},
+		"unfinished":    {withMarker("new-cluster-unfinished"), nil, "run it again"},
 	}
 	cluster.Restart("a")
 

@@ -56,7 +56,8 @@ func helloOf(m, to *nodetest.Member, kind byte) []byte {
 
 // peerRecordOf returns the second handshake message, as m would send it if it had never seen the receiver.
 func peerRecordOf(m *nodetest.Member) []byte {
-	b := make([]byte, 49)
+	const messageBytes = 49 // the run ID, followed by fields that are all zero
+	b := make([]byte, messageBytes)
 	binary.LittleEndian.PutUint64(b, m.PeerIdentity().RunID)
 	return append(b, peerChecksum(b)...)
 }
@@ -99,6 +100,12 @@ func checkOnlyPortsServe(t *testing.T, cluster *nodetest.TLSCluster, who string,
 			t.Errorf("%s: served on the %s port = %t, want %t", who, port, served, wantServed)
 		}
 	}
+}
+
+// checkNoPortServes checks that member a rejects a caller with the TLS settings on all its ports.
+func checkNoPortServes(t *testing.T, cluster *nodetest.TLSCluster, who string, config *tls.Config) {
+	t.Helper()
+	checkOnlyPortsServe(t, cluster, who, config)
 }
 
 // This test tries every kind of certificate on every port. A valid certificate works only on its own ports, and no port
@@ -303,7 +310,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	// heartbeat whose fields are all zero.
 	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Incarnation))
 	body = append(body, 0, 0x90)
-	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
+	header := []byte{byte(len(body)), 0, 0, 0, frameHeartbeat, 0, 0, 0}
 	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
 		peerChecksum(header, body), body)
 
