@@ -25,7 +25,13 @@ import (
 )
 
 // growingCluster is a cluster to which a test adds members in etcd's order: first MemberAdd, then the start of the new
-// member. The leader assigns the new ID to the empty data directory that it finds at the peer URL (the assignee).
+// member. A Raftsman data directory generates its own member ID, but MemberAdd must return an ID at once. The leader
+// therefore makes one up, and later assigns it to the empty data directory that it finds at the peer URL (the
+// assignee). Until the assignee has caught up, a member that was added as a voter does not count towards the quorum.
+//
+// Some tests use a staticCluster (see bootstrap_test.go), which records the members' logs. Its members a, b and c list
+// each other in --initial-cluster, unless setList changes that. awaitWaitingLog waits until a member without a cluster
+// logs a line that matches a pattern.
 type growingCluster struct {
 	*nodetest.Cluster
 	t *testing.T
@@ -117,6 +123,7 @@ func testVoterAddedBeforeItsStart(t *testing.T) {
 	nodetest.NoError(t, errors.Join(err, <-exited, ctx.Err()))
 }
 
+// A learner that was added before its start cannot be promoted until it runs, and stays a learner until then.
 func TestLearnerAddedBeforeItsStart(t *testing.T) { inVirtualTime(t, testLearnerAddedBeforeItsStart) }
 
 func testLearnerAddedBeforeItsStart(t *testing.T) {
@@ -130,7 +137,8 @@ func testLearnerAddedBeforeItsStart(t *testing.T) {
 	c.runUntilIDAssigned(cfg)
 	c.Restart("b")
 
-	// A learner responds only after the time in which a voter would have been promoted.
+	// Status waits until the learner serves clients. By then, a member that was added as a voter would have been
+	// promoted.
 	status, err := pb.NewMaintenanceClient(c.Dial("b")).Status(nodetest.Context(t), &pb.StatusRequest{})
 	nodetest.NoError(t, err)
 	checkEqual(t, "IsLearner", status.IsLearner, true)
@@ -172,6 +180,7 @@ func testSlowFirstSnapshotCausesNoWarning(t *testing.T) {
 		}
 	}, funcr.Options{})
 
+	// On this link, the snapshot takes longer than a member waits before it logs the warning.
 	c.Network.SetLink("a", "b", memnet.Link{BytesPerSecond: 4000})
 	id := c.add(cfg.ListenPeer, false)
 	c.runUntilIDAssigned(cfg)
@@ -180,7 +189,8 @@ func testSlowFirstSnapshotCausesNoWarning(t *testing.T) {
 	c.AwaitSnapshots("b", 1)
 }
 
-// On etcd, a single-member cluster loses its quorum when a voter is added with a wrong peer URL.
+// On etcd, a single-member cluster loses its quorum when a voter is added with a wrong peer URL. Here the cluster keeps
+// accepting writes, and MemberUpdate corrects the URL.
 func TestMistypedPeerURLCanBeCorrected(t *testing.T) {
 	inVirtualTime(t, testMistypedPeerURLCanBeCorrected)
 }
@@ -201,6 +211,7 @@ func testMistypedPeerURLCanBeCorrected(t *testing.T) {
 	c.awaitListedVoter(id)
 }
 
+// While the leader waits for an added member whose address never responds, it still promotes other new members at once.
 func TestSilentAddressDelaysNoOtherMember(t *testing.T) {
 	inVirtualTime(t, testSilentAddressDelaysNoOtherMember)
 }
@@ -233,11 +244,13 @@ func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	lost := c.add(cfg.ListenPeer, false)
 	c.runUntilIDAssigned(cfg)
 
+	// The assignee loses its disk, and comes back empty. The leader does not accept it under the old ID.
 	nodetest.NoError(t, os.RemoveAll(cfg.DataDir))
 	c.awaitConnectionProblem(lost, "connection refused")
 	c.Start(cfg)
 	c.awaitConnectionProblem(lost, "an empty member with another ID")
 
+	// Adding the same address again replaces the lost member.
 	id := c.add(cfg.ListenPeer, false)
 	c.awaitListedVoter(id)
 	if id == lost {
@@ -275,6 +288,7 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 		t.Fatalf("start on the old directory: error = %v, want \"permanently removed\"", err)
 	}
 
+	// With an empty directory, the member is assigned the new ID.
 	nodetest.NoError(t, os.RemoveAll(c.Config("b").DataDir))
 	c.runUntilIDAssigned(c.Config("b"))
 	c.Restart("b")
@@ -288,6 +302,7 @@ func TestAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 }
 
 func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
+	// Both a and b found their own clusters. joining keeps the original settings of b, which list a.
 	g := newStaticCluster(t)
 	joining := g.configs["b"]
 	g.setList("a", config.Alone("a"))
@@ -306,6 +321,8 @@ func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 	g.AwaitReady("b")
 }
 
+// A member that cannot join logs the reason: first that no member is running, and then that it was added with a wrong
+// peer URL, together with the command that corrects the URL.
 func TestJoiningMemberExplainsWhyItWaits(t *testing.T) {
 	inVirtualTime(t, testJoiningMemberExplainsWhyItWaits)
 }
@@ -336,6 +353,8 @@ func testNewClusterIsNotCapturedByAnother(t *testing.T) {
 	g.start("a")
 	id := c.add(g.configs["b"].ListenPeer, false)
 
+	// Member b wants to found its own cluster, but a's leader contacts it during the bootstrap delay. It then neither
+	// founds a cluster nor joins, and logs how to undo the addition.
 	cfg := g.configs["b"]
 	cfg.InitialCluster = config.Alone("b")
 	cfg.BootstrapDelay = 2 * time.Second

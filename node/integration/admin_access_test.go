@@ -19,6 +19,10 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// The operator manages users through a member's admin port. Its SetAccess request contains the complete list of managed
+// users, and whether authentication is enabled. The member's status reports a digest of these users, from which the
+// operator can tell whether it must send the request again.
+
 // serviceAccount returns the user of a Kubernetes service account that may read and write keys with the prefixes.
 func serviceAccount(name string, prefixes ...string) admin.User {
 	u := admin.User{Name: pki.ServiceAccount{Namespace: "n", Name: name}.User()}
@@ -39,6 +43,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 	url := "http://" + cluster.Member("a").AdminAddress()
 	id := "00000000000000aa"
 
+	// Bootstrap the cluster as the operator does. It stays closed to clients until the Open request below.
 	nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, admin.BootstrapRequest{
 		ClusterID: id,
 		MemberID:  cluster.Status("a").MemberID,
@@ -67,6 +72,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 		}
 	}
 
+	// Open the cluster without authentication, so that a client can change the managed users.
 	nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id}))
 	nodetest.NoError(t, cluster.SetAccess("a", false, shop))
 	client := pb.NewAuthClient(cluster.Dial("a"))
@@ -84,6 +90,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 	checkRepair(client.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: shop.Name, Role: "root"}))
 	checkRepair(client.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: shop.Name}))
 
+	// Widen a permission, from the prefix a/ to all keys from a/ on.
 	ok(client.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{
 		Role:     shop.Name,
 		Key:      []byte("a/"),
@@ -130,15 +137,19 @@ func TestPasswordsOfManagedUsers(t *testing.T) {
 	put(first, "bank/a", rpctypes.ErrGRPCPermissionDenied)
 	put(ctx, "shop/a", rpctypes.ErrGRPCUserEmpty)
 
+	// A new password invalidates both the old password and its token.
 	setPassword("second")
 	put(first, "shop/a", rpctypes.ErrGRPCInvalidAuthToken)
 	login("first", rpctypes.ErrGRPCAuthFailed)
 	put(login("second", nil), "shop/a", nil)
 
+	// A user that is no longer in the list is deleted.
 	nodetest.NoError(t, cluster.SetAccess("a", true))
 	login("second", rpctypes.ErrGRPCAuthFailed)
 }
 
+// Each time that a client or the operator enables authentication, the cluster generates a new key for signing tokens,
+// so that earlier tokens are invalid.
 func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -203,6 +214,7 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 		}
 	}
 
+	// Every third request disables authentication. Each request also changes a prefix that no client uses.
 	for i := range 45 {
 		nodetest.NoError(t, cluster.SetAccess("a", i%3 != 0, serviceAccount("shop", "k", fmt.Sprint(i))))
 	}

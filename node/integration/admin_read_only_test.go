@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/node/server/adminport"
 )
 
+// The metrics port and the client port serve read-only parts of the admin API: the status, and on the metrics port also
+// the activity. The activity is a member's recent past: latency samples, events such as elections, and optionally the
+// trace of one write. Users without access to the keys can read it, so it must not contain any key or value.
+
 // activityOf fetches the recent activity of the named member, including a write trace, from its metrics port.
 func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Activity {
 	t.Helper()
@@ -41,6 +45,7 @@ func TestActivityReportsWritesAndElections(t *testing.T) {
 	nodetest.Eventually(t, "a sample with the latency of a write", func() error {
 		nodetest.Put(t, cluster.KV("a"), "secret-key", "secret-value")
 		activity := activityOf(t, cluster, "a")
+		// Writes is a histogram, with one bucket for each bound and one for slower writes.
 		for _, sample := range activity.Samples {
 			if len(sample.Writes) == len(activity.LatencyBounds)+1 && slices.Max(sample.Writes) > 0 {
 				return nil
@@ -54,6 +59,7 @@ func TestActivityReportsWritesAndElections(t *testing.T) {
 		t.Errorf("/v1/activity = %s, want neither the key nor the value in it", page.Text)
 	}
 
+	// After the leader has crashed, its successor reports a timeout, followed by its campaign, a vote and its election.
 	cluster.Crash(old)
 	nodetest.Eventually(t, "the steps of the election", func() error {
 		events := activityOf(t, cluster, cluster.Leader()).Events
@@ -73,6 +79,7 @@ func TestActivityReportsWritesAndElections(t *testing.T) {
 	})
 }
 
+// The read-only routes reject the expensive store hash, and the routes that change the cluster do not exist.
 func TestMetricsPortIsReadOnly(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")

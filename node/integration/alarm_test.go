@@ -31,6 +31,7 @@ func TestAlarmsAffectAllMembersUntilDeactivated(t *testing.T) {
 		{pb.AlarmType_NOSPACE, rpctypes.ErrGRPCNoSpace, nil},
 		{pb.AlarmType_CORRUPT, rpctypes.ErrGRPCCorrupt, rpctypes.ErrGRPCCorrupt},
 	} {
+		// checkAlarm sends the action for the alarm of member ID 7, and checks the number of alarms in the response.
 		checkAlarm := func(member string, action pb.AlarmRequest_AlarmAction, want int) {
 			t.Helper()
 			request := &pb.AlarmRequest{Action: action, MemberID: 7, Alarm: c.alarm}
@@ -44,6 +45,7 @@ func TestAlarmsAffectAllMembersUntilDeactivated(t *testing.T) {
 			}
 		}
 
+		// Activating the alarm twice results in one alarm, which b still has after a restart.
 		checkAlarm("a", pb.AlarmRequest_ACTIVATE, 1)
 		checkAlarm("b", pb.AlarmRequest_ACTIVATE, 1)
 		cluster.Stop("b")
@@ -51,6 +53,7 @@ func TestAlarmsAffectAllMembersUntilDeactivated(t *testing.T) {
 		cluster.AwaitReady("b")
 		checkAlarm("b", pb.AlarmRequest_GET, 1)
 
+		// The alarm rejects writes but not reads, and shows in the health check and in the status.
 		keys := cluster.KV("b")
 		nodetest.Expect(t, c.putErr)(keys.Put(ctx, put))
 		nodetest.Expect(t, c.deleteErr)(keys.DeleteRange(ctx, remove))
@@ -63,6 +66,7 @@ func TestAlarmsAffectAllMembersUntilDeactivated(t *testing.T) {
 			t.Errorf("Alarms in the status = %v, want only %v", got, c.alarm)
 		}
 
+		// Only the first deactivation finds an alarm. Afterwards writes work again.
 		checkAlarm("c", pb.AlarmRequest_DEACTIVATE, 1)
 		checkAlarm("a", pb.AlarmRequest_DEACTIVATE, 0)
 		ok(keys.Put(ctx, put))
@@ -107,6 +111,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 		}
 	}
 
+	// Grant two leases with one key each, and freeze the cluster.
 	ctx := nodetest.Context(t)
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	for key, id := range map[string]int64{"renewed": renewed, "abandoned": abandoned} {
@@ -116,6 +121,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
 	frozen := cluster.LeaderState()
 
+	// Every kind of change is rejected, and the leases outlive their TTL.
 	rejected(leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: abandoned}))
 	rejected(cluster.KV("a").Compact(ctx, &pb.CompactionRequest{Revision: 3}))
 	rejected(pb.NewAuthClient(cluster.Dial("a")).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "late"}))
@@ -131,11 +137,13 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "d")
 	failToRenewForTwoTTLs()
 
+	// Nothing has changed, and the automatic compaction has not removed the first revision.
 	if got := cluster.LeaderState(); got != frozen {
 		t.Errorf("state of the frozen cluster:\n%s\nwant it unchanged:\n%s", got, frozen)
 	}
 	ok(cluster.KV("a").Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("renewed"), Revision: 2}))
 
+	// After the freeze, only the key of the renewed lease remains.
 	setFreeze(t, cluster, pb.AlarmRequest_DEACTIVATE)
 	renewForTwoTTLs()
 	cluster.AwaitKeyCount("a", 1)

@@ -85,11 +85,13 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	client := pb.NewKVClient(conn)
 	users := pb.NewAuthClient(conn)
 
+	// Create a user and a lease that are deleted later, so that only the earlier restore points have them.
 	ok(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "former", Password: nodetest.Password}))
 	cluster.PutLeased(at, "old lease", 1)
 	awaitArchived(t, cluster)
 
-	// Record the expected state for each restore point.
+	// Record the expected state for each restore point. The first point is a time. It follows a transaction that puts
+	// and deletes the same key.
 	states := map[catalog.Point]string{}
 	nodetest.Put(t, client, "k", "1")
 	cluster.PutLeased(at, "new lease", 2)
@@ -101,18 +103,21 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	}))
 	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
 
+	// The second point is a revision: four writes so far, the revocation and this put lead to revision 7.
 	ok(users.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: "former"}))
 	ok(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}))
 	nodetest.Put(t, client, "k", "2")
 	states[catalog.Point{Revision: 7}] = cluster.LeaderState()
 
-	// Wait for this leader's mark, because the next leader might record its own mark only after the next write.
+	// The third point is a time after a leader change. First wait for this leader's mark, because the next leader might
+	// record its own mark only after the next write.
 	awaitArchived(t, cluster)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
 	nodetest.Put(t, client, "k", "4")
 	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
 
+	// The empty point selects the newest state, at revision 10.
 	nodetest.Put(t, client, "k", "5")
 	states[catalog.Point{}] = cluster.LeaderState()
 	awaitArchived(t, cluster)
@@ -150,12 +155,14 @@ func TestArchiveIncludesUserChanges(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, archiveTo(r), "a")
 	m := r.MustCreate(cluster.RootBackupRequest("first"))
 
+	// The user is deleted after the backup, so only the archive has that change.
 	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
 	awaitMark(t, cluster.Cluster)
 	now := time.Now()
 	nodetest.NoError(t, os.Chtimes(r.Files("backups")[0], now, now)) // as if the upload had taken until now
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 
+	// The role is deleted while the archive is off, so only the second backup has that change.
 	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
@@ -177,6 +184,7 @@ func startArchivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest
 	return cluster, client, r
 }
 
+// If a delta is damaged, the restore fails and says up to which revision a restore is still possible.
 func TestRestoreFailsOnDamagedDelta(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := startArchivedMember(t)
@@ -184,6 +192,7 @@ func TestRestoreFailsOnDamagedDelta(t *testing.T) {
 	awaitArchived(t, cluster)
 	cluster.Stop("a")
 
+	// The name of a delta contains its branch, and its first and last revision.
 	for _, file := range r.Files("archive") {
 		if strings.Contains(file, fmt.Sprintf("/1-%016d-%016d-", 2, 2)) {
 			nodetest.WhileDamaged(t, file, func(bool) {
@@ -242,6 +251,7 @@ func TestArchiveTakesBackupAfterGapOrKeyChange(t *testing.T) {
 	t.Parallel()
 	cluster, _, r := startArchivedMember(t)
 	before := cluster.LeaderState()
+	// Create a gap: write revisions 3 and 4 while the archive is off, and compact them out of the history.
 	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 	client := cluster.KV("a")
 	nodetest.Put(t, client, "k", "lost")
@@ -249,12 +259,14 @@ func TestArchiveTakesBackupAfterGapOrKeyChange(t *testing.T) {
 	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
 	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
 
+	// The states before and after the gap can be restored, but revision 3 cannot.
 	cluster.RestartWith("a", archiveTo(r))
 	awaitArchived(t, cluster)
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 2}}, before)
 	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 3}}, "to revision 2:")
 
+	// Each new key must be enough on its own to restore the newest state.
 	for _, value := range []string{"first key", "second key"} {
 		r.Keys = nodetest.NewBackupKeys(t)
 		cluster.RestartWith("a", archiveTo(r))
@@ -299,6 +311,7 @@ func TestArchiveStartsNewBranchAfterVolumeRollback(t *testing.T) {
 		return cluster.LeaderState()
 	}
 
+	// Write revisions 3 to 5, roll the volume back to revision 2, and write other revisions 3 to 7.
 	rollBack := cluster.SaveVolume("a")
 	abandoned := write("old", 3)
 	first := cluster.Status("a").Archive.Branch
@@ -312,6 +325,7 @@ func TestArchiveStartsNewBranchAfterVolumeRollback(t *testing.T) {
 	checkContains(t, "Notice", status.Notice, "different history")
 	checkEqual(t, "number of backups", len(r.Files("backups")), 2)
 
+	// The new branch is the default, even after a restart. Revision 4 exists in both branches, so it is ambiguous.
 	cluster.RestartWith("a", func(*node.Config) {})
 	awaitArchived(t, cluster)
 	if done := r.CheckRestore(restore.Request{}, current); done.Branch != status.Branch {
@@ -335,6 +349,7 @@ func TestRestoreWithPublicKeyIgnoresForgedObjects(t *testing.T) {
 	awaitArchived(t, cluster)
 	genuine := cluster.LeaderState()
 
+	// The attacker adds a user, a value and a backup.
 	cluster.RestartWith("a", archiveTo(r))
 	users := pb.NewAuthClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(users.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "forged", Password: "forged"}))
@@ -342,10 +357,12 @@ func TestRestoreWithPublicKeyIgnoresForgedObjects(t *testing.T) {
 	awaitArchived(t, cluster)
 	r.MustCreate(cluster.BackupRequest("forged"))
 
+	// Without the public key, the restore accepts the forged state, with a warning.
 	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	checkEqual(t, "SignaturesVerified without the public key", done.SignaturesVerified, false)
 	checkContains(t, "warnings without the public key", strings.Join(done.Warnings, "; "), "could have forged")
 
+	// With the public key, it returns the genuine state. With an unrelated key, it finds no backup.
 	r.Keys = public
 	done = r.CheckRestore(restore.Request{}, genuine)
 	checkEqual(t, "SignaturesVerified with the public key", done.SignaturesVerified, true)
@@ -362,6 +379,7 @@ func TestArchiveRecoversFromVanishedLocation(t *testing.T) {
 	t.Parallel()
 	cluster, client, r := startArchivedMember(t)
 
+	// A file in place of the directory makes the location unwritable.
 	away := r.Dir + "-away"
 	nodetest.NoError(t, os.Rename(r.Dir, away))
 	nodetest.NoError(t, os.WriteFile(r.Dir, nil, 0o600))
@@ -468,10 +486,12 @@ func TestArchiveAtStopUnderLoad(t *testing.T) {
 	}
 }
 
+// shutdownCase is one case of TestArchiveAtStopUnderLoad.
 type shutdownCase struct {
 	members int
 	// skew is how much later than the leader the followers are stopped.
-	skew       time.Duration
+	skew time.Duration
+	// uploadTime is how long each upload takes during the shutdown.
 	uploadTime time.Duration
 }
 
@@ -488,6 +508,7 @@ func (c shutdownCase) check(t *testing.T) {
 	bucket.latency.Store(int64(c.uploadTime))
 	leader := cluster.Leader()
 
+	// Each member gets a client that writes until its first error, and is stopped after about 100 ms.
 	var running sync.WaitGroup
 	acknowledged := make([]int64, len(names))
 	for i, name := range names {

@@ -19,6 +19,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// The audit log records who has deleted data. By default it has one line for each request that deletes several keys.
+// With Config.AuditWrites it has a line for every write. A line never contains a value.
+
 // auditedValue is the value of all keys in these tests.
 const auditedValue = "confidential-value"
 
@@ -162,7 +165,8 @@ func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 	revision = c.commit(clientv3.OpPut("put", auditedValue), clientv3.OpDelete("b/0"), nested)
 	c.requireLine(`delete "b/0", delete "b/1"`, deletedAt(2, revision))
 
-	// The length of the line is limited, and the largest deletion comes first.
+	// The line lists the largest deletion first, shortens keys to 200 bytes, and shows only five operations. The long
+	// key begins with a newline, which must be escaped.
 	long := "\n" + strings.Repeat("x", 1000)
 	c.fill(long, 4)
 	var ops []clientv3.Op
@@ -181,7 +185,7 @@ func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 	nodetest.NoError(t, err)
 	c.requireLine(fmt.Sprintf("revoke lease %016x", lease.ID), deletedAt(5, revoked.Header.Revision))
 
-	// Requests through the JSON gateway are logged too.
+	// Requests through the JSON gateway are logged too. The body deletes the range from "j" to "k", in base64.
 	c.fill("j", 2)
 	login, err := c.client.Authenticate(ctx, "root", nodetest.Password)
 	nodetest.NoError(t, err)
@@ -217,6 +221,7 @@ func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 		c.fill("small/", 2)
 		c.deletePrefix("small/")
 	}
+	// The limit allows a burst, and then one line per second.
 	allowed := logging.BurstLines + int(time.Since(began).Seconds()) + 1
 	if lines := len(c.takeLines()); lines < logging.BurstLines || lines > allowed {
 		t.Errorf("got %d audit lines, want %d to %d", lines, logging.BurstLines, allowed)

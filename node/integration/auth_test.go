@@ -27,6 +27,9 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 )
 
+// Most of these tests use nodetest.AuthCluster. It has the users root and u, and its contexts Root and User carry their
+// tokens. User u has the role r, which may read and write the keys from "a" up to but excluding "c".
+
 // While authentication is disabled, the Auth service responds as etcd does. Clients with a configured user depend on
 // that, because they always authenticate first.
 func TestAuthServiceMatchesEtcdWhileDisabled(t *testing.T) {
@@ -84,6 +87,8 @@ func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string, re
 	return method, s.RecvMsg(&emptypb.Empty{})
 }
 
+// checkCanceled checks that r cancels the watcher id for the given reason. A watcher that was never created has the ID
+// -1.
 func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 	t.Helper()
 	if !r.Canceled || r.WatchId != id || r.CancelReason != reason.Error() || len(r.Events) > 0 {
@@ -111,6 +116,8 @@ func testEveryMethodRequiresAuthorization(t *testing.T) {
 		"LeaseTimeToLive LeaseLeases MemberList Status Alarm")
 	services := new(pb.PutRequest).ProtoReflect().Descriptor().ParentFile().Services()
 
+	// Send an empty request to each method. Only the methods in forUsers may pass the permission check for user u. The
+	// three methods that are skipped here are checked below.
 	for i := range services.Len() {
 		for k := range services.Get(i).Methods().Len() {
 			name := string(services.Get(i).Methods().Get(k).Name())
@@ -154,6 +161,7 @@ func testEveryMethodRequiresAuthorization(t *testing.T) {
 		rpctypes.ErrGRPCPermissionDenied)
 }
 
+// A watch stream stays usable after its token has expired, as long as its user keeps the permission.
 func TestWatchOutlivesItsToken(t *testing.T) { inVirtualTime(t, testWatchOutlivesItsToken) }
 
 func testWatchOutlivesItsToken(t *testing.T) {
@@ -169,6 +177,7 @@ func testWatchOutlivesItsToken(t *testing.T) {
 	elapsed.Store(3600)
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a")}))
 
+	// A change to the roles makes the member check the permissions of open streams again.
 	cluster.Root = cluster.Login("root")
 	ok(cluster.Auth.RoleAdd(cluster.Root, &pb.AuthRoleAddRequest{Name: "other"}))
 	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("b")}); r.Canceled {
@@ -181,6 +190,7 @@ func testWatchOutlivesItsToken(t *testing.T) {
 	w.Events(2)
 }
 
+// The leader revokes an expired lease without a user, even if the user who granted it no longer exists.
 func TestLeasesExpireWithAuthEnabled(t *testing.T) {
 	inVirtualTime(t, testLeasesExpireWithAuthEnabled)
 }
@@ -213,6 +223,7 @@ func testAuthOnEveryMember(t *testing.T) {
 		id := int64(i + 1)
 		kv := pb.NewKVClient(conn)
 		leases := pb.NewLeaseClient(conn)
+		// A password change invalidates root's tokens, so the next request depends on this member knowing the new one.
 		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{
 			Name:     "root",
 			Password: nodetest.Password,
@@ -235,6 +246,7 @@ func testAuthOnEveryMember(t *testing.T) {
 		useLease(denied)
 		denied(leases.LeaseRevoke(cluster.User, &pb.LeaseRevokeRequest{ID: id}))
 		ok(leases.LeaseRevoke(cluster.Root, &pb.LeaseRevokeRequest{ID: id}))
+		// The leader accepts the forwarded request as root's, and fails it only because the member does not exist.
 		notFound := nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)
 		notFound(pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
 
@@ -264,6 +276,8 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	for _, key := range []string{"a", "x"} {
 		watches[key] = user.Watch(ctx, key)
 	}
+	// putAndReceive puts key as root. The user's watch must deliver that put if want is nil, and otherwise end with
+	// want.
 	putAndReceive := func(key string, want error) {
 		t.Helper()
 		put, err := root.Put(ctx, key, "")
@@ -283,10 +297,12 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	nodetest.NoError(t, err)
 	ok(root.Compact(ctx, last.Header.Revision))
 
+	// Setting the same password again invalidates the user's token, but the watches continue.
 	ok(root.UserChangePassword(ctx, "u", nodetest.Password))
 	putAndReceive("a", nil)
 	putAndReceive("x", nil)
 
+	// Revoking a permission ends only the watch that needs it.
 	ok(root.RoleRevokePermission(ctx, "r", "x", ""))
 	ok(root.Put(ctx, "x", ""))
 	if r := <-watches["x"]; len(r.Events) > 0 || ctx.Err() != nil {
@@ -294,6 +310,7 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	}
 	putAndReceive("a", nil)
 
+	// A different password ends the remaining watch.
 	ok(root.UserChangePassword(ctx, "u", "another"))
 	putAndReceive("a", rpctypes.ErrAuthFailed)
 }
@@ -310,6 +327,7 @@ func TestWatchesWhenAuthIsEnabled(t *testing.T) {
 	endpoint := clientEndpoint(cluster.Cluster, "a")
 	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, endpoint)
 	anonymous := dialEtcdClient(t, etcdclient.Config{}, endpoint)
+	// The key of this map is the error with which the watch must end, or nil if it must continue.
 	watches := map[error]clientv3.WatchChan{
 		nil:                          user.Watch(ctx, "a"),
 		rpctypes.ErrPermissionDenied: user.Watch(ctx, "a", clientv3.WithFromKey()),
@@ -329,6 +347,7 @@ func TestWatchesWhenAuthIsEnabled(t *testing.T) {
 	}
 }
 
+// A change of permissions reaches a follower that was stopped, and survives the follower's restart.
 func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a", "b", "c")
@@ -341,6 +360,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	conn := cluster.Dial(cluster.Leader())
 	ok(pb.NewAuthClient(conn).UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
 
+	// Write until the leader's log no longer has the entries that the follower lacks.
 	nodetest.Eventually(t, "the truncation of the log", func() error {
 		for range 50 {
 			ok(pb.NewKVClient(conn).Put(cluster.Root, &pb.PutRequest{Key: []byte("k")}))
@@ -364,6 +384,7 @@ func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	}
 }
 
+// The log records logins and denied calls. Even at the highest verbosity it has no key, password or token.
 func TestAuditLogsCallsWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -502,6 +523,7 @@ func testStreamsExtendSimpleToken(t *testing.T) {
 			}
 		},
 	} {
+		// The token's TTL is 5 s. Use the stream every 3 s for 12 s, which must keep the token valid.
 		ctx := cluster.Login("u")
 		step := open(ctx)
 		for range 4 {
@@ -512,6 +534,7 @@ func testStreamsExtendSimpleToken(t *testing.T) {
 			t.Errorf("Put after 12 s of %s: error = %v, want nil", name, err)
 		}
 
+		// Then pause for longer than the TTL. Using the stream again must not revive the token.
 		seconds.Add(6)
 		step()
 		nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}))

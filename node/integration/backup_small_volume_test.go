@@ -80,8 +80,8 @@ func (m *smallMember) write(ops ...*pb.RequestOp) {
 	}
 }
 
-// putRandom returns a put of an incompressible value. The key number is hashed, so that consecutive numbers are
-// scattered over the key space.
+// putRandom returns a put of an incompressible value. The key number is hashed (Knuth's multiplicative hash), so that
+// consecutive numbers are scattered over the key space.
 func (m *smallMember) putRandom(key, valueBytes int) *pb.RequestOp {
 	value := make([]byte, valueBytes)
 	_, _ = m.random.Read(value) // it never fails
@@ -99,6 +99,7 @@ func (m *smallMember) fill(percent int64, put func(key int) *pb.RequestOp, perWr
 
 func (m *smallMember) backUp() { m.repository.MustCreate(m.cluster.BackupRequest("manual")) }
 
+// keysSumOf returns a checksum of the member's current keys.
 func keysSumOf(t *testing.T, member *nodetest.Member) etcdfile.KeysSum {
 	view := member.Disk.Store.View()
 	defer view.Close()
@@ -108,16 +109,19 @@ func keysSumOf(t *testing.T, member *nodetest.Member) etcdfile.KeysSum {
 }
 
 // Any data that a member could store must fit on another volume of the same size when it is restored, and the restored
-// member must accept writes.
+// member must accept writes. The loads create backups and archives that would not fit if the restore kept old versions,
+// deleted keys or an uncompressed snapshot on disk.
 func TestRestoreOntoAnEqualVolume(t *testing.T) {
 	t.Parallel()
 	for name, load := range map[string]func(*smallMember){
 		"updates of twice the volume": func(m *smallMember) {
+			// Each write updates 10 of 50 keys with 100 KiB, which is about 1 MiB.
 			for i := range 2 * smallVolumeMiB {
 				m.write(nodetest.Ops(10, func(j int) *pb.RequestOp { return m.putRandom((10*i+j)%50, 100<<10) })...)
 			}
 		},
 		"keys that come and go": func(m *smallMember) {
+			// Write 38 MB of new keys, and delete all of them every 50 writes.
 			for i := range 800 {
 				m.write(nodetest.Ops(100, func(j int) *pb.RequestOp { return m.putRandom(100*i+j, 480) })...)
 				if i%50 == 25 {
@@ -132,12 +136,14 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 		"updates of a large store": func(m *smallMember) {
 			keys := m.fill(65, func(key int) *pb.RequestOp { return m.putRandom(key, 10<<10) }, 50)
 			m.backUp()
+			// Each write updates 50 scattered keys, which is 500 KiB.
 			for range 2 * smallVolumeMiB {
 				first := int(m.random.Uint64() % uint64(keys))
 				m.write(nodetest.Ops(50, func(i int) *pb.RequestOp { return m.putRandom((first+7*i)%keys, 10<<10) })...)
 			}
 		},
 		"a snapshot that is larger than the volume": func(m *smallMember) {
+			// These values compress so well that a tenth of the volume holds more than the volume's size.
 			value := string(bytes.Repeat([]byte("v"), 1<<20))
 			m.fill(10, func(key int) *pb.RequestOp { return nodetest.OpPut(fmt.Sprint(key), value) }, 1)
 			m.backUp()

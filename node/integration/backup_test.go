@@ -263,6 +263,8 @@ func TestBackupRetriesAreIdempotent(t *testing.T) {
 	req.RequestID = "1"
 	req.VerifyIn = t.TempDir()
 
+	// wantError runs a backup whose uploads pass through intercept. The backup must fail with want, and leave the given
+	// number of backups in the repository.
 	wantError := func(req backup.Request, want string, backups int, intercept func(io.Reader) io.Reader) {
 		t.Helper()
 		intercepted := catalog.Repository{Store: interceptedStore{r.Store, intercept}}
@@ -272,6 +274,7 @@ func TestBackupRetriesAreIdempotent(t *testing.T) {
 		checkEqual(t, "number of manifests", len(r.Files("backups")), backups)
 	}
 
+	// An upload that is interrupted, or that stores other bytes than were sent, leaves nothing behind.
 	wantError(req, "disconnected", 0, func(in io.Reader) io.Reader {
 		return io.MultiReader(io.LimitReader(in, 10), iotest.ErrReader(errors.New("disconnected")))
 	})
@@ -289,6 +292,7 @@ func TestBackupRetriesAreIdempotent(t *testing.T) {
 	})
 	wantError(other, "choose another name", 1, nil)
 
+	// Repeating the successful request returns the first backup, although the data has changed since.
 	nodetest.Put(t, client, "k", "v")
 	again := r.MustCreate(req)
 	checkEqual(t, "Data of the repeated backup", again.Data, first.Data)
@@ -328,6 +332,7 @@ func TestBackupRejectsSnapshotOfAnotherCluster(t *testing.T) {
 // to the backup of the abandoned history, whether or not the cluster has reached the old revision again.
 func TestBackupAfterARollback(t *testing.T) {
 	t.Parallel()
+	// The abandoned history has three writes. The new history has fewer, as many, or more.
 	for _, writes := range []int{1, 3, 5} {
 		cluster := nodetest.StartCluster(t, nil, "a")
 		r := nodetest.NewRepository(t)
@@ -373,6 +378,7 @@ func TestNewSigningKeyAfterARollback(t *testing.T) {
 		r.MustCreate(cluster.BackupRequest(name))
 	}
 
+	// Branch 1 has the highest revision, but is abandoned. Branch 2 gets one backup with each key.
 	changeKey()
 	rollBack := cluster.SaveVolume("a")
 	backUp("abandoned", 7)
@@ -425,6 +431,7 @@ func TestBackupOfAbandonedVolumeDoesNotBecomeNewest(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
+	// Write a history up to revision 5. Compact it, so that it can no longer be compared with another history.
 	rollBack := cluster.SaveVolume("a")
 	for range 4 {
 		nodetest.Put(t, cluster.KV("a"), "k", "old")
@@ -433,6 +440,7 @@ func TestBackupOfAbandonedVolumeDoesNotBecomeNewest(t *testing.T) {
 	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
 	r.MustCreate(cluster.BackupRequest("old"))
 
+	// Keep a copy of that volume, roll the member back, and write a shorter history.
 	var abandoned string
 	cluster.RestartWith("a", func(cfg *node.Config) { abandoned = nodetest.CopyDir(t, cfg.DataDir) })
 	rollBack()
@@ -457,6 +465,7 @@ func TestBackupOfStoppedMemberNeedsNoQuorum(t *testing.T) {
 	onTwo := cluster.LeaderState()
 	cluster.StopLeaderLast()
 
+	// The follower's backup is taken later, but the leader's backup has more writes and must remain the default.
 	for _, name := range []string{leader, follower} {
 		backUpStopped(t, r, name, cluster.Config(name).DataDir)
 	}

@@ -69,6 +69,7 @@ func (g *staticCluster) setList(name string, list membership.InitialCluster) {
 	g.configs[name] = cfg
 }
 
+// start starts the members with their static settings, and records their log lines. It does not wait for them.
 func (g *staticCluster) start(names string) {
 	for name := range strings.SplitSeq(names, "") {
 		lines := &sync.Map{}
@@ -160,11 +161,13 @@ func (g *staticCluster) awaitComplete() raft.ClusterID {
 	return g.Member("a").Membership.Local.Cluster()
 }
 
-// replace runs the `etcdctl member add` command that the named empty member suggests in its log.
+// replace runs the `etcdctl member add` command that the named empty member suggests in its log. It first checks that
+// the same command with --learner is rejected, with the advice to omit that flag.
 func (g *staticCluster) replace(name string) {
 	g.t.Helper()
 	match := g.awaitWaitingLog(name,
 		`"ETCDCTL_ENDPOINTS=http://([^, ]+)\S* etcdctl member add `+name+` --peer-urls=(\S+)"`)
+	// match[1] is the endpoint in the command, and match[2] the peer URL.
 	for through, m := range g.Members() {
 		if m.ClientAddress() != match[1] {
 			continue
@@ -186,6 +189,7 @@ func (g *staticCluster) replace(name string) {
 	}
 }
 
+// Two members wait for the third, whichever it is, and log its name. The cluster forms once all three are running.
 func TestBootstrapInEveryOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
@@ -202,6 +206,7 @@ func TestBootstrapInEveryOrder(t *testing.T) {
 	}
 }
 
+// If one member has a different list, the founder waits and logs the problem.
 func TestBootstrapNeedsEqualLists(t *testing.T) {
 	t.Parallel()
 	g := newStaticCluster(t)
@@ -216,6 +221,7 @@ func TestBootstrapNeedsEqualLists(t *testing.T) {
 	g.awaitComplete()
 }
 
+// Each step is a line that the founder logs during the bootstrap. Any member may crash at any of these steps.
 func TestBootstrapContinuesAfterACrash(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"joined a cluster", "bootstrapped", "adding members", "promoting", "is complete"} {
@@ -276,6 +282,7 @@ func TestDiskLostDuringBootstrapIsReplaced(t *testing.T) {
 	}
 }
 
+// A member that was removed is still in every --initial-cluster list. That must not add it again.
 func TestListDoesNotAddARemovedMember(t *testing.T) {
 	inVirtualTime(t, testListDoesNotAddARemovedMember)
 }
@@ -299,6 +306,8 @@ func testListDoesNotAddARemovedMember(t *testing.T) {
 	}
 }
 
+// A member that comes back with an empty disk never founds a new cluster, not even the founder. It logs the command
+// that replaces it.
 func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 	t.Parallel()
 	for lost, others := range map[string]string{"a": "bc", "c": "ab"} {
@@ -321,6 +330,7 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 	}
 }
 
+// Two empty members would be a majority, but must not form a new cluster while the third may still have the data.
 func TestTwoLostDisksNeedARecovery(t *testing.T) { inVirtualTime(t, testTwoLostDisksNeedARecovery) }
 
 func testTwoLostDisksNeedARecovery(t *testing.T) {

@@ -32,8 +32,8 @@ func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
 	return cluster, follower
 }
 
-// putSmallValues waits until the leader notices the stopped follower. It then writes many more log entries than the
-// members that startOnVolumes configures normally keep.
+// putSmallValues waits until the leader notices the stopped follower. It then writes 1000 log entries, ten times as
+// many as these members normally keep.
 func putSmallValues(t *testing.T, cluster *nodetest.Cluster) {
 	t.Helper()
 	leader := cluster.Leader()
@@ -52,6 +52,8 @@ func putSmallValues(t *testing.T, cluster *nodetest.Cluster) {
 	}
 }
 
+// A snapshot would not fit next to the follower's store, so the leader keeps the log entries that a stopped follower
+// needs.
 func TestShortAbsenceNeedsNoSnapshot(t *testing.T) {
 	t.Parallel()
 	cluster, follower := startWithLargeStores(t)
@@ -88,6 +90,8 @@ func TestSnapshotReplacesALargeStore(t *testing.T) {
 	default:
 	}
 
+	// Bring back the old leader, so that the other two members form a quorum. The follower restarts itself when it
+	// deletes its store, so it must run under node.Run.
 	client := cluster.KV(follower)
 	cluster.Stop(follower)
 	cluster.Restart(leader)

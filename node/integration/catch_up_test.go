@@ -41,6 +41,8 @@ func TestCatchUp(t *testing.T) {
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
 			}
 
+			// The log is compacted in the background. For a snapshot, write until the leader's log begins after the end
+			// of the stopped member's log. For the other case, make sure that it does not.
 			nodetest.Eventually(t, "a log start that fits the test case", func() error {
 				first := cluster.Status(cluster.Leader()).First
 				if (first > last+1) == (c.snapshots > 0) {
@@ -261,7 +263,8 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 	t.Parallel()
 	const mebibytes = 6
 	for _, c := range []struct {
-		name     string
+		name string
+		// cutAfter is as in peerProxy. With -1, the transfer stays interrupted until between has run.
 		cutAfter []int
 		between  func(t *testing.T, cluster *nodetest.Cluster)
 		resumed  uint64
@@ -289,6 +292,7 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 			cluster.Leader()
 			fillForSnapshot(t, cluster, "a", mebibytes)
 
+			// The leader reaches the new member only through the proxy.
 			cfg := cluster.NewConfig("c")
 			cfg.AdvertisePeer = p.address()
 			p.setTarget(cluster.Start(cfg).PeerAddress())

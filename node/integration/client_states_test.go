@@ -31,6 +31,10 @@ import (
 // These tests check how a member treats its clients while it is starting or unhealthy. An unhealthy member redirects
 // its clients if other members can serve them: it sends GOAWAY on gRPC connections and closes HTTP connections, so that
 // the clients reconnect elsewhere.
+//
+// A test makes a member unhealthy by cutting its links to the other members, or by calling Runner.RejectRequests, which
+// fails all its writes and linearizable reads. Clients can still reach the member. A renewal is one request on a lease
+// keep-alive stream.
 
 // dialRoundRobin returns a plain gRPC connection that balances over all members and never retries a call.
 func dialRoundRobin(t *testing.T, cluster *nodetest.Cluster) *grpc.ClientConn {
@@ -68,6 +72,7 @@ func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
 	cluster.ClientTLS = cluster.RequireCertificates()("root")
+	// Without b, the restarted member has no quorum, and stays in its starting state.
 	cluster.Crash("a")
 	cluster.Crash("b")
 	cluster.Restart("a")
@@ -75,6 +80,7 @@ func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	patient := cluster.Dial("a")
 	patient.Connect()
 
+	// The second client opens a watch, and then closes its side of the connection.
 	config := cluster.ClientTLS.Clone()
 	config.NextProtos = []string{"h2"}
 	impatient, err := tls.Dial("tcp", cluster.Member("a").ClientAddress(), config)
@@ -226,6 +232,7 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 			c.fault(cluster, unhealthy)
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
+			// etcd's Go client sends this header, and always reopens its stream.
 			if c.resumes {
 				ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataClientAPIVersionKey, "3.7")
 			}
@@ -317,10 +324,12 @@ func TestUnhealthyMemberKeepsWorkingRenewals(t *testing.T) {
 		conn := cluster.Dial(unhealthy)
 		nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 60}))
 
+		// This header identifies etcd's Go client, whose streams a member may end early.
 		ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.MetadataClientAPIVersionKey, "3.7")
 		renew := openRenewals(ctx, t, conn)
 		nodetest.Expect(t, nil)(renew())
 
+		// The member is unhealthy on these links, as the gateway shows, but renewals keep working.
 		setLinksOf(cluster, unhealthy, memnet.Link{Delay: 900 * time.Millisecond})
 		for range 20 {
 			nodetest.Expect(t, nil)(renew())
@@ -352,7 +361,8 @@ func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 		nodetest.NoError(t, err)
 		defer conn.Close()
 
-		// Each round of 8 s takes two attempts. With a growing backoff there would be fewer and fewer.
+		// The member rejects connections in rounds of 8 s, each of which costs the client two attempts. That makes
+		// about 10 attempts in 40 s. With a growing backoff there would be fewer and fewer.
 		for range 5 {
 			ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
 			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}, grpc.WaitForReady(true))
@@ -365,7 +375,8 @@ func TestBackoffDoesNotGrowAtUnhealthyMember(t *testing.T) {
 	})
 }
 
-// Each fault leaves an old gRPC server running for the watch that was open at that time. Such a server must be cheap.
+// To redirect its clients, a member replaces its gRPC server. The old server keeps running as long as a stream is open
+// on it, so each fault in this test leaves one server behind. Such a server must be cheap.
 func TestOpenWatchesKeepFewGoroutines(t *testing.T) {
 	nodetest.InVirtualTime(t, func(t *testing.T) { // not in parallel, because it counts all goroutines
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

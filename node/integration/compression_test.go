@@ -81,6 +81,8 @@ func TestInvalidCompressionIsRejected(t *testing.T) {
 	encoded, err := proto.Marshal(put)
 	nodetest.NoError(t, err)
 
+	// A gzip stream ends with a checksum and the uncompressed size, of four bytes each. bomb expands to 8 MiB, and
+	// understated is the same stream with a false, small size.
 	bomb := gzipBytes(append(encoded, make([]byte, 8<<20)...))
 	understated := binary.LittleEndian.AppendUint32(bytes.Clone(bomb[:len(bomb)-4]), uint32(len(encoded)))
 	wrongSum := gzipBytes(encoded)

@@ -57,6 +57,7 @@ func TestMemoryLimitsClientConnections(t *testing.T) {
 	}, "a")
 	served := 0
 
+	// Open more connections than 1 MiB allows, and count those on which the member sends its HTTP/2 settings.
 	for range 20 {
 		c := nodetest.DialFrom(t, "127.0.0.1", cluster.Member("a").ClientAddress())
 		if _, err := io.WriteString(c, http2.ClientPreface); err != nil {
@@ -95,6 +96,7 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 		}
 	}
 
+	// Write 100 MiB, so that the member must create new log segments and tables.
 	value := strings.Repeat("x", 1<<20)
 	for i := range 100 {
 		nodetest.Put(t, kv, fmt.Sprintf("large/%d", i%50), value)

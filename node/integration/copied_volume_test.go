@@ -67,6 +67,7 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, names...)
 	copies := cluster.CopyMembers(names...)
 
+	// Moved skips the check that a data directory is still at its original address.
 	copied := nodetest.NewCluster(t)
 	for _, cfg := range copies {
 		cfg.Moved = true
@@ -97,6 +98,7 @@ func TestCopiedVolumeIsReportedToOperator(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
+	// In another namespace, the member has a different peer address.
 	cfg.AdvertisePeer = "a.peers.another-namespace.svc:2380"
 	cluster.Start(cfg)
 	s := cluster.Status("a")

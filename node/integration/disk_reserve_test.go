@@ -101,7 +101,9 @@ func (c *tenantCluster) checkClusterStaysFull() error {
 	return nil
 }
 
-// checkMemberStaysFull returns an error if the named member has free space, or can still free some by itself.
+// checkMemberStaysFull returns an error if the named member has free space, or can still free some by itself. It has
+// free space if it is 25% above the low bound, where it accepts puts again. It can free space if its log still has many
+// segments to compact, or if deleted files still occupy the volume.
 func (c *tenantCluster) checkMemberStaysFull(name string) error {
 	disk := c.Member(name).Disk
 	segments := disk.Log.Stats().Segments
@@ -136,6 +138,7 @@ func (c *tenantCluster) flood() {
 		return &pb.TxnRequest{Compare: []*pb.Compare{compare}, Success: deletion}
 	}
 
+	// The deletions match no key, but their long keys and comparisons would take space in the log.
 	requests := []*pb.TxnRequest{
 		{Success: []*pb.RequestOp{nodetest.OpDelete(long(1400<<10), "")}},
 		{Success: []*pb.RequestOp{nodetest.OpDelete("ax", long(8000))}},
@@ -181,7 +184,7 @@ func (c *tenantCluster) awaitFree(part float64) {
 	})
 }
 
-// checkAcceptsPuts checks that root can write a quarter of a volume.
+// checkAcceptsPuts checks that root can write 16 MB, a quarter of a 64 MiB volume.
 func (c *tenantCluster) checkAcceptsPuts(kv pb.KVClient) {
 	c.t.Helper()
 	for i := range 250 {
@@ -235,6 +238,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 				return err
 			})
 
+			// The member restarts on its full disk, and still serves its data.
 			c.Crash("m0")
 			c.Restart("m0")
 			c.AwaitReady("m0")
@@ -242,6 +246,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 			c.Root = c.Login("root")
 			c.checkServesData("m0")
 
+			// Root deletes three quarters of the keys, and compacts.
 			kv := c.KV("m0")
 			if n, err := deleteRange(c.Root, kv, "a/", "a0"); err != nil || n < 100 {
 				t.Fatalf("root deleted %d keys with error %v, want at least 100", n, err)
@@ -274,6 +279,7 @@ func TestRootRepairsFullDisk(t *testing.T) {
 		t.Errorf("the tenant's deletion on a full disk: error = %v, want NOSPACE", err)
 	}
 
+	// Add 2 MiB. That must be enough for root to free nearly half of the volume.
 	c.volumes["m0"].Resize(66)
 	_, err = pb.NewLeaseClient(c.Dial("m0")).LeaseRevoke(c.Root, &pb.LeaseRevokeRequest{ID: 1})
 	nodetest.NoError(t, err)
@@ -283,7 +289,9 @@ func TestRootRepairsFullDisk(t *testing.T) {
 	c.awaitFree(0.45)
 }
 
-// On a full disk, a lease that has a checkpoint can be renewed, and an abandoned lease expires together with its key.
+// On a full disk, a lease can still be renewed, and an abandoned lease expires together with its key. The renewed lease
+// has a checkpoint (a record of its remaining time), so its renewal has to write a log entry that resets the
+// checkpoint.
 func TestLeasesRenewAndExpireOnFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startTenantCluster(t, 64)
@@ -373,6 +381,7 @@ func TestDeletionLargerThanFreeSpace(t *testing.T) {
 		}
 	}
 
+	// Delete a quarter of the keys in small ranges, and compact after each.
 	for i := range txns / 4 {
 		nodetest.Eventually(t, "a smaller deletion", func() error {
 			_, err := deleteRange(c.Root, kv, "a/", key((i+1)*keysPerTxn))

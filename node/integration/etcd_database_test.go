@@ -73,6 +73,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	nodetest.WriteFile(t, other, slices.Concat(database, sum[:]))
 	checkDatabaseContents(t, other, false)
 
+	// Neither function accepts a damaged file.
 	for name, content := range map[string][]byte{
 		"wrong checksum":    slices.Concat(database, make([]byte, sha256.Size)),
 		"half a checksum":   slices.Concat(database, sum[:16]),

@@ -14,6 +14,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// If root changed the data directory of another user, that user's member could not open the new files. The command must
+// fail, and tell root to run it as the owner of the identity file.
 func TestRootDoesNotChangeDataOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -35,7 +37,8 @@ func TestRootDoesNotChangeDataOfAnotherUser(t *testing.T) {
 	nodetest.NoError(t, err)
 }
 
-// This test covers restores, snapshot imports and migrations, which all use Import.
+// Root must not import into another user's directory either. This covers restores, snapshot imports and migrations,
+// which all use Import.
 func TestRootImportsNothingForAnotherUser(t *testing.T) {
 	t.Parallel()
 	target := newcluster.Target{DataDir: t.TempDir(), Name: "a", PeerAddress: "localhost:2380"}
@@ -49,6 +52,7 @@ func TestRootImportsNothingForAnotherUser(t *testing.T) {
 	checkErrorContains(t, "Import", err, "sudo -u '#65532'")
 	checkEqual(t, "data directory after the rejection", nodetest.DescribeDir(t, target.DataDir), before)
 
+	// The operator's imports, which leave the cluster closed to clients, are exempt from the check.
 	target.Closed = true
 	if _, err := newcluster.Import(target, fill); !errors.Is(err, errBegun) {
 		t.Errorf("Import for the operator: error = %v, want %v", err, errBegun)
@@ -69,6 +73,8 @@ func TestDataOfAnEarlierUser(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 
+	// Set the owner and the modes as the kubelet leaves them. A volume also has root's lost+found, which the member
+	// cannot read.
 	err := filepath.WalkDir(filepath.Dir(cluster.Dir()), func(path string, entry fs.DirEntry, err error) error {
 		nodetest.NoError(t, err)
 		mode := fs.FileMode(0o660)

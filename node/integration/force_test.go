@@ -16,6 +16,12 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// With --force-new-cluster, a member turns its data directory into a new single-member cluster when it starts, as in
+// etcd. Unlike in etcd, the flag acts only once, so that it does no harm if it stays in a unit file.
+//
+// The tests use a staticCluster (see bootstrap_test.go): the members a, b and c, whose settings persist across
+// restarts. A names argument has one letter per member, as in "ab".
+
 // edit changes the settings for the next start of the members in names, which has one letter per member.
 func (g *staticCluster) edit(names string, change func(*node.Config)) {
 	for name := range strings.SplitSeq(names, "") {
@@ -111,6 +117,7 @@ func testForceNewClusterActsOnce(t *testing.T) {
 	g.checkRecovered("a", recovered)
 }
 
+// On empty members the flag has nothing to recover. They form one cluster, and a restart does not split it.
 func TestForceNewClusterOnEmptyMembers(t *testing.T) {
 	inVirtualTime(t, testForceNewClusterOnEmptyMembers)
 }
@@ -128,6 +135,8 @@ func testForceNewClusterOnEmptyMembers(t *testing.T) {
 	}
 }
 
+// Each case leaves the directory as a crash would: after the recovery has written the new identity (with arbitrary
+// IDs), or after it has created the new cluster.
 func TestForceNewClusterContinuesAfterACrash(t *testing.T) {
 	t.Parallel()
 	for step, interrupt := range map[string]func(*testing.T, *staticCluster){
@@ -159,6 +168,7 @@ func testForceNewClusterIsRetriedAfterFailure(t *testing.T) {
 	g, old := newCrashedCluster(t)
 	g.setForce("a", true)
 
+	// Make the first attempt fail by marking the store as damaged, and then remove the marker file.
 	dir, err := datadir.OpenStopped(vfs.OS(), g.configs["a"].DataDir)
 	nodetest.NoError(t, err)
 	nodetest.NoError(t, dir.MarkStoreDamaged("for the test"))
@@ -172,6 +182,7 @@ func testForceNewClusterIsRetriedAfterFailure(t *testing.T) {
 	g.checkRecovered("a", old)
 }
 
+// A removed member normally refuses to start, but the flag can still recover its data.
 func TestForceNewClusterOnARemovedMember(t *testing.T) {
 	inVirtualTime(t, testForceNewClusterOnARemovedMember)
 }

@@ -88,7 +88,7 @@ func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) i
 	return acked
 }
 
-// freeSpace returns the free space of every member's volume.
+// freeSpace returns a text with the free space of every member's volume, for detecting changes.
 func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 	t.Helper()
 	for _, name := range slices.Sorted(maps.Keys(cluster.Members())) {
@@ -145,6 +145,7 @@ func TestFullDisksRejectPutsUntilVolumesGrow(t *testing.T) {
 		}
 	}
 
+	// Grow the volumes. The keys are the acknowledged puts, minus the three deleted ones, plus "small" and "again".
 	for _, name := range names {
 		volumes[name].Resize(256)
 	}
@@ -161,6 +162,7 @@ func TestCompactedLogFreesDiskSpace(t *testing.T) {
 
 	cluster, volumes := startOnVolumes(t, 512)
 	kv := cluster.KV(cluster.Leader())
+	// Write 800 entries. The log keeps only the last 100 to 200 of them.
 	for i := range 800 {
 		nodetest.NoError(t, tryPut(kv, fmt.Sprint(i%10)))
 	}
@@ -222,6 +224,7 @@ func TestOneFullDisk(t *testing.T) {
 			return nil
 		})
 
+		// Write through a member whose disk is not full.
 		at := "c"
 		if victim == at {
 			at = follower

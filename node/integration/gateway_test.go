@@ -17,6 +17,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// The gateway serves etcd's API as JSON over HTTP, and watches also over WebSocket. Keys and values are in base64:
+// "YQ==" is a, "aw==" is k, and "eg==" is z. In tests with authentication, user u may access the key a, but not z.
+
 // watchLine is one response of a watch over JSON.
 type watchLine struct {
 	Result struct {
@@ -169,6 +172,7 @@ func TestGatewayIdentifiesCallerByTokenOrCertificate(t *testing.T) {
 	}{
 		{"root", foreign, nil, http.StatusOK},
 		{"u", own, nil, http.StatusOK},
+		// This header, which encodes root, is how members pass on the caller of a forwarded request.
 		{"u", foreign, []string{"Grpc-Metadata-Raftsman-Caller-Bin", "AAAAAAAAAAByb290"}, http.StatusForbidden},
 		{"unknown", own, nil, http.StatusForbidden},
 		{"unknown", own, []string{"Authorization", "Bearer " + login.Token}, http.StatusOK},
@@ -249,6 +253,7 @@ func TestWebSocketAuthenticatesCallers(t *testing.T) {
 	anonymous.send(watchA)
 	anonymous.expect("user name is empty")
 
+	// Each of the ways to pass a token identifies user u: the error is "permission denied", not "user name is empty".
 	for _, header := range []http.Header{
 		{"Authorization": {login.Token}},
 		{"Sec-Websocket-Protocol": {"Bearer, " + login.Token}},

@@ -54,6 +54,7 @@ func TestGoClientSurvivesLeaderCrash(t *testing.T) {
 		}
 	}
 
+	// The first session still holds the lock, and passes it on when it closes.
 	if err := othersLock.TryLock(ctx); !errors.Is(err, concurrency.ErrLocked) {
 		t.Fatalf("TryLock of another session returns %v, want %v", err, concurrency.ErrLocked)
 	}
@@ -73,11 +74,13 @@ func testWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	members := pb.NewClusterClient(cluster.Dial("a"))
 	ctx := nodetest.Context(t)
 
+	// Member b has not joined yet.
 	put := clientv3.OpPut("key", "value")
 	for range 10 {
 		nodetest.Expect(t, nil)(client.Do(ctx, put))
 	}
 
+	// Member b is a learner.
 	request := &pb.MemberAddRequest{PeerURLs: []string{"http://" + b.Config.AdvertisePeer}, IsLearner: true}
 	_, err := members.MemberAdd(ctx, request)
 	nodetest.NoError(t, err)
@@ -125,6 +128,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 		t.Errorf("/readyz = %d %s, want \"not caught up\"", page.Code, page.Text)
 	}
 
+	// Send a round of requests every 500 ms, until the restarted member serves one of them.
 	ok := nodetest.Expect(t, nil)
 	for i, served := 0, false; !served; i++ {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)

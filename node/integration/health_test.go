@@ -31,6 +31,8 @@ func awaitUnready(t *testing.T, cluster *nodetest.Cluster, name string) {
 // without a gap.
 func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 	t.Parallel()
+	// RejectRequests makes the member fail all requests while it still hears from its peers. Isolate closes its peer
+	// connections.
 	for name, fail := range map[string]func(*nodetest.Member){
 		"others serve": func(m *nodetest.Member) { m.Runner.RejectRequests() },
 		"no contact":   func(m *nodetest.Member) { m.Transport.Isolate() },
@@ -42,6 +44,7 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 			address := cluster.Member(unhealthy).ClientAddress()
 			ctx := nodetest.Context(t)
 
+			// Create the watch at the follower, and only then give the client the other endpoints.
 			client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()})
 			nodetest.NoError(t, err)
 			defer client.Close()

@@ -21,6 +21,9 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// An import writes the store of a new member from a snapshot (Load), and may then replay later changes (Replay), as a
+// restore or a migration does. These tests run imports on volumes that are barely large enough, or too small.
+
 // An import that does not fit stops before the volume is full, and frees the space that it has used.
 func TestImportStopsBeforeVolumeIsFull(t *testing.T) {
 	t.Parallel()
@@ -28,6 +31,7 @@ func TestImportStopsBeforeVolumeIsFull(t *testing.T) {
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.DataDir = filepath.Join(volume.Dir, "data")
 
+	// Import about 250 MiB into 128 MiB.
 	random := rand.NewChaCha8([32]byte{})
 	err := importContents(cfg, kv.Contents{
 		Revision: 1000,
@@ -57,6 +61,7 @@ func TestImportStopsBeforeVolumeIsFull(t *testing.T) {
 	if free, _, _ := vfs.OS().Free(cfg.DataDir); free < 127<<20 {
 		t.Errorf("%d bytes are free after the failed import, want at least 127 MiB", free)
 	}
+	// No member starts on what is left.
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 }
 
@@ -86,6 +91,7 @@ func TestImportOfLongKeysFailsInsteadOfWaiting(t *testing.T) {
 	}
 }
 
+// An import that was killed after it had filled the volume must not block the next import.
 func TestImportReplacesFailedImportThatFilledTheVolume(t *testing.T) {
 	t.Parallel()
 	volume := nodetest.MountVolume(t, 64)
@@ -115,6 +121,8 @@ func TestImportDropsHistoryOnlyWhenSpaceRunsOut(t *testing.T) {
 
 	nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
 		nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: func(func(kv.KeyValue, error) bool) {}}))
+		// Overwrite one key with twice the volume's size. The first three quarters of the volume must keep their
+		// history.
 		for version := int64(1); version <= 2*volumeMiB; version++ {
 			nodetest.NoError(t, in.Replay(kv.KeyValue{
 				Key:            []byte("k"),
@@ -143,6 +151,7 @@ func TestReplayOnAFullVolume(t *testing.T) {
 		target := newcluster.Target{DataDir: filepath.Join(volume.Dir, "data"), Name: "a", PeerAddress: "localhost:1"}
 		random := rand.NewChaCha8([32]byte{})
 
+		// versions holds the current version of each key, and put returns a key's next version.
 		const rowBytes = 40 // the overhead of a row, without its value
 		versions := make([]int64, storeBytes/(valueBytes+rowBytes))
 		revision := kv.Revision(1)

@@ -138,6 +138,7 @@ func TestManagedMemberDiscardsInterruptedImport(t *testing.T) {
 	cfg := cluster.NewConfig("a")
 	crashed := ""
 
+	// Copy the directory just before the import completes, which is what a crash at that moment would leave.
 	nodetest.Expect(t, nil)(newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
 		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
 		err = errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
@@ -145,6 +146,7 @@ func TestManagedMemberDiscardsInterruptedImport(t *testing.T) {
 		return err
 	}))
 
+	// Without an operator, no member starts on it. Under an operator, the member starts empty.
 	cfg.DataDir = crashed
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 	cfg.Managed = true
@@ -154,8 +156,8 @@ func TestManagedMemberDiscardsInterruptedImport(t *testing.T) {
 	checkEqual(t, "term", m.Runner.Status().Term, 0)
 }
 
-// When the user changes the restore in the spec, a new restore replaces the finished one, but only until the restored
-// member has run.
+// When the user changes the restore in the RaftCluster spec, UndoUnused lets a new restore replace the finished one,
+// but only until the restored member has run.
 func TestUndoUnusedImport(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)

@@ -150,6 +150,7 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 
 		release := nodetest.OpenWatch(ctx, t, cluster.Dial(unhealthy))
 		release.Create(&pb.WatchCreateRequest{Key: []byte("a/1")})
+		// The delay lets the release arrive at the member, but not the leader's confirmation that follows it.
 		setLinksOf(cluster, unhealthy, memnet.Link{Delay: 100 * time.Millisecond})
 		nodetest.Expect(t, nil)(v3lockpb.NewLockClient(leader).Unlock(ctx, &v3lockpb.UnlockRequest{Key: []byte("a/1")}))
 		release.Events(1)
@@ -165,8 +166,9 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 	})
 }
 
-// A call is canceled just as its key becomes the first in the queue. Its cleanup must not take the lock away from a
-// retry with the same lease.
+// A call is canceled just as its key becomes the first in the queue. The member normally deletes the key of a canceled
+// call. However, a key that is first holds the lock, and a retry with the same lease may already rely on it. Such a key
+// must therefore stay.
 func TestFirstKeyIsNotWithdrawn(t *testing.T) { inVirtualTime(t, testFirstKeyIsNotWithdrawn) }
 
 func testFirstKeyIsNotWithdrawn(t *testing.T) {
@@ -181,12 +183,14 @@ func testFirstKeyIsNotWithdrawn(t *testing.T) {
 		startLock(impatient, conn, 2)
 		awaitQueue(ctx, t, conn, "a/1 a/2")
 
+		// Let the cancellation race with the release. atRelease shows whether a/2 still existed at the release.
 		go cancel()
 		released, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/1")})
 		nodetest.NoError(t, err)
 		then, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("a/2"), Revision: released.Header.Revision})
 		nodetest.NoError(t, err)
 
+		// Retry. If a/2 existed at the release, the retry must hold the lock with that same key.
 		nodetest.NoError(t, (<-startLock(ctx, conn, 2)).err)
 		held, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/2"), PrevKv: true})
 		nodetest.NoError(t, err)
@@ -260,6 +264,7 @@ func TestLocksAndElectionsCheckPermissions(t *testing.T) {
 	elections := v3electionpb.NewElectionClient(conn)
 	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
 
+	// User u has no access to the name z, so every call for it is denied.
 	foreign := []byte("z")
 	won, err := elections.Campaign(cluster.Root, &v3electionpb.CampaignRequest{Name: foreign})
 	nodetest.NoError(t, err)
@@ -291,6 +296,7 @@ func TestLocksAndElectionsCheckPermissions(t *testing.T) {
 	denied(nil, (<-waiter).err)
 }
 
+// This test follows one election through all methods of the service. The observer sees each new value of the leader.
 func TestElectionService(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -322,6 +328,7 @@ func TestElectionService(t *testing.T) {
 	nodetest.NoError(t, err)
 	observe("a/2=first")
 
+	// A second candidate waits.
 	next := make(chan error, 1)
 	go func() {
 		_, err := campaign(1, "next")
@@ -329,6 +336,7 @@ func TestElectionService(t *testing.T) {
 	}()
 	awaitQueue(ctx, t, conn, "a/1 a/2")
 
+	// The leader changes its value, with Proclaim and with another Campaign.
 	proclamation := &v3electionpb.ProclaimRequest{Leader: won.GetLeader(), Value: []byte("proclaimed")}
 	ok(elections.Proclaim(ctx, proclamation))
 	observe("a/2=proclaimed")
@@ -342,6 +350,7 @@ func TestElectionService(t *testing.T) {
 		t.Fatalf("the second campaign returned %v, want it to wait until the leader resigns", <-next)
 	}
 
+	// When the leader resigns, the second candidate takes over.
 	ok(elections.Resign(ctx, &v3electionpb.ResignRequest{Leader: won.GetLeader()}))
 	nodetest.NoError(t, <-next)
 	observe("a/1=next")

@@ -21,6 +21,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// TestManyWatchersMissNoEvents has one writer and many watchers. The writer records every acknowledged write with its
+// revision (writeHistory), and disrupts the cluster now and then. Each watcherGroup records the events that it
+// receives, and resumes at another member after an error. At the end, the events of each watcher must equal the writes
+// in its key range, except for those that were compacted before it could receive them.
+
 // The size of the test load. Each write matches only a few watchers.
 const (
 	watchersPerStream = 200
@@ -102,6 +107,7 @@ func (g *watcherGroup) watchAll(ctx context.Context) error {
 	return nil
 }
 
+// done reports whether the writer has finished, and every watcher has passed the last write.
 func (g *watcherGroup) done() bool {
 	last := g.lastWritten.Load()
 	for _, next := range g.next {
@@ -112,7 +118,8 @@ func (g *watcherGroup) done() bool {
 	return true
 }
 
-// session opens a stream, creates all watchers at their next revisions and records their events.
+// session opens a stream, creates all watchers at their next revisions and records their events. It also requests
+// progress regularly, because that is how a watcher whose keys are not written advances.
 func (g *watcherGroup) session(ctx context.Context, member string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -164,6 +171,8 @@ func (g *watcherGroup) session(ctx context.Context, member string) error {
 	return g.receive(s)
 }
 
+// receive processes responses until the group is done or the stream must be replaced. Watcher i has the ID i+1, and a
+// response with the ID -1 is a progress notification for all watchers.
 func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 	created := 0
 	for !g.done() {
@@ -241,6 +250,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 			return key >= lo && key < hi
 		}
 
+		// Every write in the range must have arrived, unless it was compacted.
 		for at, what := range history.writes {
 			if in(what) && g.seen[i][at] != what && at >= g.skippedTo[i] {
 				g.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
@@ -248,6 +258,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 			}
 		}
 
+		// Every event must be a write.
 		for at, what := range g.seen[i] {
 			if history.writes[at] != what {
 				g.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
@@ -316,6 +327,7 @@ func newWatcherGroup(t *testing.T, at *watchEndpoints, n int, lastWritten *atomi
 	}
 
 	for range watchersPerStream {
+		// A watcher has one key, or a range of up to five. It starts at revision 2, the first write.
 		from := rng.IntN(watchedKeyCount)
 		g.keys = append(g.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
 		g.next = append(g.next, 2)
@@ -342,6 +354,8 @@ func writeAndDisrupt(
 
 	for i := range scaledForRace(3000) {
 		s.writeOne(ctx, t, history, rng, &member, i)
+		// Restart a member every 1000 writes, and transfer leadership every 500. Every 400 writes, compact all but the
+		// last 200 revisions.
 		switch {
 		case i%scaledForRace(1000) == scaledForRace(700):
 			name := s.names[rng.IntN(3)]
@@ -408,6 +422,7 @@ func (s *watchEndpoints) writeOne(
 			deleted = r.Responses[1].GetResponseDeleteRange().Deleted
 		}
 
+		// A deletion of a missing key has no event.
 		switch {
 		case !deletes:
 			history.record(at, key)

@@ -11,9 +11,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// A migration freezes its source with the CORRUPT alarm during the cut-over. With that alarm, some versions of etcd
-// stop checking permissions (the auth bypass). A migration must therefore reject a source that has authentication
+// A migration freezes its source with the CORRUPT alarm during the cut-over. With that alarm, etcd 3.5 before 3.5.36
+// stops checking permissions (the auth bypass). A migration must therefore reject a source that has authentication
 // enabled and may have a member with such a version, unless the user accepts the risk.
+//
+// If a member does not respond, its version is unknown. The source is then safe only if the other members rule out etcd
+// 3.5: they report the storage version 3.6, or run 3.7, which cannot share a cluster with 3.5.
 
 // proxyWithVersion starts a proxy that makes a real etcd appear to have the given versions.
 func proxyWithVersion(source *migrationSource, version, storageVersion string) *sourceProxy {
@@ -38,10 +41,12 @@ func TestMigrationRefusesAuthBypass(t *testing.T) {
 		old := proxyWithVersion(source, version, "")
 		checkMigrationRejected(t, old.config(), "runs etcd "+version+": once the cut-over")
 	}
+	// These versions are safe themselves, but the unstarted member might run an affected version.
 	source.addUnstartedMember()
 	for _, version := range []string{"3.5.36", "3.6.0"} {
 		checkMigrationRejected(t, proxyWithVersion(source, version, "").config(), "is unknown: once the cut-over")
 	}
+	// No rejected migration has left an alarm behind.
 	source.checkAlarms()
 }
 

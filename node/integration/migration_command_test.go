@@ -135,6 +135,7 @@ func migrateRandomWrites(c *commandTest) {
 	addShop(source)
 	source.enableAuth()
 
+	// This watcher starts on etcd, and stays open during the whole migration.
 	first := source.revision()
 	watch := func() clientv3.WatchChan {
 		return source.client.Watch(c.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(first+1),
@@ -142,6 +143,7 @@ func migrateRandomWrites(c *commandTest) {
 	}
 	oldWatcher := watch()
 
+	// Change keys and users while the migration follows the source, and then cut over.
 	writer.start()
 	m := c.migrate(source.endpoint(), nodetest.Password, "--user=root")
 	m.await(readyForCutOver)
@@ -153,6 +155,7 @@ func migrateRandomWrites(c *commandTest) {
 	m.checkSucceeds()
 	writer.awaitRejection()
 
+	// Start the new member at etcd's address. It must have the same state, and accept the changed password.
 	want := describeCluster(c.T, source.client)
 	last := source.revision()
 	source.stop()
@@ -160,6 +163,7 @@ func migrateRandomWrites(c *commandTest) {
 	checkSameState(c.T, describeCluster(c.T, c.target.start(source.config)), want)
 	nodetest.Expect(c, nil)(c.target.dial("shop", "changed").Put(nodetest.Context(c), "a/new", ""))
 
+	// Including the put above, the old watcher must have received the same events as a new watcher on Raftsman.
 	history := eventsUpTo(c.T, watch(), last+1)
 	if resumed := eventsUpTo(c.T, oldWatcher, last+1); !slices.Equal(resumed, history) {
 		c.Errorf("the watcher that began on etcd got %d events, want the same %d events as in Raftsman's history",
@@ -240,6 +244,7 @@ func migrateCompacted(c *commandTest) {
 		return err
 	}
 
+	// Pause the command, and break its watch by restarting etcd.
 	m := c.migrate(source.endpoint(), "")
 	m.await(readyForCutOver)
 	m.signal(syscall.SIGSTOP)
@@ -262,11 +267,13 @@ func migrateCompacted(c *commandTest) {
 // while the source is frozen.
 func migrateKilled(c *commandTest) {
 	source := c.source
+	// A kill during the copy leaves the source writable.
 	m, resume := c.migrateUntil(func(method string) bool { return method == "Snapshot" })
 	m.kill()
 	resume(nil)
 	source.checkWritable()
 
+	// Without the guard process, a kill during the cut-over leaves the source frozen, and the copy unusable.
 	m, resume = c.migrateUntilFrozen()
 	guard := regexp.MustCompile(`process (\d+) unfreezes the source`).FindStringSubmatch(m.output())
 	pid, err := strconv.Atoi(guard[1])
@@ -298,8 +305,10 @@ func migrateKilled(c *commandTest) {
 	source.checkWritable()
 }
 
-// migrateSignals sends the command every signal that ends it while the source is frozen. SIGSEGV simulates a crash.
+// migrateSignals sends the command every signal that ends it while the source is frozen. The source must become
+// writable again each time.
 func migrateSignals(c *commandTest) {
+	// The command handles these signals itself. It must also ignore SIGTSTP (Ctrl-Z), which would prolong the freeze.
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(syscall.SIGTSTP)
@@ -309,6 +318,7 @@ func migrateSignals(c *commandTest) {
 		c.source.checkWritable()
 	}
 
+	// After these signals, the guard process removes the alarm. SIGSEGV simulates a crash.
 	for _, s := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(s)
@@ -319,7 +329,8 @@ func migrateSignals(c *commandTest) {
 	}
 }
 
-// migrateWithoutOutput runs the command with a pipe that has no reader.
+// migrateWithoutOutput runs the command with a pipe that has no reader. The command must finish nevertheless, which
+// leaves the source frozen.
 func migrateWithoutOutput(c *commandTest) {
 	reader, writer, err := os.Pipe()
 	nodetest.NoError(c, errors.Join(err, reader.Close()))
@@ -372,12 +383,14 @@ func migrateLateFreeze(c *commandTest) {
 
 // migrateFailedCutOver makes the cut-over fail in several ways while the source is frozen.
 func migrateFailedCutOver(c *commandTest) {
+	// Someone removes the alarm, so the source may have accepted writes that the copy lacks.
 	m, resume := c.migrateUntilFrozen()
 	c.disarm()
 	resume(nil)
 	m.checkFails("unfrozen", "run the migration again")
 	c.source.checkWritable()
 
+	// Another migration freezes the source too. Only that migration's alarm may remain.
 	const otherMember = 7
 	m, resume = c.migrateUntilFrozen()
 	c.source.freeze(otherMember)
@@ -386,6 +399,7 @@ func migrateFailedCutOver(c *commandTest) {
 	c.source.checkAlarms(otherMember)
 	c.disarm()
 
+	// The command cannot write the new member's identity file.
 	m, resume = c.migrateUntilFrozen()
 	identity := filepath.Join(c.target.DataDir, "member", "identity")
 	nodetest.NoError(c, errors.Join(os.Remove(identity), os.MkdirAll(filepath.Join(identity, "in the way"), 0o700)))
@@ -394,7 +408,8 @@ func migrateFailedCutOver(c *commandTest) {
 	c.source.checkWritable()
 }
 
-// migrateRetriedCutOver fails one request while the source is frozen.
+// migrateRetriedCutOver fails one request while the source is frozen. The command unfreezes the source, and then
+// succeeds with a second cut-over.
 func migrateRetriedCutOver(c *commandTest) {
 	m, resume := c.migrateUntilFrozen()
 	resume(status.Error(codes.Internal, "injected"))
@@ -404,6 +419,7 @@ func migrateRetriedCutOver(c *commandTest) {
 	c.target.checkCopyOf(c.source)
 }
 
+// migrateBadInput checks the advice for wrong endpoints, a closed standard input, and wrong credentials.
 func migrateBadInput(c *commandTest) {
 	endpoint := c.source.endpoint()
 	c.migrate(endpoint+","+startEtcd(c.T, "other").endpoint(), "").checkFails("different clusters",
@@ -539,6 +555,7 @@ func (m *migrationProcess) output() string {
 	return string(text)
 }
 
+// await waits until the command has printed text.
 func (m *migrationProcess) await(text string) {
 	m.t.Helper()
 	awaitTrue(m.t, "the command prints "+text, func() bool { return strings.Contains(m.output(), text) })

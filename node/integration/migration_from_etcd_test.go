@@ -25,6 +25,10 @@ import (
 
 // These tests migrate from a real etcd (the source). A migration copies a snapshot, follows the later writes, and
 // compares all keys. For the cut-over it freezes the source with the CORRUPT alarm, so that the source rejects writes.
+//
+// A migrationScript (in migration_test.go) runs a migration, and calls the test's hooks between these steps.
+// checkCopyOf checks that the source is frozen, and that the new member starts with the same state. checkAlarms without
+// arguments checks that the source has no alarm.
 
 // startEtcd starts an empty single-member etcd. Two instances with the same token have the same IDs, so they look like
 // members of one cluster.
@@ -141,6 +145,7 @@ func TestMigrationUnderWrites(t *testing.T) {
 	source.put("\x00\xff", "")
 	source.grant(3 * time.Hour) // without keys
 
+	// Remember an earlier revision. The source will compact it after the snapshot, but the copy must still have it.
 	past := source.revision()
 	pastKeys := describeKeys(t, source.client, past)
 	source.put("many/00001", "changed")
@@ -165,6 +170,7 @@ func TestMigrationUnderWrites(t *testing.T) {
 	if revision < acknowledged {
 		t.Errorf("revision of the copy = %d, want at least the acknowledged revision %d", revision, acknowledged)
 	}
+	// Ten keys, many/00010 to many/00019, were deleted.
 	if steps.status.ComparedKeys < manyKeys-10 {
 		t.Errorf("ComparedKeys = %d, want at least %d", steps.status.ComparedKeys, manyKeys-10)
 	}
@@ -205,6 +211,8 @@ func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
 	checkContains(t, "Findings", findings, "watchers cannot resume", `the permission of role "odd"`)
 }
 
+// The progress output counts the keys in the snapshot at its compacted revision, the later revisions, and the keys that
+// are compared.
 func TestMigrationProgress(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -223,6 +231,7 @@ func TestMigrationProgress(t *testing.T) {
 	}
 }
 
+// If the source was never compacted, all its keys come from the history. The output must not suggest an empty copy.
 func TestMigrationProgressWithoutCompaction(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
@@ -306,6 +315,7 @@ func TestUsersChangeDuringTheCutOver(t *testing.T) {
 	checkErrorContains(t, "migration", err, "interrupted")
 	to.checkNoMemberStarts()
 
+	// A new migration into the same directory succeeds.
 	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
 	to.checkCopyOf(source)
 }
@@ -332,6 +342,7 @@ func TestRepeatedMigrationRemovesOnlyStaleAlarm(t *testing.T) {
 	source := startEtcd(t, "source")
 	to := newMigrationTarget(t)
 
+	// Simulate the killed attempt: an unfinished import, and an alarm with the ID of its member.
 	killed := errors.New("killed")
 	nodetest.Expect(t, killed)(newcluster.Import(to.Target, func(in *newcluster.Importer) error {
 		source.freeze(uint64(in.Member))
@@ -351,6 +362,7 @@ func TestMigrationReleasesItsSource(t *testing.T) {
 	source := startEtcd(t, "source")
 	to := newMigrationTarget(t)
 
+	// Simulate the dead migration: an unfinished import, and an alarm with the ID of its member.
 	killed := errors.New("killed")
 	nodetest.Expect(t, killed)(newcluster.Import(to.Target, func(in *newcluster.Importer) error {
 		source.freeze(uint64(in.Member))

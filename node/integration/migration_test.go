@@ -18,6 +18,11 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// A migration copies a running cluster (the source) into the data directory of a new member. It loads a snapshot,
+// follows the later writes, and compares all keys. For the cut-over it freezes the source with the CORRUPT alarm, so
+// that the source rejects writes. This file has the helpers for all migration tests, and the one test that needs no
+// etcd.
+
 // migrationTarget is the member that a migration creates.
 type migrationTarget struct {
 	newcluster.Target
@@ -98,6 +103,7 @@ func (s *migrationScript) run(
 	})
 }
 
+// report receives each status of the migration, and calls the hook for its phase.
 func (s *migrationScript) report(status admin.Migration) {
 	s.status = status
 	switch {
@@ -112,6 +118,8 @@ func (s *migrationScript) report(status admin.Migration) {
 	}
 }
 
+// cutOver tells the migration whether to cut over, which it should as soon as it follows the source. The migration asks
+// once more in the phase CuttingOver, just before it freezes the source.
 func (s *migrationScript) cutOver() bool {
 	if s.status.Phase == admin.MigrationCuttingOver {
 		callOnce(&s.beforeFreeze)

@@ -35,12 +35,15 @@ func newRandomWriter(source *migrationSource) *randomWriter {
 	return &randomWriter{source: source, random: rand.New(rand.NewPCG(seed, 0))}
 }
 
-// write grants or revokes a lease, or sends a nested transaction whose values have one of the sizes.
+// write grants or revokes a lease, in one of 20 calls each. Otherwise it sends a nested transaction of puts and
+// deletions, whose values have one of the sizes.
 func (w *randomWriter) write(ctx context.Context, sizes ...int) error {
 	client := w.source.client
 	lease := &w.leases[w.random.IntN(len(w.leases))]
 	key := func(prefix string) string { return fmt.Sprintf("%s/\xff%02d", prefix, w.random.IntN(40)) }
 
+	// change returns a put of key. In one of five calls it returns a deletion instead, of key or of the ten keys that
+	// differ only in the last digit.
 	change := func(key string) clientv3.Op {
 		if w.random.IntN(5) == 0 {
 			return clientv3.OpDelete(key[:len(key)-w.random.IntN(2)], clientv3.WithPrefix())
@@ -79,6 +82,7 @@ func (w *randomWriter) writeHistory() {
 
 	for range 300 {
 		nodetest.NoError(source.t, w.write(source.ctx(), 0, 10, 600, 5000, 400_000))
+		// Compact after one in 60 writes.
 		if w.random.IntN(60) > 0 {
 			continue
 		}

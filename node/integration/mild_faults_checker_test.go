@@ -44,6 +44,8 @@ type attempt struct {
 	err    error
 }
 
+// dialOptions returns the options that put a connection under the checker. In a mild scenario, a second dial to the
+// same address is a violation in itself, unless that member has been down.
 func (j clientChecker) dialOptions() []grpc.DialOption {
 	x := j.trial
 	var connected sync.Map // by address
@@ -71,7 +73,8 @@ func (j clientChecker) renew(client *clientv3.Client, lease clientv3.LeaseID) {
 	j.trial.violationf("%s has lost a lease: %v", j.name, err)
 }
 
-// interceptRequest is a grpc.UnaryClientInterceptor.
+// interceptRequest is a grpc.UnaryClientInterceptor. Besides checking the call, it counts it in trial.writes unless it
+// is a read.
 func (j clientChecker) interceptRequest(
 	ctx context.Context,
 	method string,
@@ -94,7 +97,8 @@ func (j clientChecker) interceptRequest(
 	return err
 }
 
-// checkRequest reports a violation if a unary call has failed or been slow without an excuse.
+// checkRequest reports a violation if a unary call has failed or been slow without an excuse. The first matching case
+// decides, and a case without a statement is an excuse.
 func (j clientChecker) checkRequest(a attempt) {
 	x := j.trial
 	took := time.Since(a.began)
@@ -120,8 +124,9 @@ func (j clientChecker) checkRequest(a attempt) {
 	}
 }
 
-// allowedLatency returns how long a request may take in this scenario. Without a disk or link fault, a request waits at
-// most for the next tick.
+// allowedLatency returns how long a request may take in this scenario. In the worst case, the request waits through
+// every repetition of the local fault (localWait), then suffers the delay of the shared fault (sharedWait), and waits
+// for two ticks. A local fault may also cost two election timeouts until the request is retried.
 func (s scenario) allowedLatency(method string) time.Duration {
 	explained := time.Duration(s.times)*s.localWait() + s.sharedWait() + 2*s.heartbeat
 	if s.localWait() > 0 {
@@ -164,11 +169,13 @@ func (j clientChecker) interceptStream(
 	return open(ctx, description, conn, method, append(options, ended)...)
 }
 
-// checkStream reports a violation if a stream has ended with an error without an excuse.
+// checkStream reports a violation if a stream has ended with an error without an excuse. As in checkRequest, a case
+// without a statement is an excuse.
 func (j clientChecker) checkStream(ctx context.Context, a attempt) {
 	x := j.trial
 	sent, _ := metadata.FromOutgoingContext(ctx)
 	requiresLeader := len(sent.Get(rpctypes.MetadataRequireLeaderKey)) > 0
+	// A client with all endpoints reopens its stream at another member after Unavailable.
 	mayMove := j.only == "" && status.Code(a.err) == codes.Unavailable
 
 	switch {

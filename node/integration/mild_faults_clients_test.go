@@ -20,6 +20,11 @@ import (
 // This file contains the clients of TestMildFaults (see mild_faults_test.go) that use etcd's Go client. A trial is one
 // run of a random scenario of faults. Times are often measured in periods: a period is the election timeout, but at
 // least one second. The clients ignore most results, because a clientChecker intercepts and checks every call.
+//
+// A scenario has a shared fault, which slows all members, and a local fault or an operation (such as a restart) that
+// lasts for length. sharedWait and localWait are the longest delays that they cause for a request. The clients hold
+// three kinds of lease: leases with renewedTTL, which must outlast every fault; leases with shortTTL, which must
+// survive the fault of a minority; and one abandoned lease, which must expire in time.
 
 const (
 	// maxPuts is the maximum number of puts that a goClient sends while the faults last.
@@ -71,7 +76,8 @@ func (x *trial) goClientOf(member string) *goClient {
 }
 
 // renewedTTL returns a TTL that outlasts the faults. A fault may begin when a third of the TTL has passed, just before
-// the next renewal. Renewals do not write to disk, so only a faulty link or a stopped member requires a long TTL.
+// the next renewal, so the outage must fit into the other two thirds. Renewals do not write to disk, so only a faulty
+// link or a stopped member makes the outage long.
 func (s scenario) renewedTTL() time.Duration {
 	outage := 3*s.period() + s.sharedWait()
 	if s.losesHeartbeats() {
@@ -84,14 +90,17 @@ func (s scenario) renewedTTL() time.Duration {
 }
 
 // shortTTL returns the shortest TTL with which a renewed lease must survive the scenario. Normally that is ten periods,
-// which is the 10 s default of `etcdctl lock` at the default election timeout. Slow links need more in two cases:
+// which is the 10 s default of `etcdctl lock` at the default election timeout.
 //
-//   - If a leader stops, a renewal may need 13 round trips: three each for the preceding batch, for the attempt that
-//     the stop interrupts and for the retry, and four for the election. They must fit into two thirds of the TTL, which
-//     exceeds the default once a round trip takes 0.5 s.
-//   - If a member loses its links while all links are slow, a renewal needs the same nine round trips, without the
-//     election. It also takes four periods to notice the fault and to open another stream. If that exceeds the default,
-//     the lease must outlast a request timeout, because members do not end the renewals of longer leases early.
+// A client renews after a third of the TTL, so the slowest renewal must fit into the other two thirds. On slow links,
+// one attempt takes three round trips. A renewal may wait for the preceding batch of renewals, be interrupted by the
+// fault, and be retried, which makes nine round trips. The fault itself adds to that:
+//
+//   - If the leader stops, the election takes four more round trips, 13 in total. That exceeds the default TTL once a
+//     round trip takes 0.5 s.
+//   - If a member loses its links, it takes four periods to notice that and to open another stream. If that exceeds the
+//     default TTL, the lease no longer counts as short, so the member does not end its renewal early. The renewal then
+//     waits for the request timeout, which takes up to eight periods instead of four.
 func (s scenario) shortTTL() time.Duration {
 	ttl := 10 * s.period()
 	if s.shared.kind != slowLink {
@@ -146,7 +155,8 @@ func (w *goClient) grant(ttl time.Duration) clientv3.LeaseID {
 	return lease.ID
 }
 
-// renewOnce renews a lease that may have a checkpoint.
+// renewOnce renews a long lease once. The leader may have written a checkpoint of its remaining time, which the renewal
+// must then reset.
 func (w *goClient) renewOnce(lease clientv3.LeaseID) {
 	x := w.trial
 	ctx, cancel := context.WithTimeout(x.t.Context(), 2*x.renewedTTL())
@@ -188,6 +198,7 @@ func (w *goClient) startRequests(sending context.Context) {
 	x := w.trial
 	put := clientv3.OpPut(w.watcher.key, string(nodetest.Incompressible(x.putBytes)))
 
+	// Every tenth list reads large values.
 	x.repeat(sending, func(ctx context.Context, i int) {
 		list := clientv3.OpGet("small/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if i%10 == 9 {
@@ -250,8 +261,9 @@ func (x *trial) abandonLease() {
 	})
 }
 
-// latestExpiry returns the time by which the abandoned lease must have expired, according to
-// docs/concepts/guarantees.md and the elections so far. A leader that cannot commit counts as no leader.
+// latestExpiry returns the time after its grant by which the abandoned lease must have expired. The formula is from
+// docs/concepts/guarantees.md: twice the TTL, plus the time without a leader, plus one TTL and one election timeout for
+// each election. A leader that cannot commit counts as no leader.
 func (x *trial) latestExpiry() time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()

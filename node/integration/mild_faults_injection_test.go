@@ -14,7 +14,8 @@ import (
 )
 
 // This file injects the disk, network and backup bucket faults of TestMildFaults (see mild_faults_test.go). A trial is
-// one run of a random scenario of faults, in virtual time.
+// one run of a random scenario of faults, in virtual time. Each member has a faultyDisk, the links between members
+// belong to a simulated network, and all members share one slowBucket.
 
 // apply starts the fault f on the members.
 func (x *trial) apply(f fault, members []string) {
@@ -132,6 +133,7 @@ type slowStore struct {
 	bucket *slowBucket
 }
 
+// upload waits as long as an upload of that many bytes takes.
 func (s slowStore) upload(ctx context.Context, bytes int64) error {
 	return wait.Sleep(ctx, time.Duration(s.bucket.latency.Load()+s.bucket.timePerMiB.Load()>>20*bytes))
 }

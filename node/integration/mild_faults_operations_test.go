@@ -76,6 +76,8 @@ func (x *trial) operate(members []string) {
 	}
 }
 
+// stopMember takes the member out of service: it crashes it, removes it or stops it, depending on the operation. It
+// returns the record of the outage that has begun.
 func (x *trial) stopMember(name string) *outage {
 	x.note("=== %v of %s", x.local, name)
 	m := x.cluster.Member(name)
@@ -109,6 +111,8 @@ func (x *trial) stopMember(name string) *outage {
 	return o
 }
 
+// startMember brings the member back after the scenario's length. For a long catch-up, it first writes the data that
+// the member misses, and limits the member's bandwidth.
 func (x *trial) startMember(name string) {
 	if x.has(replacement) { // as under the operator: the same name and addresses, and an empty volume
 		cfg := x.cluster.Config(name)
@@ -169,6 +173,7 @@ func (x *trial) restartWithNewID(name string) {
 	}
 }
 
+// awaitService waits until the member is ready, and records it as in service.
 func (x *trial) awaitService(name string) {
 	m := x.cluster.Member(name)
 	x.await("the readiness of "+name, func(context.Context) error {
@@ -236,12 +241,15 @@ func (x *trial) hasBeenDown(address string) bool {
 	return stopped || address == x.newcomer.ListenClient
 }
 
+// memberIsStopping reports whether some member has begun to stop, but has not stopped yet.
 func (x *trial) memberIsStopping() bool {
 	now := time.Now()
 	return slices.ContainsFunc(x.outagesSince(now), func(o outage) bool { return !o.stoppedBefore(now) })
 }
 
 // interruptedByStop reports whether a request failed because its member stopped before it could finish the request.
+// That excuses the failure, with one exception: a member that stops gracefully must let a request run for
+// shortestDrain.
 func (x *trial) interruptedByStop(a attempt) bool {
 	mayWaitForEver := a.method == v3lockpb.Lock_Lock_FullMethodName // so a stopping member ends it like a stream
 	mustFinish := !x.has(crash, replacement) && !mayWaitForEver && time.Since(a.began) < shortestDrain
@@ -263,6 +271,7 @@ func (x *trial) rejectedBySlowLearner(a attempt) bool {
 	return overdue && errors.Is(a.err, rpctypes.ErrGRPCNotSupportedForLearner)
 }
 
+// stopsOfLeaders returns how many of the outages have affected a leader.
 func (x *trial) stopsOfLeaders() int {
 	return len(slices.DeleteFunc(x.outagesSince(time.Time{}), func(o outage) bool { return !o.led }))
 }

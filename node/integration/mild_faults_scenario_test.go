@@ -13,7 +13,8 @@ import (
 
 // This file generates the scenarios of TestMildFaults (see mild_faults_test.go) from a seed. A scenario specifies the
 // settings of a cluster, the load, and the faults to inject. It is mild if its faults are so short, or slow all members
-// so evenly, that clients may notice nothing but a delay.
+// so evenly, that clients may notice nothing but a delay. Most times are multiples of a period, which is the election
+// timeout, but at least one second.
 
 const (
 	// mildElections is the length of the longest mild fault, in election timeouts.
@@ -144,12 +145,14 @@ func (s scenario) String() string {
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
 // logUniform returns a random value from low to high, with equal weight for each order of magnitude. Bugs are most
-// common at the ends of a range, so each end is returned in a tenth of the cases.
+// common at the ends of a range, so each end is returned in a tenth of the cases: the position is drawn from -0.125 to
+// 1.125, and then clamped to the range from 0 to 1.
 func logUniform[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
 	position := min(max(1.25*r.Float64()-0.125, 0), 1)
 	return min(T(float64(low)*math.Pow(float64(high)/float64(low), position)), high)
 }
 
+// newScenario returns the scenario for a seed. A third of the scenarios have an operation, and the others have faults.
 func newScenario(seed uint64) scenario {
 	r := rand.New(rand.NewPCG(seed, 0))
 	var s scenario
@@ -163,6 +166,8 @@ func newScenario(seed uint64) scenario {
 	s.putBytes = logUniform(r, 10, 10_000)
 	if s.has(slowUploads) { // uploads can only fall behind if many bytes are written
 		s.archive = true
+		// The size+1 Go clients write to all size members, so this keeps the total cost independent of the cluster
+		// size.
 		s.putBytes = logUniform(r, 100_000, 2_000_000) / (s.size * (s.size + 1))
 	}
 	s.leasedKeys = logUniform(r, 1, maxLeasedKeys/max(s.size, 3))
@@ -191,6 +196,7 @@ func (s *scenario) chooseSettings(r *rand.Rand) {
 	s.free = logUniform(r, s.volume/5, s.volume)
 }
 
+// chooseFaults chooses a shared fault, a local fault, or both.
 func (s *scenario) chooseFaults(r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		s.shared = s.chooseSeverity(r, oneOf(r, sharedKinds()...))
@@ -230,7 +236,8 @@ func (s *scenario) chooseLastingFault(r *rand.Rand) {
 	s.compacts = r.IntN(2) == 0
 }
 
-// affordableTime returns the virtual time in which the members send maxHeartbeats heartbeats.
+// affordableTime returns the virtual time in which the members send about maxHeartbeats heartbeats. The cost is assumed
+// to grow with the square of the cluster size, because every pair of members exchanges pings.
 func (s scenario) affordableTime() time.Duration {
 	return maxHeartbeats * s.heartbeat / time.Duration(s.size*s.size/3+1)
 }
@@ -294,6 +301,7 @@ func (s scenario) has(kinds ...faultKind) bool {
 	return slices.Contains(kinds, s.shared.kind) || slices.Contains(kinds, s.local.kind)
 }
 
+// losesHeartbeats reports whether the scenario drops messages between members, which may cause elections.
 func (s scenario) losesHeartbeats() bool { return s.has(cutLink, cutOutgoing, lossyLink) }
 
 func (s scenario) hasOperation() bool { return s.has(operationKinds()...) }
@@ -333,7 +341,9 @@ func (s scenario) localWait() time.Duration {
 	return s.length
 }
 
-// isMild reports whether clients must notice nothing but a delay. A shared fault prolongs the effect of a local fault.
+// isMild reports whether clients must notice nothing but a delay. That is so if the local fault and the delay of the
+// shared fault together last at most mildElections election timeouts. Repetitions of the local fault count as one long
+// fault if the pause between them is too short for a request to recover.
 func (s scenario) isMild() bool {
 	// After a cut, TCP's next retransmission or an election can take two periods.
 	recovery := s.sharedWait()

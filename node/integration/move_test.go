@@ -195,6 +195,7 @@ func (l *moveLoad) stopAndCheck() {
 	var final *clientv3.GetResponse
 	nodetest.Eventually(t, "all abandoned leases expire, and the held lease stays", func() (err error) {
 		final, err = l.client.Get(nodetest.Context(t), "", clientv3.WithPrefix())
+		// The keys under abandoned/ sort before "held", so they are gone once "held" is the first key.
 		if err == nil && string(final.Kvs[0].Key) != "held" {
 			err = fmt.Errorf("first key = %s, want held", final.Kvs[0].Key)
 		}
@@ -211,6 +212,8 @@ func (l *moveLoad) stopAndCheck() {
 		t.Errorf("no write for %v, want at most %v", l.mu.outage, maxMoveOutage)
 	}
 
+	// Each revision has exactly one event, so the events must have consecutive revisions from 2 on. Cross off the
+	// acknowledged put of each event. All abandoned keys have expired, so the other events must equal the stored keys.
 	var watched, stored []string
 	for i, e := range l.mu.events[:count] {
 		key := string(e.Kv.Key)

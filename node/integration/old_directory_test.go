@@ -46,6 +46,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 		return m.Stop(t.Context())
 	}
 
+	// Create a directory, and relabel it as format version 1.
 	first := cfg
 	first.InitialCluster = config.Alone(first.Name)
 	if err := startAndStop(first); err != nil {
@@ -113,6 +114,7 @@ func setDirVersion(t *testing.T, path string, version byte) {
 		t.Fatal(err)
 	}
 
+	// The identity file has its version in byte 7, and ends with a CRC-32C.
 	b = b[:len(b)-4]
 	b[7] = version
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))

@@ -21,6 +21,10 @@ import (
 // A recovery or a restore creates a new cluster, with a new ID, from one member's data. If the members of the old
 // cluster came back and kept serving, there would be a split brain. These tests check that such members detect their
 // successor and isolate themselves (stop serving clients), and that unrelated clusters are only reported.
+//
+// The tests use a staticCluster (see bootstrap_test.go): the members a, b and c, with the same --initial-cluster list.
+// A names argument has one letter per member, as in "bc". newCrashedCluster returns such a cluster with all members
+// down. makeOnlyMember recovers a stopped member as a new cluster, and setForce does so at its next start.
 
 const replacedProblem = "was replaced by a recovery or a restore"
 
@@ -93,6 +97,7 @@ func newRecoveredCluster(t *testing.T) *staticCluster {
 	return g
 }
 
+// An old member that finds its successor at startup is isolated before it serves any request.
 func TestReplacedMembersNeverServe(t *testing.T) { inVirtualTime(t, testReplacedMembersNeverServe) }
 
 func testReplacedMembersNeverServe(t *testing.T) {
@@ -102,6 +107,7 @@ func testReplacedMembersNeverServe(t *testing.T) {
 		nodetest.NoError(t, g.checkIsolated(name, replacedProblem)) // without waiting
 	}
 
+	// The old members do not disturb the new cluster, and advise the user to add them to it.
 	g.Stop("a")
 	g.start("a")
 	g.checkKeepServing("a")
@@ -118,6 +124,7 @@ func testReplacedMembersNeverServe(t *testing.T) {
 	nodetest.NoError(t, g.checkIsolated("c", replacedProblem))
 }
 
+// The isolation is not permanent. If the user shuts down the new cluster, the old members serve again.
 func TestReplacedMembersCanBeKept(t *testing.T) { inVirtualTime(t, testReplacedMembersCanBeKept) }
 
 func testReplacedMembersCanBeKept(t *testing.T) {
@@ -130,6 +137,7 @@ func testReplacedMembersCanBeKept(t *testing.T) {
 	g.checkKeepServing("bc")
 }
 
+// Old members that already serve clients isolate themselves as soon as they learn of their successor.
 func TestReplacedMembersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	t.Parallel()
 	runInVirtualTime(t, "after a partition", func(t *testing.T) {
@@ -213,6 +221,7 @@ func testRefusedMemberReplacesNoCluster(t *testing.T) {
 	g.checkKeepServing("bc")
 }
 
+// A copy of a member that becomes a new cluster at another address is no successor: the original is still running.
 func TestCopyDoesNotReplaceItsOriginal(t *testing.T) {
 	inVirtualTime(t, testCopyDoesNotReplaceItsOriginal)
 }
@@ -233,6 +242,7 @@ func testCopyDoesNotReplaceItsOriginal(t *testing.T) {
 	}
 }
 
+// A cluster that does not descend from theirs is reported by the other members, for as long as it is running.
 func TestUnrelatedClusterIsOnlyReported(t *testing.T) {
 	inVirtualTime(t, testUnrelatedClusterIsOnlyReported)
 }
@@ -293,6 +303,8 @@ func newImportedCluster(t *testing.T) *staticCluster {
 	return g
 }
 
+// With etcd, users restore a snapshot on every member. Here that would create three clusters, so only the first member
+// in the list may serve.
 func TestImportOnEveryMemberOfKubeadm(t *testing.T) {
 	t.Parallel()
 	const refusal = "restore the data on one member only"
@@ -337,6 +349,7 @@ func testNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
 	g.setList("a", membership.InitialCluster{a})
 	g.setList("b", membership.InitialCluster{a, b})
 
+	// The extra entry gives b a higher revision than a.
 	appendUncommitted(t, g.configs["b"].DataDir, "tail")
 	survivor := newcluster.Survivor{DataDir: g.configs["b"].DataDir, PeerAddress: b.Address}
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))

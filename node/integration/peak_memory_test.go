@@ -26,8 +26,10 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// These tests run a member as a separate process with a memory limit, and check that its peak resident memory stays
-// within that limit, whatever its clients do.
+// These tests run a member as a separate process with a memory limit of 256 MiB. Each ends with CheckPeakMemory, which
+// checks that the member's peak resident memory has stayed within that limit, whatever its clients did.
+//
+// Request memory is the part of that memory from which the member pays for requests, responses and watchers.
 
 // A member concurrently serves several range pages that each take a third of its memory, such as a page of 8,900 Pods
 // of 10 KB with 256 MiB. It must stay within its memory, and serve small requests on the same connection meanwhile.
@@ -127,6 +129,7 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 		},
 	}
 
+	// Each client sends its request so often that the responses, of 1 MiB or more each, far exceed the member's memory.
 	readOne := nodetest.OpGet("large/0")
 	for _, client := range []slowClient{
 		{
@@ -165,6 +168,7 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 			}
 
 			leaseWithLongKeys(t, p, 7)
+			// The small flow control windows keep the responses in the member.
 			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 			for i := range 1000 {
 				key := fmt.Sprintf("small/%d", i)
@@ -242,7 +246,8 @@ func postWithoutReading(t *testing.T, p *nodetest.Process, connections int, path
 	all.Wait()
 }
 
-// Responses stay within the request memory even if the value has grown since the memory for the response was reserved.
+// A member reserves memory for a response when it admits the request. Here the value is small at that time, but a put
+// has made it large by the time the request is applied. The responses must still stay within the request memory.
 func TestUnreadResponsesThatGrewStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
@@ -289,6 +294,7 @@ func TestUnfinishedRequestsStayWithinMemory(t *testing.T) {
 		_ = hpack.NewEncoder(&headers).WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
 	}
 
+	// Each request announces size bytes in its gRPC prefix, and then stops one byte short.
 	message := append(binary.BigEndian.AppendUint32([]byte{0}, size), make([]byte, size-1)...)
 	frames := http2.NewFramer(c, nil)
 	_, err = io.WriteString(c, http2.ClientPreface)

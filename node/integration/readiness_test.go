@@ -189,6 +189,7 @@ func TestOnlyVoterStartsAtOnce(t *testing.T) {
 		t.Errorf("the only voter served clients after %v, want at most %v", took, cfg.ElectionTimeout/2)
 	}
 
+	// The health watch, which was opened before the member was ready, is notified too.
 	for {
 		response, err := healthWatch.Recv()
 		if err != nil {

@@ -97,7 +97,8 @@ func testLearnerFarBehindInBytesIsNotPromoted(t *testing.T) {
 	})
 }
 
-// The leader stops just after the follower that it would prefer as its successor: the follower with the lowest ID.
+// A stopping leader prefers the follower with the lowest ID as its successor. Here that follower has just exited. The
+// leader must not wait for it, and must choose another follower if there is one.
 func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 	t.Parallel()
 	for _, names := range []string{"ab", "abcde"} {
@@ -105,6 +106,7 @@ func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, strings.Split(names, "")...)
 			cluster.CheckWrites("before")
 			leader := cluster.Leader()
+			// The members are sorted by ID.
 			for _, x := range cluster.Member(leader).Membership.Members().Members {
 				if x.Name != leader {
 					cluster.Stop(x.Name)
@@ -124,7 +126,8 @@ func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 	}
 }
 
-// All members stop at the same time: the successor begins its campaign, but exits before it has won.
+// All members stop at the same time: the successor begins its campaign, but exits before it has won. The old leader
+// must notice that, rather than wait for a new leader until its timeout.
 func TestStoppingLeaderOutlivesItsSuccessor(t *testing.T) {
 	inVirtualTime(t, testStoppingLeaderOutlivesItsSuccessor)
 }
@@ -142,6 +145,8 @@ func testStoppingLeaderOutlivesItsSuccessor(t *testing.T) {
 		took <- time.Since(began)
 	}()
 
+	// The leader steps down when the campaign of b reaches it. The delay keeps its vote from reaching b before the
+	// crash.
 	_, err := a.Runner.AwaitStatus(nodetest.Context(t), func(now *runner.Status) bool { return !now.Leads() })
 	nodetest.NoError(t, err)
 	cluster.Crash("b")

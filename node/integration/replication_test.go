@@ -129,6 +129,7 @@ func TestFailoverNeedsNoTimeout(t *testing.T) {
 
 		kv := cluster.KV(name)
 		nodetest.Get(t, kv, "before/"+name) // connects
+		// Each client runs until a response comes from the next term.
 		clients.Go(func() error {
 			for {
 				put, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(name)})
@@ -268,6 +269,7 @@ func TestReadSurvivesLostAnswer(t *testing.T) {
 		leader := cluster.Member(cluster.Leader())
 		follower := cluster.Member(cluster.Follower())
 
+		// The response is on its way for 10 ms. Close the connection halfway through.
 		cluster.Network.SetLink(leader.Config.Name, follower.Config.Name, memnet.Link{Delay: delay})
 		time.AfterFunc(delay/2, func() { follower.Transport.Disconnect(leader.Identity.Member) })
 

@@ -110,6 +110,8 @@ func TestRestoreDownloadsTheSnapshotOnce(t *testing.T) {
 	}
 }
 
+// The forged snapshot is valid in itself, so only the checksum in the backup manifest reveals it, after all keys have
+// been loaded.
 func TestNoMemberStartsOnAForgedBackup(t *testing.T) {
 	t.Parallel()
 	r, m, _ := createLargeBackup(t)
@@ -118,6 +120,8 @@ func TestNoMemberStartsOnAForgedBackup(t *testing.T) {
 	r.CheckRestoreFails(restore.Request{}, "but the manifest specifies")
 }
 
+// The restore first loads the forged version of the object, and then falls back to the original version. No forged key
+// may remain.
 func TestRestoreDiscardsTheKeysOfAForgedBackup(t *testing.T) {
 	t.Parallel()
 	r, m, state := createLargeBackup(t)
@@ -144,6 +148,7 @@ func TestManifestBoundsTheMemoryForASnapshot(t *testing.T) {
 		large := r.MustCreate(cluster.BackupRequest("large"))
 		nodetest.NoError(t, restore.VerifyBackup(t.Context(), r.Repository, large, t.TempDir()))
 
+		// With the bounds of the small backup in its manifest, the large snapshot must be rejected.
 		large.Bounds = small.Bounds
 		err := restore.VerifyBackup(t.Context(), r.Repository, large, t.TempDir())
 		if !errors.Is(err, format.ErrDamaged) {
@@ -152,6 +157,8 @@ func TestManifestBoundsTheMemoryForASnapshot(t *testing.T) {
 	}
 }
 
+// A restore that falls back to another snapshot calls Load again. That must discard the keys of the first attempt, even
+// if they are already on disk.
 func TestSecondLoadDiscardsFlushedKeys(t *testing.T) {
 	t.Parallel()
 	contentsWith := func(key string) kv.Contents {
@@ -168,6 +175,7 @@ func TestSecondLoadDiscardsFlushedKeys(t *testing.T) {
 		nodetest.NoError(t, in.Load(contentsWith("genuine")))
 		nodetest.NoError(t, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
 
+		// This is the format of DescribeStore: one key with its revisions, no roles, and authentication disabled.
 		if got, want := nodetest.DescribeStore(t, in.Store), "genuine=(c2 m2 v1 l0) [] false"; got != want {
 			t.Errorf("the store has %q, want %q", got, want)
 		}
@@ -226,6 +234,8 @@ func importFromPipe(t *testing.T, cfg config.Config, file []byte) error {
 	return err
 }
 
+// A pipe can be read only once, from start to end. That works for the layout in which Raftsman writes snapshots, but
+// not for the files of other programs, such as etcd.
 func TestImportReadsOnlyOurOwnSnapshotsFromAPipe(t *testing.T) {
 	t.Parallel()
 	r, m, state := createLargeBackup(t)

@@ -109,6 +109,7 @@ func TestSessionsEndAfterARollback(t *testing.T) {
 				t.Fatal("the session continues, so its client believes that it still holds y")
 			}
 
+			// Another session gets y at once, but x only when the restored lease has expired.
 			other, _ := newLock(t, dialAll(t, cluster))
 			nodetest.NoError(t, concurrency.NewMutex(other, "y").TryLock(ctx))
 			nodetest.NoError(t, concurrency.NewMutex(other, "x").Lock(ctx))
@@ -142,9 +143,9 @@ func grantChosenID(t *testing.T, cluster *nodetest.Cluster) (*pb.LeaseGrantRespo
 	return pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t), request)
 }
 
-// A client that chooses its own lease ID must not be able to grant that ID again while the restored key job/4d exists.
-// Otherwise Lock would return that key, the key would expire although all renewals succeed, and the lock would have two
-// holders.
+// A client that chooses its own lease ID must not be able to grant that ID again while its restored lock key exists
+// (job/4d, where 4d is the ID in hexadecimal). Otherwise Lock would return that key, the key would expire although all
+// renewals succeed, and the lock would have two holders.
 func TestChosenLeaseIDAfterARollback(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -203,6 +204,7 @@ func TestChosenSessionAfterARollback(t *testing.T) {
 	rival, _ := newLock(t, dialAll(t, cluster))
 	nodetest.Expect(t, concurrency.ErrLocked)(nil, concurrency.NewMutex(rival, "job").TryLock(ctx))
 
+	// Closing the session revokes the restored lease. The ID can then be granted again, and works normally.
 	nodetest.NoError(t, restored.Close())
 	nodetest.Expect(t, nil)(grantChosenID(t, cluster))
 	nodetest.NoError(t, concurrency.NewMutex(newSession(), "job").TryLock(ctx))
@@ -220,6 +222,7 @@ func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a")
 			cluster.PutLeased("a", "old", 7)
 
+			// The last argument is the bump. With 0, the rollback keeps the revision.
 			rollBackMember(cluster, save(t, cluster), 1000)
 			checkRenewable(t, cluster, "a", 7, false)
 			cluster.PutLeased("a", "new", 8)
@@ -330,8 +333,9 @@ func TestArchiveOfNonRenewableLeases(t *testing.T) {
 	checkRenewable(t, cluster, "a", 8, true)
 }
 
-// After a conversion or a migration, the cluster stays closed until all members have the data. No client can renew its
-// lease in that time, which may be longer than the TTL.
+// After a conversion from etcd or a migration, the cluster stays closed to clients until all members have the data. No
+// client can renew its lease in that time, which may be longer than the TTL. The TTL must therefore start only when the
+// cluster opens.
 func TestLeasesDoNotExpireWhileTheClusterIsClosed(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.NewCluster(t)

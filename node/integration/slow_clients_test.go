@@ -18,6 +18,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// Request memory is the budget from which a member pays for its clients' requests and responses. These tests check that
+// it includes the memory which a slow client makes the member hold, and that the member releases it afterwards.
+
 // slowClient is a client that sends requests and does not read the responses.
 type slowClient struct {
 	name   string
@@ -35,6 +38,7 @@ func TestUnreadFragmentsCountAsRequestMemory(t *testing.T) {
 	const valueBytes = 1400_000
 	cluster := nodetest.StartCluster(t, nil, "a")
 	kv := cluster.KV("a")
+	// The deletion has six large previous values. The 600 small keys make it too large for the watcher's queue.
 	for i := range 6 {
 		nodetest.Put(t, kv, fmt.Sprint("k/large", i), strings.Repeat("x", valueBytes))
 	}
@@ -89,6 +93,7 @@ func TestUnfinishedHeadersCountAsRequestMemory(t *testing.T) {
 	nodetest.NoError(t, err)
 	awaitRequestMemory(t, cluster, 100*fields, math.MaxInt32)
 
+	// The empty line completes the request.
 	_, err = io.WriteString(c, "\r\n")
 	nodetest.NoError(t, err)
 	awaitRequestMemory(t, cluster, 0, 50*fields)
@@ -105,6 +110,7 @@ func awaitRequestMemory(t *testing.T, cluster *nodetest.Cluster, least, most flo
 	})
 }
 
+// send sends the client's requests on c. The streams stay open until the test ends.
 func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

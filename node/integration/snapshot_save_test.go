@@ -18,6 +18,10 @@ import (
 	"raftsman.dev/node/nodetest/memnet"
 )
 
+// A snapshot normally contains every acknowledged write, which needs a quorum. For `etcdctl snapshot save`, a member
+// that cannot confirm this sends its own state anyway, as etcd does, and logs a warning. Raftsman's backups and
+// migrations ask for the guarantee, and fail without it.
+
 // countSnapshotWarnings returns a configuration change that counts a member's warnings about possibly outdated
 // snapshots.
 func countSnapshotWarnings(count *atomic.Int32) func(*node.Config) {
@@ -86,10 +90,12 @@ func TestSnapshotSaveWithoutQuorum(t *testing.T) {
 			nodetest.InVirtualTime(t, func(t *testing.T) {
 				var warnings atomic.Int32
 				c := nodetest.StartCluster(t, countSnapshotWarnings(&warnings), "a", "b", "c")
+				// With a quorum, both kinds of request succeed without a warning.
 				nodetest.Put(t, c.KV("a"), "k", "v")
 				saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("a")))
 				nodetest.NoError(t, requestBackup(t, c, "a"))
 
+				// Without a quorum, only the request of etcdctl succeeds. Revision 2 includes the put.
 				loseQuorum(t, c)
 				file := saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("a")))
 				if file.Contents.Revision != 2 || warnings.Load() != 1 {

@@ -25,6 +25,7 @@ func TestStandaloneAdminPortIsRestricted(t *testing.T) {
 	withCertificates := nodetest.StartCluster(t, nil, "a")
 	withCertificates.RequireCertificates()
 
+	// The name of each cluster says which credentials its clients need.
 	for name, cluster := range map[string]*nodetest.Cluster{
 		"nothing":      nodetest.StartCluster(t, nil, "a"),
 		"passwords":    nodetest.StartAuthCluster(t, nil, "a").Cluster,
@@ -37,11 +38,13 @@ func TestStandaloneAdminPortIsRestricted(t *testing.T) {
 			return nodetest.Fetch(t, nodetest.HTTPClient(nil), url, body).Code
 		}
 
+		// The operator's routes never exist.
 		for _, route := range []string{"access", "form", "open", "finalize", "migrate"} {
 			if code := call(route, body); code != http.StatusNotFound {
 				t.Errorf("clients need %s: status of %s = %d, want 404", name, route, code)
 			}
 		}
+		// Membership changes, leadership transfers and the store hash are allowed only if clients need no credentials.
 		for _, route := range []string{"change", "transfer"} {
 			if code := call(route, body); (code == http.StatusForbidden) == isOpen {
 				t.Errorf("clients need %s: status of %s = %d, want 403: %t", name, route, code, !isOpen)
@@ -126,6 +129,7 @@ func TestPublicMetricsPortAsEtcd(t *testing.T) {
 // A watching client that pings every two seconds stays connected only if Keepalive.MinTime allows that rate.
 func TestKeepaliveMinTime(t *testing.T) {
 	t.Parallel()
+	// With 0, MinTime has its default, which is longer than two seconds.
 	for minTime, stays := range map[time.Duration]bool{0: false, time.Second: true} {
 		nodetest.InVirtualTime(t, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Keepalive.MinTime = minTime }, "a")

@@ -242,6 +242,7 @@ func TestRestartWithoutDNS(t *testing.T) {
 		return nil, ctx.Err()
 	}
 
+	// The cases are an unknown client URL, unknown peers, and a DNS server that does not respond.
 	peers := membership.InitialCluster{{Name: "a", Address: "a.invalid:2380"}, {Name: "b", Address: "b.invalid:2380"}}
 	for _, change := range []func(*node.Config){
 		func(cfg *node.Config) {

@@ -10,8 +10,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// This test sends entries that take long to apply and write nothing. The store must still flush them, or every start
-// would apply them again.
+// A store normally flushes once enough bytes have been written. This test sends entries that take long to apply and
+// write nothing. The store must still flush them, or every start would apply them again.
 func TestSlowEntriesAreFlushed(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -24,6 +24,7 @@ func TestSlowEntriesAreFlushed(t *testing.T) {
 	nodetest.NoError(t, store.Flush())
 	before := store.Applied().Index
 
+	// This transaction compares all 50 MiB of values, and deletes a key that does not exist.
 	slow := &pb.TxnRequest{
 		Compare: []*pb.Compare{{
 			Key:      []byte("k"),

@@ -150,6 +150,8 @@ func TestInterruptedNewClusterCanBeRepeated(t *testing.T) {
 		Bump:        1000,
 	}))
 
+	// The recovery rewrites these parts in this order. Each number of rewritten parts is tried twice: repeating the
+	// recovery with a random cluster ID (0), and with the same ID (9).
 	parts := []string{"member/identity", "member/store", "member/log"}
 	for step := range 2 * (len(parts) + 1) {
 		cluster := nodetest.NewCluster(t)
@@ -177,6 +179,7 @@ func TestInterruptedNewClusterCanBeRepeated(t *testing.T) {
 			Bump:        1000,
 		}))
 
+		// The put in the log creates revision 2, and the bump adds 1000.
 		store := cluster.Start(cfg).Disk.Store
 		cluster.AwaitKeyCount("a", 1)
 		if store.Revision() < 1002 || store.Compacted() != store.Revision() {
@@ -202,6 +205,7 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 		ok := nodetest.Expect(t, nil)
 		first := appendUncommitted(t, cfg.DataDir, "replaced", "also replaced")
 
+		// Simulate the snapshot: move the store to a later term, either within the log or past its end.
 		store, err := kv.Open(filepath.Join(cfg.DataDir, "member", "store"), kv.Options{CacheSlots: 16})
 		nodetest.NoError(t, err)
 		at := store.Applied()
@@ -214,6 +218,7 @@ func testNewClusterAfterASnapshot(t *testing.T) {
 			t.Errorf("applied position = %+v, want a higher index and term than %+v", now, at)
 		}
 
+		// The replaced entries were not applied.
 		cluster.AwaitKeyCount("a", 1)
 	}
 }

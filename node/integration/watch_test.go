@@ -51,6 +51,7 @@ func testWatchHistory(t *testing.T) {
 		}
 	}
 
+	// After a compaction through one member, the others reject reads and watches of earlier revisions.
 	if _, err := cluster.KV("c").Compact(ctx, &pb.CompactionRequest{Revision: 4, Physical: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -86,6 +87,7 @@ func testWatchProgressInterval(t *testing.T) {
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
 	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
+	// Response 0 confirms the creation. The next two are progress notifications.
 	for i := range 3 {
 		if i > 0 {
 			began := time.Now()
@@ -114,6 +116,7 @@ func TestWatchManyDeletions(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // the race detector makes it twenty times slower
 	defer cancel()
 	kv := cluster.KV("a")
+	// The first keys get large values, 10 MB in total. Only the watcher that asks for previous values receives them.
 	for i := 0; i < keys; {
 		txn := &pb.TxnRequest{}
 		for ; len(txn.Success) < perTxn; i++ {
@@ -140,6 +143,7 @@ func TestWatchManyDeletions(t *testing.T) {
 		t.Fatalf("DeleteRange deleted %d keys with error %v, want %d", deleted.GetDeleted(), err, keys)
 	}
 
+	// receive checks that w delivers the deletions of all keys in order, and returns the number of messages.
 	receive := func(w *nodetest.Watch) (messages int) {
 		next := 0
 		for more := true; more; messages++ {
@@ -176,6 +180,8 @@ func TestBacklogComesInLargeMessages(t *testing.T) {
 		ok := nodetest.Expect(t, nil)
 		kv := cluster.KV("a")
 
+		// The puts alternate between a large value and an empty one, so each event has the large value exactly once: as
+		// its value or as its previous value.
 		value := []byte(strings.Repeat("v", 20_000))
 		for range keys {
 			ok(kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: value}))

@@ -20,6 +20,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A small request can cause much work or a large response, and these tests check the limits on both. Responses are paid
+// for from the request memory, a fixed part of the member's memory.
+//
+// A member cannot know in advance what a write will cost. It therefore proposes the write with limits on its response
+// size and its work. If the write exceeds them when it is applied, all members reject it, and the proposer tries again
+// with larger limits in a new log entry. The first limits are generous on an idle member, and small while other writes
+// are in flight.
+
 // A write transaction that would scan the same keys again and again is rejected, because no other write can be applied
 // meanwhile.
 func TestScansAreBounded(t *testing.T) {
@@ -37,6 +45,7 @@ func TestScansAreBounded(t *testing.T) {
 		}
 	}
 
+	// Each comparison scans all 51,200 keys. 60 nested transactions with 60 comparisons each make 3600 scans.
 	compares := &pb.TxnRequest{}
 	for range 60 {
 		compares.Compare = append(compares.Compare, &pb.Compare{
@@ -76,6 +85,7 @@ func TestRangesAreBounded(t *testing.T) {
 	}
 
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	// If a rejected range kept its memory, the smaller range would soon fail too.
 	for range 3 {
 		const want = "needs more than the 1.8 MiB of memory that this member allows for one: read fewer keys"
 		_, err := kv.Range(ctx, all)
@@ -212,6 +222,7 @@ func TestWriteWithLargeResponseExecutesOnce(t *testing.T) {
 		}), nodetest.OpPut("k", "v"))
 	}
 
+	// Each read returns 8 MiB. With 128 MiB of memory, a response may take 44.8 MiB.
 	for name, test := range map[string]struct {
 		txn    *pb.TxnRequest
 		writes kv.Revision
@@ -233,7 +244,7 @@ func TestWriteWithLargeResponseExecutesOnce(t *testing.T) {
 	}
 }
 
-// On an idle member, a write takes one log entry, unless it needs more than half of a queue.
+// On an idle member, the first limits are so generous that even these expensive writes take only one log entry.
 func TestOneWriteIsOneEntry(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
