@@ -39,8 +39,11 @@ type growingCluster struct {
 
 func (c growingCluster) client() pb.ClusterClient { return pb.NewClusterClient(c.Dial(c.Leader())) }
 
-// add calls MemberAdd with the peer address, and returns the ID of the new member.
-func (c growingCluster) add(address string, asLearner bool) raft.MemberID {
+func (c growingCluster) addVoter(address string) raft.MemberID   { return c.addMember(address, false) }
+func (c growingCluster) addLearner(address string) raft.MemberID { return c.addMember(address, true) }
+
+// addMember calls MemberAdd with the peer address, and returns the ID of the new member.
+func (c growingCluster) addMember(address string, asLearner bool) raft.MemberID {
 	c.t.Helper()
 	added, err := c.client().MemberAdd(nodetest.Context(c.t), &pb.MemberAddRequest{
 		PeerURLs:  []string{"http://" + address},

@@ -19,6 +19,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// The values for the enabled argument of nodetest.Cluster.SetAccess.
+const (
+	authEnabled  = true
+	authDisabled = false
+)
+
 // The operator manages users through a member's admin port. Its SetAccess request contains the complete list of managed
 // users, and whether authentication is enabled. The member's status reports a digest of these users, from which the
 // operator can tell whether it must send the request again.
@@ -60,11 +66,11 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 
 	// Invalid user lists are rejected.
 	for _, users := range [][]admin.User{
-		{{Name: "root"}},
-		{{Name: shop.Name, PasswordHash: "h"}},
-		{shop, shop},
-		{serviceAccount("x", "a", "a")},
-		{{Name: shop.Name, Permissions: []admin.Permission{{}}}},
+		{{Name: "root"}},                       // root is not a managed user
+		{{Name: shop.Name, PasswordHash: "h"}}, // an invalid password hash
+		{shop, shop},                           // a duplicate user
+		{serviceAccount("x", "a", "a")},        // a duplicate prefix
+		{{Name: shop.Name, Permissions: []admin.Permission{{}}}}, // neither read nor write access
 	} {
 		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...))
 		if !is || err.Reason != admin.ReasonInvalid {
@@ -170,7 +176,7 @@ func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 		nodetest.NoError(t, cluster.SetAccess("a", false))
 	}
 
-	checkKey("first AuthEnable", nil)
+	checkKey("the AuthEnable of StartAuthCluster", nil)
 	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
 	checkKey("operator", cluster.SetAccess("a", true))
 	checkKey("operator again", cluster.SetAccess("a", true))

@@ -60,14 +60,14 @@ func awaitArchived(t *testing.T, cluster *nodetest.Cluster) {
 }
 
 // awaitMark waits until the archive contains a mark that is later than the call, and returns the time of that mark.
-func awaitMark(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
+func awaitMark(t *testing.T, cluster *nodetest.Cluster) (markTime time.Time) {
 	t.Helper()
 	now := time.Now()
 	awaitArchive(t, cluster, "a mark", func(s admin.Archive) bool {
-		second = s.Until
-		return second.After(now)
+		markTime = s.Until
+		return markTime.After(now)
 	})
-	return second
+	return markTime
 }
 
 // This test restores the states between writes, by time and by revision, before and after a leader change.
@@ -126,7 +126,12 @@ func TestRestoreToAnyMoment(t *testing.T) {
 		r.CheckRestore(restore.Request{Point: point}, want)
 	}
 
-	// Only the leader reports an archive status, and it also exports that status as metrics.
+	checkArchiveStatusAndMetrics(t, cluster)
+}
+
+// checkArchiveStatusAndMetrics checks that only the leader reports an archive status, and that it exports that status
+// as metrics. The archive must be complete up to revision 10.
+func checkArchiveStatusAndMetrics(t *testing.T, cluster *nodetest.Cluster) {
 	leader := cluster.Leader()
 	s := cluster.Status(leader).Archive
 	if s == nil {

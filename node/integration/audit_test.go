@@ -36,6 +36,12 @@ type auditedCluster struct {
 	lines []string
 }
 
+// The values for the allWrites argument of startAuditedCluster.
+const (
+	auditAllWrites = true
+	auditDeletions = false
+)
+
 func startAuditedCluster(t *testing.T, allWrites bool, names ...string) *auditedCluster {
 	c := &auditedCluster{t: t}
 	log := funcr.New(func(_, line string) {
@@ -186,7 +192,7 @@ func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 	c.requireLine(fmt.Sprintf("revoke lease %016x", lease.ID), deletedAt(5, revoked.Header.Revision))
 
 	// Requests through the JSON gateway are logged too. The body deletes the range from "j" to "k", in base64.
-	c.fill("j", 2)
+	c.fill("j", 2) // one revision, followed by the revision of the deletion
 	login, err := c.client.Authenticate(ctx, "root", nodetest.Password)
 	nodetest.NoError(t, err)
 	url := "http://" + c.Member("a").ClientAddress() + "/v3/kv/deleterange"

@@ -45,7 +45,7 @@ func startSmallMember(t *testing.T, uploadInterval time.Duration) *smallMember {
 	}
 	m.cluster = nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.DataDir = filepath.Join(volume.Dir, "data")
-		cfg.SegmentBytes = 0
+		cfg.SegmentBytes = 0 // derive it from the volume size
 		cfg.Archive = archive.Config{Location: m.repository.Dir, Interval: uploadInterval}
 	}, "a")
 	m.client = m.cluster.KV("a")
@@ -160,7 +160,7 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 			cluster := nodetest.NewCluster(t)
 			cfg := cluster.NewConfig("a")
 			cfg.DataDir = filepath.Join(equal.Dir, "data")
-			cfg.SegmentBytes = 0
+			cfg.SegmentBytes = 0 // derive it from the volume size
 			req := restore.Request{Target: nodetest.RestoreTarget(cfg)}
 			nodetest.Expect(t, nil)(restore.Run(t.Context(), old.repository.Repository, req))
 

@@ -22,7 +22,7 @@ func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
 
 	cluster, _ := startOnVolumes(t, 64)
 	kv := cluster.KV(cluster.Leader())
-	for i := range 550 {
+	for i := range 550 { // 34 MiB, in values of 64 KiB
 		nodetest.NoError(t, tryPut(kv, fmt.Sprint("large/", i)))
 	}
 	cluster.AwaitEqual()

@@ -146,8 +146,7 @@ func (p *peerProxy) track(c net.Conn) bool {
 func (p *peerProxy) limit(kind byte) (limit int, limited bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	const snapshotConnection = 2
-	if kind != snapshotConnection || len(p.mu.cutAfter) == 0 {
+	if kind != connSnapshot || len(p.mu.cutAfter) == 0 {
 		return 0, false
 	}
 	limit = p.mu.cutAfter[0]
@@ -266,8 +265,8 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 		name string
 		// cutAfter is as in peerProxy. With -1, the transfer stays interrupted until between has run.
 		cutAfter []int
-		between  func(t *testing.T, cluster *nodetest.Cluster)
-		resumed  uint64
+		between  func(t *testing.T, cluster *nodetest.Cluster) // runs during the interruption
+		resumed  uint64                                        // how often the transfer must resume
 	}{
 		{"both hold it", []int{2 << 20, 5000, 3 << 20}, nil, 3},
 		{"the sender drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {

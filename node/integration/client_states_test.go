@@ -215,8 +215,8 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault   func(*nodetest.Cluster, string)
 		ttl     int64
-		resumes bool
-		want    codes.Code
+		resumes bool       // whether the client announces that it reopens streams
+		want    codes.Code // Unavailable if the member ends the stream, DeadlineExceeded if it keeps it open
 	}{
 		"a short lease":   {cutOff, 10, true, codes.Unavailable},
 		"another client":  {cutOff, 10, false, codes.DeadlineExceeded},

@@ -52,6 +52,7 @@ func startEtcdWithOneKey(t *testing.T) (path string, stop func()) {
 // once etcd has stopped, but a damaged file is always rejected.
 func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	t.Parallel()
+	const withoutChecksum, withChecksum = true, false // the expected File.NoChecksum
 	path, stop := startEtcdWithOneKey(t)
 	_, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())
 	if err == nil || errors.Is(err, etcdfile.ErrInvalid) || !strings.Contains(err.Error(), "a running etcd") {
@@ -63,7 +64,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	if !errors.Is(err, etcdfile.ErrNoChecksum) || errors.Is(err, etcdfile.ErrInvalid) {
 		t.Errorf("Open: error = %v, want ErrNoChecksum and not ErrInvalid", err)
 	}
-	checkDatabaseContents(t, path, true)
+	checkDatabaseContents(t, path, withoutChecksum)
 
 	// With a checksum appended, the file is an ordinary snapshot.
 	database, err := os.ReadFile(path)
@@ -71,7 +72,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 	sum := sha256.Sum256(database)
 	other := filepath.Join(t.TempDir(), "db")
 	nodetest.WriteFile(t, other, slices.Concat(database, sum[:]))
-	checkDatabaseContents(t, other, false)
+	checkDatabaseContents(t, other, withChecksum)
 
 	// Neither function accepts a damaged file.
 	for name, content := range map[string][]byte{

@@ -58,9 +58,10 @@ func isNoSpace(err error) bool { return errors.Is(rpctypes.Error(err), rpctypes.
 // still running and may free more space.
 func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) int {
 	t.Helper()
+	const finalRejections = 40 // 4 s without a change in the free space
 	acked := 0
-	refused := 0
-	left := ""
+	rejections := 0 // in a row
+	lastFree := ""
 	pause := time.NewTicker(100 * time.Millisecond)
 	defer pause.Stop()
 
@@ -69,17 +70,17 @@ func fillUntilNoSpace(t *testing.T, cluster *nodetest.Cluster, kv pb.KVClient) i
 		switch {
 		case err == nil:
 			acked++
-			refused = 0
+			rejections = 0
 		case !isNoSpace(err):
 			t.Fatalf("after %d puts: error = %v, want success or NOSPACE", acked, err)
-		case refused == 40:
+		case rejections == finalRejections:
 			return acked
 		default:
-			if now := freeSpace(t, cluster); now != left {
-				left = now
-				refused = 0
+			if now := freeSpace(t, cluster); now != lastFree {
+				lastFree = now
+				rejections = 0
 			}
-			refused++
+			rejections++
 			<-pause.C
 		}
 	}
@@ -259,7 +260,7 @@ func TestOneFullDisk(t *testing.T) {
 		cluster.AwaitEqual()
 	}
 
-	cluster.AwaitKeyCount("c", 120)
+	cluster.AwaitKeyCount("c", 2*60)
 }
 
 // fillDisk writes a file until the disk is full.

@@ -187,16 +187,18 @@ func testFirstKeyIsNotWithdrawn(t *testing.T) {
 		go cancel()
 		released, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/1")})
 		nodetest.NoError(t, err)
-		then, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("a/2"), Revision: released.Header.Revision})
+		atRelease, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("a/2"), Revision: released.Header.Revision})
 		nodetest.NoError(t, err)
 
 		// Retry. If a/2 existed at the release, the retry must hold the lock with that same key.
 		nodetest.NoError(t, (<-startLock(ctx, conn, 2)).err)
 		held, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/2"), PrevKv: true})
 		nodetest.NoError(t, err)
-		if held.Deleted == 0 || (then.Count == 1 && then.Kvs[0].CreateRevision != held.PrevKvs[0].CreateRevision) {
-			t.Fatalf("key after the retry = %v, want it to exist and to be %v, which was first at the release",
-				held.PrevKvs, then.Kvs)
+		if held.Deleted == 0 {
+			t.Fatal("a/2 is missing after the retry, want it to hold the lock")
+		}
+		if atRelease.Count == 1 && atRelease.Kvs[0].CreateRevision != held.PrevKvs[0].CreateRevision {
+			t.Fatalf("key after the retry = %v, want %v, which was first at the release", held.PrevKvs, atRelease.Kvs)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (history *writeHistory) record(revision int64, what string) {
 type watcherGroup struct {
 	t           *testing.T
 	endpoints   *watchEndpoints
-	first       int  // the number of the group, which also selects its first member
+	number      int  // the number of the group, which also selects its first member
 	slow        bool // whether the group pauses between responses
 	rng         *rand.Rand
 	keys        [][2]int           // the range of keys of each watcher
@@ -95,7 +95,7 @@ func watchedKey(i int) string { return fmt.Sprintf("watched/%04d", i) }
 // watchAll watches until every watcher has received all events up to the last write.
 func (g *watcherGroup) watchAll(ctx context.Context) error {
 	for !g.done() {
-		err := g.session(ctx, g.endpoints.names[(g.first+g.moved)%len(g.endpoints.names)])
+		err := g.session(ctx, g.endpoints.names[(g.number+g.moved)%len(g.endpoints.names)])
 		if ctx.Err() != nil {
 			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w",
 				len(g.next), g.next[:3], g.lastWritten.Load(), ctx.Err())
@@ -230,7 +230,7 @@ func (g *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
 		}
 		if at < g.next[i] {
 			g.t.Errorf("watcher %d of stream %d: event has revision %d, want %d or later",
-				i, g.first, at, g.next[i])
+				i, g.number, at, g.next[i])
 		}
 		g.seen[i][at] = what
 		g.next[i] = at + 1
@@ -254,7 +254,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 		for at, what := range history.writes {
 			if in(what) && g.seen[i][at] != what && at >= g.skippedTo[i] {
 				g.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
-					i, g.first, g.moved, g.seen[i][at], at, what)
+					i, g.number, g.moved, g.seen[i][at], at, what)
 			}
 		}
 
@@ -262,7 +262,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 		for at, what := range g.seen[i] {
 			if history.writes[at] != what {
 				g.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
-					i, g.first, what, at, history.writes[at])
+					i, g.number, what, at, history.writes[at])
 			}
 		}
 	}
@@ -319,7 +319,7 @@ func newWatcherGroup(t *testing.T, at *watchEndpoints, n int, lastWritten *atomi
 	g := &watcherGroup{
 		t:           t,
 		endpoints:   at,
-		first:       n,
+		number:      n,
 		slow:        n%5 == 0,
 		rng:         rng,
 		lastWritten: lastWritten,

@@ -23,7 +23,7 @@ import (
 type randomWriter struct {
 	source *migrationSource
 	random *rand.Rand
-	leases [4]clientv3.LeaseID // 0 is no lease
+	leases [4]clientv3.LeaseID // the leases to attach keys to; 0 means no lease
 
 	written  atomic.Int64
 	rejected atomic.Bool

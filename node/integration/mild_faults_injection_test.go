@@ -135,7 +135,8 @@ type slowStore struct {
 
 // upload waits as long as an upload of that many bytes takes.
 func (s slowStore) upload(ctx context.Context, bytes int64) error {
-	return wait.Sleep(ctx, time.Duration(s.bucket.latency.Load()+s.bucket.timePerMiB.Load()>>20*bytes))
+	timePerByte := s.bucket.timePerMiB.Load() >> 20
+	return wait.Sleep(ctx, time.Duration(s.bucket.latency.Load()+timePerByte*bytes))
 }
 
 func (s slowStore) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {

@@ -38,14 +38,14 @@ const (
 //	|------------------------- shared, for duration --------------------------|
 //	|- pause -|-- local, for length --|- pause -|-- local, for length --|
 type scenario struct {
-	election  time.Duration
+	election  time.Duration // the election timeout
 	heartbeat time.Duration
-	size      int
-	memory    int64
-	archive   bool
-	volume    int64 // bytes
-	free      int64
-	shortLog  bool // keep few log entries, so that a member that falls behind soon needs a snapshot
+	size      int   // the number of members
+	memory    int64 // bytes for each member
+	archive   bool  // whether the leader uploads a backup archive
+	volume    int64 // the size of each volume, in bytes
+	free      int64 // the free bytes on each volume without a fault
+	shortLog  bool  // keep few log entries, so that a member that falls behind soon needs a snapshot
 
 	putBytes     int
 	leasedKeys   int // the number of keys attached to the lease that is never renewed

@@ -126,11 +126,19 @@ func rollBackMember(cluster *nodetest.Cluster, rollBack rollback, bump newcluste
 	cluster.AwaitReady("a")
 }
 
-// checkRenewable renews a lease through a member, and checks whether that succeeds.
-func checkRenewable(t *testing.T, cluster *nodetest.Cluster, name string, id int64, want bool) {
+// checkRenewable checks that a renewal of the lease through the named member succeeds.
+func checkRenewable(t *testing.T, cluster *nodetest.Cluster, name string, id int64) {
 	t.Helper()
-	if got := keepAlive(nodetest.Context(t), t, cluster, name, id) > 0; got != want {
-		t.Errorf("lease %d is renewable through member %s = %t, want %t", id, name, got, want)
+	if ttl := keepAlive(nodetest.Context(t), t, cluster, name, id); ttl <= 0 {
+		t.Errorf("TTL from renewing lease %d through %s = %d, want it positive", id, name, ttl)
+	}
+}
+
+// checkNotRenewable checks that a renewal of the lease through the named member fails.
+func checkNotRenewable(t *testing.T, cluster *nodetest.Cluster, name string, id int64) {
+	t.Helper()
+	if ttl := keepAlive(nodetest.Context(t), t, cluster, name, id); ttl > 0 {
+		t.Errorf("TTL from renewing lease %d through %s = %d, want 0", id, name, ttl)
 	}
 }
 

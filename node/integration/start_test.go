@@ -216,7 +216,9 @@ func damageLog(t *testing.T, dir string) {
 	content, err := os.ReadFile(names[0])
 	nodetest.NoError(t, err)
 
-	clear(content[48 : len(bytes.TrimRight(content, "\x00"))/2]) // too much to be repaired from the rest
+	// Zero so much that the rest of the log cannot repair it.
+	const headerBytes = 48
+	clear(content[headerBytes : len(bytes.TrimRight(content, "\x00"))/2])
 	nodetest.WriteFile(t, names[0], content)
 }
 

@@ -97,7 +97,7 @@ func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 2)
-	cluster.CheckCompactedAt("a", 1003)
+	cluster.CheckCompactedAt("a", 3+1000) // the revision after both puts, plus the bump
 
 	// An old member comes back. With the survivor's vote it would have a quorum, so the two must ignore each other.
 	term := cluster.Member("a").Runner.Status().Term
@@ -264,10 +264,12 @@ func TestNewClusterOfACopy(t *testing.T) {
 		t.Errorf("the new cluster has the original's later write %q, want no such key", got)
 	}
 
-	// A running member, a missing peer address and an empty directory are rejected.
 	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
 	checkErrorContains(t, "FromSurvivor on a running member", err, "in use")
+}
 
+func TestNewClusterRejectsMissingAddressAndEmptyDirectory(t *testing.T) {
+	t.Parallel()
 	for address, want := range map[string]string{
 		"":      "--initial-advertise-peer-urls",
 		":2380": "--initial-advertise-peer-urls",

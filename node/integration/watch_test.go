@@ -129,14 +129,16 @@ func TestWatchManyDeletions(t *testing.T) {
 		nodetest.Expect(t, nil)(kv.Txn(ctx, txn))
 	}
 
-	open := func(fragment, prevKV bool) *nodetest.Watch {
+	open := func(request *pb.WatchCreateRequest) *nodetest.Watch {
+		request.Key = []byte("k")
+		request.RangeEnd = []byte("l")
 		w := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
-		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), Fragment: fragment, PrevKv: prevKV})
+		w.Create(request)
 		return w
 	}
-	whole := open(false, false)
-	fragments := open(true, false)
-	tooLarge := open(false, true)
+	whole := open(&pb.WatchCreateRequest{})
+	fragments := open(&pb.WatchCreateRequest{Fragment: true})
+	tooLarge := open(&pb.WatchCreateRequest{PrevKv: true})
 
 	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
 	if err != nil || deleted.Deleted != keys {
