@@ -138,6 +138,7 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	cluster.Bootstrap(nil, names...)
 	renewThroughAll(t, cluster, nil)
 
+	// Restart with new client addresses.
 	for _, name := range names {
 		cluster.Stop(name)
 		cfg := cluster.Config(name)
@@ -146,6 +147,7 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	}
 
 	renewThroughAll(t, cluster, nil)
+	// Restart with TLS.
 	for _, name := range names {
 		cluster.Stop(name)
 		cfg := cluster.Config(name)
@@ -274,6 +276,7 @@ func testRemovalEndsWaitingRequests(t *testing.T) {
 	client := cluster.KV(name)
 	ctx := nodetest.Context(t)
 
+	// Sixteen clients send requests without a pause, so that some are waiting at the moment of the removal.
 	var started, ended sync.WaitGroup
 	defer ended.Wait()
 	for i := range 16 {

@@ -79,6 +79,7 @@ func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 		return err
 	}
 
+	// etcd's request timeout is 5 s plus two election timeouts.
 	timeout := 5*time.Second + 2*x.election - x.heartbeat // a member counts ticks, and the first one comes early
 	for {
 		sent := time.Now()
@@ -88,6 +89,7 @@ func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 			return err
 		}
 
+		// The renewal has timed out, or the lease has expired. A mild fault must cause neither.
 		if response.GetTTL() <= 0 {
 			if x.isMild() && x.keepsShortLeases() && !c.memberHasStopped() {
 				x.violationf("%s has lost its lease in a renewal of %v: %v", c.name, time.Since(sent), err)
@@ -98,6 +100,7 @@ func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 	}
 }
 
+// observe records the values of observedElection until the stream ends, and returns its error.
 func (c *oneShotClient) observe() error {
 	request := &v3electionpb.LeaderRequest{Name: []byte(observedElection)}
 	stream, err := v3electionpb.NewElectionClient(c.conn).Observe(c.trial.t.Context(), request)
@@ -162,6 +165,7 @@ func (w *watcher) follow(conn grpc.ClientConnInterface) error {
 	return err
 }
 
+// check records a response. A watcher may skip events only if the scenario has compacted them.
 func (w *watcher) check(response *pb.WatchResponse) {
 	x := w.client.trial
 	if x.compacts && response.GetCompactRevision() > w.revision.Load()+1 {
@@ -206,6 +210,7 @@ func callCampaign(ctx context.Context, conn grpc.ClientConnInterface, name strin
 	return err
 }
 
+// newLockQueue creates a lock or an election, and lets goClients[0] acquire it.
 func (x *trial) newLockQueue(name string, acquire acquireFunc) *lockQueue {
 	holder := x.goClients[0]
 	nodetest.NoError(x.t, acquire(x.t.Context(), holder.ActiveConnection(), name, holder.lease))

@@ -151,8 +151,9 @@ func TestChosenSeedsCoverAllFaults(t *testing.T) {
 	}
 }
 
-// This is a regression test. On members with little memory and slow disks, each of a series of large puts filled the
-// leader's limit on uncommitted bytes by itself, so that small puts starved.
+// This is a regression test, with the values of the random scenario that found the bug. On members with little memory
+// and slow disks, each of a series of large puts filled the leader's limit on uncommitted bytes by itself, so that
+// small puts starved.
 func TestLargePutsStarveNoSmallPut(t *testing.T) {
 	s := scenario{
 		election:  4280 * time.Millisecond,
@@ -302,6 +303,7 @@ func (x *trial) violationf(format string, args ...any) {
 // letTimePass lets virtual time pass. It returns false once the test has ended.
 func (x *trial) letTimePass(d time.Duration) bool { return wait.Sleep(x.t.Context(), d) == nil }
 
+// run runs the scenario. The clients check their own calls all along, and the checks at the end cover the rest.
 func (x *trial) run() {
 	// Set up the data, the long-lived calls and the leases.
 	x.putKeys("large/", 100, 5000)
@@ -373,6 +375,7 @@ func (x *trial) causeLocalFaults() {
 		x.apply(x.shared, x.hosts)
 	}
 
+	// After a long fault, the members have redirected their clients. The clients with one endpoint must come back soon.
 	if !x.isMild() && x.shared.kind != fullDisk && x.shared.kind != lossyLink { // these two can fail any write
 		for _, w := range x.goClients[1:] {
 			member := x.cluster.Member(w.only)
@@ -445,8 +448,9 @@ func (x *trial) electionSince(since time.Time) bool {
 	return x.mu.lastLeaderless.After(since) || slices.ContainsFunc(x.mu.elections, since.Before)
 }
 
-// checkLeadership allows one leadership transfer for each fault of the leader. Only a faulty link may cause other
-// elections.
+// checkLeadership checks that leadership has moved only for a reason. An operation allows one election for each leader
+// that it stops. Other scenarios allow one transfer for each fault of the leader, plus the cases below. Only a faulty
+// link may cause an election that is not a transfer.
 func (x *trial) checkLeadership() {
 	x.mu.Lock()
 	transfers := x.mu.transfers
@@ -461,7 +465,7 @@ func (x *trial) checkLeadership() {
 	}
 
 	allowed := 0
-	// The leader cannot tell who is faulty.
+	// If the leader has lost all its peers, it cannot tell whether they or it are faulty, so it may transfer too.
 	isolatesLeader := x.has(cutLink, cutOutgoing) && (x.on == onAll || x.size == 2)
 	if isolatesLeader || (x.on == onLeader && x.local.kind != heavyRequest) {
 		allowed = x.times
@@ -493,6 +497,7 @@ type workCount struct {
 	dials           int // between members
 }
 
+// count returns the current counters.
 func (x *trial) count() workCount {
 	c := workCount{at: time.Now(), writes: int(x.writes.Load())}
 	for name, m := range x.cluster.Members() {
@@ -525,6 +530,7 @@ func (x *trial) checkWork(before, after workCount) {
 	}
 }
 
+// checkHTTPEndpoints checks that every member passes its probes and serves its metrics.
 func (x *trial) checkHTTPEndpoints() {
 	for _, name := range x.hosts {
 		for _, path := range []string{"/livez", "/readyz", "/health", "/metrics"} {

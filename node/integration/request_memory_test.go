@@ -181,6 +181,7 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 	flood := func(user string) {
 		config := certificateOf(user)
+		// The member has room for about 30 connections.
 		for range 40 {
 			_ = startWatch(t.Context(), dial(config)) // refused sooner or later
 		}
@@ -198,9 +199,11 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 	renew()
 
+	// The flood evicts its own connections, not the connection of user u.
 	flood("unknown")
 	renew()
 
+	// After each flood, root can connect: first with its certificate, and then with its password.
 	for _, next := range []string{"unknown", "u"} {
 		flood(next)
 		nodetest.Put(t, pb.NewKVClient(dial(certificateOf("root"))), "repaired", "yes")
@@ -248,6 +251,7 @@ func TestWatchedKeysCountAsRequestMemory(t *testing.T) {
 		return answer
 	}
 
+	// Create watchers with keys of 1 MiB until one is rejected.
 	create := &pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: make([]byte, 1<<20)}},
 	}
@@ -269,6 +273,7 @@ func TestWatchedKeysCountAsRequestMemory(t *testing.T) {
 	}
 	checkEqual(t, "CancelReason", answer.CancelReason, "etcdserver: too many requests")
 
+	// Canceling one watcher makes room for another.
 	send(&pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}},
 	})
@@ -276,6 +281,7 @@ func TestWatchedKeysCountAsRequestMemory(t *testing.T) {
 		t.Errorf("a watcher was rejected with %q after another was canceled, want it created", answer.CancelReason)
 	}
 
+	// Ending the stream releases all of them.
 	cancel()
 	nodetest.Eventually(t, "the release of the memory", func() error {
 		if left := used(); left > 1<<20 {

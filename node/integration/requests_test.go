@@ -194,6 +194,7 @@ func TestRevisionsMatchEtcd(t *testing.T) {
 func TestRangeStreamMatchesRange(t *testing.T) { inVirtualTime(t, testRangeStreamMatchesRange) }
 
 func testRangeStreamMatchesRange(t *testing.T) {
+	// A chunk is limited by the request size, so the 10 KB of values take several chunks.
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 2000 }, "a")
 	kv := cluster.KV("a")
 	ctx := nodetest.Context(t)
@@ -278,6 +279,7 @@ func testStreamsEndWithoutLeaderAndAtStop(t *testing.T) {
 		return checkServingStatus(ctx, health, healthpb.HealthCheckResponse_SERVING)
 	})
 
+	// Stopping the other two members leaves a without a leader.
 	cluster.Stop("b", "c")
 	nodetest.Eventually(t, "not healthy", func() error {
 		return checkServingStatus(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING)
