@@ -196,15 +196,15 @@ type trial struct {
 	writes    atomic.Int64 // the number of writes that clients have sent
 
 	work     sync.WaitGroup // goroutines that end with the test's context
-	requests sync.WaitGroup
+	requests sync.WaitGroup // goroutines that send requests, which the trial waits for before its last checks
 
 	mu struct {
 		sync.Mutex
-		journal        []string        // the members' logs and the faults
-		violated       map[string]bool // the properties that have been reported
-		transfers      int             // the number of leadership transfers that the members have logged
-		elections      []time.Time     // when a new leader was noticed
-		leaderless     time.Duration
+		journal        []string                    // the members' logs and the faults
+		violated       map[string]bool             // the properties that have been reported
+		transfers      int                         // the number of leadership transfers that the members have logged
+		elections      []time.Time                 // when a new leader was noticed
+		leaderless     time.Duration               // the total time for which no member was the leader
 		lastLeaderless time.Time                   // the last moment at which some member knew no leader
 		inService      map[string]*nodetest.Member // the members that run, and have been ready since their start
 		outages        []*outage
