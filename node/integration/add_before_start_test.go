@@ -111,7 +111,7 @@ func testVoterAddedBeforeItsStart(t *testing.T) {
 		{Name: "d", Address: cfg.ListenPeer},
 	}
 
-	id := c.add(cfg.ListenPeer, false)
+	id := c.addVoter(cfg.ListenPeer)
 	c.Crash("a")
 
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Timeout)
@@ -132,7 +132,7 @@ func TestLearnerAddedBeforeItsStart(t *testing.T) { inVirtualTime(t, testLearner
 func testLearnerAddedBeforeItsStart(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	cfg := c.NewConfig("b")
-	id := c.add(cfg.ListenPeer, true)
+	id := c.addLearner(cfg.ListenPeer)
 
 	promotion := &pb.MemberPromoteRequest{ID: uint64(id)}
 	nodetest.Expect(t, rpctypes.ErrGRPCLearnerNotReady)(c.client().MemberPromote(t.Context(), promotion))
@@ -185,7 +185,7 @@ func testSlowFirstSnapshotCausesNoWarning(t *testing.T) {
 
 	// On this link, the snapshot takes longer than a member waits before it logs the warning.
 	c.Network.SetLink("a", "b", memnet.Link{BytesPerSecond: 4000})
-	id := c.add(cfg.ListenPeer, false)
+	id := c.addVoter(cfg.ListenPeer)
 	c.runUntilIDAssigned(cfg)
 	c.Restart("b")
 	c.awaitListedVoter(id)
@@ -200,7 +200,7 @@ func TestMistypedPeerURLCanBeCorrected(t *testing.T) {
 
 func testMistypedPeerURLCanBeCorrected(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
-	id := c.add(c.NewAddress(), false)
+	id := c.addVoter(c.NewAddress())
 	c.awaitConnectionProblem(id, "connection refused")
 	c.CheckWrites("mistyped")
 
@@ -223,12 +223,12 @@ func testSilentAddressDelaysNoOtherMember(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	silent := c.Start(c.NewConfig("silent"))
 	c.Network.SetLink("a", "silent", memnet.Link{Cut: true})
-	c.awaitConnectionProblem(c.add(silent.PeerAddress(), false), "no answer")
+	c.awaitConnectionProblem(c.addVoter(silent.PeerAddress()), "no answer")
 
 	for _, name := range []string{"b", "c"} {
 		m := c.Start(c.NewConfig(name))
 		began := time.Now()
-		c.awaitListedVoter(c.add(m.PeerAddress(), false))
+		c.awaitListedVoter(c.addVoter(m.PeerAddress()))
 		if took := time.Since(began); took > m.Config.ElectionTimeout {
 			t.Errorf("the promotion of %s took %v, want at most %v", name, took, m.Config.ElectionTimeout)
 		}
@@ -244,7 +244,7 @@ func TestAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	c := growingCluster{nodetest.StartCluster(t, nil, "a"), t}
 	cfg := c.NewConfig("b")
-	lost := c.add(cfg.ListenPeer, false)
+	lost := c.addVoter(cfg.ListenPeer)
 	c.runUntilIDAssigned(cfg)
 
 	// The assignee loses its disk, and comes back empty. The leader does not accept it under the old ID.
@@ -254,7 +254,7 @@ func testAssigneeThatLosesItsDiskIsReplaced(t *testing.T) {
 	c.awaitConnectionProblem(lost, "an empty member with another ID")
 
 	// Adding the same address again replaces the lost member.
-	id := c.add(cfg.ListenPeer, false)
+	id := c.addVoter(cfg.ListenPeer)
 	c.awaitListedVoter(id)
 	if id == lost {
 		t.Errorf("the new member has the lost member's ID %v, want a new ID", id)
@@ -271,7 +271,7 @@ func testRemovedIDIsNotAddedAgain(t *testing.T) {
 	_, err := removeMember(t, c.Cluster, removed)
 	nodetest.NoError(t, err)
 
-	id := c.add(c.Config("b").ListenPeer, true)
+	id := c.addLearner(c.Config("b").ListenPeer)
 	if id == removed {
 		t.Fatalf("MemberAdd returned the removed ID %v, want a new ID", id)
 	}
@@ -314,7 +314,7 @@ func testAddedMemberWithAnotherClusterDoesNotStart(t *testing.T) {
 	g.AwaitReady("a", "b")
 	g.Stop("b")
 
-	growingCluster{g.Cluster, t}.add(joining.ListenPeer, false)
+	growingCluster{g.Cluster, t}.addVoter(joining.ListenPeer)
 	if _, err := g.TryStart(joining); !strings.Contains(fmt.Sprint(err), "empty data directory") {
 		t.Fatalf("start with the list that member add prints: error = %v, want \"empty data directory\"", err)
 	}
@@ -340,7 +340,7 @@ func testJoiningMemberExplainsWhyItWaits(t *testing.T) {
 
 	g.setList("a", config.Alone("a"))
 	g.start("a")
-	mistyped := growingCluster{g.Cluster, t}.add(g.NewAddress(), false)
+	mistyped := growingCluster{g.Cluster, t}.addVoter(g.NewAddress())
 	g.awaitWaitingLog("b", "member update "+mistyped.String()+" --peer-urls=http://"+joining.ListenPeer)
 }
 
@@ -354,7 +354,7 @@ func testNewClusterIsNotCapturedByAnother(t *testing.T) {
 	c := growingCluster{g.Cluster, t}
 	g.setList("a", config.Alone("a"))
 	g.start("a")
-	id := c.add(g.configs["b"].ListenPeer, false)
+	id := c.addVoter(g.configs["b"].ListenPeer)
 
 	// Member b wants to found its own cluster, but a's leader contacts it during the bootstrap delay. It then neither
 	// founds a cluster nor joins, and logs how to undo the addition.

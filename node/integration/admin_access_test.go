@@ -59,9 +59,9 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 	// Repeating a request, even with the users in another order, writes nothing to the log.
 	shop := serviceAccount("shop", "z/", "a/")
 	all := serviceAccount("all", "")
-	nodetest.NoError(t, cluster.SetAccess("a", true, shop, all))
+	nodetest.NoError(t, cluster.SetAccess("a", authEnabled, shop, all))
 	last := cluster.Status("a").Last
-	nodetest.NoError(t, cluster.SetAccess("a", true, all, shop))
+	nodetest.NoError(t, cluster.SetAccess("a", authEnabled, all, shop))
 	checkEqual(t, "last log index after a repeated request", cluster.Status("a").Last, last)
 
 	// Invalid user lists are rejected.
@@ -72,7 +72,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 		{serviceAccount("x", "a", "a")},        // a duplicate prefix
 		{{Name: shop.Name, Permissions: []admin.Permission{{}}}}, // neither read nor write access
 	} {
-		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...))
+		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", authEnabled, users...))
 		if !is || err.Reason != admin.ReasonInvalid {
 			t.Errorf("SetAccess with %+v: got %v, want the reason Invalid", users, err)
 		}
@@ -80,7 +80,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 
 	// Open the cluster without authentication, so that a client can change the managed users.
 	nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id}))
-	nodetest.NoError(t, cluster.SetAccess("a", false, shop))
+	nodetest.NoError(t, cluster.SetAccess("a", authDisabled, shop))
 	client := pb.NewAuthClient(cluster.Dial("a"))
 
 	// When a client changes a managed user, the digest shows the change, and the next SetAccess reverts it.
@@ -90,7 +90,7 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 		if cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
 			t.Error("UsersDigest is unchanged after a client changed the user, want a different digest")
 		}
-		nodetest.NoError(t, cluster.SetAccess("a", false, shop))
+		nodetest.NoError(t, cluster.SetAccess("a", authDisabled, shop))
 	}
 
 	checkRepair(client.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: shop.Name, Role: "root"}))
@@ -119,7 +119,7 @@ func TestPasswordsOfManagedUsers(t *testing.T) {
 	setPassword := func(password string) {
 		hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 		nodetest.NoError(t, err)
-		nodetest.NoError(t, cluster.SetAccess("a", true, admin.User{
+		nodetest.NoError(t, cluster.SetAccess("a", authEnabled, admin.User{
 			Name:         "shop",
 			PasswordHash: string(hash),
 			Permissions:  []admin.Permission{{Prefix: "shop/", Write: true}},
@@ -150,7 +150,7 @@ func TestPasswordsOfManagedUsers(t *testing.T) {
 	put(login("second", nil), "shop/a", nil)
 
 	// A user that is no longer in the list is deleted.
-	nodetest.NoError(t, cluster.SetAccess("a", true))
+	nodetest.NoError(t, cluster.SetAccess("a", authEnabled))
 	login("second", rpctypes.ErrGRPCAuthFailed)
 }
 
@@ -173,13 +173,13 @@ func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 			t.Errorf("token key = %q, want a new, non-empty key", key)
 		}
 		seen[key] = true
-		nodetest.NoError(t, cluster.SetAccess("a", false))
+		nodetest.NoError(t, cluster.SetAccess("a", authDisabled))
 	}
 
 	checkKey("the AuthEnable of StartAuthCluster", nil)
 	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
-	checkKey("operator", cluster.SetAccess("a", true))
-	checkKey("operator again", cluster.SetAccess("a", true))
+	checkKey("operator", cluster.SetAccess("a", authEnabled))
+	checkKey("operator again", cluster.SetAccess("a", authEnabled))
 }
 
 // This test enables and disables authentication, and changes unrelated permissions, while clients with certificates
@@ -191,7 +191,7 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 	cluster.Manage("a")
 	ctx := nodetest.Context(t)
 	nodetest.Eventually(t, "connections to all members", func() error {
-		return cluster.SetAccess("a", false, serviceAccount("shop", "k"))
+		return cluster.SetAccess("a", authDisabled, serviceAccount("shop", "k"))
 	})
 
 	var clients sync.WaitGroup

@@ -156,7 +156,7 @@ func TestOperatorSetsAccessDuringFreeze(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Manage("a")
 	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
-	nodetest.NoError(t, cluster.SetAccess("a", true))
+	nodetest.NoError(t, cluster.SetAccess("a", authEnabled))
 }
 
 // setFreeze activates or deactivates the CORRUPT alarm through member a.

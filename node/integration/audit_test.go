@@ -146,7 +146,7 @@ func deletedAt(keys int, revision int64) string {
 
 func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 	t.Parallel()
-	c := startAuditedCluster(t, false, "a")
+	c := startAuditedCluster(t, auditDeletions, "a")
 	ctx := nodetest.Context(t)
 
 	// Puts, deletions of at most one key, and failed requests are not logged.
@@ -203,7 +203,7 @@ func TestAuditLogsDeletionsOfSeveralKeys(t *testing.T) {
 // The client gives up while the cluster has no quorum. The entry may still be committed later, so it must be logged.
 func TestAuditLogsDeletionWithUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	c := startAuditedCluster(t, false, "a", "b")
+	c := startAuditedCluster(t, auditDeletions, "a", "b")
 	c.fill("a/", 3)
 	c.Crash("b")
 
@@ -218,7 +218,7 @@ func TestAuditLogsDeletionWithUnknownOutcome(t *testing.T) {
 // A flood of small deletions hits the rate limit of the audit log, but larger deletions are still logged.
 func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 	t.Parallel()
-	c := startAuditedCluster(t, false, "a")
+	c := startAuditedCluster(t, auditDeletions, "a")
 	c.fill("medium/", 30)
 	c.fill("large/", 1000)
 
@@ -241,7 +241,7 @@ func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 
 func TestAuditWritesLogsEveryWrite(t *testing.T) {
 	t.Parallel()
-	c := startAuditedCluster(t, true, "a")
+	c := startAuditedCluster(t, auditAllWrites, "a")
 
 	for range 2 * logging.BurstLines {
 		r, err := c.client.Put(nodetest.Context(t), "k", auditedValue)

@@ -243,17 +243,17 @@ func (f forger) sendInvalidInputs() {
 	}
 
 	for what, x := range frames {
-		f.send(what, f.frame(x), true)
+		f.send(what, f.frame(x), expectClose)
 	}
 
 	// Send garbage after a valid handshake, and handshakes with impossible incarnations.
-	f.send("no frame", append(f.handshake(1, 0), bytes.Repeat(garbage, 9)...), true)
-	f.send("no snapshot", append(f.handshake(2, 0), bytes.Repeat(garbage, 9)...), true)
-	f.send("no question", append(f.handshake(5, 0), bytes.Repeat(garbage, 9)...), true)
-	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
+	f.send("no frame", append(f.handshake(connMessages, 0), bytes.Repeat(garbage, 9)...), expectClose)
+	f.send("no snapshot", append(f.handshake(connSnapshot, 0), bytes.Repeat(garbage, 9)...), expectClose)
+	f.send("no question", append(f.handshake(connQuestion, 0), bytes.Repeat(garbage, 9)...), expectClose)
+	f.send("a rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
 	f.sendSnapshotOfAnotherMembership()
 	f.as.Incarnation = math.MaxUint64
-	f.send("a far incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), true)
+	f.send("a far incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), expectClose)
 }
 
 // sendSnapshotOfAnotherMembership sends a snapshot whose header lists only one member, while its state lists all of
@@ -266,11 +266,11 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 	nodetest.NoError(f.t, err)
 
 	start.Membership.Members = start.Membership.Members[:1]
-	data := bytes.NewBuffer(f.handshake(2, 0))
+	data := bytes.NewBuffer(f.handshake(connSnapshot, 0))
 	w, err := snapshot.NewWriter(data, snapshot.Meta{ID: 1, Cluster: f.as.Cluster, LogStart: start},
 		snapshot.HeldChunks{})
 	nodetest.NoError(f.t, errors.Join(err, view.Export(w.Chunk), w.Close()))
-	if answer := f.send("a snapshot", data.Bytes(), true); !strings.Contains(answer, "another membership") {
+	if answer := f.send("a snapshot", data.Bytes(), expectClose); !strings.Contains(answer, "another membership") {
 		f.t.Errorf("response to a snapshot whose header contradicts its state = %q, want \"another membership\"",
 			answer)
 	}
@@ -303,7 +303,7 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 				kind:   kind,
 				term:   uint64(f.to.Runner.Status().Term),
 				fields: fieldsOfEveryKind(1 << 40)[kind],
-			}), false)
+			}), mayStayOpen)
 		}
 	}
 
@@ -327,7 +327,7 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 			}
 			f := as(cluster.Leader(), cluster.Follower())
 			x.term = uint64(f.to.Runner.Status().Term)
-			f.send(want, f.frame(x), false)
+			f.send(want, f.frame(x), mayStayOpen)
 			return errors.New("not logged")
 		})
 	}
@@ -351,7 +351,7 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later incarnation
 			f := forger{t, m.PeerIdentity(), other}
 			f.as.Incarnation += raft.Incarnation(30 * time.Minute.Milliseconds())
-			f.send("a later incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), false)
+			f.send("a later incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), mayStayOpen)
 		}
 
 		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
@@ -380,7 +380,7 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 	damaged := f.frame(forgedFrame{kind: frameAppendReply})
 	damaged[len(damaged)-1]++
 	for range 5 * logging.BurstLines {
-		f.send("a wrong checksum", damaged, true)
+		f.send("a wrong checksum", damaged, expectClose)
 	}
 
 	allowed := logging.BurstLines + int64(time.Since(began).Seconds())
@@ -402,10 +402,10 @@ func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 
 	// Forged handshakes leave the new member unjoined.
 	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
-	f.send("a cluster that has not added it", f.handshake(1, 0), true)
-	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
+	f.send("a cluster that has not added it", f.handshake(connMessages, 0), expectClose)
+	f.send("a rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
 	f.as.Cluster++
-	f.send("another cluster", f.handshake(1, 0), true)
+	f.send("another cluster", f.handshake(connMessages, 0), expectClose)
 	if s := cluster.Status("c"); s.State != admin.StateUnjoined {
 		t.Fatalf("State of the new member = %s, want %s", s.State, admin.StateUnjoined)
 	}

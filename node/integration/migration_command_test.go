@@ -146,11 +146,11 @@ func migrateRandomWrites(c *commandTest) {
 	// Change keys and users while the migration follows the source, and then cut over.
 	writer.start()
 	m := c.migrate(source.endpoint(), nodetest.Password, "--user=root")
-	m.await(readyForCutOver)
+	m.awaitOutput(readyForCutOver)
 	source.requireSuccess(source.client.UserChangePassword(source.ctx(), "shop", "changed"))
 	source.requireSuccess(source.client.RoleAdd(source.ctx(), "late"))
 	source.requireSuccess(source.client.UserDelete(source.ctx(), "certificate"))
-	writer.await(100)
+	writer.awaitWrites(100)
 	m.cutOver()
 	m.checkSucceeds()
 	writer.awaitRejection()
@@ -213,14 +213,14 @@ func migrateWithoutLeader(c *commandTest) {
 	writer := newRandomWriter(source)
 	writer.start()
 	m := c.migrate(strings.Join(source.config.Endpoints, ","), "")
-	m.await(readyForCutOver)
+	m.awaitOutput(readyForCutOver)
 
 	members[0].stop()
-	writer.await(50)
+	writer.awaitWrites(50)
 	members[1].stop()
-	m.await("check that the source has a leader")
+	m.awaitOutput("check that the source has a leader")
 	members[0].start()
-	writer.await(50)
+	writer.awaitWrites(50)
 
 	m.cutOver()
 	m.checkSucceeds()
@@ -246,7 +246,7 @@ func migrateCompacted(c *commandTest) {
 
 	// Pause the command, and break its watch by restarting etcd.
 	m := c.migrate(source.endpoint(), "")
-	m.await(readyForCutOver)
+	m.awaitOutput(readyForCutOver)
 	m.signal(syscall.SIGSTOP)
 	source.stop()
 	source.start()
@@ -294,7 +294,7 @@ func migrateKilled(c *commandTest) {
 
 	// A new attempt on the same directory removes the alarm, and succeeds.
 	m = c.migrate(source.endpoint(), "")
-	m.await(readyForCutOver)
+	m.awaitOutput(readyForCutOver)
 	source.checkWritable()
 	m.cutOver()
 	m.checkSucceeds()
@@ -323,7 +323,7 @@ func migrateSignals(c *commandTest) {
 		m, resume := c.migrateUntilFrozen()
 		m.signal(s)
 		_ = m.wait() // the error only reports the signal
-		m.await("has died during the cut-over; its alarm is removed")
+		m.awaitOutput("has died during the cut-over; its alarm is removed")
 		resume(nil)
 		c.source.checkWritable()
 	}
@@ -354,7 +354,7 @@ func migrateLostConnection(c *commandTest) {
 		return nil
 	})
 
-	m.await("will be unfrozen as soon as it answers")
+	m.awaitOutput("will be unfrozen as soon as it answers")
 	m.signal(syscall.SIGHUP)
 	repaired.Store(true)
 	m.checkFails("interrupted")
@@ -373,12 +373,12 @@ func migrateLateFreeze(c *commandTest) {
 		return nil
 	})
 
-	m.await("the cut-over has failed and will be retried")
+	m.awaitOutput("the cut-over has failed and will be retried")
 	if unfreezes := requests.Load() - activation; unfreezes < 2 {
 		c.Errorf("the command sent %d unfreeze requests, want at least 2", unfreezes)
 	}
 	m.kill()
-	m.await("its alarm is removed")
+	m.awaitOutput("its alarm is removed")
 }
 
 // migrateFailedCutOver makes the cut-over fail in several ways while the source is frozen.
@@ -413,7 +413,7 @@ func migrateFailedCutOver(c *commandTest) {
 func migrateRetriedCutOver(c *commandTest) {
 	m, resume := c.migrateUntilFrozen()
 	resume(status.Error(codes.Internal, "injected"))
-	m.await("the cut-over has failed and will be retried")
+	m.awaitOutput("the cut-over has failed and will be retried")
 	c.source.checkWritable()
 	m.checkSucceeds()
 	c.target.checkCopyOf(c.source)
@@ -555,8 +555,8 @@ func (m *migrationProcess) output() string {
 	return string(text)
 }
 
-// await waits until the command has printed text.
-func (m *migrationProcess) await(text string) {
+// awaitOutput waits until the command has printed text.
+func (m *migrationProcess) awaitOutput(text string) {
 	m.t.Helper()
 	awaitTrue(m.t, "the command prints "+text, func() bool { return strings.Contains(m.output(), text) })
 }

@@ -117,11 +117,11 @@ func (w *randomWriter) start() {
 			}
 		}
 	})
-	w.await(20)
+	w.awaitWrites(20)
 }
 
-// await waits for n more successful writes.
-func (w *randomWriter) await(n int64) {
+// awaitWrites waits for n more successful writes.
+func (w *randomWriter) awaitWrites(n int64) {
 	w.source.t.Helper()
 	n += w.written.Load()
 	awaitTrue(w.source.t, "the writer continues", func() bool { return w.written.Load() >= n })

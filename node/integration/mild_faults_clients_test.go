@@ -47,13 +47,13 @@ type goClient struct {
 	watcher *watcher
 }
 
-func (x *trial) dialGoClient(j clientChecker, ttl time.Duration, endpoints ...string) *clientv3.Client {
+func (x *trial) dialGoClient(checker clientChecker, ttl time.Duration, endpoints ...string) *clientv3.Client {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints,
 		Logger:    zap.NewNop(),
 		// The client gives up a lease whose first renewal takes longer than this.
 		DialTimeout: ttl,
-		DialOptions: j.dialOptions(),
+		DialOptions: checker.dialOptions(),
 	})
 	nodetest.NoError(x.t, err)
 
@@ -61,11 +61,11 @@ func (x *trial) dialGoClient(j clientChecker, ttl time.Duration, endpoints ...st
 	return client
 }
 
-func (x *trial) startGoClient(j clientChecker, endpoints ...string) *goClient {
-	w := &goClient{Client: x.dialGoClient(j, x.renewedTTL(), endpoints...), clientChecker: j}
-	w.watcher = &watcher{client: j, key: "small/" + j.name}
+func (x *trial) startGoClient(checker clientChecker, endpoints ...string) *goClient {
+	w := &goClient{Client: x.dialGoClient(checker, x.renewedTTL(), endpoints...), clientChecker: checker}
+	w.watcher = &watcher{client: checker, key: "small/" + checker.name}
 	w.lease = w.grant(x.renewedTTL())
-	x.work.Go(func() { j.renew(w.Client, w.lease) })
+	x.work.Go(func() { checker.renew(w.Client, w.lease) })
 	x.work.Go(w.watch)
 	return w
 }
@@ -133,9 +133,9 @@ func (x *trial) holdShortLeases() {
 	var checkers []clientChecker
 	var clients []*clientv3.Client
 	for i, name := range x.names {
-		j := clientChecker{trial: x, name: "the holder of short leases at " + name, hasShortLeases: true}
-		checkers = append(checkers, j)
-		clients = append(clients, x.dialGoClient(j, x.shortTTL(), x.endpoints[i]))
+		checker := clientChecker{trial: x, name: "the holder of short leases at " + name, hasShortLeases: true}
+		checkers = append(checkers, checker)
+		clients = append(clients, x.dialGoClient(checker, x.shortTTL(), x.endpoints[i]))
 	}
 
 	for i := range shortLeases {

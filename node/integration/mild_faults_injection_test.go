@@ -17,8 +17,8 @@ import (
 // one run of a random scenario of faults, in virtual time. Each member has a faultyDisk, the links between members
 // belong to a simulated network, and all members share one slowBucket.
 
-// apply starts the fault f on the members.
-func (x *trial) apply(f fault, members []string) {
+// inject starts the fault f on the members.
+func (x *trial) inject(f fault, members []string) {
 	x.note("=== %v on %v", f, members)
 	if f.kind == heavyRequest {
 		x.requests.Go(func() { x.goClientOf(members[0]).sendHeavyRequests(f.bytes) })

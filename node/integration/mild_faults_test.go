@@ -245,8 +245,8 @@ func newTrial(t *testing.T, s scenario) *trial {
 	x.goClients = append(x.goClients,
 		x.startGoClient(clientChecker{trial: x, name: "the client of all"}, x.endpoints...))
 	for i, name := range x.names {
-		j := clientChecker{trial: x, name: "the client of " + name, only: name}
-		x.goClients = append(x.goClients, x.startGoClient(j, x.endpoints[i]))
+		checker := clientChecker{trial: x, name: "the client of " + name, only: name}
+		x.goClients = append(x.goClients, x.startGoClient(checker, x.endpoints[i]))
 	}
 	return x
 }
@@ -318,7 +318,7 @@ func (x *trial) run() {
 	x.work.Go(func() { x.observeLeadership(term) })
 
 	// Start the load.
-	before := x.count()
+	before := x.countWork()
 	sending, stopSending := context.WithCancel(x.t.Context())
 	defer stopSending()
 	for _, w := range x.goClients {
@@ -329,7 +329,7 @@ func (x *trial) run() {
 	// Inject the faults.
 	x.letTimePass(x.period())
 	end := time.Now().Add(x.duration)
-	x.apply(x.shared, x.hosts)
+	x.inject(x.shared, x.hosts)
 	x.causeLocalFaults()
 	x.letTimePass(time.Until(end))
 	x.goClients[0].renewOnce(longLease)
@@ -341,7 +341,7 @@ func (x *trial) run() {
 	x.checkHTTPEndpoints()
 	x.requests.Wait()
 	x.checkLeadership()
-	x.checkWork(before, x.count())
+	x.checkWork(before, x.countWork())
 	x.checkClientsAreServed()
 	x.checkStreamsDeliver()
 	x.checkLocksAreFree()
@@ -368,11 +368,11 @@ func (x *trial) causeLocalFaults() {
 		if x.hasOperation() {
 			x.operate(x.targets())
 		} else {
-			x.apply(x.local, x.targets())
+			x.inject(x.local, x.targets())
 			x.letFaultLast()
 		}
 		x.heal()
-		x.apply(x.shared, x.hosts)
+		x.inject(x.shared, x.hosts)
 	}
 
 	// After a long fault, the members have redirected their clients. The clients with one endpoint must come back soon.
@@ -497,8 +497,8 @@ type workCount struct {
 	dials           int // between members
 }
 
-// count returns the current counters.
-func (x *trial) count() workCount {
+// countWork returns the current counters.
+func (x *trial) countWork() workCount {
 	c := workCount{at: time.Now(), writes: int(x.writes.Load())}
 	for name, m := range x.cluster.Members() {
 		c.entries = max(c.entries, int(m.Runner.Status().Last))

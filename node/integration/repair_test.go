@@ -134,7 +134,7 @@ func TestOnlyMemberServesUndamagedKeys(t *testing.T) {
 }
 
 func testOnlyMemberServesUndamagedKeys(t *testing.T) {
-	cluster := startRepairCluster(t, false, 0, "a")
+	cluster := startRepairCluster(t, repairOptions{}, "a")
 	damageStore(t, cluster, "a")
 	restartAll(cluster, "a")
 	client, ctx := cluster.KV("a"), nodetest.Context(t)
@@ -170,10 +170,10 @@ func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 // The purge after a compaction runs into a damaged history table. The member records the damage, and keeps running.
 func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
 	t.Parallel()
-	cluster := startRepairCluster(t, false, 0, "a")
+	cluster := startRepairCluster(t, repairOptions{}, "a")
 	revision := cluster.Status("a").Revision
 	cluster.Stop("a")
-	for _, table := range nodetest.Tables(t, cluster.Config("a").DataDir)['h'] {
+	for _, table := range nodetest.Tables(t, cluster.Config("a").DataDir)[mvcc.KindHistory] {
 		nodetest.FlipBit(t, table, 0)
 	}
 	restartAll(cluster, "a")
@@ -196,7 +196,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 	// Each function damages the directory of the stopped member.
 	damages := map[string]func(t *testing.T, cluster *nodetest.Cluster, dir string){
 		"a missing table": func(t *testing.T, _ *nodetest.Cluster, dir string) {
-			nodetest.NoError(t, os.Remove(nodetest.Tables(t, dir)['v'][0]))
+			nodetest.NoError(t, os.Remove(nodetest.Tables(t, dir)[mvcc.KindValue][0]))
 		},
 		"a missing store": func(t *testing.T, _ *nodetest.Cluster, dir string) {
 			nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
@@ -232,7 +232,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 	for name, do := range damages {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cluster := startRepairCluster(t, false, 0, "a")
+			cluster := startRepairCluster(t, repairOptions{}, "a")
 			cluster.Stop("a")
 			do(t, cluster, cluster.Config("a").DataDir)
 
@@ -252,7 +252,7 @@ func TestNoStoreIsDiscardedIfAllAreDamaged(t *testing.T) {
 
 func testNoStoreIsDiscardedIfAllAreDamaged(t *testing.T) {
 	all := []string{"a", "b", "c"}
-	cluster := startRepairCluster(t, false, 0, all...)
+	cluster := startRepairCluster(t, repairOptions{}, all...)
 	damageStore(t, cluster, all...)
 	restartAll(cluster, all...)
 
@@ -330,7 +330,7 @@ func awaitMemberStoppingForRepair(t *testing.T, cluster *nodetest.Cluster) (name
 // Under node.Run, the only member restarts itself and rebuilds the store from its log, without a supervisor.
 func TestRunRestartsByItself(t *testing.T) {
 	t.Parallel()
-	cluster := startRepairCluster(t, true, 0, "a")
+	cluster := startRepairCluster(t, repairOptions{wholeLog: true}, "a")
 	client := cluster.KV("a")
 	damageStore(t, cluster, "a")
 

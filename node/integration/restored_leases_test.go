@@ -172,13 +172,13 @@ func TestChosenLeaseIDAfterARollback(t *testing.T) {
 
 	// The client keeps trying to renew its lease, which must not delay the expiry.
 	nodetest.Eventually(t, "the expiry of the restored lease", func() error {
-		checkRenewable(t, cluster, "a", chosenID, false)
+		checkNotRenewable(t, cluster, "a", chosenID)
 		_, err := grantChosenID(t, cluster)
 		return err
 	})
 
 	cluster.AwaitKeyCount("a", 0)
-	checkRenewable(t, cluster, "a", chosenID, true)
+	checkRenewable(t, cluster, "a", chosenID)
 	nodetest.Expect(t, nil)(lock("job", chosenID))
 }
 
@@ -216,7 +216,7 @@ func TestChosenSessionAfterARollback(t *testing.T) {
 	nodetest.NoError(t, restored.Close())
 	nodetest.Expect(t, nil)(grantChosenID(t, cluster))
 	nodetest.NoError(t, concurrency.NewMutex(newSession(), "job").TryLock(ctx))
-	checkRenewable(t, cluster, "a", chosenID, true)
+	checkRenewable(t, cluster, "a", chosenID)
 	nodetest.Expect(t, concurrency.ErrLocked)(nil, concurrency.NewMutex(rival, "job").TryLock(ctx))
 }
 
@@ -232,16 +232,16 @@ func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 
 			// The last argument is the bump. With 0, the rollback keeps the revision.
 			rollBackMember(cluster, save(t, cluster), 1000)
-			checkRenewable(t, cluster, "a", 7, false)
+			checkNotRenewable(t, cluster, "a", 7)
 			cluster.PutLeased("a", "new", 8)
 
 			rollBackMember(cluster, save(t, cluster), 0)
-			checkRenewable(t, cluster, "a", 7, false)
-			checkRenewable(t, cluster, "a", 8, true)
+			checkNotRenewable(t, cluster, "a", 7)
+			checkRenewable(t, cluster, "a", 8)
 
 			rollBackMember(cluster, save(t, cluster), 1000)
-			checkRenewable(t, cluster, "a", 7, false)
-			checkRenewable(t, cluster, "a", 8, false)
+			checkNotRenewable(t, cluster, "a", 7)
+			checkNotRenewable(t, cluster, "a", 8)
 			cluster.AwaitKeyCount("a", 2)
 		})
 	}
@@ -272,8 +272,8 @@ func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
 			return fmt.Errorf("a was the leader; result of the transfer: %w", err)
 		})
 
-		checkRenewable(t, cluster, "b", 7, false)
-		checkRenewable(t, cluster, "b", 8, true)
+		checkNotRenewable(t, cluster, "b", 7)
+		checkRenewable(t, cluster, "b", 8)
 	}
 	checkWithLeaderB()
 
@@ -315,8 +315,8 @@ func TestMigrationOfNonRenewableLeases(t *testing.T) {
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), config, to))
 
 	to.start(config)
-	checkRenewable(t, to.cluster, "a", 7, false)
-	checkRenewable(t, to.cluster, "a", 8, true)
+	checkNotRenewable(t, to.cluster, "a", 7)
+	checkRenewable(t, to.cluster, "a", 8)
 }
 
 // This is TestMigrationOfNonRenewableLeases for a restore that replays the archive and keeps the revision.
@@ -337,8 +337,8 @@ func TestArchiveOfNonRenewableLeases(t *testing.T) {
 		nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
 	})
 	cluster.AwaitReady("a")
-	checkRenewable(t, cluster, "a", 7, false)
-	checkRenewable(t, cluster, "a", 8, true)
+	checkNotRenewable(t, cluster, "a", 7)
+	checkRenewable(t, cluster, "a", 8)
 }
 
 // After a conversion from etcd or a migration, the cluster stays closed to clients until all members have the data. No

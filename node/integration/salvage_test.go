@@ -56,12 +56,12 @@ func recordMember(t *testing.T, cluster *nodetest.Cluster) *crashedMember {
 		want:   map[string]string{},
 		states: map[kv.Revision]map[string]string{},
 	}
-	m.record(cluster)
+	m.recordState(cluster)
 	return m
 }
 
-// record notes that the member has the keys m.want at its current revision.
-func (m *crashedMember) record(cluster *nodetest.Cluster) {
+// recordState notes that the member has the keys m.want at its current revision.
+func (m *crashedMember) recordState(cluster *nodetest.Cluster) {
 	m.states[cluster.Member("a").Disk.Store.Revision()] = maps.Clone(m.want)
 }
 
@@ -100,7 +100,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		for part := range slices.Chunk(ops, 100) {
 			nodetest.Expect(t, nil)(client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: part}))
 		}
-		m.record(cluster)
+		m.recordState(cluster)
 	}
 
 	// The first table has the first version of all keys.
@@ -120,7 +120,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		m.want["key-302"] = fmt.Sprint(i, strings.Repeat(".", 400))
 		nodetest.Put(t, client, "key-302", m.want["key-302"])
 	}
-	m.record(cluster)
+	m.recordState(cluster)
 	cluster.Restart("a") // flushes
 
 	// The last writes stay in the log, because a crash does not flush the store.
@@ -141,7 +141,7 @@ type salvageResult struct {
 
 // salvageAndVerify salvages the directory, and fails the test unless the result satisfies the five rules below. It
 // holds the main assertions of the salvage tests. what describes the damage, for failure messages.
-func (m *crashedMember) salvage(what string) (r salvageResult) {
+func (m *crashedMember) salvageAndVerify(what string) (r salvageResult) {
 	m.t.Helper()
 	scratch := m.t.TempDir()
 	stopped, err := newcluster.Salvage(m.dir, scratch, func(l kv.Loss) { r.losses = append(r.losses, l) })
@@ -221,7 +221,7 @@ func whileMissing(t *testing.T, path string, f func()) {
 func TestSalvageOfEveryTable(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
-	m := newCrashedMember(t, true)
+	m := newCrashedMember(t, withCompactedHistory)
 	tables := nodetest.Tables(t, m.dir)
 	before := nodetest.DescribeDir(t, m.dir)
 
@@ -232,7 +232,7 @@ func TestSalvageOfEveryTable(t *testing.T) {
 				if kind != mvcc.KindVersion && kind != mvcc.KindValue {
 					mayMiss = 0
 				}
-				if r := m.salvage(what); r.missing > mayMiss {
+				if r := m.salvageAndVerify(what); r.missing > mayMiss {
 					t.Errorf("%s: %d keys are missing, want at most %d: %v", what, r.missing, mayMiss, r.losses)
 				}
 			}
@@ -250,8 +250,8 @@ func TestSalvageOfEveryTable(t *testing.T) {
 	}
 
 	// With a single table of versions, no old version could have replaced a lost one, and the test would be too easy.
-	if len(tables['k']) < 2 {
-		t.Errorf("key tables = %v, want at least 2", tables['k'])
+	if len(tables[mvcc.KindVersion]) < 2 {
+		t.Errorf("key tables = %v, want at least 2", tables[mvcc.KindVersion])
 	}
 	if nodetest.DescribeDir(t, m.dir) != before {
 		t.Error("the data directory has changed, want a salvage to leave it unchanged")
@@ -262,9 +262,9 @@ func TestSalvageOfEveryTable(t *testing.T) {
 func TestSalvageOfEveryBlock(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
-	m := newCrashedMember(t, true)
+	m := newCrashedMember(t, withCompactedHistory)
 	reported := 0
-	for _, path := range nodetest.Tables(t, m.dir)['k'] {
+	for _, path := range nodetest.Tables(t, m.dir)[mvcc.KindVersion] {
 		info, err := os.Stat(path)
 		nodetest.NoError(t, err)
 
@@ -272,7 +272,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 		const blockBytes = 4 << 10
 		for offset := int(info.Size()) - 1000; offset > 0; offset -= blockBytes {
 			nodetest.FlipBit(t, path, offset)
-			reported += len(m.salvage(fmt.Sprint(path, " at ", offset)).losses)
+			reported += len(m.salvageAndVerify(fmt.Sprint(path, " at ", offset)).losses)
 			nodetest.FlipBit(t, path, offset)
 		}
 	}
@@ -286,15 +286,15 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 	t.Parallel()
-	m := newCrashedMember(t, false)
+	m := newCrashedMember(t, withFullHistory)
 	checkNoLoss := func(what string) {
-		if r := m.salvage(what); len(r.losses) > 0 || len(r.Lacks) > 0 || r.Inconsistent {
+		if r := m.salvageAndVerify(what); len(r.losses) > 0 || len(r.Lacks) > 0 || r.Inconsistent {
 			t.Errorf("%s: got %+v and %v, want no loss", what, r.Salvage, r.losses)
 		}
 	}
 
 	checkNoLoss("intact")
-	table := nodetest.Tables(t, m.dir)['k'][0]
+	table := nodetest.Tables(t, m.dir)[mvcc.KindVersion][0]
 	for _, path := range []string{table, m.dir + "/member/identity", m.dir + "/member/store/current"} {
 		nodetest.FlipBit(t, path, -1)
 		checkNoLoss(path)
@@ -331,9 +331,9 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 // If the log is missing or damaged, the salvage returns the earlier state in the store, and reports the lost writes.
 func TestSalvageOfTheLog(t *testing.T) {
 	t.Parallel()
-	m := newCrashedMember(t, true)
+	m := newCrashedMember(t, withCompactedHistory)
 	checkReport := func(what, text string) {
-		if r := m.salvage(what); !strings.Contains(fmt.Sprint(r.losses), text) || r.Inconsistent {
+		if r := m.salvageAndVerify(what); !strings.Contains(fmt.Sprint(r.losses), text) || r.Inconsistent {
 			t.Errorf("%s: got %+v and %v, want a state that existed and %q", what, r.Salvage, r.losses, text)
 		}
 	}
@@ -342,7 +342,7 @@ func TestSalvageOfTheLog(t *testing.T) {
 	whileMissing(t, filepath.Join(m.dir, "member", "identity"), func() {
 		// The identity file holds the cluster ID and the salt of the log's checksums. The salt can be recovered from
 		// the log, so only the cluster ID is lost.
-		if r := m.salvage("no identity"); len(r.losses) > 0 || r.Cluster != "" {
+		if r := m.salvageAndVerify("no identity"); len(r.losses) > 0 || r.Cluster != "" {
 			t.Errorf("no identity: got %+v and %v, want no loss and no cluster ID", r.Salvage, r.losses)
 		}
 		whileMissing(t, m.dir+"/member/log", func() { checkReport("no identity and no log", "lost: the log") })
@@ -364,7 +364,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 		key := fmt.Sprintf("key-%03d", i)
 		m.want[key] = "value"
 		nodetest.Put(t, client, key, "value")
-		m.record(cluster)
+		m.recordState(cluster)
 	}
 	cluster.Crash("a")
 
@@ -377,7 +377,7 @@ func TestSalvageOfEveryLogBlock(t *testing.T) {
 	// that offset must be kept, and the losses must mention report.
 	check := func(what string, content []byte, damagedFrom int, report string) {
 		nodetest.WriteFile(t, segments[0], content)
-		r := m.salvage(what)
+		r := m.salvageAndVerify(what)
 
 		before := bytes.Count(intact[:damagedFrom], []byte("key-")) - 1 // the last write may reach into the damage
 		if len(r.keys) < before || r.Inconsistent {
@@ -447,8 +447,8 @@ func TestStoreWithoutLogIsUsableWithWarning(t *testing.T) {
 // A cluster with a damaged store could never send a snapshot, and thus never add a member.
 func TestNewClusterRefusesADamagedStore(t *testing.T) {
 	t.Parallel()
-	m := newCrashedMember(t, true)
-	nodetest.FlipBit(t, nodetest.Tables(t, m.dir)['v'][0], 0)
+	m := newCrashedMember(t, withCompactedHistory)
+	nodetest.FlipBit(t, nodetest.Tables(t, m.dir)[mvcc.KindValue][0], 0)
 
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: m.dir, PeerAddress: "h:1"})
 	if !errors.Is(err, kv.ErrCorrupt) || !strings.Contains(err.Error(), "--salvage") {
@@ -466,7 +466,7 @@ func TestSalvagePrefersANewerStore(t *testing.T) {
 		key := fmt.Sprintf("key-%03d", i)
 		m.want[key] = strings.Repeat(".", 200)
 		nodetest.Put(t, cluster.KV("a"), key, m.want[key])
-		m.record(cluster)
+		m.recordState(cluster)
 	}
 	cluster.Stop("a") // flushes
 
@@ -477,7 +477,7 @@ func TestSalvagePrefersANewerStore(t *testing.T) {
 	clear(log[bytes.Index(log, []byte("key-050")):])
 	nodetest.NoError(t, os.WriteFile(segments[0], log, 0o600))
 
-	got := m.salvage("a zeroed end")
+	got := m.salvageAndVerify("a zeroed end")
 	if len(got.keys) != len(m.want) {
 		t.Errorf("got %d keys, want %d", len(got.keys), len(m.want))
 	}

@@ -90,7 +90,7 @@ func (b *bank) write(compared []string, puts map[string]string) {
 		b.want[key] = value
 		b.revisions[key] = done.Header.Revision
 	}
-	b.record(b.cluster)
+	b.recordState(b.cluster)
 }
 
 // transfer makes count random transfers. Each also puts a key with its number (transfer-000, transfer-001, ...), which
@@ -166,7 +166,7 @@ func newBankWithLogGap(t *testing.T) (b *bank, r nodetest.Repository, intact for
 	b = newBank(t)
 	b.cluster.PutLeased("a", "leased", lease)
 	b.want["leased"] = ""
-	b.record(b.cluster)
+	b.recordState(b.cluster)
 	b.transfer(120)
 
 	leases := pb.NewLeaseClient(b.cluster.Dial("a"))
@@ -186,7 +186,7 @@ func TestSalvageStopsAtAGapInTheLog(t *testing.T) {
 	b, _, _ := newBankWithLogGap(t)
 
 	// Transfer 20 is well before the zeroed block, so it must be in the result.
-	result := b.salvage("one zeroed block")
+	result := b.salvageAndVerify("one zeroed block")
 	if result.Inconsistent || result.keys["transfer-020"] == "" {
 		t.Errorf("got %d keys and %+v, want the state before the block", len(result.keys), result.Salvage)
 	}
@@ -239,7 +239,7 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 	b.cluster.Crash("a")
 	damageKeyTables(t, b.dir)
 
-	result := b.salvage("lost keys")
+	result := b.salvageAndVerify("lost keys")
 	checkContains(t, "the report", fmt.Sprint(result.losses), "lost: unknown keys", `uncertain: key "transfer-004"`)
 
 	// A restore of the salvaged state must warn that this state may never have existed.
@@ -277,7 +277,7 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	b.cluster.Crash("a")
 	nodetest.FlipText(t, b.dir, nodetest.TableFiles, "flipped")
 
-	result := b.salvage("a lost value")
+	result := b.salvageAndVerify("a lost value")
 	if result.keys["transfer-000"] == "" || result.missing != 1 {
 		t.Errorf("got the losses %v, want the transfer to be applied, and one lost key", result.losses)
 	}
@@ -301,7 +301,7 @@ func TestSalvageOfARestoredStore(t *testing.T) {
 	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, restore.Request{Target: target, KeepRevision: true}))
 	damageKeyTables(t, b.dir)
 
-	if result := b.salvage("restored"); !result.Inconsistent {
+	if result := b.salvageAndVerify("restored"); !result.Inconsistent {
 		t.Errorf("got %+v, want Inconsistent", result.Salvage)
 	}
 }
@@ -310,13 +310,13 @@ func TestSalvageOfARestoredStore(t *testing.T) {
 // store is readable, but the cluster never had that state, so the salvage must report it as Inconsistent.
 func TestSalvageOfADivergedStore(t *testing.T) {
 	t.Parallel()
-	m := newCrashedMember(t, false)
+	m := newCrashedMember(t, withFullHistory)
 	dir, err := datadir.OpenStopped(vfs.OS(), m.dir)
 	nodetest.NoError(t, err)
 	nodetest.Expect(t, nil)(storage.RecordDivergence(dir, raft.Divergence{Index: 3, Own: 1, Majority: 2}))
 	nodetest.NoError(t, dir.Close())
 
-	result := m.salvage("diverged")
+	result := m.salvageAndVerify("diverged")
 	mentionsIt := func(text string) bool { return strings.Contains(text, "diverged") }
 	if !result.Inconsistent || !slices.ContainsFunc(result.Lacks, mentionsIt) {
 		t.Errorf("got %+v, want Inconsistent because of the divergence", result.Salvage)

@@ -91,7 +91,7 @@ func checkOnlyPortsServe(t *testing.T, cluster *nodetest.TLSCluster, who string,
 	}
 
 	for port, served := range map[string]bool{
-		"peer":    sendToPeerPort(t, m, config, helloOf(m, m, 3)),
+		"peer":    sendToPeerPort(t, m, config, helloOf(m, m, connIdentity)),
 		"admin":   serves(m.AdminAddress(), "/v1/status"),
 		"client":  cluster.TryRead("a", config) == nil || serves(m.ClientAddress(), "/version"),
 		"metrics": serves(m.MetricsAddress(), "/metrics"),
@@ -127,19 +127,22 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		old := x.ca.Presenting(x.leaf)
 		old.MaxVersion = tls.VersionTLS12
 		checkOnlyPortsServe(t, cluster, who, x.ca.Presenting(x.leaf), x.ports...)
-		checkOnlyPortsServe(t, cluster, who+" with TLS 1.2", old)
-		checkOnlyPortsServe(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
-		checkOnlyPortsServe(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
-		checkOnlyPortsServe(t, cluster, who+" of a foreign CA with the same name",
+		checkNoPortServes(t, cluster, who+" with TLS 1.2", old)
+		checkNoPortServes(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
+		checkNoPortServes(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
+		checkNoPortServes(t, cluster, who+" of a foreign CA with the same name",
 			nodetest.NewAuthority(t, x.ca.Certificate.Subject.CommonName).Presenting(x.leaf))
+
 	}
 
-	checkOnlyPortsServe(t, cluster, "member of another cluster",
+	checkNoPortServes(t, cluster, "member of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
-	checkOnlyPortsServe(t, cluster, "operator of another cluster",
+
+	checkNoPortServes(t, cluster, "operator of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
-	checkOnlyPortsServe(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
-	checkOnlyPortsServe(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
+
+	checkNoPortServes(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
+	checkNoPortServes(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
 // Members with ordinary certificates, as used for etcd, form a cluster. They accept only peers with the right CA, key
@@ -171,13 +174,13 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	onlyServer.Client = false
 
 	checkOnlyPortsServe(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
-	checkOnlyPortsServe(t, cluster, "operator with another name", cluster.OperatorTLS)
-	checkOnlyPortsServe(t, cluster, "expired peer", ca.Expired().Presenting(peer))
-	checkOnlyPortsServe(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
-	checkOnlyPortsServe(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
-	checkOnlyPortsServe(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
-	checkOnlyPortsServe(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
-	checkOnlyPortsServe(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
+	checkNoPortServes(t, cluster, "operator with another name", cluster.OperatorTLS)
+	checkNoPortServes(t, cluster, "expired peer", ca.Expired().Presenting(peer))
+	checkNoPortServes(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
+	checkNoPortServes(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
+	checkNoPortServes(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
+	checkNoPortServes(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
+	checkNoPortServes(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
 
 	// Under the operator, a member needs a certificate with an identity.
 	cluster.Stop("a")
@@ -231,7 +234,7 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 			leaf := pki.Leaf{CommonName: "b", Hosts: strings.Fields(hosts), Server: true, Client: true}
 
 			// An incoming connection is also accepted if the certificate lists no host at all.
-			accepts := sendToPeerPort(t, m, ca.Presenting(leaf), helloOf(m, m, 3))
+			accepts := sendToPeerPort(t, m, ca.Presenting(leaf), helloOf(m, m, connIdentity))
 			if want := isHere || skip || hosts == ""; accepts != want {
 				t.Errorf("certificate for %q, check skipped %t: accepted = %t, want %t", hosts, skip, accepts, want)
 			}
@@ -291,7 +294,7 @@ func TestOperatorRequiresIdentities(t *testing.T) {
 	cfg := cluster.Config("a")
 	cfg.Managed = true
 	cluster.Start(cfg)
-	checkOnlyPortsServe(t, cluster, "under the operator", ordinary)
+	checkNoPortServes(t, cluster, "under the operator", ordinary)
 	checkOnlyPortsServe(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
 }
 
@@ -311,7 +314,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Incarnation))
 	body = append(body, 0, 0x90)
 	header := []byte{byte(len(body)), 0, 0, 0, frameHeartbeat, 0, 0, 0}
-	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
+	forged := slices.Concat(helloOf(sender, target, connMessages), peerRecordOf(sender), header,
 		peerChecksum(header, body), body)
 
 	// None of these callers may get a response, or change the member's term.
@@ -436,13 +439,13 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
-	checkOnlyPortsServe(t, cluster, "plain text", nil)
+	checkNoPortServes(t, cluster, "plain text", nil)
 
 	cfg := cluster.Config("a")
 	nodetest.NoError(t, os.RemoveAll(cfg.TLSDir))
 
 	cluster.Member("a").Certs.Reload(t.Context())
-	checkOnlyPortsServe(t, cluster, "plain text, without files", nil)
+	checkNoPortServes(t, cluster, "plain text, without files", nil)
 	checkMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
 
 	cluster.Stop("a")

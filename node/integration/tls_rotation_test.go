@@ -151,7 +151,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	// Require locks out plain text, and closes the remaining plaintext connections.
 	checkOnlyPortsServe(t, cluster, "plain text under Allow", nil, "client", "metrics")
 	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Require")}, progress)
-	checkOnlyPortsServe(t, cluster, "plain text under Require", nil)
+	checkNoPortServes(t, cluster, "plain text under Require", nil)
 	checkClientURLScheme(t, cluster, encrypted, "https")
 	for _, name := range names {
 		checkMetric(t, cluster, name, `raftsman_tls_plain_connections{port="peer"}`, 0)
@@ -185,9 +185,9 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
 
 	// Only the new certificates work now, and the metrics show their expiry times.
-	checkOnlyPortsServe(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
-	checkOnlyPortsServe(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
-	checkOnlyPortsServe(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
+	checkNoPortServes(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
+	checkNoPortServes(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
+	checkNoPortServes(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
 	checkOnlyPortsServe(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
 	checkMetric(t, cluster, "a", `raftsman_tls_ca_expiry_timestamp_seconds{port="peer"}`,
 		members.Certificate.NotAfter.Unix())
