@@ -19,15 +19,15 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// The operator manages users through a member's admin port. Its SetAccess request contains the complete list of managed
+// users, and whether authentication is enabled. The member's status reports a digest of these users, from which the
+// operator can tell whether it must send the request again.
+
 // The values for the enabled argument of nodetest.Cluster.SetAccess.
 const (
 	authEnabled  = true
 	authDisabled = false
 )
-
-// The operator manages users through a member's admin port. Its SetAccess request contains the complete list of managed
-// users, and whether authentication is enabled. The member's status reports a digest of these users, from which the
-// operator can tell whether it must send the request again.
 
 // serviceAccount returns the user of a Kubernetes service account that may read and write keys with the prefixes.
 func serviceAccount(name string, prefixes ...string) admin.User {
@@ -66,8 +66,8 @@ func TestSetAccessValidatesAndRepairsUsers(t *testing.T) {
 
 	// Invalid user lists are rejected.
 	for _, users := range [][]admin.User{
-		{{Name: "root"}},                       // root is not a managed user
-		{{Name: shop.Name, PasswordHash: "h"}}, // an invalid password hash
+		{{Name: "root"}},                       // root without a password
+		{{Name: shop.Name, PasswordHash: "h"}}, // a service account with a password
 		{shop, shop},                           // a duplicate user
 		{serviceAccount("x", "a", "a")},        // a duplicate prefix
 		{{Name: shop.Name, Permissions: []admin.Permission{{}}}}, // neither read nor write access

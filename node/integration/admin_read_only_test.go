@@ -45,6 +45,7 @@ func TestActivityReportsWritesAndElections(t *testing.T) {
 	nodetest.Eventually(t, "a sample with the latency of a write", func() error {
 		nodetest.Put(t, cluster.KV("a"), "secret-key", "secret-value")
 		activity := activityOf(t, cluster, "a")
+
 		// Writes is a histogram, with one bucket for each bound and one for slower writes.
 		for _, sample := range activity.Samples {
 			if len(sample.Writes) == len(activity.LatencyBounds)+1 && slices.Max(sample.Writes) > 0 {

@@ -256,6 +256,7 @@ func TestArchiveTakesBackupAfterGapOrKeyChange(t *testing.T) {
 	t.Parallel()
 	cluster, _, r := startArchivedMember(t)
 	before := cluster.LeaderState()
+
 	// Create a gap: write revisions 3 and 4 while the archive is off, and compact them out of the history.
 	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 	client := cluster.KV("a")

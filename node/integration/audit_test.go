@@ -227,6 +227,7 @@ func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
 		c.fill("small/", 2)
 		c.deletePrefix("small/")
 	}
+
 	// The limit allows a burst, and then one line per second.
 	allowed := logging.BurstLines + int(time.Since(began).Seconds()) + 1
 	if lines := len(c.takeLines()); lines < logging.BurstLines || lines > allowed {

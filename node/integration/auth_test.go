@@ -223,6 +223,7 @@ func testAuthOnEveryMember(t *testing.T) {
 		id := int64(i + 1)
 		kv := pb.NewKVClient(conn)
 		leases := pb.NewLeaseClient(conn)
+
 		// A password change invalidates root's tokens, so the next request depends on this member knowing the new one.
 		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{
 			Name:     "root",
@@ -246,6 +247,7 @@ func testAuthOnEveryMember(t *testing.T) {
 		useLease(denied)
 		denied(leases.LeaseRevoke(cluster.User, &pb.LeaseRevokeRequest{ID: id}))
 		ok(leases.LeaseRevoke(cluster.Root, &pb.LeaseRevokeRequest{ID: id}))
+
 		// The leader accepts the forwarded request as root's, and fails it only because the member does not exist.
 		notFound := nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)
 		notFound(pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
@@ -276,6 +278,7 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	for _, key := range []string{"a", "x"} {
 		watches[key] = user.Watch(ctx, key)
 	}
+
 	// putAndReceive puts key as root. The user's watch must deliver that put if want is nil, and otherwise end with
 	// want.
 	putAndReceive := func(key string, want error) {
@@ -327,6 +330,7 @@ func TestWatchesWhenAuthIsEnabled(t *testing.T) {
 	endpoint := clientEndpoint(cluster.Cluster, "a")
 	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, endpoint)
 	anonymous := dialEtcdClient(t, etcdclient.Config{}, endpoint)
+
 	// The key of this map is the error with which the watch must end, or nil if it must continue.
 	watches := map[error]clientv3.WatchChan{
 		nil:                          user.Watch(ctx, "a"),

@@ -136,6 +136,7 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 		"updates of a large store": func(m *smallMember) {
 			keys := m.fill(65, func(key int) *pb.RequestOp { return m.putRandom(key, 10<<10) }, 50)
 			m.backUp()
+
 			// Each write updates 50 scattered keys, which is 500 KiB.
 			for range 2 * smallVolumeMiB {
 				first := int(m.random.Uint64() % uint64(keys))

@@ -431,6 +431,7 @@ func TestBackupOfAbandonedVolumeDoesNotBecomeNewest(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
+
 	// Write a history up to revision 5. Compact it, so that it can no longer be compared with another history.
 	rollBack := cluster.SaveVolume("a")
 	for range 4 {

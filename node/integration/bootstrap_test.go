@@ -167,6 +167,7 @@ func (g *staticCluster) replace(name string) {
 	g.t.Helper()
 	match := g.awaitWaitingLog(name,
 		`"ETCDCTL_ENDPOINTS=http://([^, ]+)\S* etcdctl member add `+name+` --peer-urls=(\S+)"`)
+
 	// match[1] is the endpoint in the command, and match[2] the peer URL.
 	for through, m := range g.Members() {
 		if m.ClientAddress() != match[1] {

@@ -72,6 +72,7 @@ func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
 	cluster.ClientTLS = cluster.RequireCertificates()("root")
+
 	// Without b, the restarted member has no quorum, and stays in its starting state.
 	cluster.Crash("a")
 	cluster.Crash("b")
@@ -232,6 +233,7 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 			c.fault(cluster, unhealthy)
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			defer cancel()
+
 			// etcd's Go client sends this header, and always reopens its stream.
 			if c.resumes {
 				ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataClientAPIVersionKey, "3.7")

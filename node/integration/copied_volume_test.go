@@ -98,6 +98,7 @@ func TestCopiedVolumeIsReportedToOperator(t *testing.T) {
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
 	cfg.Managed = true
+
 	// In another namespace, the member has a different peer address.
 	cfg.AdvertisePeer = "a.peers.another-namespace.svc:2380"
 	cluster.Start(cfg)

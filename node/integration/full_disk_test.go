@@ -163,6 +163,7 @@ func TestCompactedLogFreesDiskSpace(t *testing.T) {
 
 	cluster, volumes := startOnVolumes(t, 512)
 	kv := cluster.KV(cluster.Leader())
+
 	// Write 800 entries. The log keeps only the last 100 to 200 of them.
 	for i := range 800 {
 		nodetest.NoError(t, tryPut(kv, fmt.Sprint(i%10)))

@@ -61,6 +61,7 @@ func TestImportStopsBeforeVolumeIsFull(t *testing.T) {
 	if free, _, _ := vfs.OS().Free(cfg.DataDir); free < 127<<20 {
 		t.Errorf("%d bytes are free after the failed import, want at least 127 MiB", free)
 	}
+
 	// No member starts on what is left.
 	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
 }
@@ -121,6 +122,7 @@ func TestImportDropsHistoryOnlyWhenSpaceRunsOut(t *testing.T) {
 
 	nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
 		nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: func(func(kv.KeyValue, error) bool) {}}))
+
 		// Overwrite one key with twice the volume's size. The first three quarters of the volume must keep their
 		// history.
 		for version := int64(1); version <= 2*volumeMiB; version++ {

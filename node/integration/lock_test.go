@@ -150,6 +150,7 @@ func TestLockReleasedJustBeforePartition(t *testing.T) {
 
 		release := nodetest.OpenWatch(ctx, t, cluster.Dial(unhealthy))
 		release.Create(&pb.WatchCreateRequest{Key: []byte("a/1")})
+
 		// The delay lets the release arrive at the member, but not the leader's confirmation that follows it.
 		setLinksOf(cluster, unhealthy, memnet.Link{Delay: 100 * time.Millisecond})
 		nodetest.Expect(t, nil)(v3lockpb.NewLockClient(leader).Unlock(ctx, &v3lockpb.UnlockRequest{Key: []byte("a/1")}))

@@ -354,6 +354,7 @@ func writeAndDisrupt(
 
 	for i := range scaledForRace(3000) {
 		s.writeOne(ctx, t, history, rng, &member, i)
+
 		// Restart a member every 1000 writes, and transfer leadership every 500. Every 400 writes, compact all but the
 		// last 200 revisions.
 		switch {

@@ -147,6 +147,7 @@ func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
 	}
 
 	renewThroughAll(t, cluster, nil)
+
 	// Restart with TLS.
 	for _, name := range names {
 		cluster.Stop(name)

@@ -114,6 +114,7 @@ func TestMemberExportsEtcdMetrics(t *testing.T) {
 	link := `{Local="` + self + `",Remote="` + peer + `"}`
 	a := cluster.Member("a")
 	nodetest.Fetch(t, http.DefaultClient, "http://"+a.MetricsAddress()+"/health?serializable=true", "")
+
 	// The member knows both members, is connected to its peer, and has passed one health check.
 	awaitMetrics(t, a, "exactly", map[string]float64{
 		`etcd_network_active_peers` + link:                                      1,
@@ -123,6 +124,7 @@ func TestMemberExportsEtcdMetrics(t *testing.T) {
 		`etcd_server_health_success`:                                            1,
 		`etcd_server_read_indexes_failed_total`:                                 0,
 	})
+
 	// The counters match the requests above.
 	awaitMetrics(t, a, "exactly", map[string]float64{
 		`etcd_mvcc_put_total`:                                     4,
@@ -137,6 +139,7 @@ func TestMemberExportsEtcdMetrics(t *testing.T) {
 		`etcd_server_health_failures`:                             0,
 		`raftsman_voters`:                                         2,
 	})
+
 	// The remaining values vary, so they only have a lower bound.
 	awaitMetrics(t, a, "more than", map[string]float64{
 		`etcd_server_leader_changes_seen_total`:                               0,
@@ -236,6 +239,7 @@ func TestClientVersionsInMetrics(t *testing.T) {
 
 	const unknown = `etcd_server_client_requests_total{client_api_version="unknown",type="unary"}`
 	before := metricstest.Scrape(t, a.Metrics)[unknown]
+
 	// The last four versions are invalid or implausible, and count as unknown.
 	for _, version := range []string{"3.5", "3.5", "3.7", "3.32", "3.-1", "7", "invented"} {
 		nodetest.Expect(t, nil)(cluster.KV("a").Range(as(version), &pb.RangeRequest{Key: []byte("k")}))
@@ -341,6 +345,7 @@ func testMetricsFollowJoinPromotionAndRemoval(t *testing.T) {
 	})
 	cluster.AwaitEqual()
 	awaitMetrics(t, a, "exactly", map[string]float64{promotions: 1})
+
 	// Member b has saved one snapshot, which took more than a second.
 	awaitMetrics(t, b, "more than", map[string]float64{`etcd_snap_db_save_total_duration_seconds_sum`: 1})
 	awaitMetrics(t, b, "exactly", map[string]float64{

@@ -41,11 +41,13 @@ func TestMigrationRefusesAuthBypass(t *testing.T) {
 		old := proxyWithVersion(source, version, "")
 		checkMigrationRejected(t, old.config(), "runs etcd "+version+": once the cut-over")
 	}
+
 	// These versions are safe themselves, but the unstarted member might run an affected version.
 	source.addUnstartedMember()
 	for _, version := range []string{"3.5.36", "3.6.0"} {
 		checkMigrationRejected(t, proxyWithVersion(source, version, "").config(), "is unknown: once the cut-over")
 	}
+
 	// No rejected migration has left an alarm behind.
 	source.checkAlarms()
 }

@@ -267,6 +267,7 @@ func migrateCompacted(c *commandTest) {
 // while the source is frozen.
 func migrateKilled(c *commandTest) {
 	source := c.source
+
 	// A kill during the copy leaves the source writable.
 	m, resume := c.migrateUntil(func(method string) bool { return method == "Snapshot" })
 	m.kill()

@@ -170,6 +170,7 @@ func TestMigrationUnderWrites(t *testing.T) {
 	if revision < acknowledged {
 		t.Errorf("revision of the copy = %d, want at least the acknowledged revision %d", revision, acknowledged)
 	}
+
 	// Ten keys, many/00010 to many/00019, were deleted.
 	if steps.status.ComparedKeys < manyKeys-10 {
 		t.Errorf("ComparedKeys = %d, want at least %d", steps.status.ComparedKeys, manyKeys-10)

@@ -82,6 +82,7 @@ func (w *randomWriter) writeHistory() {
 
 	for range 300 {
 		nodetest.NoError(source.t, w.write(source.ctx(), 0, 10, 600, 5000, 400_000))
+
 		// Compact after one in 60 writes.
 		if w.random.IntN(60) > 0 {
 			continue

@@ -25,7 +25,9 @@ import (
 // every error or delay that the injected faults do not excuse. It uses gRPC interceptors, so it also sees the attempts
 // that etcd's Go client retries internally. These matter because other clients would not retry them.
 //
-// A scenario is mild if its faults are so short, or so evenly shared, that clients may notice nothing but a delay.
+// A scenario is mild if its faults are so short, or so evenly shared, that clients may notice nothing but a delay. A
+// violation is a broken property, and fails the test. The trial knows the scenario, and has recorded the elections and
+// the times at which members were out of service.
 type clientChecker struct {
 	trial          *trial
 	name           string
@@ -175,6 +177,7 @@ func (c clientChecker) checkStream(ctx context.Context, a attempt) {
 	x := c.trial
 	sent, _ := metadata.FromOutgoingContext(ctx)
 	requiresLeader := len(sent.Get(rpctypes.MetadataRequireLeaderKey)) > 0
+
 	// A client with all endpoints reopens its stream at another member after Unavailable.
 	mayMove := c.only == "" && status.Code(a.err) == codes.Unavailable
 

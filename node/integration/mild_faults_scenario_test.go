@@ -166,6 +166,7 @@ func newScenario(seed uint64) scenario {
 	s.putBytes = logUniform(r, 10, 10_000)
 	if s.has(slowUploads) { // uploads can only fall behind if many bytes are written
 		s.archive = true
+
 		// The size+1 Go clients write to all size members, so this keeps the total cost independent of the cluster
 		// size.
 		s.putBytes = logUniform(r, 100_000, 2_000_000) / (s.size * (s.size + 1))

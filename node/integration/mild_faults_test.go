@@ -55,6 +55,10 @@ var (
 //   - Afterwards every member is ready, every client is served, every watch has caught up, and every lock can be
 //     acquired.
 //
+// The files mild_faults_*_test.go contain the parts: the scenarios, the injection of faults, the operations on members,
+// the clients, and the checker that judges each call. This file runs a scenario (trial.run), and checks the cluster as
+// a whole.
+//
 // A seed determines the scenario, but not the order of goroutines or which packets are lost, so reproducing a failure
 // may take several runs. `make partial-failures RUN=mild` covers the faults that need real time: process pauses and CPU
 // starvation.
@@ -465,6 +469,7 @@ func (x *trial) checkLeadership() {
 	}
 
 	allowed := 0
+
 	// If the leader has lost all its peers, it cannot tell whether they or it are faulty, so it may transfer too.
 	isolatesLeader := x.has(cutLink, cutOutgoing) && (x.on == onAll || x.size == 2)
 	if isolatesLeader || (x.on == onLeader && x.local.kind != heavyRequest) {

@@ -195,6 +195,7 @@ func (l *moveLoad) stopAndCheck() {
 	var final *clientv3.GetResponse
 	nodetest.Eventually(t, "all abandoned leases expire, and the held lease stays", func() (err error) {
 		final, err = l.client.Get(nodetest.Context(t), "", clientv3.WithPrefix())
+
 		// The keys under abandoned/ sort before "held", so they are gone once "held" is the first key.
 		if err == nil && string(final.Kvs[0].Key) != "held" {
 			err = fmt.Errorf("first key = %s, want held", final.Kvs[0].Key)

@@ -168,6 +168,7 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 			}
 
 			leaseWithLongKeys(t, p, 7)
+
 			// The small flow control windows keep the responses in the member.
 			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 			for i := range 1000 {

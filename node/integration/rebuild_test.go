@@ -129,6 +129,7 @@ func testLostEntriesAreRepaired(t *testing.T) {
 	// Avoid an election during the stop. It might be won by a member whose log begins after its damaged entry, while
 	// other members lack earlier entries.
 	cluster.StopLeaderLast()
+
 	// Damage a different entry in each log. Delete the stores of a and b, so that they need their damaged entries.
 	// Member c keeps its store, which has already applied its damaged entry.
 	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {

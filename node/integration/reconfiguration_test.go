@@ -106,6 +106,7 @@ func TestStoppingLeaderSkipsAnExitedMember(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, strings.Split(names, "")...)
 			cluster.CheckWrites("before")
 			leader := cluster.Leader()
+
 			// The members are sorted by ID.
 			for _, x := range cluster.Member(leader).Membership.Members().Members {
 				if x.Name != leader {

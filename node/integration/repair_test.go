@@ -292,6 +292,7 @@ func TestRepairOneAtATime(t *testing.T) {
 
 			for i := range damaged {
 				name := awaitMemberStoppingForRepair(t, cluster)
+
 				// While the first member is down, give the others time to stop too, which they must not do.
 				if i == 0 {
 					awaitRepairDecisionTime(t, cluster.Member(name))

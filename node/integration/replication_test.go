@@ -129,6 +129,7 @@ func TestFailoverNeedsNoTimeout(t *testing.T) {
 
 		kv := cluster.KV(name)
 		nodetest.Get(t, kv, "before/"+name) // connects
+
 		// Each client runs until a response comes from the next term.
 		clients.Go(func() error {
 			for {

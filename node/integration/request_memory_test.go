@@ -181,6 +181,7 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 	flood := func(user string) {
 		config := certificateOf(user)
+
 		// The member has room for about 30 connections.
 		for range 40 {
 			_ = startWatch(t.Context(), dial(config)) // refused sooner or later

@@ -112,6 +112,7 @@ func newCrashedMember(t *testing.T, purge bool) *crashedMember {
 		nodetest.Expect(t, nil)(cluster.KV("a").Compact(nodetest.Context(t), compaction))
 	}
 	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+
 	// The second table replaces or deletes some of them.
 	write(3, "second")
 	write(7, "")
@@ -165,6 +166,7 @@ func (m *crashedMember) salvageAndVerify(what string) (r salvageResult) {
 	if !existed {
 		m.t.Fatalf("%s: got revision %d, want one of %v", what, revision, slices.Sorted(maps.Keys(m.states)))
 	}
+
 	// Rule 2: every key in the result has the value that it had at that revision.
 	for key, value := range r.keys {
 		if value != state[key] {
@@ -177,6 +179,7 @@ func (m *crashedMember) salvageAndVerify(what string) (r salvageResult) {
 	if r.missing > 0 && !r.Inconsistent {
 		m.t.Fatalf("%s: %d keys are missing, and got %+v, want Inconsistent", what, r.missing, r.Salvage)
 	}
+
 	// Rule 4: if the result is not the last state, Lacks says so.
 	if !maps.Equal(r.keys, m.want) && len(r.Lacks) == 0 {
 		m.t.Fatalf("%s: revision %d is not the last state, and got %+v, want Lacks", what, revision, r.Salvage)
@@ -203,6 +206,7 @@ func explainsLoss(l kv.Loss, key []byte, present bool) bool {
 	case kv.UncertainKeys:
 		return bytes.Equal(key, l.Key)
 	}
+
 	// An unreadable log entry may have written any key.
 	return l.Kind == kv.LostEntries
 }

@@ -253,6 +253,7 @@ func TestSalvageAppliesNothingToLostKeys(t *testing.T) {
 func TestSalvageStopsAtALostValue(t *testing.T) {
 	t.Parallel()
 	b := newBank(t)
+
 	// The value is large enough to be stored apart from its key, so that damage can hit the value alone. The recovery
 	// into a new cluster starts a new log, which leaves the store with the only copy of the value.
 	large := "flipped" + string(nodetest.Incompressible(5000))

@@ -38,6 +38,7 @@ func TestUnreadFragmentsCountAsRequestMemory(t *testing.T) {
 	const valueBytes = 1400_000
 	cluster := nodetest.StartCluster(t, nil, "a")
 	kv := cluster.KV("a")
+
 	// The deletion has six large previous values. The 600 small keys make it too large for the watcher's queue.
 	for i := range 6 {
 		nodetest.Put(t, kv, fmt.Sprint("k/large", i), strings.Repeat("x", valueBytes))

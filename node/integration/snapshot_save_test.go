@@ -90,6 +90,7 @@ func TestSnapshotSaveWithoutQuorum(t *testing.T) {
 			nodetest.InVirtualTime(t, func(t *testing.T) {
 				var warnings atomic.Int32
 				c := nodetest.StartCluster(t, countSnapshotWarnings(&warnings), "a", "b", "c")
+
 				// With a quorum, both kinds of request succeed without a warning.
 				nodetest.Put(t, c.KV("a"), "k", "v")
 				saveSnapshot(t, pb.NewMaintenanceClient(c.Dial("a")))

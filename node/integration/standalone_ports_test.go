@@ -44,6 +44,7 @@ func TestStandaloneAdminPortIsRestricted(t *testing.T) {
 				t.Errorf("clients need %s: status of %s = %d, want 404", name, route, code)
 			}
 		}
+
 		// Membership changes, leadership transfers and the store hash are allowed only if clients need no credentials.
 		for _, route := range []string{"change", "transfer"} {
 			if code := call(route, body); (code == http.StatusForbidden) == isOpen {

@@ -139,6 +139,7 @@ func TestOpenStoppedRejectsUnusableDirectories(t *testing.T) {
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "log")))
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "member", "store")))
 	})
+
 	// A new cluster starts a new log, so that the missing store cannot be rebuilt from the log.
 	withoutStore := changed(func(dir string) {
 		nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: dir, PeerAddress: "h:1"}))

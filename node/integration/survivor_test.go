@@ -264,6 +264,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 		t.Errorf("the new cluster has the original's later write %q, want no such key", got)
 	}
 
+	// The recovery cannot be repeated while the member is running.
 	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
 	checkErrorContains(t, "FromSurvivor on a running member", err, "in use")
 }

@@ -132,15 +132,12 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		checkNoPortServes(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
 		checkNoPortServes(t, cluster, who+" of a foreign CA with the same name",
 			nodetest.NewAuthority(t, x.ca.Certificate.Subject.CommonName).Presenting(x.leaf))
-
 	}
 
 	checkNoPortServes(t, cluster, "member of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
-
 	checkNoPortServes(t, cluster, "operator of another cluster",
 		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
-
 	checkNoPortServes(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
 	checkNoPortServes(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }

@@ -137,6 +137,7 @@ func TestRevocationInDirectory(t *testing.T) {
 	})
 
 	member := cluster.Member("a")
+
 	// checkStillRevoked publishes the changed files, and checks that the stolen certificate is still rejected and that
 	// the member reports the problem with the file.
 	checkStillRevoked := func(problem string) {

@@ -56,6 +56,7 @@ func TestClientCertificatesAndReload(t *testing.T) {
 	two := nodetest.NewAuthority(t, "two")
 	cert, key := one.SignLoopback("a")
 	files := cluster.WriteTLSFiles("a", cert, key, one)
+
 	// Both clients trust the CA "one". They present a certificate from "one" and from "two".
 	ofOne := one.Client(one)
 	ofTwo := one.Client(two)
@@ -251,6 +252,7 @@ func TestGRPCWorksWithAnyOfferedProtocols(t *testing.T) {
 		conn := cluster.DialTLS("a", secure)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+
 		// The HTTP server would allow only 250 concurrent streams.
 		for i := range 300 {
 			if _, err := pb.NewWatchClient(conn).Watch(ctx); err != nil {

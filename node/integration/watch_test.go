@@ -87,6 +87,7 @@ func testWatchProgressInterval(t *testing.T) {
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
 	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
+
 	// Response 0 confirms the creation. The next two are progress notifications.
 	for i := range 3 {
 		if i > 0 {
@@ -116,6 +117,7 @@ func TestWatchManyDeletions(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // the race detector makes it twenty times slower
 	defer cancel()
 	kv := cluster.KV("a")
+
 	// The first keys get large values, 10 MB in total. Only the watcher that asks for previous values receives them.
 	for i := 0; i < keys; {
 		txn := &pb.TxnRequest{}

@@ -85,6 +85,7 @@ func TestRangesAreBounded(t *testing.T) {
 	}
 
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+
 	// If a rejected range kept its memory, the smaller range would soon fail too.
 	for range 3 {
 		const want = "needs more than the 1.8 MiB of memory that this member allows for one: read fewer keys"
