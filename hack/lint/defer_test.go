@@ -13,7 +13,7 @@ import (
 var waitingCall = regexp.MustCompile(`(^|\.)([wW]ait|[aA]wait|[dD]rain|Shutdown|GracefulStop)([A-Z]\w*)?$`)
 
 // semaphores lists channels from which a function takes back what it has sent itself. That never waits.
-var semaphores = []string{"d.slots", "a.login", "h.readers"}
+var semaphores = []string{"d.slots", "a.login", "h.lookupSlots"}
 
 // TestNoDeferredWait: Go runs the deferred calls before it reports a panic. If such a call waits for a goroutine that
 // nothing has told to end, the member neither exits nor prints the trace, and goes on without one of its loops.
