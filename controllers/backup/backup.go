@@ -172,7 +172,7 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 			return err
 		}
 	}
-	unscheduled := !metav1.IsControlledBy(b, schedule) || !hasNameOf(schedule, b) || hasPassed(schedule, b)
+	unscheduled := !metav1.IsControlledBy(b, schedule) || !hasScheduledName(schedule, b) || isOldRun(schedule, b)
 	if unscheduled {
 		// Anyone can copy the schedule label. A backup that the schedule did not request must neither prune, nor count
 		// towards the schedule's retention.

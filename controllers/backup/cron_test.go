@@ -21,8 +21,12 @@ func utc(t *testing.T, text string) time.Time {
 }
 
 // All times are in UTC. An empty due means that no run is due.
-func TestRuns(t *testing.T) {
-	for _, c := range []struct{ name, schedule, zone, last, now, due, next string }{
+func TestDueAndNextRun(t *testing.T) {
+	for _, c := range []struct {
+		name, schedule, zone string
+		last, now            string // the input: the previous run and the current time
+		due, next            string // the expected results
+	}{
 		{"not due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 02:59", "", "2026-06-02 03:00"},
 		{"due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 03:00", "2026-06-02 03:00", "2026-06-03 03:00"},
 		{

@@ -16,7 +16,7 @@ import (
 
 // history must delete the oldest finished RaftBackups beyond the limits, and never a backup that the schedule does not
 // own.
-func TestHistory(t *testing.T) {
+func TestHistoryDeletesOldestBackups(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -31,8 +31,12 @@ func TestHistory(t *testing.T) {
 		slices.Repeat([]string{api.BackupReasonFailed}, maxFailed+1),
 		slices.Repeat([]string{api.BackupReasonSucceeded}, maxComplete+1),
 	)
-	var want []string
+	const (
+		oldestFailed   = 2
+		oldestComplete = oldestFailed + maxFailed + 1
+	)
 
+	var want []string
 	for i, reason := range reasons {
 		b := &api.RaftBackup{
 			ObjectMeta: metav1.ObjectMeta{
@@ -49,7 +53,7 @@ func TestHistory(t *testing.T) {
 		if err := objects.Create(t.Context(), b); err != nil {
 			t.Fatal(err)
 		}
-		if oldestFailed, oldestComplete := 2, maxFailed+3; i != oldestFailed && i != oldestComplete {
+		if i != oldestFailed && i != oldestComplete {
 			want = append(want, b.Name)
 		}
 	}
@@ -81,7 +85,7 @@ func TestHistory(t *testing.T) {
 }
 
 // A schedule must not read from the API server unless it has something to write.
-func TestIdleSchedule(t *testing.T) {
+func TestIdleScheduleUsesOnlyTheCache(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)

@@ -114,8 +114,8 @@ func (f *fixture) job(b *api.RaftBackup) *batchv1.Job {
 	return job
 }
 
-// end finishes b's Job with the given condition, and reconciles b.
-func (f *fixture) end(b *api.RaftBackup, outcome batchv1.JobConditionType) {
+// finishJob finishes b's Job with the given condition, and reconciles b.
+func (f *fixture) finishJob(b *api.RaftBackup, outcome batchv1.JobConditionType) {
 	f.t.Helper()
 	job := f.job(b)
 	job.Status.Conditions = []batchv1.JobCondition{{Type: outcome, Status: corev1.ConditionTrue, Message: "denied"}}
@@ -147,7 +147,7 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 			f := newFixture(t)
 			b := f.scheduled(1)
 			f.create(b)
-			f.end(b, c.outcome)
+			f.finishJob(b, c.outcome)
 
 			for range 2 { // the restored copy may itself be restored later
 				f.delete(b)
@@ -174,7 +174,7 @@ func TestRecordAndStatusRestoreEachOther(t *testing.T) {
 	f := newFixture(t)
 	b := f.scheduled(1)
 	f.create(b)
-	f.end(b, batchv1.JobComplete)
+	f.finishJob(b, batchv1.JobComplete)
 
 	b.Annotations = nil
 	f.must(f.Objects.Update(t.Context(), b))
@@ -236,7 +236,7 @@ func TestRestoredHistory(t *testing.T) {
 	older, newer := f.scheduled(1), f.scheduled(2)
 	for _, b := range []*api.RaftBackup{older, newer} {
 		f.create(b)
-		f.end(b, batchv1.JobComplete)
+		f.finishJob(b, batchv1.JobComplete)
 		f.delete(b)
 	}
 	for _, b := range []*api.RaftBackup{newer, older} {
@@ -271,7 +271,7 @@ func TestBackupWithoutRecord(t *testing.T) {
 			}
 			f.create(b)
 			prunes := slices.Contains(f.job(b).Spec.Template.Spec.Containers[0].Args, "--keep=2")
-			f.end(b, batchv1.JobFailed)
+			f.finishJob(b, batchv1.JobFailed)
 
 			kept, err := f.history(t.Context(), f.schedule)
 			f.must(err)

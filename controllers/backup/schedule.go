@@ -100,7 +100,7 @@ func (c *Controller) advanceSchedule(
 	ctx context.Context, s *api.RaftBackupSchedule, newestFirst []api.RaftBackup, now time.Time,
 ) {
 	recordHistory(&s.Status, newestFirst)
-	backingUp := c.run(ctx, s, newestFirst, now)
+	backingUp := c.runIfDue(ctx, s, newestFirst, now)
 	ready := readiness(backingUp)
 
 	s.Status.ObservedGeneration = s.Generation
@@ -131,8 +131,8 @@ func lastRun(s *api.RaftBackupSchedule) time.Time {
 	return cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 }
 
-// run creates a RaftBackup if one is due, sets the times in the status, and returns the BackingUp condition.
-func (c *Controller) run(
+// runIfDue creates a RaftBackup if one is due, sets the times in the status, and returns the BackingUp condition.
+func (c *Controller) runIfDue(
 	ctx context.Context,
 	s *api.RaftBackupSchedule,
 	newestFirst []api.RaftBackup,
@@ -215,17 +215,17 @@ func backupName(s *api.RaftBackupSchedule, at time.Time) string {
 	return s.Name + "-" + at.UTC().Format(nameTime)
 }
 
-// hasNameOf reports whether b's name has the form that backupName produces for the schedule.
-func hasNameOf(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+// hasScheduledName reports whether b's name has the form that backupName produces for the schedule.
+func hasScheduledName(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	at, hasPrefix := strings.CutPrefix(b.Name, s.Name+"-")
 	_, err := time.Parse(nameTime, at)
 	return hasPrefix && err == nil
 }
 
-// hasPassed reports whether the schedule has already completed a backup with b's name, or a later backup. In that case
+// isOldRun reports whether the schedule has already completed a backup with b's name, or a later backup. In that case
 // b is an old RaftBackup that was reapplied without its record. Names sort by time. The name of the last run is an
 // additional bound, because after the schedule is edited, the newest run may be due before the last success.
-func hasPassed(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+func isOldRun(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))
 }
@@ -240,7 +240,7 @@ func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	if metav1.GetControllerOf(b) != nil {
 		return metav1.IsControlledBy(b, s)
 	}
-	return hasNameOf(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
+	return hasScheduledName(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
 }
 
 // createBackup creates the RaftBackup for the run at the given time, unless it already exists.
@@ -283,14 +283,14 @@ func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBac
 func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) {
 	for _, b := range slices.Backward(newestFirst) {
 		// Timestamps have a resolution of one second, so break ties by name, as listBackups does.
-		counted := s.LastFailedTime != nil &&
+		alreadyCounted := s.LastFailedTime != nil &&
 			cmp.Or(b.CreationTimestamp.Compare(s.LastFailedTime.Time), strings.Compare(b.Name, s.LastFailedBackup)) <= 0
 		switch {
 		case isComplete(&b):
 			s.LastSuccessfulTime = b.Status.StartTime
 			s.LastSuccessfulBackup = b.Name
 			s.Pruning = b.Status.Pruning
-		case isFailed(&b) && !counted:
+		case isFailed(&b) && !alreadyCounted:
 			s.FailedBackups++
 			s.LastFailedTime = &b.CreationTimestamp
 			s.LastFailedBackup = b.Name

@@ -62,13 +62,13 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 
 	err := r.Observer.Secrets.Load(ctx, c).CheckCAs()
 	switch {
-	case err == nil:
-	case previous == "":
+	case err == nil: // this operator has the current CAs, or the members have no certificates yet
+	case previous == "": // no operator manages the cluster, but another one may have its CAs
 		since, _ := r.unmanagedSince.LoadOrStore(c.UID, time.Now())
 		if requested == "" && time.Since(since.(time.Time)) < pollsBeforeAdoption*r.Poll {
 			return later, nil
 		}
-	case !errors.Is(err, secrets.ErrNoCAs):
+	case !errors.Is(err, secrets.ErrNoCAs): // the copy of the CAs is outdated or unreadable
 		r.recordOtherOperator(c, "Adopt", err.Error())
 		return later, nil
 	case c.Annotations[api.AnnotationRotateCAs] != own: // the copy may merely be late, for example with GitOps

@@ -88,6 +88,7 @@ func TestVerifyStorage(t *testing.T) {
 	c.Status = decode[api.RaftClusterStatus](t, "{dataSize: 128Mi, volumeSize: 100Gi}")
 
 	for _, x := range []struct{ spec, onNode, claim string }{
+		// The default size is twice the data size plus 256Mi, which is 512Mi here.
 		{"{}", "0", ""},
 		{"{verifyStorage: {storageClassName: fast}}", "0", ""},
 		{"{verify: true}", "512Mi", ""},
@@ -274,8 +275,15 @@ func TestMembersIgnoreJobs(t *testing.T) {
 			}
 		}
 	}
+}
 
-	// The operator cannot narrow the selectors of users' budgets and Services, so the standard labels must differ.
+// The operator cannot narrow the selectors of users' budgets and Services, so the standard labels of Job Pods must
+// differ from those of the members.
+func TestJobLabelsDifferFromMemberLabels(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
+	member := StatefulSet(c, Defaults{}, Sizes{}).Spec.Template.Labels
+	job := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Labels
 	for _, key := range []string{api.LabelCluster, api.LabelName, api.LabelInstance, api.LabelComponent} {
 		if job[key] == member[key] {
 			t.Errorf("Job label %s = %q, want it to differ from the members' label", key, job[key])

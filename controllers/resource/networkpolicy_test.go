@@ -15,10 +15,10 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	for name, x := range map[string]struct {
 		specMode, statusMode api.TLSMode
 		spec                 api.NetworkPolicySpec
-		operatorOff          bool
-		isolated             bool
-		exists               bool
-		open                 []int
+		operatorOff          bool  // the operator creates no NetworkPolicies at all
+		isolated             bool  // another policy already restricts connections to the members
+		exists               bool  // whether the cluster must get a policy
+		open                 []int // the ports that must be open to all sources
 	}{
 		"default": {statusMode: api.TLSRequire, exists: true, open: []int{ClientPort, MetricsPort}},
 		"named clients": {

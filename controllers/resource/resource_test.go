@@ -183,8 +183,7 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 	}
 }
 
-// A disabled budget must select no Pod and require none, because alerts compare those two numbers. MinAvailable must
-// still be able to read the stored number.
+// A disabled budget must select no Pod and require none, because alerts compare those two numbers.
 func TestDisabledBudgetSelectsNoPod(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	c.Spec.DisruptionBudget.Enabled = new(false)
@@ -195,9 +194,17 @@ func TestDisabledBudgetSelectsNoPod(t *testing.T) {
 	if b.Spec.MinAvailable != nil {
 		t.Errorf("disabled budget: spec.minAvailable = %v, want nil", b.Spec.MinAvailable)
 	}
+}
 
+// MinAvailable returns the number that was passed to DisruptionBudget, whether or not the budget is enabled.
+func TestMinAvailableReadsStoredNumber(t *testing.T) {
+	c := load(t, "testdata/demo.cr.yaml")
+	c.Spec.DisruptionBudget.Enabled = new(false)
+	disabled := DisruptionBudget(c, 2)
 	c.Spec.DisruptionBudget.Enabled = nil
-	for _, b := range []*policyv1.PodDisruptionBudget{b, DisruptionBudget(c, 2)} {
+	enabled := DisruptionBudget(c, 2)
+
+	for _, b := range []*policyv1.PodDisruptionBudget{disabled, enabled} {
 		if got := MinAvailable(b); got == nil {
 			t.Errorf("MinAvailable(%+v) = nil, want 2", b.Spec)
 		} else if *got != 2 {
@@ -294,7 +301,8 @@ func statefulSetChecksum(t *testing.T, c *api.RaftCluster) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return objects[len(objects)-1].GetAnnotations()[api.AnnotationChecksum]
+	set := objects[len(objects)-1] // without a NetworkPolicy, the StatefulSet comes last
+	return set.GetAnnotations()[api.AnnotationChecksum]
 }
 
 func TestSpreadFillsInTheSelector(t *testing.T) {

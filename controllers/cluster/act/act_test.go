@@ -217,10 +217,13 @@ func TestJobStartsOnlyWhenNoMemberRuns(t *testing.T) {
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "demo-0", NewClusterID: newClusterID}
 	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, Recovery: recovery})
 	run := plan.RunJob{Member: "demo-0", Key: newClusterID}
+
+	// The fixture's Pods are still running.
 	f.wantRefused(run, ErrChanged)
 
+	// The member's Pod is gone, but the StatefulSet is about to create it again.
 	f.stopPods()
-	f.scale(1) // the Pod is about to be created
+	f.scale(1)
 	f.wantRefused(run, ErrChanged)
 
 	// The Pod of another member still exists.

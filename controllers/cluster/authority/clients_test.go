@@ -76,7 +76,7 @@ func TestPasswordFollowsItsSecret(t *testing.T) {
 }
 
 func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	for i := range hashesPerStep + 1 {
 		w.addUser(fmt.Sprint("u", i))
 		w.UserSecrets[fmt.Sprint("u", i)] = Data{"p": []byte("a")}
@@ -91,7 +91,7 @@ func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
 }
 
 func TestPasswordsAllowDisablingTLSWithAuthenticationEnabled(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.auth = true
 	w.addUser("root")
 	w.Cluster.Spec.TLS.Clients = api.TLSDisable
@@ -116,16 +116,24 @@ func (w *world) issueTenantCert() Data {
 	return Data{keyCert: pair.Cert, keyKey: pair.Key}
 }
 
-// wantAccepted checks whether the first member accepts the client's certificate.
-func (w *world) wantAccepted(what string, client Data, want bool) {
+// wantAccepted checks that the first member accepts the client's certificate.
+func (w *world) wantAccepted(what string, client Data) {
 	w.t.Helper()
-	if err := w.accepts(w.members[0], client); (err == nil) != want {
-		w.t.Errorf("%s: verification error = %v, want accepted = %t", what, err, want)
+	if err := w.verifyClient(w.members[0], client); err != nil {
+		w.t.Errorf("%s: verification error = %v, want nil", what, err)
+	}
+}
+
+// wantRejected checks that the first member rejects the client's certificate.
+func (w *world) wantRejected(what string, client Data) {
+	w.t.Helper()
+	if w.verifyClient(w.members[0], client) == nil {
+		w.t.Errorf("%s: the certificate is accepted, want it rejected", what)
 	}
 }
 
 func TestSharedCAIsPublishedRotatedAndRemoved(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.Cluster.Spec.TLS.SharedCASecretName = clientName
 	w.reconcile()
 	if w.Published[clientName][keyCAKey] != nil {
@@ -134,21 +142,24 @@ func TestSharedCAIsPublishedRotatedAndRemoved(t *testing.T) {
 
 	w.settle()
 	first := w.issueTenantCert()
-	w.wantAccepted("a tenant", first, true)
+	w.wantAccepted("a tenant", first)
 
-	w.rotate()
+	// After a rotation, the certificates of both CAs work.
+	w.requestRotation()
 	w.settle()
 	second := w.issueTenantCert()
-	w.wantAccepted("a tenant of the previous CA", first, true)
-	w.wantAccepted("a tenant of the new CA", second, true)
+	w.wantAccepted("a tenant of the previous CA", first)
+	w.wantAccepted("a tenant of the new CA", second)
 
-	w.pass(Lifetime(w.Cluster) + day)
-	w.wantAccepted("a tenant of the retired CA", first, false)
-	w.wantAccepted("a tenant of the new CA, later", second, true)
+	// The previous CA is trusted for one more certificate lifetime.
+	w.runFor(Lifetime(w.Cluster) + day)
+	w.wantRejected("a tenant of the retired CA", first)
+	w.wantAccepted("a tenant of the new CA, later", second)
 
+	// Removing the field ends the trust immediately.
 	w.Cluster.Spec.TLS.SharedCASecretName = ""
 	w.settle()
-	w.wantAccepted("a tenant after the removal of the field", second, false)
+	w.wantRejected("a tenant after the removal of the field", second)
 }
 
 func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
@@ -190,7 +201,7 @@ func (w *world) revoke(client Data) Data {
 }
 
 func TestRevocationListFollowsItsSecret(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	stolen := w.client
 	list := w.revoke(stolen)
 
@@ -221,35 +232,38 @@ func TestRevocationListFollowsItsSecret(t *testing.T) {
 // A revocation takes effect once all running members have loaded the new files. Adding an access entry or renewing a
 // certificate does not count as a revocation.
 func TestRevocationWaitsForMembers(t *testing.T) {
-	w := running(t)
-	want := func(when string, revoking bool) {
+	w := newRunningWorld(t)
+	const pending, notPending = true, false
+	reconcileAndWant := func(when string, wantPending bool) {
 		t.Helper()
 		w.reconcile()
-		if (w.tls.Revoking != "") != revoking {
-			t.Errorf("%s: Revoking = %q, want non-empty = %t", when, w.tls.Revoking, revoking)
+		if (w.tls.Revoking != "") != wantPending {
+			t.Errorf("%s: Revoking = %q, want non-empty = %t", when, w.tls.Revoking, wantPending)
 		}
 	}
 
 	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
-	want("after a new entry", false)
+	reconcileAndWant("after a new entry", notPending)
 	w.settle()
 
 	w.Cluster.Spec.Access = nil
-	want("after its removal", true)
-	want("before the members load the files", true)
-	w.down = 1
-	w.load()
-	want("with a member that does not run", false)
+	reconcileAndWant("after its removal", pending)
+	reconcileAndWant("before the members load the files", pending)
 
-	w.Now = w.Now.Add(61 * day)
-	want("after a renewal", false)
+	// A member that is down does not count, because it loads the new files when it starts.
+	w.down = 1
+	w.loadSecrets()
+	reconcileAndWant("with a member that does not run", notPending)
+
+	w.Now = w.Now.Add(61 * day) // certificates are renewed after 60 days
+	reconcileAndWant("after a renewal", notPending)
 }
 
 // A client CA that is removed from the spec is withdrawn, so that members close its connections, until it is added
 // again.
 func TestRemovedFieldWithdrawsCAs(t *testing.T) {
-	w := running(t)
-	w.UserSecrets["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)
+	w := newRunningWorld(t)
+	w.UserSecrets["company"] = w.newUserSecret(pki.Leaf{CommonName: "root", Client: true}, day)
 
 	for i, name := range []string{"company", "", "company"} {
 		w.Cluster.Spec.TLS.ClientCASecretName = name

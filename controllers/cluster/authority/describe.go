@@ -127,7 +127,7 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
 	for _, r := range all {
 		switch {
-		case r.Established || r.Replaced:
+		case r.Established || r.Replaced: // past the Trusting step
 		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= in.trustDelay(r):
 			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
 		default:

@@ -14,17 +14,20 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// These tests run Next in a simulated cluster (see world_test.go). w.settle and w.pass fail the test as soon as any TLS
+// These tests run Next in a simulated cluster (see world_test.go). w.settle and w.runFor fail the test as soon as any TLS
 // connection in that cluster would fail, so some tests need no further checks.
 
 // A cluster with default settings runs for eleven years without human intervention.
 func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.wantMode(pki.ModeRequire)
 	first := w.Directory
-	for range 11 * 365 / 80 {
-		w.Now = w.Now.Add(80 * day)
-		w.check()
+
+	// Jump ahead in steps after which the 90-day certificates are due for renewal, but still valid.
+	const stepDays = 80
+	for range 11 * 365 / stepDays {
+		w.Now = w.Now.Add(stepDays * day)
+		w.checkConnections()
 		w.settle()
 		s := w.tls.Status
 		if s.Problem != "" {
@@ -49,21 +52,21 @@ func TestRenewalAfterTwoThirdsOfLifetime(t *testing.T) {
 		"quorum lost":  func(w *world) { w.down = 2 },
 		"invalid spec": func(w *world) { w.Cluster.Spec.TLS.ServerSecretName = "missing" },
 		"in a rotation": func(w *world) {
-			w.down = 1
-			w.rotate()
+			w.down = 1 // keeps the rotation from finishing
+			w.requestRotation()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := running(t)
+			w := newRunningWorld(t)
 			prepare(w)
 			w.settle()
 			before := w.stored
-			w.pass(60*day - time.Second)
+			w.runFor(60*day - time.Second)
 			if !equal(before, w.stored) {
 				t.Error("the state has changed before the renewal was due")
 			}
 
-			w.pass(time.Second)
+			w.runFor(time.Second)
 			if left := w.tls.Status.CertificateExpirationTime.Sub(w.Now); left != 90*day {
 				t.Errorf("after the renewal was due, certificates expire in %s, want 90 days", left)
 			}
@@ -74,26 +77,31 @@ func TestRenewalAfterTwoThirdsOfLifetime(t *testing.T) {
 // If no certificate is valid any more, one reconcile repairs the Secrets, although no member can respond.
 func TestOneReconcileReplacesExpiredCertificates(t *testing.T) {
 	for _, absence := range []time.Duration{100 * day, 4000 * day, -day} {
-		w := running(t)
-		w.rotate()
+		w := newRunningWorld(t)
+		w.requestRotation()
 		w.reconcile()
-		w.Now, w.down = w.Now.Add(absence), 3
+
+		w.Now, w.down = w.Now.Add(absence), len(w.members)
 		w.reconcile()
+
 		w.down = 0
-		w.load()
-		w.check()
+		w.loadSecrets()
+		w.checkConnections()
 	}
 }
 
-func TestSpecChangesReplaceCertificates(t *testing.T) {
-	w := running(t)
-	first := w.Directory
+func TestNewHostReplacesServerCertificate(t *testing.T) {
+	w := newRunningWorld(t)
 	w.Hosts = append(w.Hosts, "192.0.2.1")
 	w.settle()
 	if err := parse(w.Directory[pki.FileServerCert])[0].VerifyHostname("192.0.2.1"); err != nil {
 		t.Errorf("server certificate does not cover the added host: %v", err)
 	}
+}
 
+func TestShorterLifetimesReplaceCertificatesAndCAs(t *testing.T) {
+	w := newRunningWorld(t)
+	first := w.Directory
 	w.Cluster.Spec.TLS = api.TLSSpec{
 		CertificateLifetime: duration(time.Minute),
 		CALifetime:          duration(10 * time.Minute),
@@ -103,18 +111,18 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 		t.Errorf("after shortening the lifetime, certificates expire in %s, want 1m", left)
 	}
 
-	w.pass(4 * time.Minute)
+	w.runFor(4 * time.Minute)
 	w.wantOnlyNewCAs(first)
-	w.pass(10 * time.Minute)
+	w.runFor(10 * time.Minute)
 }
 
 func TestRotationWaitsInEachStep(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	first := w.Directory
 	// Trusting waits for a member that is down.
 	w.down = 1
-	w.rotate()
-	w.pass(10 * day)
+	w.requestRotation()
+	w.runFor(10 * day)
 	w.wantRotation(api.RotationTrusting)
 	if !bytes.Equal(w.Directory[pki.FileMemberCert], first[pki.FileMemberCert]) {
 		t.Fatal("the member certificate changed before demo-0 trusted the new CA")
@@ -126,7 +134,7 @@ func TestRotationWaitsInEachStep(t *testing.T) {
 	// Trusting then gives clients 30 days to load the new CA.
 	w.down = 0
 	w.settle()
-	w.pass(30*day - time.Second)
+	w.runFor(30*day - time.Second)
 	w.wantRotation(api.RotationTrusting)
 	if !bytes.Equal(w.Directory[pki.FileServerCert], first[pki.FileServerCert]) {
 		t.Fatal("the server certificate has changed before clients had time to load the new CA")
@@ -136,38 +144,38 @@ func TestRotationWaitsInEachStep(t *testing.T) {
 	w.Now = w.Now.Add(time.Second)
 	w.reconcile()
 	w.down = 1
-	w.pass(day)
+	w.runFor(day)
 	w.wantRotation(api.RotationIssuing)
 	// Retiring waits until the client certificates of the previous CA have expired.
 	w.down = 0
-	w.check()
+	w.checkConnections()
 	w.settle()
-	w.pass(90*day - time.Second)
+	w.runFor(90*day - time.Second)
 	w.wantRotation(api.RotationRetiring)
 	if !bytes.Contains(w.Directory[pki.FileClientCA], first[pki.FileClientCA]) {
 		t.Fatal("the previous client CA was removed while its certificates may be valid")
 	}
 
-	w.pass(time.Second)
+	w.runFor(time.Second)
 	w.wantOnlyNewCAs(first)
 }
 
 func TestRotationWaitsForClientSecrets(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.Cluster.Spec.TLS.TrustDelay = duration(0)
-	w.rotate()
+	w.requestRotation()
 	for range 5 { // simulate that only the members' Secret can be written
-		w.decide()
+		w.storeNextState()
 		w.Directory = Decode(w.stored).Directory()
-		w.load()
+		w.loadSecrets()
 	}
-	w.check()
+	w.checkConnections()
 }
 
 func TestRotationWaitsForTheTrustBundle(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.Cluster.Spec.TLS.TrustDelay, w.TrustBundleOutdated = duration(0), true
-	w.rotate()
+	w.requestRotation()
 	w.settle()
 	w.wantRotation(api.RotationTrusting)
 	w.TrustBundleOutdated = false
@@ -176,46 +184,46 @@ func TestRotationWaitsForTheTrustBundle(t *testing.T) {
 }
 
 func TestCAOutlivesPodCertificates(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	first := w.Directory
 	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 	w.settle()
 	w.Cluster.Spec.Access = nil
 	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
-	w.rotate()
+	w.requestRotation()
 	w.settle()
-	w.pass(day - time.Second)
+	w.runFor(day - time.Second)
 	w.wantRotation(api.RotationRetiring)
-	w.pass(time.Second)
+	w.runFor(time.Second)
 	w.wantOnlyNewCAs(first)
 }
 
 // Only ServiceAccounts get Pod certificates, so other access entries must not prolong the trust in a compromised CA.
 func TestUsersDoNotDelayRotation(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	first := w.Directory
 	w.Cluster.Spec.Access = []api.AccessEntry{{User: "shop"}}
 	w.settle()
 
 	w.Cluster.Spec.TLS = api.TLSSpec{CertificateLifetime: duration(6 * time.Hour), TrustDelay: duration(0)}
-	w.rotate()
+	w.requestRotation()
 	w.settle()
-	w.pass(6 * time.Hour)
+	w.runFor(6 * time.Hour)
 	w.wantOnlyNewCAs(first)
 }
 
 func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 	for _, key := range []string{keyState, keyMemberCAKey, keyClientCA} {
-		w := running(t)
+		w := newRunningWorld(t)
 		first := w.Directory
 		w.stored[key] = []byte("damaged")
-		planted := w.foreignSecret(pki.Leaf{}, day)[keyCA]
+		planted := w.newUserSecret(pki.Leaf{}, day)[keyCA]
 		w.Published[clientName][keyCA] = slices.Concat(w.client[keyCA], planted)
 		w.settle()
 		if bytes.Contains(w.client[keyCA], planted) {
 			t.Errorf("with a corrupt %s: a CA planted in a client's Secret is still trusted, want it dropped", key)
 		}
-		w.pass(90 * day)
+		w.runFor(90 * day)
 		w.wantOnlyNewCAs(first)
 	}
 }
@@ -223,9 +231,10 @@ func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 // A cluster starts with Secrets that were copied from another cluster. Its first certificates must work without a
 // report from any member, and no CA or key of the original cluster may remain.
 func TestCopiedSecretsAreReplaced(t *testing.T) {
-	for _, name := range [][2]string{{"staging", "demo"}, {"shop", "other"}} {
-		original, copied := running(t), newWorld(t)
-		copied.Cluster.Namespace, copied.Cluster.Name = name[0], name[1]
+	// The original is shop/demo. The copy has another namespace or another name.
+	for _, name := range []struct{ namespace, cluster string }{{"staging", "demo"}, {"shop", "other"}} {
+		original, copied := newRunningWorld(t), newWorld(t)
+		copied.Cluster.Namespace, copied.Cluster.Name = name.namespace, name.cluster
 		copied.Cluster.Spec.TLS.Clients = api.TLSDisable
 		copied.Directory, copied.Published[clientName] = original.Directory, original.client
 		copied.down = 3
@@ -266,7 +275,7 @@ func TestLostStateKeepsRequiringTLS(t *testing.T) {
 		"edited mode": func(w *world) { w.Directory = Data{pki.FileClientMode: []byte("Allow")} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := running(t)
+			w := newRunningWorld(t)
 			w.stored = nil
 			lose(w)
 			w.reconcile()
@@ -344,71 +353,84 @@ func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	if want := "spec.tls.serverSecretName"; !strings.Contains(w.tls.Refusal, want) {
 		t.Fatalf("Refusal = %q, want it to contain %q", w.tls.Refusal, want)
 	}
-	// Provide the Secrets, and then replace them with Secrets from different CAs.
-	var clients []Data
-	for _, delay := range []time.Duration{0, day} {
+
+	// provide creates all three Secrets from new CAs, waits for delay, and checks that the members use them. It returns
+	// the client CA's Secret, which also holds a client certificate signed by that CA.
+	const userLifetime = 60 * day
+	provide := func(delay time.Duration) (client Data) {
+		t.Helper()
 		w.UserSecrets = map[string]Data{
-			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
-			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day),
-			"c": w.foreignSecret(pki.Leaf{Client: true}, 200*day),
+			"m": w.newUserSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, userLifetime),
+			"s": w.newUserSecret(pki.Leaf{Server: true}, userLifetime),
+			"c": w.newUserSecret(pki.Leaf{Client: true}, 200*day), // outlives the test
 		}
 
-		clients = append(clients, w.UserSecrets["c"])
 		w.settle()
-		w.pass(delay)
+		w.runFor(delay)
 		if !Contains(w.Directory, Data{
 			pki.FileMemberCert: w.UserSecrets["m"][keyCert],
 			pki.FileServerCert: w.UserSecrets["s"][keyCert],
 		}) {
 			t.Fatal("the members do not use the user's certificates")
 		}
+		return w.UserSecrets["c"]
 	}
 
-	wantAccepted := func(old, current bool) {
+	// The first Secrets are used at once. Their replacements are used after the trust delay of one day.
+	oldClient := provide(0)
+	currentClient := provide(day)
+
+	// During that rotation, the members accept the clients of both CAs.
+	type accepted struct{ old, current bool }
+	wantAccepted := func(want accepted) {
 		t.Helper()
-		if err := w.accepts(w.Directory, clients[0]); (err == nil) != old {
-			t.Fatalf("client of the previous CA: verification error = %v, want accepted = %t", err, old)
+		if err := w.verifyClient(w.Directory, oldClient); (err == nil) != want.old {
+			t.Fatalf("client of the previous CA: verification error = %v, want accepted = %t", err, want.old)
 		}
-		if err := w.accepts(w.Directory, clients[1]); (err == nil) != current {
-			t.Fatalf("client of the current CA: verification error = %v, want accepted = %t", err, current)
+		if err := w.verifyClient(w.Directory, currentClient); (err == nil) != want.current {
+			t.Fatalf("client of the current CA: verification error = %v, want accepted = %t", err, want.current)
 		}
 	}
-	wantAccepted(true, true)
-	if w.accepts(w.Directory, w.UserSecrets["s"]) == nil {
+	wantAccepted(accepted{old: true, current: true})
+	if w.verifyClient(w.Directory, w.UserSecrets["s"]) == nil {
 		t.Error("members accept a client certificate signed by the server CA, want it rejected")
 	}
 
 	// Without the Secrets, the members keep the last certificates until they are about to expire.
 	provided := w.UserSecrets["s"]
 	w.UserSecrets = nil
-	w.pass(51 * day)
+	w.runFor(51 * day) // 8 of the certificates' 60 days are left, so they are overdue
 	if !bytes.Equal(w.Directory[pki.FileServerCert], provided[keyCert]) {
 		t.Fatal("the user's server certificate was replaced before its expiry")
 	}
 	if want := "the server certificate expires at"; !strings.Contains(w.tls.Status.Problem, want) {
 		t.Fatalf("Problem = %q, want it to contain %q", w.tls.Status.Problem, want)
 	}
-	w.pass(8*day - userCertMargin/2)
-	w.pass(40 * day) // the operator issues the certificates now
-	wantAccepted(false, true)
+
+	// Just before they expire, the operator takes over and issues its own certificates. Another 40 days later, the
+	// previous client CA has been unused for more than 90 days and is gone, but the current one is still trusted.
+	w.runFor(8*day - userCertMargin/2)
+	w.runFor(40 * day)
+	wantAccepted(accepted{old: false, current: true})
+
 	// Removing the fields from the spec ends the trust in the user's CAs.
 	w.Cluster.Spec.TLS = api.TLSSpec{}
 	w.settle()
-	wantAccepted(false, false)
+	wantAccepted(accepted{old: false, current: false})
 	w.wantOnlyNewCAs(nil)
 }
 
 func TestUnusableUserSecretsAreRejected(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	member := pki.Leaf{URI: w.memberIdentity().URI(), Server: true}
-	good, other := w.foreignSecret(member, day), w.foreignSecret(pki.Leaf{Server: true}, day)
+	good, other := w.newUserSecret(member, day), w.newUserSecret(pki.Leaf{Server: true}, day)
 	for want, data := range map[string]Data{
 		"ca.crt: no certificate": {keyCert: good[keyCert], keyKey: good[keyKey]},
 		"does not match":         {keyCA: good[keyCA], keyCert: good[keyCert], keyKey: other[keyKey]},
 		"unknown authority":      {keyCA: other[keyCA], keyCert: good[keyCert], keyKey: good[keyKey]},
 		"larger than":            {keyCA: bytes.Repeat(good[keyCA], 200)},
 		"shop.demo/member":       other,
-		"valid only from":        w.foreignSecret(member, time.Second),
+		"valid only from":        w.newUserSecret(member, time.Second),
 	} {
 		before := w.stored
 		w.Cluster.Spec.TLS.MemberSecretName, w.UserSecrets["m"] = "m", data
@@ -423,7 +445,7 @@ func TestUnusableUserSecretsAreRejected(t *testing.T) {
 }
 
 func TestMembersThatLoadNothingAreReported(t *testing.T) {
-	w := running(t)
+	w := newRunningWorld(t)
 	w.Now = w.Now.Add(80 * day)
 	w.reconcile()
 	s := w.tls.Status
@@ -440,34 +462,34 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 func TestRandomOrder(t *testing.T) {
 	for seed := range uint64(seeds.Count(4)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w, rng := running(t), rand.New(rand.NewPCG(seed, 0))
+			w, rng := newRunningWorld(t), rand.New(rand.NewPCG(seed, 0))
 			w.Cluster.Spec.TLS.TrustDelay = duration(2 * time.Hour)
 			for range 250 {
-				n := rng.IntN(60)
+				n := rng.IntN(60) // the width of each range below is the weight of its event
 				switch {
 				case n == 0:
-					w.rotate()
-				case n == 1:
+					w.requestRotation()
+				case n == 1: // the CAs are lost
 					w.stored = nil
-				case n < 4:
+				case n < 4: // the user changes the client mode
 					w.Cluster.Spec.TLS.Clients = api.TLSMode(clientModes[rng.IntN(3)])
-				case n < 8:
-					w.decide()
-				case n < 12:
-					w.decide()
+				case n < 8: // the operator stops after storing the state
+					w.storeNextState()
+				case n < 12: // the operator stops after also writing the members' Secret
+					w.storeNextState()
 					w.Directory = Decode(w.stored).Directory()
 				case n < 24:
 					w.reconcile()
-				case n < 32:
+				case n < 32: // an hour passes, and the client loads its Secret, well within the trust delay
 					w.Now, w.client = w.Now.Add(time.Hour), w.Published[clientName]
-				default:
+				default: // one member loads its Secret
 					w.members[n%3] = w.Directory
 				}
-				w.check()
+				w.checkConnections()
 			}
 
 			w.Cluster.Spec.TLS.CertificateLifetime = duration(day)
-			w.pass(2 * day)
+			w.runFor(2 * day)
 			w.wantOnlyNewCAs(nil)
 		})
 	}

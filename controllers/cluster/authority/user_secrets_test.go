@@ -57,8 +57,9 @@ func (w *world) newCA(name string, parent *pki.CA) *pki.CA {
 // loss of the CAs. The simulated cluster checks the connections at every step.
 func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 	for name, x := range map[string]struct {
-		host          string
-		chain, withCA bool
+		host   string // the only name in the certificate
+		chain  bool   // tls.crt includes the intermediate CA
+		withCA bool   // the Secret has a ca.crt
 	}{
 		"the Service's short name": {host: "demo", chain: true, withCA: true},
 		"the Service's full name":  {host: "demo.shop.svc.cluster.local", chain: true, withCA: true},
@@ -88,11 +89,11 @@ func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 			w.UserSecrets = map[string]Data{"s": provided, "c": {keyCA: ca.Cert}}
 
 			w.settle()
-			w.rotate()
-			w.pass(100 * day)
+			w.requestRotation()
+			w.runFor(100 * day)
 			w.stored = nil
 			w.settle()
-			w.pass(10 * day)
+			w.runFor(10 * day)
 			if !bytes.Equal(w.Directory[pki.FileServerCert], provided[keyCert]) {
 				t.Error("the members do not use the user's server certificate")
 			}
@@ -123,6 +124,8 @@ func TestNewUserCAIsUsedAfterTrustDelay(t *testing.T) {
 		trustDelay api.Duration
 		want       time.Duration
 	}{
+		// The default is the time that the kubelet needs to deliver ca.crt. ServiceAccounts get it more slowly, through
+		// a ClusterTrustBundle.
 		"by default":            {want: 2 * time.Minute},
 		"with a user":           {access: []api.AccessEntry{{User: "shop"}}, want: 2 * time.Minute},
 		"with a ServiceAccount": {access: []api.AccessEntry{{ServiceAccount: "shop"}}, want: 7 * time.Minute},
@@ -133,16 +136,16 @@ func TestNewUserCAIsUsedAfterTrustDelay(t *testing.T) {
 			w.Cluster.Spec.Access = x.access
 			w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s", TrustDelay: x.trustDelay}
 			renew := func() {
-				w.UserSecrets["s"] = w.foreignSecret(pki.Leaf{Hosts: w.Hosts, Server: true}, 90*day)
+				w.UserSecrets["s"] = w.newUserSecret(pki.Leaf{Hosts: w.Hosts, Server: true}, 90*day)
 				w.settle()
 			}
 			isPresented := func() bool {
 				return bytes.Equal(w.Directory[pki.FileServerCert], w.UserSecrets["s"][keyCert])
 			}
-			renew()
-			renew()
+			renew() // the first certificate, which is used at once
+			renew() // a certificate from another CA
 
-			w.pass(x.want - time.Second)
+			w.runFor(x.want - time.Second)
 			if isPresented() {
 				t.Error("the members present the new certificate before the delay has ended")
 			}
@@ -150,7 +153,7 @@ func TestNewUserCAIsUsedAfterTrustDelay(t *testing.T) {
 				t.Errorf("before the delay ends: Pending = %q, want non-empty = %t", w.tls.Pending, wantPending)
 			}
 
-			w.pass(time.Second)
+			w.runFor(time.Second)
 			if !isPresented() {
 				t.Error("the members do not present the new certificate after the delay")
 			}

@@ -26,16 +26,21 @@ const (
 // the client have loaded, and can check that all connections between them would succeed. The simulated operator keeps
 // nothing in memory between two reconciles.
 type world struct {
+	// Input holds the RaftCluster, the clock, and the Secrets that the operator has written: Directory for the members
+	// and Published for the client.
 	Input
-	t      *testing.T
+	t *testing.T
+	// stored is the encoded State, which holds the CAs. Setting it to nil simulates its loss.
 	stored Data
 	// members and client hold the TLS files that each member and the client have loaded.
 	members [3]Data
 	client  Data
 	// down is the number of members, counted from the first, that neither respond nor load files.
 	down int
+	// auth is true if the members report that authentication is enabled.
 	auth bool
-	tls  plan.TLS
+	// tls is the result of Describe in the last reconcile.
+	tls plan.TLS
 }
 
 func newWorld(t *testing.T) *world {
@@ -58,15 +63,15 @@ func newWorld(t *testing.T) *world {
 	}
 }
 
-// running returns a world in which all members and the client have loaded their first certificates.
-func running(t *testing.T) *world {
+// newRunningWorld returns a world in which all members and the client have loaded their first certificates.
+func newRunningWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.settle()
 	return w
 }
 
-// decide computes and stores the next state, but does not write the cluster's Secrets.
-func (w *world) decide() {
+// storeNextState computes and stores the next state, but does not write the cluster's Secrets.
+func (w *world) storeNextState() {
 	w.t.Helper()
 	w.Seen.Pods = nil
 	for i, files := range w.members[:w.Seen.StatefulSet.Replicas] {
@@ -97,7 +102,7 @@ func (w *world) decide() {
 // reconcile stores the next state, and then writes the cluster's Secrets and the status.
 func (w *world) reconcile() {
 	w.t.Helper()
-	w.decide()
+	w.storeNextState()
 	s := Decode(w.stored)
 	if s != nil {
 		w.Directory, w.Published[clientName] = s.Directory(), s.ClientSecret(clientName)
@@ -106,16 +111,16 @@ func (w *world) reconcile() {
 	w.Cluster.Status.TLS = w.tls.Status
 }
 
-// load makes the running members and then the client load their Secrets. If all connections worked before, it checks
+// loadSecrets makes the running members and then the client load their Secrets. If all connections worked before, it checks
 // that they still work while only one member has the new files.
-func (w *world) load() {
+func (w *world) loadSecrets() {
 	w.t.Helper()
-	worked := w.failure() == nil
+	worked := w.connectionError() == nil
 	for i := w.down; i < len(w.members); i++ {
 		if !equal(w.members[i], w.Directory) {
 			w.members[i] = w.Directory
 			if worked && i == w.down {
-				w.check()
+				w.checkConnections()
 			}
 		}
 	}
@@ -126,44 +131,45 @@ func (w *world) load() {
 // connections.
 func (w *world) settle() {
 	w.t.Helper()
-	for range 12 {
+	const maxRounds = 12 // more than the steps of a rotation and a mode change together
+	for range maxRounds {
 		before := w.stored
 		w.reconcile()
 		behind := slices.ContainsFunc(w.members[w.down:], func(d Data) bool { return !equal(d, w.Directory) })
 		if !behind && equal(before, w.stored) && equal(w.client, w.Published[clientName]) {
-			w.check()
+			w.checkConnections()
 			return
 		}
-		w.load()
+		w.loadSecrets()
 	}
 	w.t.Fatal("the state does not stop changing")
 }
 
-// pass advances the clock by d while the operator runs, and checks all connections at every step.
-func (w *world) pass(d time.Duration) {
+// runFor advances the clock by d while the operator runs, and checks all connections at every step.
+func (w *world) runFor(d time.Duration) {
 	w.t.Helper()
 	for d > 0 {
-		step := min(d, Lifetime(w.Cluster)/9)
+		step := min(d, Lifetime(w.Cluster)/9) // three steps fit between a certificate's renewal time and its expiry
 		w.Now, d = w.Now.Add(step), d-step
-		w.check()
+		w.checkConnections()
 		w.settle()
 	}
 }
 
-// check fails the test if any connection would fail.
-func (w *world) check() {
+// checkConnections fails the test if any connection would fail.
+func (w *world) checkConnections() {
 	w.t.Helper()
-	if err := w.failure(); err != nil {
+	if err := w.connectionError(); err != nil {
 		w.t.Fatalf("at %s a connection fails: %v; status: %+v", formatTime(w.Now), err, w.tls.Status)
 	}
 }
 
-// failure returns an error if a connection between two running members, or between the client and a running member,
+// connectionError returns an error if a connection between two running members, or between the client and a running member,
 // would fail.
-func (w *world) failure() error {
+func (w *world) connectionError() error {
 	members := slices.CompactFunc(slices.Clone(w.members[w.down:]), equal)
 	for _, a := range members {
-		if err := w.accepts(a, w.client); err != nil {
+		if err := w.verifyClient(a, w.client); err != nil {
 			return fmt.Errorf("a member rejects the client: %w", err)
 		}
 
@@ -202,13 +208,13 @@ func (w *world) verifyServer(member Data, host string) error {
 	return errors.New("no certificate has this name")
 }
 
-// accepts returns an error if member would reject the client's certificate.
-func (w *world) accepts(member, client Data) error {
+// verifyClient returns an error if member would reject the client's certificate.
+func (w *world) verifyClient(member, client Data) error {
 	return certificate{Cert: client[keyCert], Key: client[keyKey]}.verify(member[pki.FileClientCA], w.Now)
 }
 
-// rotate requests a CA rotation.
-func (w *world) rotate() { w.Cluster.Annotations[api.AnnotationRotateCAs] += "x" }
+// requestRotation requests a CA rotation.
+func (w *world) requestRotation() { w.Cluster.Annotations[api.AnnotationRotateCAs] += "x" }
 
 func (w *world) wantRotation(want api.RotationStep) {
 	w.t.Helper()
@@ -239,8 +245,8 @@ func (w *world) wantOnlyNewCAs(old Data) {
 	}
 }
 
-// foreignSecret returns a Secret like those that cert-manager writes, with a certificate signed by a new CA.
-func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
+// newUserSecret returns a Secret like those that cert-manager writes, with a certificate signed by a new CA.
+func (w *world) newUserSecret(leaf pki.Leaf, lifetime time.Duration) Data {
 	w.t.Helper()
 	ca, err := pki.NewCA("company", w.Now, 3650*day)
 	if err != nil {

@@ -39,7 +39,7 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	}
 
 	archiveAdvice := sync.OnceValue(func() string { return o.archiveClaimAdvice(ctx, s) })
-	queried := false
+	eventsRead := false
 	for n := range s.Seen.StatefulSet.Replicas {
 		name := s.Want.Pod(n)
 		i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == name })
@@ -52,8 +52,8 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 			why = terminatingReason(&s.pods[i])
 		case exists && s.Seen.Pods[i].Report != nil:
 			continue
-		case !started && !queried:
-			queried = true
+		case !started && !eventsRead:
+			eventsRead = true
 			why = o.notStartedReason(ctx, s, name, i)
 		case exists:
 			why = notRunningReason(&s.pods[i])

@@ -79,11 +79,11 @@ func unscheduled(s *corev1.PodStatus) {
 func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 	const failed = "create Pod demo-0 in StatefulSet demo failed error: "
 	for name, c := range map[string]struct {
-		pods   []corev1.Pod
-		bound  bool
-		dryRun error
-		events map[string][]corev1.Event
-		want   string
+		pods   []corev1.Pod              // the cluster's only Pod, if it exists
+		bound  bool                      // whether the Pod's claim has a volume
+		dryRun error                     // the API server's response to a dry run that creates the Pod
+		events map[string][]corev1.Event // keyed by the UID of the StatefulSet ("set"), the claim or the Pod
+		want   string                    // the reason; empty if the Pod must not count as blocked
 	}{
 		"quota": {
 			want: `pods "demo-0" is forbidden: exceeded quota: q`,

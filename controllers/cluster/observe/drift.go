@@ -193,9 +193,9 @@ func missingElement(have, want []any, path string) string {
 	for i, w := range want {
 		name := nameOf(w)
 		switch {
-		case name == "" && len(have) != len(want):
+		case name == "" && len(have) != len(want): // unnamed elements cannot be matched if the lengths differ
 			i = -1
-		case name == "":
+		case name == "": // compare with the element at the same index
 		case i >= len(have) || nameOf(have[i]) != name: // try the same index first: mounts can share a name
 			i = slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
 		}

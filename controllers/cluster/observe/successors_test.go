@@ -35,34 +35,34 @@ func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 	noImage := field.Required(field.NewPath("spec", "containers").Index(1).Child("image"), "")
 	invalid := apierrors.NewInvalid(kind, "demo-0", field.ErrorList{noImage})
 	denied := apierrors.NewInvalid(kind, "demo-0", nil)
-	taken := apierrors.NewAlreadyExists(pods, "demo-0")
+	exists := apierrors.NewAlreadyExists(pods, "demo-0")
 
 	for _, c := range []struct {
 		name          string
-		next, present error // responses to a Pod from the new template, and from the current template
+		next, current error // responses to a Pod from the new template, and from the current template
 		ready         int32 // ready Pods, out of 1
 		first         bool  // no StatefulSet exists yet
 		accepted      bool
 	}{
-		{name: "accepted", next: taken, present: taken, accepted: true},
-		{name: "a correction", next: taken, present: denied, accepted: true},
-		{name: "denied", next: denied, present: taken},
-		{name: "both are denied", next: denied, present: denied, accepted: true},
-		{name: "a full quota", next: denied, present: denied, ready: 1},
+		{name: "accepted", next: exists, current: exists, accepted: true},
+		{name: "a correction", next: exists, current: denied, accepted: true},
+		{name: "denied", next: denied, current: exists},
+		{name: "both are denied", next: denied, current: denied, accepted: true},
+		{name: "a full quota", next: denied, current: denied, ready: 1},
 		{name: "the first is denied", next: denied, first: true, accepted: true},
 		{name: "the first is invalid", next: invalid, first: true},
-		{name: "invalid instead of denied", next: invalid, present: denied},
-		{name: "no answer", next: io.ErrUnexpectedEOF, present: taken},
+		{name: "invalid instead of denied", next: invalid, current: denied},
+		{name: "no answer", next: io.ErrUnexpectedEOF, current: exists},
 	} {
 		server := dryRunServer(t, func(o client.Object) error {
-			if o.GetAnnotations()["present"] != "" {
-				return c.present
+			if o.GetAnnotations()["current"] != "" {
+				return c.current
 			}
 			return c.next
 		})
 
 		live := &appsv1.StatefulSet{}
-		live.Spec.Template.Annotations = map[string]string{"present": "yes"}
+		live.Spec.Template.Annotations = map[string]string{"current": "yes"}
 		live.Status.ReadyReplicas = c.ready
 		if c.first {
 			live = nil

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -17,6 +16,7 @@ func TestUsersMergesAccessEntries(t *testing.T) {
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
 		{User: "shop", Prefixes: []string{"u"}},
 	}))
+	// Each permission is printed as {PREFIX READ WRITE}.
 	want := "[{system:serviceaccount:a:shop  [{r true false} {rw true true} {w false true}]} " +
 		"{system:serviceaccount:b:shop  [{r true true}]} {shop  [{u true true}]}]"
 	if got != want {
@@ -37,19 +37,12 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	return seen
 }
 
-// readyWorld returns a simulated cluster (see world) with three healthy members.
-func readyWorld(t *testing.T) *world {
-	w := newWorld(rand.New(rand.NewPCG(8, 1)), Spec{Name: "db", Replicas: 3})
-	w.requireDone(t)
-	return w
-}
-
 func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
-		wanted, published api.TLSMode
-		before, after     bool // whether authentication is enabled
-		reason            string
+		wanted, published api.TLSMode // the client mode in the spec, and in the members' Secret
+		before, after     bool        // whether authentication is enabled
+		reason            string      // of the AccessControlled condition, before the step
 	}{
 		{api.TLSRequire, api.TLSRequire, false, true, api.ReasonUpdatingAccess},
 		{api.TLSRequire, api.TLSRequire, true, true, api.ReasonPodCertificates},
@@ -127,8 +120,8 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 	}
 }
 
-// failAccess checks that seen leads to a SetAccess step, and returns the observation after that step has failed.
-func (w *world) failAccess(t *testing.T, seen Observation) Observation {
+// requireAccessStepAndFailIt checks that seen leads to a SetAccess step, and returns the observation after that step has failed.
+func (w *world) requireAccessStepAndFailIt(t *testing.T, seen Observation) Observation {
 	t.Helper()
 	step := Next(w.want, seen, w.now)
 	if step.Kind() != "SetAccess" || !step.Housekeeping() {
@@ -139,7 +132,7 @@ func (w *world) failAccess(t *testing.T, seen Observation) Observation {
 
 func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	w := readyWorld(t)
-	seen := w.failAccess(t, w.observeAccess(false))
+	seen := w.requireAccessStepAndFailIt(t, w.observeAccess(false))
 	is, _, message := accessControl(w.want, seen)
 	if is != "False" {
 		t.Errorf("AccessControlled = %s, want False", is)
@@ -152,7 +145,8 @@ func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	}
 
 	w.claims[1].corrupt = true
-	if step := Next(w.want, w.failAccess(t, w.observeAccess(false)), w.now); step.Kind() != "ChangeMembership" {
+	seen = w.requireAccessStepAndFailIt(t, w.observeAccess(false))
+	if step := Next(w.want, seen, w.now); step.Kind() != "ChangeMembership" {
 		t.Errorf("with a corrupt member: step = %s, want ChangeMembership", step)
 	}
 }
@@ -168,13 +162,13 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	}
 
 	check("authentication is enabled", w.observeAccess(true), true)
-	check("enabling it has failed", w.failAccess(t, w.observeAccess(false)), false)
+	check("enabling it has failed", w.requireAccessStepAndFailIt(t, w.observeAccess(false)), false)
 
 	restored := w.observeAccess(true)
 	for _, p := range restored.Pods {
 		p.Report.Access = &admin.AccessStatus{Enabled: true, UsersDigest: "of an earlier spec"}
 	}
-	check("replacing the restored users has failed", w.failAccess(t, restored), false)
+	check("replacing the restored users has failed", w.requireAccessStepAndFailIt(t, restored), false)
 
 	seen := w.observeAccess(false)
 	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow

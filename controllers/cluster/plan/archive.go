@@ -68,9 +68,9 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	a.LatestRestorableTime = new(statusTime(reported.RestorableTime))
 
 	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
-	works := reported.Problem == "" && !reported.NeedsBackup && punctual
+	uploadsWork := reported.Problem == "" && !reported.NeedsBackup && punctual
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
-	a.Idle = works && unchanged && reported.RestorableRevision == leader.Revision
+	a.Idle = uploadsWork && unchanged && reported.RestorableRevision == leader.Revision
 	if a.Idle && before.Idle {
 		a.LatestRestorableTime = before.LatestRestorableTime
 	}

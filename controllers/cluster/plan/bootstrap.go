@@ -254,7 +254,7 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		p, _ := seen.pod(c.Pod)
 		switch {
-		case c.MemberID == "":
+		case c.MemberID == "": // no member is known to have used this volume
 		case p.Report == nil:
 			return s.wait("volume %s holds the data of member %s, which does not answer", c.Name, c.MemberID)
 		case p.Report.MemberID != c.MemberID:

@@ -74,10 +74,11 @@ func TestCopiedVolumesAreKept(t *testing.T) {
 // copy is deleted.
 func TestNewestCopyIsRecommended(t *testing.T) {
 	seen := Observation{StatefulSet: &StatefulSet{Replicas: 3}}
-	for i, log := range [][2]uint64{{2, 90}, {3, 80}, {3, 70}} {
+	// db-1 has the newest log, because the last term counts before the last index.
+	for i, log := range []struct{ lastTerm, lastIndex uint64 }{{2, 90}, {3, 80}, {3, 70}} {
 		seen.Pods = append(seen.Pods, Pod{
 			Name:   fmt.Sprint("db-", i),
-			Report: &admin.Status{State: admin.StateCopied, LastTerm: log[0], Last: log[1]},
+			Report: &admin.Status{State: admin.StateCopied, LastTerm: log.lastTerm, Last: log.lastIndex},
 		})
 	}
 

@@ -2,10 +2,8 @@ package plan
 
 import (
 	"math/rand/v2"
-	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -13,79 +11,31 @@ import (
 // This file simulates an API server that rejects housekeeping steps (see Step.Housekeeping), and tests that the planner
 // makes progress nevertheless. The simulated cluster is described in world_test.go.
 
-// rejectedAttempt records that a housekeeping step was rejected, and until when it is deferred.
-type rejectedAttempt struct {
-	until   time.Time
-	refusal string
-}
+// loseDiskWhileRejected returns a three-member cluster that has run for a minute after db-1 lost its disk, while the
+// API server rejected every step with the type of action. lost is the ID of the member that was on the disk, and
+// applies counts the ApplyObjects steps in that minute.
+func loseDiskWhileRejected(t *testing.T, action Action) (w *world, lost string, applies int) {
+	w = newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
+	w.requireDone(t)
 
-// next plans a step in the same way as the reconciler, which defers steps that were rejected recently.
-func (w *world) next(s *snapshot) Step {
-	for {
-		step := s.plan(w.now)
-		t, ok := w.attempts[step.RetryKey()]
-		if !ok || !w.now.Before(t.until) || !step.Housekeeping() {
-			return step
+	w.rejectedAction, w.objectsOutdated = action, true
+	lost = w.claims[1].member
+	w.pods[1].terminating, w.claims[1].terminating = true, true
+	for range 60 {
+		w.tick()
+		if w.reconcile().Kind() == "ApplyObjects" {
+			applies++
 		}
-		if len(s.seen.Deferred) > 100 {
-			w.violation("deferred steps undo each other: %s", step)
-			return step
-		}
-		s.seen = s.seen.AssumeDone(DeferredStep{Step: step, Refusal: t.refusal, Permanent: true})
 	}
+	return w, lost, applies
 }
 
-// recordRejection records that step s was rejected, so that it is deferred for ten seconds.
-func (w *world) recordRejection(s Step, refusal string) {
-	if w.attempts == nil {
-		w.attempts = map[string]rejectedAttempt{}
-	}
-	w.attempts[s.RetryKey()] = rejectedAttempt{until: w.now.Add(10 * time.Second), refusal: refusal}
-}
-
-// rejectWrites makes the API server reject one random kind of housekeeping step, or accept all steps again.
-func (w *world) rejectWrites(int) bool {
-	if w.rejected != nil {
-		w.rejected = nil
-		return true
-	}
-	w.rejected = []Action{ApplyObjects{}, SetMinAvailable{}, AnnotateClaim{}, SetClaimOwner{}}[w.rng.IntN(4)]
-	return true
-}
-
-// isRejected reports whether the API server currently rejects step s.
-func (w *world) isRejected(s Step) bool {
-	return w.rejected != nil && reflect.TypeOf(w.rejected) == reflect.TypeOf(s.Action)
-}
-
-// editTemplate simulates a kubectl patch of the StatefulSet's template.
-func (w *world) editTemplate(int) bool {
-	if w.statefulSet == nil {
-		return false
-	}
-	w.statefulSet.Revision = w.id("edited")
-	w.statefulSet.Edited = true
-	w.objectsOutdated = true
-	return true
-}
-
+// A lost member is replaced even while a housekeeping step keeps being rejected. Once the API server accepts the step
+// again, the cluster reaches its spec.
 func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 	for _, action := range []Action{ApplyObjects{}, SetMinAvailable{}, AnnotateClaim{}} {
 		kind := Step{Action: action}.Kind()
-		w := newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
-		w.requireDone(t)
-		// While the API server rejects the action, member 1 loses its disk.
-		w.rejected, w.objectsOutdated = action, true
-		lost := w.claims[1].member
-		w.pods[1].terminating, w.claims[1].terminating = true, true
-		applied := 0
-
-		for range 60 {
-			w.tick()
-			if w.reconcile().Kind() == "ApplyObjects" {
-				applied++
-			}
-		}
+		w, lost, _ := loseDiskWhileRejected(t, action)
 
 		voters := w.currentGroup().membership.Voters()
 		if len(voters) != 3 {
@@ -94,22 +44,31 @@ func TestRejectedHousekeepingDoesNotDelayReplacement(t *testing.T) {
 		if ids(voters).has(lost) {
 			t.Errorf("%s rejected: voters = %v, want the lost member %s replaced", kind, voters, lost)
 		}
-		if kind == "ApplyObjects" && (applied < 2 || applied > 10) {
-			t.Errorf("attempts at a rejected ApplyObjects in 60 s = %d, want 2 to 10", applied)
-		}
 
+		// The cluster is not ready while it still needs the rejected step. It does not need SetMinAvailable, because
+		// the replacement leaves the number of voters unchanged.
 		w.reconcile() // make sure that the last attempt is recent
-		status := w.status()
-		const stalled = "Stalled=True InvalidSpec: refused"
-		if kind == "ApplyObjects" && !strings.Contains(status, stalled) {
-			t.Errorf("%s rejected: want %q in the status, got\n%s", kind, stalled, status)
-		}
+		status := w.formatStatus()
 		if wantReady := kind == "SetMinAvailable"; strings.Contains(status, "Ready=True") != wantReady {
 			t.Errorf("%s rejected: want Ready = %t in the status, got\n%s", kind, wantReady, status)
 		}
 
-		w.rejected = nil
+		w.rejectedAction = nil
 		w.requireDone(t)
+	}
+}
+
+// A rejected ApplyObjects is retried after a delay instead of in every reconcile, and the status quotes the rejection.
+func TestRejectedApplyIsRetriedAndReported(t *testing.T) {
+	w, _, applies := loseDiskWhileRejected(t, ApplyObjects{})
+	if applies < 2 || applies > 10 { // about 6, because the simulated operator retries every 10 s
+		t.Errorf("attempts at a rejected ApplyObjects in 60 s = %d, want 2 to 10", applies)
+	}
+
+	w.reconcile() // make sure that the last attempt is recent
+	const stalled = "Stalled=True InvalidSpec: refused"
+	if status := w.formatStatus(); !strings.Contains(status, stalled) {
+		t.Errorf("want %q in the status, got\n%s", stalled, status)
 	}
 }
 
@@ -118,13 +77,13 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	w.requireDone(t)
 	pods := w.pods
 	w.editTemplate(0)
-	w.rejected = ApplyObjects{} // the operator cannot revert the edit
+	w.rejectedAction = ApplyObjects{} // the operator cannot revert the edit
 	for range 30 {
 		w.tick()
 		w.reconcile()
 	}
 
-	w.rejected = nil
+	w.rejectedAction = nil
 	w.requireDone(t)
 	if w.pods != pods {
 		t.Error("Pods were replaced after an edit of the StatefulSet, want the same Pods")

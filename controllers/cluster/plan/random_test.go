@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,127 +28,6 @@ var (
 	worlds = flag.Int("plan.worlds", seeds.Count(10_000), "how many random worlds to run")
 	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 picks a random seed")
 )
-
-// maxIterations is the maximum number of iterations that a world without faults may take to reach its desired state.
-const maxIterations = 400
-
-// runUntilDone runs the world without new faults until the planner has nothing left to do. Where the status asks the
-// user to intervene, it does what the user would do.
-func (w *world) runUntilDone() error {
-	for range maxIterations {
-		w.tick()
-		s := w.reconcile()
-		if s.Done() && s.Stalled == "" && (s.Reason == api.ReasonQuorumHealthy || s.Reason == api.ReasonHibernated) {
-			return nil
-		}
-		if len(w.violations) > 0 {
-			break
-		}
-		w.restoreLostData()
-		if s.Waiting() && s.Operation == api.OperationScaleIn {
-			w.slowRevision = "" // a scale-in precedes the rollout, and correctly waits for healthy members
-		}
-		if s.Refusal != "" || (w.serving != nil && w.minor < w.serving.minor) {
-			w.revertVersion()
-		}
-		if s.Stalled != "" && strings.Contains(s.Message, "set replicas to 3") {
-			w.want.Replicas = 3
-			w.resourceVersion++
-		}
-	}
-	return fmt.Errorf("the planner is not done after %d iterations; violations: %v", maxIterations, w.violations)
-}
-
-// requireDone runs the world without new faults, and fails the test unless it reaches its desired state.
-func (w *world) requireDone(t *testing.T) {
-	t.Helper()
-	w.verbose = true
-	err := w.runUntilDone()
-	if err == nil {
-		err = w.checkDone()
-	}
-	if err != nil {
-		t.Fatalf("the cluster does not reach its spec: %v\n%s", err, w.recentLog())
-	}
-}
-
-func (w *world) recentLog() string {
-	return strings.Join(w.log[max(0, len(w.log)-80):], "\n")
-}
-
-// checkDone returns an error if the world differs from its spec.
-func (w *world) checkDone() error {
-	g := w.group(w.persisted.ClusterID)
-	size := int(w.want.Replicas)
-	if size == 0 {
-		if n := count(w.pods); n > 0 {
-			return fmt.Errorf("hibernated with %d Pods", n)
-		}
-		return nil
-	}
-
-	voters := g.membership.Voters()
-	switch {
-	case w.want.FinalizeUpgrade == clusterVersionOf(w.minor) && g.minor != w.minor:
-		return fmt.Errorf("the upgrade to %s was not finalized", w.want.FinalizeUpgrade)
-	case w.persisted.Rollout != nil || w.persisted.Image != w.want.Image:
-		return fmt.Errorf("the status has the image %s and the rollout %v", w.persisted.Image, w.persisted.Rollout)
-	case len(voters) != size || len(g.membership.Members) != len(voters):
-		return fmt.Errorf("%d voters of %d members, want %d", len(voters), len(g.membership.Members), size)
-	case count(w.pods) != size:
-		return fmt.Errorf("%d Pods, want %d", count(w.pods), size)
-	case count(w.claims) != size && !w.want.KeepVolumes:
-		return fmt.Errorf("%d claims, want %d", count(w.claims), size)
-	case slices.Contains(voters, w.want.ReplaceMember) && len(voters) > 2:
-		return fmt.Errorf("%s was not replaced", w.want.ReplaceMember)
-	case w.statefulSet.Storage.Cmp(w.want.Storage) < 0:
-		return fmt.Errorf("template volume size = %s, want at least %s", &w.statefulSet.Storage, &w.want.Storage)
-	case w.templateClass != w.want.Class:
-		return fmt.Errorf("template StorageClass = %q, want %q", w.templateClass, w.want.Class)
-	case w.templateAttributes != w.want.AttributesClass:
-		return fmt.Errorf("template VolumeAttributesClass = %q, want %q", w.templateAttributes, w.want.AttributesClass)
-	case *w.minAvailable != requiredAvailable(g.membership):
-		return fmt.Errorf("minAvailable = %d, want %d", *w.minAvailable, requiredAvailable(g.membership))
-	case w.persisted.Operation != nil:
-		return fmt.Errorf("operation = %s, want none", w.persisted.Operation.Type)
-	case w.serving != g:
-		return fmt.Errorf("cluster %s is in the status, but does not serve clients", g.id)
-	case !w.persisted.Initialized:
-		return fmt.Errorf("cluster %s is not initialized", g.id)
-	}
-
-	for n, p := range w.pods[:size] {
-		if p.revision != w.revision {
-			return fmt.Errorf("pod %d has revision %s, want %s", n, p.revision, w.revision)
-		}
-		if _, member := g.membership.Find(w.claims[n].member); !member {
-			return fmt.Errorf("pod %d is not a member", n)
-		}
-
-		// The operator does not wait for an expansion to a size that the user has since removed from the spec.
-		c := w.claims[n]
-		awaited := c.size.Cmp(larger(w.want.Storage, w.want.MaxStorage)) <= 0
-		if c.capacity.Cmp(w.want.Storage) < 0 || (awaited && c.capacity.Cmp(c.size) < 0) {
-			return fmt.Errorf("volume %d has capacity %s, but requests %s and the spec has %s",
-				n, &c.capacity, &c.size, &w.want.Storage)
-		}
-		if class := w.claims[n].class; w.want.Class != "" && class != w.want.Class {
-			return fmt.Errorf("volume %d has StorageClass %q, want %q", n, class, w.want.Class)
-		}
-		if class := c.attributes.Current; w.want.AttributesClass != "" && class != w.want.AttributesClass {
-			return fmt.Errorf("volume %d has VolumeAttributesClass %q, want %q", n, class, w.want.AttributesClass)
-		}
-		if w.claims[n].wrongMetadata {
-			return fmt.Errorf("claim %d has the wrong owner references or labels", n)
-		}
-
-		if w.claims[n].annotated != w.claims[n].member {
-			return fmt.Errorf("claim %d is annotated with member %q, want %q", n, c.annotated, c.member)
-		}
-	}
-
-	return nil
-}
 
 // runWorld runs both phases for the world with the given seed. It picks faults from all, and adds its statistics to
 // into.
@@ -198,7 +76,7 @@ func (w *world) runWithFaults(all []fault, afterTick func()) error {
 		}
 	}
 
-	w.heal()
+	w.endFaults()
 	if err := w.runUntilDone(); err != nil {
 		return err
 	}
@@ -278,13 +156,16 @@ func TestRandomWorlds(t *testing.T) {
 	t.Logf("seed=%d: %d worlds, %d iterations in %.0f s",
 		first, sum.worlds, sum.iterations, time.Since(began).Seconds())
 
-	// Check that the run has covered every fault, step and event. The rarest events occur in 3 of 1,000 worlds, so a
-	// shorter run would sometimes miss one by chance.
-	if *worlds < 10_000 {
-		return
+	// The rarest events occur in 3 of 1,000 worlds, so a shorter run would sometimes miss one by chance.
+	if *worlds >= 10_000 {
+		checkCoverage(t, sum)
 	}
+}
 
-	for _, f := range slices.Concat(faults(), faultsOfRestore(), memberFailures(), eventsDuringRecovery()) {
+// checkCoverage checks that every fault, every kind of step and every important event has occurred in some world. A
+// failure means that the simulation no longer exercises that part of the planner.
+func checkCoverage(t *testing.T, sum *tally) {
+	for _, f := range slices.Concat(faults(), faultsDuringRestore(), memberFailures(), eventsDuringRecovery()) {
 		if sum.faults[f.name] == 0 {
 			t.Errorf("no world had the fault: %s", f.name)
 		}
@@ -312,106 +193,4 @@ func TestRandomWorlds(t *testing.T) {
 			t.Errorf("no world recorded the event %s", e)
 		}
 	}
-}
-
-func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
-	w := newWorld(rand.New(rand.NewPCG(11, 1)), Spec{Name: "db", Replicas: 11})
-	w.requireDone(t)
-	stay := map[string]bool{}
-	for _, c := range w.claims[:9] {
-		stay[c.member] = true
-	}
-
-	w.want.Replicas = 9
-	w.requireDone(t)
-	for _, id := range w.currentGroup().membership.Voters() {
-		if !stay[id] {
-			t.Errorf("member %s is still a voter, want only the members with the nine lowest ordinals", id)
-		}
-	}
-}
-
-// checkSeeds runs the worlds with the given seeds, which are keyed by a description. A seed reproduces its world only
-// with the same list of faults with which it was found.
-func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
-	t.Helper()
-	for name, seed := range named {
-		if w, err := runWorld(seed, all, newTally(), true); err != nil {
-			t.Errorf("world %q fails: %v\n%s", name, err, w.recentLog())
-		}
-	}
-}
-
-// TestEarlierFailures repeats the worlds that once revealed a bug.
-func TestEarlierFailures(t *testing.T) {
-	checkSeeds(t, basicFaults(), map[string]uint64{
-		"a learner is evicted while the budget is used up":      167779554,
-		"the StatefulSet is recreated too small, over and over": 652799613,
-		"the same with larger claims that have no volumes":      114623013,
-	})
-}
-
-// TestEarlierFailuresOfHealth is like TestEarlierFailures, for worlds that also need healthFaults.
-func TestEarlierFailuresOfHealth(t *testing.T) {
-	checkSeeds(t, append(basicFaults(), healthFaults()...), map[string]uint64{
-		"a learner is promoted after its node has lost power": 510653996,
-		"the budget is lowered and raised, over and over":     73576854,
-		"a scale-in waits for a member that needs the update": 696855879,
-		"the budget of a larger cluster refuses that update":  895985710,
-		"the status is lost while members do not answer":      896386195,
-		"the same before their claims are annotated":          895773046,
-	})
-}
-
-// TestEarlierFailuresOfUpgrades is like TestEarlierFailures, for worlds that also need upgradeFaults.
-func TestEarlierFailuresOfUpgrades(t *testing.T) {
-	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
-		"new members cannot join, and the corrected image is queued": 166413732,
-		"the same after a hibernation":                               166582537,
-		"a finalization ends while the next one is requested":        166812199,
-	})
-}
-
-// TestEarlierFailuresOfRestores is like TestEarlierFailures, for worlds that also need restoreFaults.
-func TestEarlierFailuresOfRestores(t *testing.T) {
-	checkSeeds(t, append(faultsWithoutRestores(), restoreFaults()...), map[string]uint64{
-		"an unfinished restore starts after the RaftCluster was applied again": 37353717,
-		"the same beside old members":                                          37383698,
-		"the restored member is restarted, and its new Pod is refused":         37437685,
-	})
-}
-
-// TestEarlierFailuresWithRecoveries is like TestEarlierFailures, for worlds that also need recoveryFaults.
-func TestEarlierFailuresWithRecoveries(t *testing.T) {
-	checkSeeds(t, slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults()),
-		map[string]uint64{
-			"a claim is deleted while the restored cluster is closed": 647482073,
-			"a node loses power between the plan and a removal":       647582336,
-		})
-}
-
-// TestEarlierFailuresWithAttributesClasses is like TestEarlierFailures, for worlds that also need attributeFaults.
-func TestEarlierFailuresWithAttributesClasses(t *testing.T) {
-	earlier := slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
-	checkSeeds(t, append(earlier, attributeFaults()...), map[string]uint64{
-		"a restore in place waits for a claim whose class was corrected": 579839951,
-	})
-}
-
-func TestStalledAfterDeadline(t *testing.T) {
-	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
-	w.requireDone(t)
-	w.template("bad", true)
-	w.want.Replicas = 5
-	for range int(DefaultDeadline/time.Second) + 60 {
-		w.tick()
-		w.reconcile()
-	}
-
-	if s := w.reconcile(); s.Stalled != api.ReasonDeadlineExceeded {
-		t.Fatalf("after the deadline: step = %s, want it stalled with DeadlineExceeded", s)
-	}
-
-	w.template("good", false)
-	w.requireDone(t)
 }

@@ -77,7 +77,7 @@ func silentVolumes(want Spec, seen Observation) (mayReturn, outOfService string)
 		inUse := hasPod || want.Ordinal(c.Pod) < pods
 
 		switch {
-		case !inUse || p.Report != nil || c.Terminating || c.Empty:
+		case !inUse || p.Report != nil || c.Terminating || c.Empty: // not silent, or has no data that could return
 		case seen.VolumeNodes.Stranded[c.Pod].Problem == NodeOutOfService:
 			lost = append(lost, c.Pod)
 		default:

@@ -70,21 +70,21 @@ func newRecoveryCase() *recoveryCase {
 func (c *recoveryCase) report(n int) *admin.Status { return c.seen.Pods[n].Report }
 func (c *recoveryCase) next() Step                 { return Next(c.want, c.seen, c.now) }
 
-// answer makes member n respond, with the same log as db-0.
-func (c *recoveryCase) answer(n int) {
+// makeRespond makes member n respond, with the same log as db-0.
+func (c *recoveryCase) makeRespond(n int) {
 	r := *c.report(0)
 	r.MemberID = fmt.Sprint("m", n)
 	c.seen.Pods[n].Report = &r
 }
 
-// archive enables archiving, and makes the survivor report end as the end of the archive.
-func (c *recoveryCase) archive(end *admin.ArchiveEnd) {
+// setArchiveEnd enables archiving, and makes the survivor report end as the end of the archive.
+func (c *recoveryCase) setArchiveEnd(end *admin.ArchiveEnd) {
 	c.want.Archive = true
 	c.report(1).ArchiveEnd = end
 }
 
-// persist checks that the next step enters the given phase, and applies that step to the status.
-func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatus {
+// requirePhase checks that the next step enters the given phase, and applies that step to the status.
+func (c *recoveryCase) requirePhase(t *testing.T, phase api.Phase) *api.RecoveryStatus {
 	t.Helper()
 	p, _ := c.next().Action.(PatchStatus)
 	if p.Recovery == nil || p.Recovery.Phase != phase {
@@ -99,28 +99,28 @@ func (c *recoveryCase) persist(t *testing.T, phase api.Phase) *api.RecoveryStatu
 func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 	t.Helper()
 	c := newRecoveryCase()
-	c.want.Recovery.Confirm = c.persist(t, api.PhasePlanned).Plan
-	c.now = c.now.Add(4 * time.Second)
+	c.want.Recovery.Confirm = c.requirePhase(t, api.PhasePlanned).Plan
+	c.now = c.now.Add(minObservationGap + time.Second) // exactly the time for which a confirmed plan must wait
 	if phase == api.PhasePlanned {
 		return c
 	}
 
-	c.persist(t, api.PhaseStopping).NewClusterID = "new"
+	c.requirePhase(t, api.PhaseStopping).NewClusterID = "new"
 	if phase == api.PhaseStopping {
 		return c
 	}
 
-	c.stop(&Job{Key: "new", Succeeded: true})
-	c.persist(t, api.PhaseStarting)
+	c.stopPods(&Job{Key: "new", Succeeded: true})
+	c.requirePhase(t, api.PhaseStarting)
 	c.seen.Persisted.ClusterID = "new"
 	c.seen.Persisted.AbandonedClusters = []string{"old"}
 	c.seen.StatefulSet.AbandonedClusters = []string{"old"}
 	return c
 }
 
-// stop removes all Pods and sets the observed Job to j. If j is the recovery's own Job, the status enters the phase
+// stopPods removes all Pods and sets the observed Job to j. If j is the recovery's own Job, the status enters the phase
 // Running, as it would in a reconcile.
-func (c *recoveryCase) stop(j *Job) {
+func (c *recoveryCase) stopPods(j *Job) {
 	c.seen.StatefulSet.Replicas = 0
 	c.seen.Pods = nil
 	c.seen.Job = j
@@ -142,7 +142,9 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"unknown survivor", "db-9 does not report", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
 		{"unreachable survivor", "db-1 does not report", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
 		{"corrupt survivor", "db-1 does not report", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
-		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
+		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) {
+			c.makeRespond(2)
+		}},
 		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
 		{"nodes are not ready", "kubectl taint node a b node.kubernetes.io", func(c *recoveryCase) {
 			for n, node := range []string{"b", "a", "b"} {
@@ -154,16 +156,18 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"a silent volume", "do not answer (db-3)", func(c *recoveryCase) {
 			delete(c.seen.VolumeNodes.Stranded, "db-3")
 		}},
-		{"a newer archive", "archive is newer", func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{Revision: 1}) }},
-		{"newer users in the archive", "lacks changes of users", func(c *recoveryCase) {
-			c.archive(&admin.ArchiveEnd{HasLaterAuth: true})
+		{"a newer archive", "archive is newer", func(c *recoveryCase) {
+			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
 		}},
-		{"an unread archive", "has not read it yet", func(c *recoveryCase) { c.archive(nil) }},
+		{"newer users in the archive", "lacks changes of users", func(c *recoveryCase) {
+			c.setArchiveEnd(&admin.ArchiveEnd{HasLaterAuth: true})
+		}},
+		{"an unread archive", "has not read it yet", func(c *recoveryCase) { c.setArchiveEnd(nil) }},
 		{"an unreadable archive", "(denied)", func(c *recoveryCase) {
-			c.archive(&admin.ArchiveEnd{Problem: "denied"})
+			c.setArchiveEnd(&admin.ArchiveEnd{Problem: "denied"})
 		}},
 		{"an archive within the unapplied entries", "it is unknown whether", func(c *recoveryCase) {
-			c.archive(&admin.ArchiveEnd{Revision: 1})
+			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
 			c.report(1).Applied--
 		}},
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
@@ -223,10 +227,10 @@ func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
 			c.want.Recovery.AcceptDataLoss = true
 		}},
 		{"an accepted archive that is newer", true, func(c *recoveryCase) {
-			c.archive(&admin.ArchiveEnd{Revision: 1})
+			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
 			c.want.Recovery.AcceptDataLoss = true
 		}},
-		{"an archive that is not newer", false, func(c *recoveryCase) { c.archive(&admin.ArchiveEnd{}) }},
+		{"an archive that is not newer", false, func(c *recoveryCase) { c.setArchiveEnd(&admin.ArchiveEnd{}) }},
 		{"a newer log that is unusable", true, func(c *recoveryCase) { c.report(0).Last, c.report(0).Lost = 20, 1 }},
 		{"a majority of only the new voters", true, func(c *recoveryCase) {
 			m := c.report(0).Membership.Members
@@ -245,10 +249,10 @@ func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
 			r.change(c)
 			if !r.changes {
-				c.persist(t, api.PhaseStopping)
+				c.requirePhase(t, api.PhaseStopping)
 				return
 			}
-			c.persist(t, api.PhasePlanned)
+			c.requirePhase(t, api.PhasePlanned)
 			c.now = c.now.Add(time.Hour)
 			s := c.next()
 			if !s.Done() {
@@ -269,7 +273,7 @@ func TestRecoveryReportsLostEntries(t *testing.T) {
 		"db-2": {&admin.Status{LastTerm: 4, Last: 15}, c.now},
 		"db-3": {&admin.Status{LastTerm: 3, Last: 99}, c.now},
 	}
-	got := c.persist(t, api.PhasePlanned).MayBeLost
+	got := c.requirePhase(t, api.PhasePlanned).MayBeLost
 	for _, want := range []string{"after entry 11", "db-2 had entries up to 15; members"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("MayBeLost = %q, want it to contain %q", got, want)
@@ -277,7 +281,9 @@ func TestRecoveryReportsLostEntries(t *testing.T) {
 	}
 }
 
-// TestRecoverySteps checks the next step in each phase of a recovery. want is a prefix of the step's String.
+// TestRecoverySteps checks the next step in each phase of a recovery. Each case starts with a confirmed recovery that
+// has just entered phase, and then applies change. want is a prefix of the step's String. The recovery's own Job has
+// the key "new", which is the new cluster ID. A foreign Job has the same name but another owner.
 func TestRecoverySteps(t *testing.T) {
 	const (
 		planned  = api.PhasePlanned
@@ -285,13 +291,15 @@ func TestRecoverySteps(t *testing.T) {
 		starting = api.PhaseStarting
 	)
 
-	const dropped = "PatchStatus recovery= "
+	const dropped = "PatchStatus recovery= " // the step removes status.recovery
 	withdraw := func(c *recoveryCase) { c.want.Recovery = nil }
 	for _, r := range []struct {
 		phase      api.Phase
 		name, want string
 		change     func(*recoveryCase)
 	}{
+		// The recovery starts only if the exact plan is confirmed, and no quorum has formed for three election
+		// timeouts.
 		{planned, "confirmed", "PatchStatus recovery=Stopping", func(*recoveryCase) {}},
 		{planned, "not confirmed", "None", func(c *recoveryCase) { c.want.Recovery.Confirm = "" }},
 		{planned, "mistyped", "None", func(c *recoveryCase) { c.want.Recovery.Confirm += "0" }},
@@ -316,7 +324,7 @@ func TestRecoverySteps(t *testing.T) {
 		{stopping, "a node is not ready", dropped, func(c *recoveryCase) { c.seen.Pods[0].NodeNotReady = true }},
 		{stopping, "a newer log returns", dropped, func(c *recoveryCase) { c.report(0).Last = 12 }},
 		{stopping, "withdrawn beside a foreign Job", dropped, func(c *recoveryCase) {
-			c.stop(&Job{Foreign: true})
+			c.stopPods(&Job{Foreign: true})
 			withdraw(c)
 		}},
 		{
@@ -326,31 +334,31 @@ func TestRecoverySteps(t *testing.T) {
 			func(c *recoveryCase) { c.seen.Claims[1].Terminating = true },
 		},
 		{stopping, "the survivor's claim is gone", dropped, func(c *recoveryCase) {
-			c.stop(nil)
+			c.stopPods(nil)
 			c.seen.Claims = nil
 		}},
 		{stopping, "another Pod is left", "Wait", func(c *recoveryCase) {
-			c.stop(nil)
+			c.stopPods(nil)
 			c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}}
 		}},
-		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
+		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stopPods(nil) }},
 		{stopping, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new"})
+			c.stopPods(&Job{Key: "new"})
 			c.seen.StatefulSet, c.seen.Outdated = nil, []OutdatedObject{{Kind: "StatefulSet"}}
 		}},
-		{stopping, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
+		{stopping, "a foreign Job", "Wait", func(c *recoveryCase) { c.stopPods(&Job{Key: "new", Foreign: true}) }},
 		{
 			stopping,
 			"the Job of another recovery",
 			"DeleteJob",
-			func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) },
+			func(c *recoveryCase) { c.stopPods(&Job{Key: "other", Succeeded: true}) },
 		},
 		{stopping, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new"})
+			c.stopPods(&Job{Key: "new"})
 			withdraw(c)
 		}},
 		{stopping, "withdrawn after success", "PatchStatus recovery=Starting", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new", Succeeded: true})
+			c.stopPods(&Job{Key: "new", Succeeded: true})
 			withdraw(c)
 		}},
 		{stopping, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
@@ -358,22 +366,22 @@ func TestRecoverySteps(t *testing.T) {
 			c.report(1).ClusterID = "new"
 			c.seen.Persisted.Recovery.Phase = api.PhaseRunning
 		}},
-		{stopping, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
+		{stopping, "failed", "None", func(c *recoveryCase) { c.stopPods(&Job{Key: "new", Failed: true}) }},
 		{stopping, "withdrawn after a failure", "None", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new", Failed: true})
+			c.stopPods(&Job{Key: "new", Failed: true})
 			withdraw(c)
 		}},
 		{stopping, "withdrawn, and the failed Job deleted", "RunJob", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new"})
+			c.stopPods(&Job{Key: "new"})
 			c.seen.Job = nil
 			withdraw(c)
 		}},
 		{stopping, "the survivor given up after a failure", "DeleteJob", func(c *recoveryCase) {
-			c.stop(&Job{Key: "new", Failed: true})
+			c.stopPods(&Job{Key: "new", Failed: true})
 			c.seen.Claims[1].Terminating = true
 		}},
 		{stopping, "the Job has appeared", "PatchStatus recovery=Running", func(c *recoveryCase) {
-			c.stop(nil)
+			c.stopPods(nil)
 			c.seen.Job = &Job{Key: "new"}
 		}},
 
@@ -415,7 +423,7 @@ func TestRecoverySteps(t *testing.T) {
 func TestRecoveryIsPerformedOnce(t *testing.T) {
 	c := recoveryIn(t, api.PhaseStarting)
 	c.seen.Job, c.seen.StatefulSet.Replicas = nil, 5
-	c.persist(t, api.PhaseComplete)
+	c.requirePhase(t, api.PhaseComplete)
 	if s := c.next(); !s.Waiting() || s.Reason != api.ReasonQuorumLost {
 		t.Errorf("before the Pods respond: step = %s, want Wait with the reason QuorumLost", s)
 	}
@@ -447,9 +455,9 @@ func TestRecoveryRunsTheProvenImage(t *testing.T) {
 	c.seen.Persisted.Image = "proven"
 
 	patch, _ := c.next().Action.(PatchStatus)
-	c.persist(t, api.PhaseStopping)
+	c.requirePhase(t, api.PhaseStopping)
 	c.seen.Persisted.DeferredImage = patch.DeferredImage
-	c.stop(nil)
+	c.stopPods(nil)
 
 	if job, _ := c.next().Action.(RunJob); job.Image != "proven" {
 		t.Errorf("step = %s with image %q, want RunJob with image \"proven\"", c.next(), job.Image)
@@ -485,8 +493,8 @@ func TestRecoveryExplainsStrandedVolumes(t *testing.T) {
 	w.tick()
 	w.togglePower(0)
 	w.togglePower(2)
-	w.finishRecovery()
-	w.runUntil(10, func() bool { return false })
+	w.checkRecoveryEnds()
+	w.runFor(10)
 
 	got := w.next(w.observe()).Message
 	if want := "kubectl delete pvc -n shop data-db-0"; !strings.Contains(got, want) {

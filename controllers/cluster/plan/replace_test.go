@@ -17,9 +17,9 @@ func TestNoAutomaticReplacement(t *testing.T) {
 
 	for _, c := range []struct {
 		name   string
-		cause  func(*world)
-		step   string
-		forbid func(seen *Observation, leader Pod)
+		cause  func(*world)                        // makes a replacement necessary
+		step   string                              // the kind of step that must be due
+		forbid func(seen *Observation, leader Pod) // makes that step unsafe
 	}{
 		{"the member answers the leader", loseNode, "ChangeMembership", func(_ *Observation, leader Pod) {
 			for i := range leader.Report.Progress {
@@ -38,7 +38,7 @@ func TestNoAutomaticReplacement(t *testing.T) {
 			seen.Claims[2].Foreign = true
 		}},
 		{"the data does not fit", changeClass, "ChangeMembership", func(_ *Observation, leader Pod) {
-			leader.Report.StoreBytes = 2 << 30
+			leader.Report.StoreBytes = 2 << 30 // the simulated volumes have 1Gi
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -60,10 +60,13 @@ func TestRestoreOnFullVolume(t *testing.T) {
 		claim   Claim
 		job     *Job
 	}{
+		// The normal sequence: expand the claim, delete the failed Job, wait for the volume, and run a new Job.
 		{"ExpandClaim", large, Claim{Size: small}, full},
 		{"DeleteJob", large, Claim{Size: large}, full},
 		{"waiting for the expansion", large, Claim{Size: large}, nil},
 		{"RunJob", large, Claim{Size: large, FileSystemResizePending: true}, nil},
+
+		// The volume cannot grow, because the API server rejects that or storage.maxSize is reached.
 		{"cannot be expanded (forbidden)", large, Claim{Size: small, Refusal: "forbidden"}, full},
 		{"stalled=RestoreFailed", small, Claim{Size: small}, full},
 	} {

@@ -90,7 +90,7 @@ func TestScripts(t *testing.T) {
 			}
 
 			before := len(w.log)
-			out := w.script(t, d) + strings.Join(w.log[before:], "\n")
+			out := w.runCommand(t, d) + strings.Join(w.log[before:], "\n")
 			if len(w.violations) > 0 {
 				t.Fatalf("%s: invariants are violated: %v", d.Pos, w.violations)
 			}
@@ -99,11 +99,11 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// script runs one command of a scenario, and returns its output.
-func (w *world) script(t *testing.T, d *datadriven.TestData) string {
-	at := 0
+// runCommand runs one command of a scenario, and returns its output.
+func (w *world) runCommand(t *testing.T, d *datadriven.TestData) string {
+	n := 0 // the ordinal of the Pod or disk, for commands that have one
 	for _, key := range []string{"disk", "pod", "at"} {
-		d.MaybeScanArgs(t, key, &at)
+		d.MaybeScanArgs(t, key, &n)
 	}
 
 	switch d.Cmd {
@@ -147,7 +147,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "pass":
 		w.now = w.now.Add(api.Duration(d.CmdArgs[0].Key).Or(0))
 	case "crash":
-		w.crash(at)
+		w.crash(n)
 	case "queue":
 		w.want.FollowsOperator = true
 		w.blocking = BlockingCluster{Stalled: d.HasArg("stalled")}
@@ -161,25 +161,25 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		}
 		*w.minAvailable = int32(budget)
 	case "delete-claim":
-		w.claims[at].terminating = true
+		w.claims[n].terminating = true
 	case "lose":
-		w.pods[at].terminating, w.claims[at].terminating = true, true
+		w.pods[n].terminating, w.claims[n].terminating = true, true
 	case "corrupt":
-		w.claims[at].corrupt = true
+		w.claims[n].corrupt = true
 	case "freeze":
-		w.claims[at].impairment = frozen
+		w.claims[n].impairment = frozen
 	case "thaw":
-		w.claims[at].impairment = unimpaired
+		w.claims[n].impairment = unimpaired
 	case "slow-disks":
-		w.slowDown(at)
+		w.slowDownDisks(n)
 	case "starve":
-		w.starve(at)
+		w.slowDownTemplate(n)
 	case "delete":
-		w.pods[at].terminating = true
+		w.pods[n].terminating = true
 	case "disconnect", "reconnect":
-		w.unreachable[at] = d.Cmd == "disconnect"
+		w.unreachable[n] = d.Cmd == "disconnect"
 	case "block", "unblock":
-		w.blocked[at] = d.Cmd == "block"
+		w.blocked[n] = d.Cmd == "block"
 	case "refuse":
 		w.refusedKind = ""
 		if len(d.CmdArgs) > 0 {
@@ -188,35 +188,35 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "stray":
 		var cluster string
 		d.ScanArgs(t, "cluster", &cluster)
-		w.claims[at].cluster, w.claims[at].copied = cluster, false
+		w.claims[n].cluster, w.claims[n].copied = cluster, false
 		w.groups = append(w.groups, &group{
 			id: cluster,
 			membership: &Membership{
 				Index:     1,
 				Committed: true,
-				Members:   []admin.Member{{ID: w.claims[at].member, Name: w.names[at], Suffrage: admin.SuffrageVoter}},
+				Members:   []admin.Member{{ID: w.claims[n].member, Name: w.names[n], Suffrage: admin.SuffrageVoter}},
 			},
 		})
 	case "restore":
 		size := w.want.Storage
-		if w.claims[at] == nil {
-			w.claims[at] = &claimState{uid: w.id("claim")}
+		if w.claims[n] == nil {
+			w.claims[n] = &claimState{uid: w.newID("claim")}
 		}
-		c := w.claims[at]
+		c := w.claims[n]
 		*c = claimState{
 			uid:       c.uid,
 			annotated: c.annotated,
 			size:      size,
 			capacity:  size,
-			member:    w.id("m"),
+			member:    w.newID("m"),
 			copied:    true,
 		}
 	case "disk":
 		free := int64(0)
 		d.ScanArgs(t, "free", &free)
-		w.claims[at].disk = admin.Disk{FreeBytes: free, LowBytes: 100, Low: free < 100, Out: free < 25}
+		w.claims[n].disk = admin.Disk{FreeBytes: free, LowBytes: 100, Low: free < 100, Out: free < 25}
 	case "replace":
-		w.want.ReplaceMember = w.claims[at].member
+		w.want.ReplaceMember = w.claims[n].member
 	case "storage":
 		var size string
 		d.ScanArgs(t, "size", &size)
@@ -224,7 +224,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "max-storage":
 		w.want.MaxStorage = quantity.MustParse(d.CmdArgs[0].Key)
 	case "fill":
-		w.fillDisk(at)
+		w.fillDisk(n)
 	case "class":
 		w.want.Class = ""
 		if len(d.CmdArgs) > 0 {
@@ -240,9 +240,9 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		d.ScanArgs(t, "seconds", &seconds)
 		w.want.ReplaceAfterNodeLoss = time.Duration(seconds) * time.Second
 	case "power":
-		w.togglePower(at)
+		w.togglePower(n)
 	case "power-cut":
-		w.cutPower(at)
+		w.cutPower(n)
 	case "restart-operator":
 		w.absences = Absences{}
 	case "volumes":
@@ -250,11 +250,11 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "copy":
 		from := 0
 		d.ScanArgs(t, "from", &from)
-		w.claims[at].member, w.claims[at].cluster = w.claims[from].member, w.claims[from].cluster
+		w.claims[n].member, w.claims[n].cluster = w.claims[from].member, w.claims[from].cluster
 	case "restore-in-place":
 		w.jobsFail = d.HasArg("failing")
 		w.stateVanished = d.HasArg("vanished")
-		w.claims[0].crowded = d.HasArg("crowded")
+		w.claims[0].noRoomForStandby = d.HasArg("crowded")
 		w.confirmRestore()
 		if d.HasArg("unconfirmed") {
 			w.requestRestore()
@@ -264,10 +264,10 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "restore-status":
 		return fmt.Sprintf("%s: %s", w.persisted.InPlace.Phase, w.persisted.InPlace.Message)
 	case "cordon":
-		w.claims[at].onNetwork = d.HasArg("network")
-		w.cordon(at)
+		w.claims[n].onNetwork = d.HasArg("network")
+		w.cordon(n)
 	case "room":
-		d.ScanArgs(t, "members", &w.room)
+		d.ScanArgs(t, "members", &w.schedulablePods)
 	case "bad-image":
 		w.breakImage(0)
 	case "clear-status":
@@ -280,7 +280,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.objectsOutdated = true
 		w.garbageIterations = 3
 	case "status":
-		return w.status()
+		return w.formatStatus()
 	default:
 		t.Fatalf("%s: unknown command %s", d.Pos, d.Cmd)
 	}
@@ -288,8 +288,8 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	return ""
 }
 
-// status formats the status for the golden files.
-func (w *world) status() string {
+// formatStatus formats the status for the golden files.
+func (w *world) formatStatus() string {
 	at := w.observe()
 	step := w.next(at)
 	seen := at.seen

@@ -102,8 +102,12 @@ func TestRunningVersionsCountOnlyIfTheyWroteData(t *testing.T) {
 // The user changes the version while all members of a 1.5 cluster are down. Only 1.5 and 1.6 may reach the template. In
 // the second round, one member was already running 1.6.
 func TestVersionDuringOutage(t *testing.T) {
-	for _, first := range []int{5, 6} {
-		for wanted, applied := range map[int]int{4: 5, 5: 5, 6: 6, 7: 5} {
+	// The minor version in the spec, and the one that the template must get. 1.4 would be a downgrade below the cluster
+	// version, and 1.7 would skip a version.
+	appliedByWanted := map[int]int{4: 5, 5: 5, 6: 6, 7: 5}
+
+	for _, first := range []int{5, 6} { // the minor version of db-0 before the outage
+		for wanted, applied := range appliedByWanted {
 			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 			w.requireDone(t)
 			w.pods[0].minor = first
@@ -133,7 +137,7 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 
 	for _, minor := range []int{6, 5} {
 		w.setVersion(minor)
-		w.template(w.id("r"), minor == 6)
+		w.template(w.newID("r"), minor == 6)
 		for range 20 {
 			w.tick()
 			w.reconcile()

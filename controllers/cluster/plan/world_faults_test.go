@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the basic faults that TestRandomWorlds injects into the simulated cluster (see world_test.go), and
-// heal, which ends all faults. A fault is anything that the planner must react to, including spec changes.
+// endFaults, which ends all faults. A fault is anything that the planner must react to, including spec changes.
 
 // fault is an event in the simulated cluster that the planner must handle. The basic faults never destroy the data of a
 // majority. inject applies the fault, to the Pod with ordinal n if it affects a single Pod, and reports whether the
@@ -38,13 +38,13 @@ func basicFaults() []fault {
 		{"the replica count changes", (*world).changeReplicas},
 		{"the replica count changes", (*world).changeReplicas},
 		{"the template changes", func(w *world, _ int) bool {
-			w.template(w.id("r"), false)
+			w.setGoodTemplate()
 			return true
 		}},
-		{"the version changes", (*world).upgrade},
-		{"the version changes", (*world).upgrade},
+		{"the version changes", (*world).changeVersion},
+		{"the version changes", (*world).changeVersion},
 		{"a bad template", func(w *world, _ int) bool {
-			w.template(w.id("r"), true)
+			w.setBadTemplate()
 			return true
 		}},
 		{"larger volumes", (*world).growVolumes},
@@ -69,12 +69,12 @@ func basicFaults() []fault {
 			return true
 		}},
 		{"a claim is deleted", (*world).deleteClaimOfRunningPod},
-		{"the StatefulSet is scaled down manually", (*world).scaleByHand},
+		{"the StatefulSet is scaled down manually", (*world).scaleDownByHand},
 		{"hibernation", (*world).hibernate},
 		{"the status is lost", (*world).loseStatus},
 		{"an object is deleted", (*world).deleteObject},
-		{"housekeeping is rejected, or accepted again", (*world).rejectWrites},
-		{"new objects are refused, or accepted again", (*world).refuseCreation},
+		{"housekeeping is rejected, or accepted again", (*world).toggleRejectedAction},
+		{"new objects are refused, or accepted again", (*world).toggleRefusedKind},
 		{"a claim with wrong owners or labels", func(w *world, n int) bool {
 			if w.claims[n] != nil {
 				w.claims[n].wrongMetadata = true
@@ -94,7 +94,7 @@ func basicFaults() []fault {
 // injectFault injects one random fault from all.
 func (w *world) injectFault(all []fault) {
 	f := all[w.rng.IntN(len(all))]
-	n := w.rng.IntN(max(1, count(w.pods)))
+	n := w.rng.IntN(max(1, countExisting(w.pods)))
 	if !w.want.Deleting && f.inject(w, n) {
 		w.tally.faults[f.name]++
 		w.logf("    fault: %s (%d)", f.name, n)
@@ -116,15 +116,21 @@ func (w *world) template(revision string, bad bool) {
 	w.resourceVersion++
 }
 
-// upgrade changes the version in the spec by up to two minor versions in either direction, so the operator must
+// setGoodTemplate puts a new, working Pod template into the spec.
+func (w *world) setGoodTemplate() { w.template(w.newID("r"), false) }
+
+// setBadTemplate puts a new Pod template into the spec, whose Pods never start.
+func (w *world) setBadTemplate() { w.template(w.newID("r"), true) }
+
+// changeVersion changes the version in the spec by up to two minor versions in either direction, so the operator must
 // sometimes reject it.
-func (w *world) upgrade(int) bool {
-	at := w.minor
+func (w *world) changeVersion(int) bool {
+	current := w.minor
 	if newest, ok := w.newestVersion(); ok {
-		at = newest
+		current = newest
 	}
-	w.setVersion(max(0, at+w.rng.IntN(5)-2))
-	w.template(w.id("r"), w.rng.IntN(6) == 0)
+	w.setVersion(max(0, current+w.rng.IntN(5)-2))
+	w.template(w.newID("r"), w.oneIn(6))
 	return true
 }
 
@@ -167,7 +173,7 @@ func (w *world) deleteClaimOfRunningPod(n int) bool {
 	return true
 }
 
-func (w *world) scaleByHand(int) bool {
+func (w *world) scaleDownByHand(int) bool {
 	if w.statefulSet == nil || w.statefulSet.Replicas < 2 || w.serving == nil {
 		return false
 	}
@@ -176,7 +182,7 @@ func (w *world) scaleByHand(int) bool {
 }
 
 func (w *world) hibernate(int) bool {
-	if w.serving == nil || w.rng.IntN(2) == 0 {
+	if w.serving == nil || w.oneIn(2) {
 		return false
 	}
 	w.want.Replicas = 0
@@ -201,7 +207,7 @@ func (w *world) deleteObject(int) bool {
 	if w.statefulSet == nil {
 		return false
 	}
-	if w.rng.IntN(2) == 0 {
+	if w.oneIn(2) {
 		w.minAvailable = nil
 	} else {
 		w.statefulSet = nil
@@ -211,7 +217,7 @@ func (w *world) deleteObject(int) bool {
 }
 
 func (w *world) deleteRaftCluster(int) bool {
-	if w.serving == nil || w.needsStatus() || w.rng.IntN(3) > 0 {
+	if w.serving == nil || w.needsStatus() || !w.oneIn(3) {
 		return false
 	}
 	w.want.Deleting, w.deletionIterations = true, 4
@@ -250,35 +256,35 @@ func (w *world) canLoseDisk() bool {
 
 // revertVersion reverts a rejected version in the spec, as the user would.
 func (w *world) revertVersion() {
-	at := 0
+	newest := 0
 	if w.serving != nil {
-		at = w.serving.minor
+		newest = w.serving.minor
 	}
 	for _, v := range w.observe().seen.runningVersions() {
-		at = max(at, int(v.Minor()))
+		newest = max(newest, int(v.Minor()))
 	}
-	if w.want.Version == tagOf(at) {
+	if w.want.Version == tagOf(newest) {
 		return // already done; the image may still be queued
 	}
 
-	w.setVersion(at)
-	w.template(w.id("r"), false)
+	w.setVersion(newest)
+	w.setGoodTemplate()
 }
 
-// heal ends all faults.
-func (w *world) heal() {
-	w.healRestore()
-	w.healIncidents()
+// endFaults ends all faults.
+func (w *world) endFaults() {
+	w.endRestoreFaults()
+	w.endIncidents()
 	w.blocking = BlockingCluster{}
 	w.want.OperatorVersion = "" // an operator without a version supports every cluster version
-	w.rejected = nil
+	w.rejectedAction = nil
 	w.refusedKind = ""
-	w.unreachable, w.expansionRejected = [slots]bool{}, false
+	w.unreachable, w.expansionRejected = [maxPods]bool{}, false
 	if slices.Contains(w.badRevisions, w.revision) {
-		w.template(w.id("r"), false)
+		w.setGoodTemplate()
 	}
 	if w.revision == w.slowRevision {
-		w.template(w.id("faster"), false)
+		w.template(w.newID("faster"), false)
 	}
 
 	for _, c := range w.claims {
@@ -307,4 +313,26 @@ func (w *world) heal() {
 
 	w.resourceVersion++
 	w.logf("    healed: replicas %s", strconv.Itoa(int(w.want.Replicas)))
+}
+
+// requestReplacement requests the replacement of member n, as the user would.
+func (w *world) requestReplacement(n int) bool {
+	c := w.claims[n]
+	if c == nil || c.member == "" {
+		return false
+	}
+	w.want.ReplaceMember = c.member
+	w.resourceVersion++
+	return true
+}
+
+// editTemplate simulates a kubectl patch of the StatefulSet's template.
+func (w *world) editTemplate(int) bool {
+	if w.statefulSet == nil {
+		return false
+	}
+	w.statefulSet.Revision = w.newID("edited")
+	w.statefulSet.Edited = true
+	w.objectsOutdated = true
+	return true
 }

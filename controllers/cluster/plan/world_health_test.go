@@ -21,8 +21,8 @@ const (
 func healthFaults() []fault {
 	return []fault{
 		{"a disk freezes, or thaws", (*world).toggleFreeze},
-		{"all disks are slow", (*world).slowDown},
-		{"the template has too little CPU", (*world).starve},
+		{"all disks are slow", (*world).slowDownDisks},
+		{"the template has too little CPU", (*world).slowDownTemplate},
 	}
 }
 
@@ -40,8 +40,8 @@ func (w *world) toggleFreeze(n int) bool {
 	return true
 }
 
-// slowDown makes the members on all existing volumes slow.
-func (w *world) slowDown(int) bool {
+// slowDownDisks makes the members on all existing volumes slow.
+func (w *world) slowDownDisks(int) bool {
 	for _, c := range w.claims {
 		if c != nil {
 			c.impairment = slow
@@ -50,9 +50,9 @@ func (w *world) slowDown(int) bool {
 	return true
 }
 
-// starve makes the members with the current Pod template slow, as if the template had too little CPU. Only a rollout
-// ends that, even after heal.
-func (w *world) starve(int) bool {
+// slowDownTemplate makes the members with the current Pod template slow, as if the template had too little CPU. Only a rollout
+// ends that, even after endFaults.
+func (w *world) slowDownTemplate(int) bool {
 	w.slowRevision = w.revision
 	return true
 }

@@ -34,10 +34,10 @@ func obstacles() []fault {
 		{"a node is powered off, or on again", (*world).togglePower},
 		{"a bad image", (*world).breakImage},
 		{"a bad template", func(w *world, _ int) bool {
-			w.template(w.id("r"), true)
+			w.setBadTemplate()
 			return true
 		}},
-		{"new objects are refused, or accepted again", (*world).refuseCreation},
+		{"new objects are refused, or accepted again", (*world).toggleRefusedKind},
 		{"a Pod is unreachable", func(w *world, n int) bool {
 			w.unreachable[n] = true
 			return true
@@ -57,7 +57,7 @@ func harmlessFaults() []fault {
 			return w.cordon(n)
 		}},
 		{"no node is left over", func(w *world, _ int) bool {
-			w.room = int(w.want.Replicas)
+			w.schedulablePods = int(w.want.Replicas)
 			return true
 		}},
 		{"a bad image has stopped all members", func(w *world, n int) bool {
@@ -80,7 +80,7 @@ func (w *world) cordon(n int) bool {
 }
 
 func (w *world) cordonOthers(int) bool {
-	for n := 1; n < slots; n++ {
+	for n := 1; n < maxPods; n++ {
 		w.cordon(n)
 	}
 	return true
@@ -89,13 +89,13 @@ func (w *world) cordonOthers(int) bool {
 func (w *world) breakImage(int) bool {
 	w.want.FollowsOperator = false
 	w.want.Image = brokenRegistry + w.want.Image
-	w.template(w.id("r"), false)
+	w.setGoodTemplate()
 	return true
 }
 
-// healIncidents ends the faults that this file injects.
-func (w *world) healIncidents() {
-	w.room = 0
+// endIncidents ends the faults that this file injects.
+func (w *world) endIncidents() {
+	w.schedulablePods = 0
 	clear(w.blocked[:])
 	for _, c := range w.claims {
 		if c != nil {
@@ -105,7 +105,7 @@ func (w *world) healIncidents() {
 
 	if isBroken(w.want.Image) {
 		w.setVersion(w.minor)
-		w.template(w.id("r"), false)
+		w.setGoodTemplate()
 	}
 }
 
@@ -114,7 +114,7 @@ func (c *claimState) isStranded() bool { return c.cordoned && !c.onNetwork }
 
 // canSchedule reports whether a new Pod with ordinal n would get a node.
 func (w *world) canSchedule(n int) bool {
-	return !w.claims[n].isStranded() && !w.claims[n].outOfService && (w.room == 0 || n < w.room)
+	return !w.claims[n].isStranded() && !w.claims[n].outOfService && (w.schedulablePods == 0 || n < w.schedulablePods)
 }
 
 // observePreflight adds the results of package observe's preflight checks for a restore or a recovery to s.
@@ -148,33 +148,18 @@ func (c *claimState) nodeProblem() NodeProblem {
 	return NodeUsable
 }
 
-// runUntil runs the world without new faults until holds returns true, and reports whether that happened within the
-// given number of iterations. The operator crashes in one of eight reconciles.
-func (w *world) runUntil(iterations int, holds func() bool) bool {
-	for range iterations {
-		w.tick()
-		if holds() {
-			return true
-		}
-		w.reconcileOrCrash(w.rng.IntN(8) == 0)
-	}
-	return false
-}
-
-func (w *world) acceptsWrites() bool { return w.serving.openToClients && w.serving.leader != "" }
-
 // restoreDuringIncident requests an in-place restore under faults that do not heal. The operator must either reject the
 // request before it is confirmed, or get the cluster serving again.
 func (w *world) restoreDuringIncident(int) bool {
-	w.setRequest(api.RestoreInPlaceSpec{})
-	w.heal()
+	w.setRestoreRequest(api.RestoreInPlaceSpec{})
+	w.endFaults()
 	if err := w.runUntilDone(); err != nil {
 		w.violation("before the incident: %v", err)
 		return false
 	}
 
 	// Start the incident in a healthy cluster.
-	harmless := w.rng.IntN(2) == 0
+	harmless := w.oneIn(2)
 	if harmless {
 		w.injectFault(harmlessFaults())
 	} else {
@@ -184,48 +169,51 @@ func (w *world) restoreDuringIncident(int) bool {
 
 	// Let the incident take effect first, so that an outage that it causes by itself is not blamed on the restore.
 	w.want.ReplaceAfterNodeLoss = 0
-	w.runUntil(12, func() bool { return false })
+	const reactionTime = 12 // iterations in which the operator takes a few steps, despite its crashes
+	w.runFor(reactionTime)
 	w.tick()
 	served := w.acceptsWrites()
 
 	// Get the operator's answer to the unconfirmed request, and then confirm the request.
 	request := w.requestRestore()
-	w.reconcileOrCrash(true)
+	const crashBeforeStep = true // only the status is written
+	w.reconcileOrCrash(crashBeforeStep)
 	answer := w.persisted.InPlace
 	w.requests = append(w.requests, request)
-	w.setRequest(request)
-	begun := w.runUntil(12, func() bool { return w.persisted.InPlace.InProgress() })
+	w.setRestoreRequest(request)
+	begun := w.runUntil(reactionTime, func() bool { return w.persisted.InPlace.InProgress() })
 
 	// A rejection must have a reason, and must predict whether the restore starts.
 	refused := answer.Phase == api.PhaseRefused
 	isKnownDown := !served && !slices.Contains(w.unreachable[:], true)
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
+	nothingToProtect := isKnownDown && !hasSilentNode && w.refusedKind != kindPod
 	switch {
-	case refused && (harmless || (isKnownDown && !hasSilentNode && w.refusedKind != kindPod)):
+	case refused && (harmless || nothingToProtect):
 		w.violation("a restore is rejected needlessly: %s", answer.Message)
 	case refused == begun:
 		w.violation("the unconfirmed request had phase %s, but after confirmation started = %t", answer.Phase, begun)
 	case refused:
 		w.tally.events["restore Refused"]++
 	case served || harmless:
-		w.finishRestore()
+		w.checkRestoreEnds()
 	}
 
-	w.setRequest(api.RestoreInPlaceSpec{})
+	w.setRestoreRequest(api.RestoreInPlaceSpec{})
 	clear(w.blocked[:])
 	return true
 }
 
-// finishRestore completes or cancels a restore that has just started, with one of four random complications, and checks
+// checkRestoreEnds completes or cancels a restore that has just started, with one of four random complications, and checks
 // that the cluster serves clients again.
-func (w *world) finishRestore() {
+func (w *world) checkRestoreEnds() {
 	ended := func() bool { return !w.persisted.InPlace.InProgress() }
 	switch w.rng.IntN(4) {
 	case 0:
 		// The Job fails, and the user cancels the restore.
 		w.jobsFail = true
 		w.runUntil(w.rng.IntN(12), ended)
-		if w.rng.IntN(2) == 0 {
+		if w.oneIn(2) {
 			w.breakImage(0)
 		}
 		w.cancelRestore(0)
@@ -239,7 +227,7 @@ func (w *world) finishRestore() {
 	case 2:
 		// There may be too few nodes for all members, so that the user has to scale down.
 		if w.runUntil(maxIterations, ended) {
-			w.room = 1 + w.rng.IntN(int(w.want.Replicas))
+			w.schedulablePods = 1 + w.rng.IntN(int(w.want.Replicas))
 			w.runUntil(30, w.acceptsWrites)
 			w.followScaleAdvice()
 		}

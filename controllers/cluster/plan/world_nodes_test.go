@@ -1,6 +1,8 @@
 package plan
 
-import "time"
+import (
+	"time"
+)
 
 // This file adds node failures to the simulated cluster (see world_test.go). Volumes are local, so the state of a node
 // is stored with its volume's claim.
@@ -79,3 +81,5 @@ func (s *snapshot) mayGiveUpNode(name string) bool {
 	missed := time.Duration(s.missedIterations[s.want.Ordinal(name)]) * time.Second
 	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss
 }
+
+func (c *claimState) isLost() bool { return !c.nodeLostAt.IsZero() }

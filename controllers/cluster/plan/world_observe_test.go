@@ -22,13 +22,13 @@ type snapshot struct {
 	revision, image string
 	statefulSet     StatefulSet
 	minAvailable    int32
-	pods            [slots]Pod
-	reports         [slots]admin.Status
-	claims          [slots]Claim
+	pods            [maxPods]Pod
+	reports         [maxPods]admin.Status
+	claims          [maxPods]Claim
 	// specifiedStorage is storage.size from the spec, before NeededStorage raised want.Storage.
 	specifiedStorage resource.Quantity
 	// The remaining fields are copied from the world for the invariant checks.
-	missedIterations [slots]int
+	missedIterations [maxPods]int
 	refusedKind      string
 }
 
@@ -67,26 +67,11 @@ func (w *world) observe() *snapshot {
 	s.revision = w.revision
 	for n, p := range w.pods {
 		if p != nil {
-			s.seen.Pods = append(s.seen.Pods, w.pod(s, n))
+			s.seen.Pods = append(s.seen.Pods, w.observePod(s, n))
 		}
 	}
 
-	// Determine the template that the operator would apply, and whether the objects differ from it.
-	s.image = s.seen.Image(w.want)
-	if s.image != w.want.Image {
-		s.revision = "with " + s.image
-		if w.statefulSet != nil && w.statefulSet.Image == s.image && !w.repairsQueuedTemplate(s) {
-			s.revision = w.statefulSet.Revision
-		}
-	}
-	if set := w.statefulSet; set != nil && set.Revision == s.revision &&
-		!slices.Equal(set.AbandonedClusters, w.persisted.AbandonedClusters) {
-		s.revision += " with other abandoned clusters"
-	}
-	if w.objectsOutdated || w.statefulSet == nil || w.minAvailable == nil ||
-		(w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image) {
-		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
-	}
+	w.observeTemplate(s)
 
 	if w.job != nil && w.persisted.stoppedForJob() {
 		s.seen.Job = new(w.job.Job)
@@ -111,8 +96,33 @@ func (w *world) observe() *snapshot {
 	return s
 }
 
-// pod returns the observation of Pod n, including its member's report.
-func (w *world) pod(s *snapshot, n int) Pod {
+// observeTemplate determines the Pod template that the operator would apply, and records in s whether the objects
+// differ from it. A revision is any string that changes whenever the template changes.
+func (w *world) observeTemplate(s *snapshot) {
+	// While the image in the spec is rejected or has to wait, the operator applies an earlier image. If the
+	// StatefulSet already has that image, its template stays as it is, unless the spec repairs it.
+	s.image = s.seen.Image(w.want)
+	if s.image != w.want.Image {
+		s.revision = "with " + s.image
+		if w.statefulSet != nil && w.statefulSet.Image == s.image && !w.repairsQueuedTemplate(s) {
+			s.revision = w.statefulSet.Revision
+		}
+	}
+
+	// The abandoned cluster IDs are part of the template, too.
+	if set := w.statefulSet; set != nil && set.Revision == s.revision &&
+		!slices.Equal(set.AbandonedClusters, w.persisted.AbandonedClusters) {
+		s.revision += " with other abandoned clusters"
+	}
+
+	missing := w.statefulSet == nil || w.minAvailable == nil
+	if w.objectsOutdated || missing || w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image {
+		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
+	}
+}
+
+// observePod returns the observation of Pod n, including its member's report.
+func (w *world) observePod(s *snapshot, n int) Pod {
 	p, c := w.pods[n], w.claims[n]
 	seen := Pod{
 		Name:        w.names[n],
@@ -218,7 +228,8 @@ func (w *world) progress(g *group, peers []admin.Progress) []admin.Progress {
 // operator would write the status.
 func hashStatus(seen Observation) uint64 {
 	hash := uint64(len(seen.Pods))
-	mix := func(v uint64) { hash = hash*1099511628211 ^ v }
+	const fnvPrime = 1099511628211
+	mix := func(v uint64) { hash = hash*fnvPrime ^ v }
 
 	bit := func(is bool) {
 		if is {

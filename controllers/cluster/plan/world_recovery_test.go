@@ -204,7 +204,7 @@ func (w *world) acknowledgeWrite() {
 	for _, c := range holders {
 		c.revision = g.revision
 	}
-	if w.want.Archive && w.rng.IntN(2) == 0 {
+	if w.want.Archive && w.oneIn(2) {
 		g.archived = g.revision
 	}
 }
@@ -223,11 +223,13 @@ func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 		r.Ready = false
 	}
 
-	switch {
-	case !w.want.Archive || r.Leader != "":
-	case w.archiveUnreadable:
+	// A member reads the end of the archive only while it has no leader.
+	if !w.want.Archive || r.Leader != "" {
+		return
+	}
+	if w.archiveUnreadable {
 		r.ArchiveEnd = &admin.ArchiveEnd{Problem: "the bucket does not answer"}
-	default:
+	} else {
 		r.ArchiveEnd = &admin.ArchiveEnd{Revision: g.archived}
 	}
 }
@@ -235,8 +237,8 @@ func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 // recoverUnderFaults lets a majority fail under write load. An impatient user then requests a recovery and confirms
 // every plan, while random events occur.
 func (w *world) recoverUnderFaults(int) bool {
-	w.setRequest(api.RestoreInPlaceSpec{})
-	w.heal()
+	w.setRestoreRequest(api.RestoreInPlaceSpec{})
+	w.endFaults()
 	w.want.Replicas = max(w.want.Replicas, 3)
 	if err := w.runUntilDone(); err != nil {
 		w.violation("before the quorum loss: %v", err)
@@ -244,27 +246,27 @@ func (w *world) recoverUnderFaults(int) bool {
 	}
 
 	w.clientsWrite = true
-	w.want.Archive = w.rng.IntN(2) == 0
+	w.want.Archive = w.oneIn(2)
 	w.failMajority()
 
 	for range 10 + w.rng.IntN(30) {
 		w.tick()
-		if w.rng.IntN(8) == 0 {
+		if w.oneIn(8) {
 			w.injectFault(eventsDuringRecovery())
 		}
-		if r := w.persisted.Recovery; r != nil && r.Phase == api.PhaseStopping && w.rng.IntN(3) == 0 {
+		if r := w.persisted.Recovery; r != nil && r.Phase == api.PhaseStopping && w.oneIn(3) {
 			w.injectFault(eventsWhileStopping())
 		}
 		w.pursueRecovery()
-		if w.rng.IntN(12) == 0 {
+		if w.oneIn(12) {
 			w.resumeOldOperator()
 		}
-		if w.rng.IntN(4) > 0 { // otherwise the operator skips this iteration
-			w.reconcileOrCrash(w.rng.IntN(8) == 0)
+		if !w.oneIn(4) { // otherwise the operator skips this iteration
+			w.reconcileOrCrash(w.oneIn(8))
 		}
 	}
 
-	w.finishRecovery()
+	w.checkRecoveryEnds()
 	w.bringAllBack()
 	w.setRecovery(nil)
 	w.clientsWrite = false
@@ -280,7 +282,7 @@ func (w *world) failMajority() {
 
 	w.tick()
 	for _, n := range minority {
-		w.claims[n].lagging = w.rng.IntN(4) > 0
+		w.claims[n].lagging = !w.oneIn(4)
 	}
 	for range 3 {
 		w.tick()
@@ -288,11 +290,11 @@ func (w *world) failMajority() {
 
 	// In half of the cases, a common cause makes all members fail in the same way.
 	failures := memberFailures()
-	if w.rng.IntN(2) == 0 {
+	if w.oneIn(2) {
 		failures = []fault{failures[w.rng.IntN(len(failures))]}
 	}
 
-	partition := w.rng.IntN(6) == 0
+	partition := w.oneIn(6)
 	for _, n := range majority {
 		f := failures[w.rng.IntN(len(failures))]
 		if partition {
@@ -379,9 +381,9 @@ func (w *world) confirmRecovery(request *api.RecoverySpec) {
 	w.setRecovery(request)
 }
 
-// finishRecovery removes every reason to reject a recovery, and checks that the cluster then serves clients again. The
+// checkRecoveryEnds removes every reason to reject a recovery, and checks that the cluster then serves clients again. The
 // user accepts data loss only if the archive is newer than the survivor.
-func (w *world) finishRecovery() {
+func (w *world) checkRecoveryEnds() {
 	w.archiveUnreadable = false
 	clear(w.blocked[:])
 	if w.isPartitioned() {
@@ -416,7 +418,7 @@ func (w *world) patchRecovery(patch *api.RecoveryStatus) {
 	case "":
 		w.persisted.Recovery = nil
 	case api.PhaseStopping:
-		next.NewClusterID = w.id("cluster")
+		next.NewClusterID = w.newID("cluster")
 	case api.PhaseStarting:
 		w.replaced = append(w.replaced, w.persisted.ClusterID)
 		w.switchCluster(next.NewClusterID, w.persisted.ClusterID)
@@ -428,7 +430,7 @@ func (w *world) patchRecovery(patch *api.RecoveryStatus) {
 func (w *world) runRecoveryJob(survivor *claimState, cluster string) {
 	w.checkDiscardedWrites(survivor)
 
-	member := admin.Member{ID: w.id("m"), Name: w.persisted.Recovery.Survivor, Suffrage: admin.SuffrageVoter}
+	member := admin.Member{ID: w.newID("m"), Name: w.persisted.Recovery.Survivor, Suffrage: admin.SuffrageVoter}
 	survivor.member = member.ID
 	survivor.cluster = cluster
 	survivor.staleMembership = false

@@ -1,6 +1,9 @@
 package plan
 
-import "time"
+import (
+	"reflect"
+	"time"
+)
 
 // This file lets the API server of the simulated cluster (see world_test.go) reject new objects, as a quota or an
 // admission policy would. It checks that the planner deletes nothing that could not be recreated (see Recreation).
@@ -12,8 +15,8 @@ const (
 	kindStatefulSet = "StatefulSet"
 )
 
-// refuseCreation makes the API server reject new objects of one random kind, or accept all objects again.
-func (w *world) refuseCreation(int) bool {
+// toggleRefusedKind makes the API server reject new objects of one random kind, or accept all objects again.
+func (w *world) toggleRefusedKind(int) bool {
 	if w.refusedKind != "" {
 		w.refusedKind = ""
 		return true
@@ -51,29 +54,79 @@ func (s *snapshot) tryRecreation(r Recreation) bool {
 // checkSuccessors records a violation if step s deletes something valuable although its successor would have been
 // rejected when the step was planned.
 func (w *world) checkSuccessors(at *snapshot, s Step) {
-	noPod := at.refusedKind == kindPod
-	noMember := noPod || at.refusedKind == kindClaim
+	podRefused := at.refusedKind == kindPod
+	podOrClaimRefused := podRefused || at.refusedKind == kindClaim
 	p, _ := at.seen.pod(s.Member())
 	c, _ := at.seen.claim(s.Member())
-	removed := p.Report != nil && !p.joined()
 
 	var wrong bool
 	switch a := s.Action.(type) {
 	case RecreateStatefulSet:
 		wrong = at.refusedKind == kindStatefulSet
 	case EvictPod:
-		wrong = noPod || (noMember && c.Terminating)
+		// If the claim is being deleted, it disappears with the Pod, so the member needs a new claim too.
+		wrong = podRefused || (podOrClaimRefused && c.Terminating)
 	case DeletePod:
+		// Nothing is lost if the Pod runs no member, or a member that is outside the cluster or already losing its
+		// volume.
 		hasMember := p.Report != nil || (p.Running && at.seen.Persisted.ClusterID != "")
-		wrong = noPod && hasMember && !c.Terminating && !removed
+		outsideCluster := p.Report != nil && !p.joined()
+		wrong = podRefused && hasMember && !c.Terminating && !outsideCluster
 	case DeleteClaim:
-		wrong = noMember && a.Pod != nil && at.seen.Persisted.Initialized
+		// A claim without a Pod needs no successor, and a cluster that is not initialized has no data to lose.
+		wrong = podOrClaimRefused && a.Pod != nil && at.seen.Persisted.Initialized
 	case ChangeMembership:
+		// Removing a working member that the spec wants is the first step of its replacement.
 		intact := len(a.Remove) == 1 && p.joined() && p.Report.MemberID == a.Remove[0]
-		wrong = noMember && intact && at.want.isDesired(p.Name)
+		wrong = podOrClaimRefused && intact && at.want.isDesired(p.Name)
 	}
 
 	if wrong {
 		w.violation("%s, but a new %s is refused", s, at.refusedKind)
 	}
+}
+
+// rejectedAttempt records that a housekeeping step was rejected, and until when it is deferred.
+type rejectedAttempt struct {
+	until   time.Time
+	refusal string
+}
+
+// next plans a step in the same way as the reconciler, which defers steps that were rejected recently.
+func (w *world) next(s *snapshot) Step {
+	for {
+		step := s.plan(w.now)
+		t, ok := w.attempts[step.RetryKey()]
+		if !ok || !w.now.Before(t.until) || !step.Housekeeping() {
+			return step
+		}
+		if len(s.seen.Deferred) > 100 {
+			w.violation("deferred steps undo each other: %s", step)
+			return step
+		}
+		s.seen = s.seen.AssumeDone(DeferredStep{Step: step, Refusal: t.refusal, Permanent: true})
+	}
+}
+
+// recordRejection records that step s was rejected, so that it is deferred for ten seconds.
+func (w *world) recordRejection(s Step, refusal string) {
+	if w.attempts == nil {
+		w.attempts = map[string]rejectedAttempt{}
+	}
+	w.attempts[s.RetryKey()] = rejectedAttempt{until: w.now.Add(10 * time.Second), refusal: refusal}
+}
+
+// toggleRejectedAction makes the API server reject one random kind of housekeeping step, or accept all steps again.
+func (w *world) toggleRejectedAction(int) bool {
+	if w.rejectedAction != nil {
+		w.rejectedAction = nil
+		return true
+	}
+	w.rejectedAction = []Action{ApplyObjects{}, SetMinAvailable{}, AnnotateClaim{}, SetClaimOwner{}}[w.rng.IntN(4)]
+	return true
+}
+
+// isRejected reports whether the API server currently rejects step s.
+func (w *world) isRejected(s Step) bool {
+	return w.rejectedAction != nil && reflect.TypeOf(w.rejectedAction) == reflect.TypeOf(s.Action)
 }

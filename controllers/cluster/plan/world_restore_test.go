@@ -21,8 +21,8 @@ type restoreState struct {
 	// requests are all requests that were ever confirmed. They may be applied again, for example from Git or Helm
 	// history.
 	requests []api.RestoreInPlaceSpec
-	// begun are the IDs of the plans that the operator has started.
-	begun []string
+	// startedPlans are the IDs of the plans that the operator has started.
+	startedPlans []string
 	// replaced are the IDs of the clusters that a restore or a recovery has replaced.
 	replaced []string
 	// dataLost is true if the user has destroyed volumes of the serving cluster, and may have to restore it.
@@ -33,8 +33,10 @@ type restoreState struct {
 type jobState struct {
 	Job
 	// ordinal selects the volume on which the Job runs.
-	ordinal               int
-	recovers              bool
+	ordinal int
+	// recovers is true for a recovery, and false for a restore.
+	recovers bool
+	// claim is the UID of the claim for which the Job was created, and cluster is the ID of the cluster that it writes.
 	claim, cluster, image string
 }
 
@@ -59,8 +61,8 @@ func restoreFaults() []fault {
 	}
 }
 
-// faultsOfRestore are faults that apply only while a restore is in progress.
-func faultsOfRestore() []fault {
+// faultsDuringRestore are faults that apply only while a restore is in progress.
+func faultsDuringRestore() []fault {
 	return []fault{
 		{"Jobs fail, or work again", func(w *world, _ int) bool {
 			w.jobsFail = !w.jobsFail
@@ -68,17 +70,17 @@ func faultsOfRestore() []fault {
 		}},
 		{"the Job is deleted", func(w *world, _ int) bool { return w.deleteJob() }},
 		{"the request is removed", func(w *world, _ int) bool {
-			w.setRequest(api.RestoreInPlaceSpec{})
+			w.setRestoreRequest(api.RestoreInPlaceSpec{})
 			return true
 		}},
 		{"an earlier request is applied again", (*world).repeatRequest},
 		{"the restore is canceled", (*world).cancelRestore},
-		{"the StatefulSet is scaled up manually", (*world).raiseByHand},
+		{"the StatefulSet is scaled up manually", (*world).scaleUpByHand},
 		{"the first claim is deleted", (*world).deleteFirstClaim},
 	}
 }
 
-func (w *world) setRequest(r api.RestoreInPlaceSpec) {
+func (w *world) setRestoreRequest(r api.RestoreInPlaceSpec) {
 	w.want.InPlace = RestoreInPlace{Request: r}
 	w.resourceVersion++
 }
@@ -87,8 +89,8 @@ func (w *world) setRequest(r api.RestoreInPlaceSpec) {
 // added.
 func (w *world) requestRestore() api.RestoreInPlaceSpec {
 	r := api.RestoreInPlaceSpec{ClusterID: api.ID(w.persisted.ClusterID)}
-	r.Branch = w.id("branch")
-	w.setRequest(r)
+	r.Branch = w.newID("branch")
+	w.setRestoreRequest(r)
 	if p := requestedRestore(w.want, Observation{Persisted: w.persisted}); p != nil {
 		r.Confirm = p.Plan
 	}
@@ -98,7 +100,7 @@ func (w *world) requestRestore() api.RestoreInPlaceSpec {
 func (w *world) confirmRestore() {
 	r := w.requestRestore()
 	w.requests = append(w.requests, r)
-	w.setRequest(r)
+	w.setRestoreRequest(r)
 }
 
 // restoreUnderFaults confirms a restore, and lets it run for a while under random faults. The operator crashes in one
@@ -108,20 +110,20 @@ func (w *world) restoreUnderFaults(int) bool {
 		return false
 	}
 	if first := w.claims[0]; first != nil {
-		first.crowded = w.rng.IntN(3) == 0
+		first.noRoomForStandby = w.oneIn(3)
 	}
-	w.jobsFail = w.rng.IntN(4) == 0
+	w.jobsFail = w.oneIn(4)
 	w.confirmRestore()
 
 	for range 10 + w.rng.IntN(30) {
 		w.tick()
-		if w.persisted.InPlace.InProgress() && w.rng.IntN(6) == 0 {
-			w.injectFault([][]fault{faultsOfRestore(), faultsWithoutRestores()}[w.rng.IntN(2)])
+		if w.persisted.InPlace.InProgress() && w.oneIn(6) {
+			w.injectFault([][]fault{faultsDuringRestore(), faultsWithoutRestores()}[w.rng.IntN(2)])
 		}
-		if w.rng.IntN(12) == 0 {
+		if w.oneIn(12) {
 			w.resumeOldOperator()
 		}
-		w.reconcileOrCrash(w.rng.IntN(4) == 0)
+		w.reconcileOrCrash(w.oneIn(4))
 	}
 	return true
 }
@@ -145,20 +147,20 @@ func (w *world) repeatRequest(int) bool {
 	if len(w.requests) == 0 {
 		return false
 	}
-	w.setRequest(w.requests[w.rng.IntN(len(w.requests))])
+	w.setRestoreRequest(w.requests[w.rng.IntN(len(w.requests))])
 	return true
 }
 
 func (w *world) cancelRestore(int) bool {
 	r := w.want.InPlace.Request
 	r.Cancel = w.persisted.InPlace.Plan
-	w.setRequest(r)
+	w.setRestoreRequest(r)
 	return true
 }
 
-// raiseByHand scales up the StatefulSet, as another client would. If the template lists their cluster as abandoned, the
+// scaleUpByHand scales up the StatefulSet, as another client would. If the template lists their cluster as abandoned, the
 // old members then give up their data.
-func (w *world) raiseByHand(int) bool {
+func (w *world) scaleUpByHand(int) bool {
 	if w.statefulSet == nil {
 		return false
 	}
@@ -184,11 +186,11 @@ func (w *world) deleteJob() bool {
 	return w.job != nil
 }
 
-// healRestore ends the faults of Jobs, and deletes a failed Job as the user would.
-func (w *world) healRestore() {
+// endRestoreFaults ends the faults of Jobs, and deletes a failed Job as the user would.
+func (w *world) endRestoreFaults() {
 	w.jobsFail = false
 	if first := w.claims[0]; first != nil {
-		first.crowded = false
+		first.noRoomForStandby = false
 	}
 	if w.job != nil && w.job.Problem != "" {
 		w.deleteJob()
@@ -218,12 +220,13 @@ func (w *world) restoreLostData() {
 // createJob performs RunJob.
 func (w *world) createJob(s Step, a RunJob) {
 	n := w.ordinal(a.Member)
-	if w.job != nil || count(w.pods) > 0 || w.statefulSet == nil || w.statefulSet.Replicas > 0 || w.claims[n] == nil {
+	allStopped := countExisting(w.pods) == 0 && w.statefulSet != nil && w.statefulSet.Replicas == 0
+	if w.job != nil || !allStopped || w.claims[n] == nil {
 		return // package act rejects this, too
 	}
 
 	j := &jobState{
-		Job:     Job{Name: "db-restore", UID: w.id("job"), Key: a.Key},
+		Job:     Job{Name: "db-restore", UID: w.newID("job"), Key: a.Key},
 		ordinal: n,
 		claim:   w.claims[n].uid,
 		image:   a.Image,
@@ -252,10 +255,11 @@ func (w *world) runJob() {
 
 	c := w.claims[j.ordinal]
 	switch {
-	case (w.persisted.InPlace == nil && !j.recovers) || w.rng.IntN(2) == 0:
+	case w.persisted.InPlace == nil && !j.recovers: // the status was lost, and with it the restore's parameters
+	case w.oneIn(2): // the Job makes no progress in this iteration
 	case j.Terminating:
 		w.job = nil
-	case j.Succeeded || j.Failed:
+	case j.Succeeded || j.Failed: // the Job has ended, and stays until it is deleted
 	case c == nil || c.uid != j.claim || c.isLost() || c.isEmpty():
 		j.Blocked = "no volume"
 	case !w.canSchedule(j.ordinal):
@@ -270,7 +274,7 @@ func (w *world) runJob() {
 		j.Problem = "the location does not have the requested time"
 		j.Failed = true
 		j.NoSuchState = true
-	case c.crowded:
+	case c.noRoomForStandby:
 		j.Blocked = ""
 		j.Problem = "no space left"
 		j.FullVolumeBytes = c.capacity.Value()
@@ -289,7 +293,7 @@ func (w *world) writeStandby(c *claimState, cluster string) {
 		w.violation("cluster %s is restored again after it has served clients", cluster)
 	}
 
-	member := admin.Member{ID: w.id("m"), Name: w.names[0], Suffrage: admin.SuffrageVoter}
+	member := admin.Member{ID: w.newID("m"), Name: w.names[0], Suffrage: admin.SuffrageVoter}
 	c.standbys = slices.DeleteFunc(c.standbys, func(s standby) bool { return s.cluster == cluster })
 	c.standbys = append(c.standbys, standby{
 		member:   member.ID,
@@ -319,11 +323,12 @@ func (c *claimState) chooseData(abandoned []string) {
 	case isCurrent(own):
 		return
 	case next >= 0:
+		// Swap the two directories. The old data becomes the standby that takes over if the restore is canceled.
 		own.replaces = c.standbys[next].cluster
 		own, c.standbys[next] = c.standbys[next], own
-	case own.cluster != "":
+	case own.cluster != "": // the data is abandoned, and nothing replaces it
 		own = standby{}
-	default:
+	default: // the member has not joined any cluster yet
 		return
 	}
 
@@ -338,10 +343,10 @@ func (c *claimState) chooseData(abandoned []string) {
 func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 	if !w.persisted.InPlace.InProgress() {
 		confirms := func(r api.RestoreInPlaceSpec) bool { return r.Confirm == next.Plan }
-		if !slices.ContainsFunc(w.requests, confirms) || slices.Contains(w.begun, next.Plan) {
+		if !slices.ContainsFunc(w.requests, confirms) || slices.Contains(w.startedPlans, next.Plan) {
 			w.violation("restore %s begins without a confirmation, or for the second time", next.Plan)
 		}
-		w.begun = append(w.begun, next.Plan)
+		w.startedPlans = append(w.startedPlans, next.Plan)
 	}
 	w.persisted.InPlace = next
 	w.tally.events["restore "+string(next.Phase)]++
@@ -353,7 +358,7 @@ func (w *world) patchRestore(next *api.RestoreInPlaceStatus) {
 	if next.Phase == api.PhaseCleaningUp {
 		w.replaced = append(w.replaced, next.OldClusterID)
 		w.serving = w.group(next.NewClusterID)
-		if w.serving.term == 1 {
+		if w.serving.term == 1 { // writeStandby sets term 1, and the member's first election raises it
 			w.violation("the old data is given up before the restored member has started")
 		}
 	}
@@ -364,7 +369,7 @@ func (w *world) switchCluster(current, abandoned string) {
 	others := slices.DeleteFunc(slices.Clone(w.persisted.AbandonedClusters),
 		func(id string) bool { return id == current || id == abandoned })
 	w.persisted.ClusterID, w.persisted.AbandonedClusters = current, append(others, abandoned)
-	w.template(w.id("r"), slices.Contains(w.badRevisions, w.revision))
+	w.template(w.newID("r"), slices.Contains(w.badRevisions, w.revision))
 }
 
 // checkRollbackPossible checks that the old cluster keeps the volumes of a quorum when step s deletes a claim.
@@ -404,6 +409,6 @@ func (w *world) needsStatus() bool {
 		return c != nil && (len(c.standbys) > 0 || (c.cluster != "" && c.cluster != w.serving.id))
 	}
 	abandons := w.statefulSet != nil && slices.Contains(w.statefulSet.AbandonedClusters, w.serving.id)
-	hadOtherGroup := len(w.begun) > 0 || len(w.replaced) > 0
+	hadOtherGroup := len(w.startedPlans) > 0 || len(w.replaced) > 0
 	return w.dataLost || abandons || (hadOtherGroup && slices.ContainsFunc(w.claims[:], ofOtherGroup))
 }

@@ -2,10 +2,8 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 
-	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -37,12 +35,12 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 	w.persisted.Counts = s.seen.counts()
 	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, step)
 	w.persistVersions(s)
-	if w.rng.IntN(16) == 0 {
+	if w.oneIn(16) {
 		w.checkStatus(s, step)
 	}
 
 	switch {
-	case crash:
+	case crash: // the step is never performed
 	case w.isRejected(step):
 		w.recordRejection(step, "refused")
 	default:
@@ -119,17 +117,17 @@ func (w *world) perform(at *snapshot, s Step) {
 
 	switch a := s.Action.(type) {
 	case ApplyObjects:
-		if w.resize(at, s, a.StatefulSet, a.Replicas) {
-			w.apply(at, s, a.MinAvailable)
+		if w.writeStatefulSet(at, s, a.StatefulSet, a.Replicas) {
+			w.applyBudget(at, s, a.MinAvailable)
 		}
 	case ScaleStatefulSet:
-		w.resize(at, s, a.StatefulSet, a.Replicas)
+		w.writeStatefulSet(at, s, a.StatefulSet, a.Replicas)
 	case SetMinAvailable:
 		w.setMinAvailable(a.MinAvailable)
 	case PatchStatus:
 		w.checkSilentNodes(at, s, a)
 		w.patchVersions(s, a)
-		w.patch(a)
+		w.patchStatus(a)
 	case FinalizeUpgrade:
 		w.finalize(s, a)
 	case AnnotateClaim:
@@ -142,15 +140,15 @@ func (w *world) perform(at *snapshot, s Step) {
 			c.wrongMetadata = false
 		}
 	case ExpandClaim:
-		w.expand(at, s, a)
+		w.expandClaim(at, s, a)
 	case ModifyClaim:
-		w.modify(s, a)
+		w.modifyClaim(s, a)
 	case RecreateStatefulSet:
-		w.orphan(at, s, a.StatefulSet)
+		w.orphanPods(at, s, a.StatefulSet)
 	case EvictPod:
-		w.terminatePod(s, a.Pod, a.StatefulSet, true)
+		w.terminatePod(s, a.Pod, a.StatefulSet)
 	case DeletePod:
-		w.terminatePod(s, a.Pod, a.StatefulSet, false)
+		w.terminatePod(s, a.Pod, a.StatefulSet)
 		if a.Force {
 			w.forceDelete(s, a.Pod)
 		}
@@ -162,7 +160,7 @@ func (w *world) perform(at *snapshot, s Step) {
 		w.deleteClaim(s, a)
 	case CreateClaim:
 		if n := w.ordinal(a.Member); w.claims[n] == nil && w.refusedKind != kindClaim {
-			w.claims[n] = &claimState{uid: w.id("claim"), class: at.want.Class, size: a.Size, capacity: a.Size}
+			w.claims[n] = &claimState{uid: w.newID("claim"), class: at.want.Class, size: a.Size, capacity: a.Size}
 			w.claims[n].createdEmpty = true
 			w.claims[n].attributes = newAttributes(at.want.AttributesClass)
 		}
@@ -182,12 +180,12 @@ func (w *world) perform(at *snapshot, s Step) {
 		}
 	case TransferLeadership:
 		if g := w.groupLedBy(a.Leader); g != nil {
-			w.transfer(g, a.To.Report.MemberID)
+			w.transferLeadership(g, a.To.Report.MemberID)
 		}
 	case OpenToClients:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			w.checkRedundancy(at, g)
-			w.open(g)
+			w.openGroup(g)
 		}
 	}
 }
@@ -198,7 +196,7 @@ func (w *world) ordinal(name string) int {
 	if n := w.want.Ordinal(name); n >= 0 {
 		return int(n)
 	}
-	return slots - 1
+	return maxPods - 1
 }
 
 // claim returns the state of the planned claim, or nil if that claim no longer exists.
@@ -209,10 +207,13 @@ func (w *world) claim(planned Claim) *claimState {
 	return nil
 }
 
-// resize sets the StatefulSet's replica count, provided that the step was planned for the current count. It reports
+// writeStatefulSet sets the StatefulSet's replica count, provided that the step was planned for the current count. It reports
 // whether it did so.
-func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
-	if (planned == nil) != (w.statefulSet == nil) || (planned != nil && planned.Replicas != w.statefulSet.Replicas) {
+func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
+	if (planned == nil) != (w.statefulSet == nil) {
+		return false // the StatefulSet has been created or deleted since the observation
+	}
+	if planned != nil && planned.Replicas != w.statefulSet.Replicas {
 		return false
 	}
 
@@ -221,10 +222,10 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 		storage = apply.Storage
 	}
 	if w.statefulSet == nil {
-		w.sets++
+		w.statefulSetCount++
 		w.templateClass = at.want.Class
 		w.templateAttributes = at.want.AttributesClass
-		w.statefulSet = &StatefulSet{UID: "set" + strconv.Itoa(w.sets), Storage: storage}
+		w.statefulSet = &StatefulSet{UID: "set" + strconv.Itoa(w.statefulSetCount), Storage: storage}
 	}
 	if at.seen.StatefulSet != nil && at.statefulSet.Storage.Cmp(storage) != 0 {
 		w.violation("%s changes the size of new volumes from %s", s, at.statefulSet.Storage.String())
@@ -255,8 +256,8 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 	return true
 }
 
-// apply performs the part of ApplyObjects that creates or updates the PodDisruptionBudget.
-func (w *world) apply(at *snapshot, s Step, minAvailable int32) {
+// applyBudget performs the part of ApplyObjects that creates or updates the PodDisruptionBudget.
+func (w *world) applyBudget(at *snapshot, s Step, minAvailable int32) {
 	if w.minAvailable != nil && minAvailable < *w.minAvailable && w.budgetTooLow(at, minAvailable) {
 		w.violation("%s lowers the budget from %d", s, *w.minAvailable)
 	}
@@ -305,15 +306,15 @@ func requiredAvailable(m *Membership) int32 {
 	return max(now, old)/2 + 1
 }
 
-// patch performs a PatchStatus step.
-func (w *world) patch(p PatchStatus) {
+// patchStatus performs a PatchStatus step.
+func (w *world) patchStatus(p PatchStatus) {
 	if (p.BootstrapMember != "" || p.AbandonCluster) && w.serving != nil {
 		w.violation("a cluster is bootstrapped or abandoned after a cluster has served clients")
 	}
 
 	switch {
 	case p.BootstrapMember != "":
-		w.persisted.ClusterID, w.persisted.BootstrapMember = w.id("cluster"), p.BootstrapMember
+		w.persisted.ClusterID, w.persisted.BootstrapMember = w.newID("cluster"), p.BootstrapMember
 	case p.AdoptCluster != "":
 		w.persisted.ClusterID = p.AdoptCluster
 	case p.AbandonCluster:
@@ -340,7 +341,8 @@ func (w *world) patch(p PatchStatus) {
 }
 
 // terminatePod deletes or evicts a Pod, and checks that its cluster keeps the quorum if it had one.
-func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
+func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet) {
+	_, evict := s.Action.(EvictPod)
 	n := w.ordinal(pod.Name)
 	p := w.pods[n]
 	if p == nil || p.uid != pod.UID || p.terminating {
@@ -361,13 +363,15 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	}
 
 	g := w.group(w.claims[n].cluster)
-	before := g != nil && hasQuorum(g.membership, w.healthyMembers(g))
+	hadQuorum := g != nil && hasQuorum(g.membership, w.healthyMembers(g))
 	p.terminating = true
-	if before && requiredAvailable(g.membership) > 1 && len(g.membership.Voters()) > 2 &&
-		!hasQuorum(g.membership, w.healthyMembers(g)) {
+
+	// A cluster with one or two voters cannot be updated without losing its quorum for a moment.
+	toleratesFailure := hadQuorum && requiredAvailable(g.membership) > 1 && len(g.membership.Voters()) > 2
+	if toleratesFailure && !hasQuorum(g.membership, w.healthyMembers(g)) {
 		w.violation("%s caused the loss of the quorum", s)
 	}
-	if before && evict && g.leader == w.claims[n].member && len(g.membership.Voters()) > 1 {
+	if hadQuorum && evict && g.leader == w.claims[n].member && len(g.membership.Voters()) > 1 {
 		w.violation("%s evicts the leader", s)
 	}
 }
@@ -396,8 +400,10 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 	}
 
 	p := w.pods[n]
-	if (a.Pod == nil && (p != nil || w.statefulSet == nil || int32(n) < w.statefulSet.Replicas)) ||
-		(a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating != a.Pod.Terminating)) {
+	unused := p == nil && w.statefulSet != nil && int32(n) >= w.statefulSet.Replicas
+	samePod := a.Pod != nil && p != nil && p.uid == a.Pod.UID && p.terminating == a.Pod.Terminating
+	asPlanned := samePod || (a.Pod == nil && unused)
+	if !asPlanned {
 		return // package act rejects this, too
 	}
 	if w.persisted.InPlace.Cancelable() {
@@ -411,172 +417,17 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 	c.terminating = true
 }
 
-// receiver returns the state of the member that receives a request sent to the Pod to, or nil if the request is lost.
-func (w *world) receiver(to Pod) *claimState {
-	n := w.ordinal(to.Name)
-	if p := w.pods[n]; p == nil || !p.running || p.terminating || w.unreachable[n] {
-		return nil
-	}
-	return w.claims[n]
-}
-
-// groupLedBy returns the Raft group whose leader receives a request sent to the Pod to, or nil if no leader receives
-// it.
-func (w *world) groupLedBy(to Pod) *group {
-	c := w.receiver(to)
-	if c == nil {
-		return nil
-	}
-	if g := w.group(c.cluster); g != nil && g.leader == c.member {
-		return g
-	}
-	return nil
-}
-
-func (w *world) open(g *group) {
-	if !w.persisted.Initialized {
-		w.violation("opened before the cluster is initialized")
-	}
-	if w.serving != nil && w.serving != g {
-		w.violation("a second group is opened to clients")
-	}
-	if !g.openToClients && w.persisted.ClusterVersion == "" {
-		g.minor, _ = w.supportedMinor(g)
-	}
-	g.openToClients, w.serving = true, g
-}
-
-func (w *world) transfer(g *group, to string) {
-	if e, _ := g.membership.Find(to); votesInNew(e) && w.healthyMembers(g).has(to) {
-		g.leader, g.term = to, g.term+1
-	}
-}
-
-func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
-	if w.serving != nil {
-		w.violation("%s: a cluster is formed after one has served clients", s)
-	}
-	if pod.Report.MemberID != at.seen.Persisted.BootstrapMember {
-		w.violation("%s: requested from a member other than the one in status", s)
-	}
-	if c.cluster == "" && !c.corrupt && !c.removed && c.member == w.persisted.BootstrapMember {
-		c.cluster, c.caughtUp = w.persisted.ClusterID, true
-		w.groups = append(w.groups, &group{
-			id:     c.cluster,
-			leader: c.member,
-			term:   1,
-			membership: &Membership{
-				Index:     1,
-				Committed: true,
-				Members:   []admin.Member{{ID: c.member, Name: pod.Name, Suffrage: admin.SuffrageVoter}},
-			},
-		})
-	}
-}
-
-// applyChange performs a membership change on the leader. It is a planner bug if the change is based on a different
-// membership than the leader had reported, or overlaps another change. A change that merely arrives late is rejected
-// without a violation.
-func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
-	leader, _ := at.seen.Leader()
-	if m := leader.Report.Membership; change.Index != m.Index || m.Joint || !m.Committed {
-		w.violation("change%s was planned on index %d, joint %v, committed %v",
-			change.describe(), m.Index, m.Joint, m.Committed)
-		return
-	}
-	if change.Index != g.membership.Index || g.membership.Joint || !g.membership.Committed {
+// forceDelete removes a Pod without waiting for its kubelet. The process may still be running, so this checks that it
+// is no longer a member.
+func (w *world) forceDelete(s Step, planned Pod) {
+	n := w.ordinal(planned.Name)
+	p := w.pods[n]
+	if p == nil || p.uid != planned.UID {
 		return
 	}
 
-	members := slices.Clone(g.membership.Members)
-	for _, m := range change.Add {
-		if _, known := g.membership.Find(m.ID); known {
-			return
-		}
-		if p, _ := at.seen.pod(m.Name); minorIn(p.Report.Version) < g.minor {
-			w.violation("change%s adds a member that lacks the cluster version", change.describe())
-		}
-		members = append(members, m)
+	if _, member := w.serving.membership.Find(w.claims[n].member); member || !w.claims[n].terminating {
+		w.violation("%s, whose volume is still in use", s)
 	}
-
-	joint := false
-	members = slices.DeleteFunc(members, func(e admin.Member) bool {
-		return !votesInNew(e) && slices.Contains(change.Remove, e.ID)
-	})
-
-	for i := range members {
-		e := &members[i]
-		switch {
-		case slices.Contains(change.Promote, e.ID):
-			// The leader does not promote a learner that has stopped responding, which may have happened since a
-			// suspended operator planned the change.
-			p := w.pods[w.ordinal(e.Name)]
-			stopped := p == nil || !p.running
-			if !w.hasCaughtUp(e.ID) || stopped {
-				return
-			}
-			e.Suffrage, joint = admin.SuffrageIncoming, true
-		case slices.Contains(change.Remove, e.ID):
-			e.Suffrage, joint = admin.SuffrageOutgoing, true
-		}
-	}
-
-	// The leader rejects a change after which the active voters would not be a quorum. The planner must not rely on
-	// that, so the simulation rejects the change only if a member has stopped since the observation.
-	stoppedSince := func(p Pod) bool {
-		now := w.pods[w.ordinal(p.Name)]
-		return p.Report != nil && (now == nil || !now.running)
-	}
-	losesQuorum := !hasQuorum(&Membership{Members: members}, w.healthyMembers(g))
-	if losesQuorum && slices.ContainsFunc(at.seen.Pods, stoppedSince) {
-		return
-	}
-
-	w.checkRemovals(at, g, change)
-	before := hasQuorum(g.membership, w.healthyMembers(g))
-	old := g.membership
-	w.changeMembership(g, members, joint)
-	if before && !hasQuorum(g.membership, w.healthyMembers(g)) {
-		w.violation("change%s caused the loss of the quorum", change.describe())
-	}
-	voters := len(g.membership.Voters())
-	grows := voters > len(old.Voters()) && voters > 2 && len(change.Remove) == 0
-	unprotected := w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)
-	if w.serving != nil && grows && unprotected && len(at.seen.Deferred) == 0 {
-		w.violation("voters are added while minAvailable is below %d", requiredAvailable(g.membership))
-	}
-}
-
-// checkRemovals checks that change removes no member that should stay. A voter may be removed if it is not desired, if
-// the spec calls for its replacement, if its data is corrupt, or if another member replaces it in the same change. A
-// learner may also be removed if its data is lost.
-func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
-	for _, id := range change.Remove {
-		e, ok := g.membership.Find(id)
-		if !ok {
-			w.violation("change%s removes %s, which is not a member", change.describe(), id)
-			continue
-		}
-		if !at.want.isDesired(e.Name) {
-			continue
-		}
-
-		if mayReplace(at, e) && (!votesInNew(e) || len(g.membership.Voters()) >= 3) {
-			continue
-		}
-
-		c := w.claims[w.ordinal(e.Name)]
-		lost := c == nil || c.member != id || c.corrupt || c.removed
-		replaced := slices.ContainsFunc(g.membership.Members, func(o admin.Member) bool {
-			return o.ID != id && o.Name == e.Name &&
-				((votesInNew(o) && !slices.Contains(change.Remove, o.ID)) || slices.Contains(change.Promote, o.ID))
-		})
-
-		switch {
-		case !lost:
-			w.violation("change%s removes %s of %s, whose data is intact", change.describe(), id, e.Name)
-		case votesInNew(e) && !replaced && (c == nil || !c.corrupt):
-			w.violation("change%s removes %s of %s before another member replaces it", change.describe(), id, e.Name)
-		}
-	}
+	p.terminating, p.forceDeleted = true, true
 }

@@ -14,9 +14,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// slots is the size of the arrays that are indexed by ordinal. It is larger than the number of Pods that any spec may
+// maxPods is the size of the arrays that are indexed by ordinal. It is larger than the number of Pods that any spec may
 // request.
-const slots = 16
+const maxPods = 16
 
 // world is a simulation of Kubernetes with one RaftCluster, against which the planner is tested. It has Pods, claims
 // with their disks, and Raft groups, and models only what the planner can observe.
@@ -28,80 +28,82 @@ const slots = 16
 // The random tests run millions of iterations, so the state is stored in arrays indexed by ordinal, and the log is
 // written only if verbose is set.
 type world struct {
-	rng       *rand.Rand
-	now       time.Time
+	rng *rand.Rand
+	now time.Time
+
+	// The RaftCluster. want is its spec, and persisted is the part of its status that the planner reads back.
 	want      Spec
 	persisted PersistedState
-	// resourceVersion counts the writes to the RaftCluster's spec and status. A step that is based on an older version
-	// is rejected. statusHash is the hash of the last status (see hashStatus).
-	resourceVersion int
-	statusHash      uint64
-	statefulSet     *StatefulSet
-	minAvailable    *int32
-	// sets counts the StatefulSets that were created.
-	sets int
-	// templateClass is the StorageClass in the StatefulSet's template.
-	templateClass string
-	// templateAttributes is the VolumeAttributesClass in that template.
-	templateAttributes string
-	// expansionRejected is true while volumes cannot be expanded.
-	expansionRejected bool
-	// refusedKind is the kind of object that the API server refuses to create, if any.
-	refusedKind string
-	// absences is the operator's in-memory state.
-	absences Absences
-	// members is status.members from the last status.
-	members []api.MemberStatus
 	// revision identifies the Pod template in the spec. The next ApplyObjects sets it on the StatefulSet.
 	revision string
 	// minor is the minor version of the image in the spec, 1.minor.0.
 	minor int
-	// blocking is the cluster that is ahead in the queue for the operator's image.
-	blocking BlockingCluster
-	// lastCrash is the time of the latest member crash that the operator could see.
-	lastCrash time.Time
+	// members is status.members from the last status.
+	members []api.MemberStatus
+	// resourceVersion counts the writes to the spec and the status. A step that is based on an older version is
+	// rejected. statusHash is the hash of the last status (see hashStatus).
+	resourceVersion int
+	statusHash      uint64
+
+	// The other Kubernetes objects. A nil pointer means that the object does not exist. minAvailable stands for the
+	// PodDisruptionBudget. The arrays are indexed by ordinal, and every Pod has a claim.
+	statefulSet  *StatefulSet
+	minAvailable *int32
+	names        [maxPods]string
+	pods         [maxPods]*podState
+	claims       [maxPods]*claimState
+	// templateClass and templateAttributes are the StorageClass and the VolumeAttributesClass in the StatefulSet's
+	// claim template.
+	templateClass, templateAttributes string
 	// objectsOutdated is true if the Kubernetes objects do not match the spec.
 	objectsOutdated bool
-	// The API server rejects housekeeping steps whose action has the same type as rejected. attempts holds the latest
-	// rejected attempts, keyed by Step.RetryKey.
-	rejected Action
-	attempts map[string]rejectedAttempt
-	// badRevisions are revisions whose Pods never start.
-	badRevisions []string
-	// unreadyRevision is a revision whose Pods run a member but never become ready.
-	unreadyRevision string
-	// slowRevision is a revision whose members are slow.
-	slowRevision string
-	pods         [slots]*podState
-	claims       [slots]*claimState
-	groups       []*group
-	// serving is the Raft group that has been opened to clients, or nil if there is none yet.
-	serving *group
-	// unreachable marks the Pods that currently do not respond to the operator.
-	unreachable [slots]bool
-	// blocked marks the Pods that Kubernetes refuses to create.
-	blocked [slots]bool
-	// room is the number of members that fit on the schedulable nodes. Zero means no limit.
-	room int
-	// If delays is true, members may report an old membership, and changes are committed and noticed late.
-	delays        bool
-	lastID        int
-	names         [slots]string
-	snapshots     [4]*snapshot
-	snapshotCount int
-	healthy       ids
 	// deletionIterations counts down the iterations until a RaftCluster that is being deleted is gone.
 	deletionIterations int
 	// garbageIterations counts down the iterations until the objects of a deleted and recreated RaftCluster are
 	// garbage-collected.
 	garbageIterations int
+
+	// groups are all Raft groups that were ever formed. A restore or a recovery adds one. serving is the group that
+	// has been opened to clients, or nil if there is none yet.
+	groups  []*group
+	serving *group
+	// If delays is true, members may report an old membership, and changes are committed and noticed late.
+	delays bool
+
+	// The operator's memory. attempts holds the latest rejected attempts, keyed by Step.RetryKey. snapshots holds the
+	// latest observations, on which a suspended operator may still act, and snapshotCount counts all observations.
+	absences      Absences
+	attempts      map[string]rejectedAttempt
+	snapshots     [4]*snapshot
+	snapshotCount int
+
+	// The faults that are in effect.
+	badRevisions      []string        // Pod templates whose Pods never start
+	unreadyRevision   string          // a Pod template whose Pods run a member but never become ready
+	slowRevision      string          // a Pod template whose members are slow
+	unreachable       [maxPods]bool   // the Pods that do not respond to the operator
+	blocked           [maxPods]bool   // the Pods that Kubernetes refuses to create
+	schedulablePods   int             // how many Pods fit on the schedulable nodes; zero means no limit
+	expansionRejected bool            // volumes cannot be expanded
+	refusedKind       string          // the kind of object that the API server refuses to create, if any
+	rejectedAction    Action          // the API server rejects steps whose action has this type
+	blocking          BlockingCluster // another cluster that must finish rolling out the operator's image first
+
+	// What the invariant checks remember about the past.
+	lastCrash time.Time // the latest member crash that the operator could see
 	restoreState
 	recoveryState
-	// violations describes the invariants that have been violated.
+
+	// The results of a run. violations describes the invariants that have been violated.
 	violations []string
 	tally      *tally
 	verbose    bool
 	log        []string
+
+	// lastID and statefulSetCount make IDs unique. healthy is the buffer that healthyMembers reuses.
+	lastID           int
+	statefulSetCount int
+	healthy          ids
 }
 
 // tally counts what happened in the worlds, so that a test can check its coverage.
@@ -131,54 +133,60 @@ func (t *tally) add(o *tally) {
 
 // podState is a simulated Pod.
 type podState struct {
-	uid, revision string
-	minor         int
-	running       bool
-	terminating   bool
-	forceDeleted  bool
-	untagged      bool
-	unscheduled   bool
-	brokenImage   bool
-	crashedAt     time.Time
-	abandoned     []string
+	uid string
+	// These fields come from the template from which the Pod was created.
+	revision    string
+	minor       int      // the member's release is 1.minor.0
+	untagged    bool     // the image is specified by digest, so its name shows no version
+	brokenImage bool     // the image cannot be pulled
+	abandoned   []string // the IDs of the clusters whose data the member must not use
+
+	unscheduled  bool
+	running      bool
+	terminating  bool
+	forceDeleted bool
+	crashedAt    time.Time
 }
 
 // claimState is a simulated claim, together with its disk, the member whose data is on the disk, and the disk's node.
 type claimState struct {
 	uid string
-	// annotated is the member ID in the claim's annotation.
+	// The claim. annotated and abandoned are the member ID and the abandoned cluster IDs in its annotations.
 	annotated     string
-	wrongMetadata bool
+	abandoned     []string
+	wrongMetadata bool // its owner references or labels need to be corrected
 	terminating   bool
-	member        string
-	cluster       string
-	corrupt       bool
-	impairment    impairment
-	copied        bool // the disk is a copy of another member's disk
+	createdEmpty  bool // it was created after the cluster was initialized
 	class         string
 	attributes    VolumeAttributes
-	createdEmpty  bool
-	// nodeLostAt is when the volume's node was powered off. It is zero while the node is running.
+	// size is the requested size, and capacity is the volume's actual size.
+	size, capacity resource.Quantity
+
+	// The disk. member and cluster are the IDs that are stored on it. member is empty until the first start, and
+	// cluster is empty until the member has joined a group.
+	member      string
+	cluster     string
+	incarnation uint64 // counts the member's starts
+	corrupt     bool
+	copied      bool       // the disk is a copy of another member's disk
+	disk        admin.Disk // the free space that the member reports
+	// standbys are the unused data directories next to the member's data, which an in-place restore writes.
+	standbys         []standby
+	noRoomForStandby bool
+
+	// The member.
+	impairment      impairment
+	removed         bool // it knows that it was removed from its group
+	caughtUp        bool
+	staleMembership bool // it does not have the newest membership yet
+
+	// The node. nodeLostAt is when it was powered off, and is zero while it is running.
 	nodeLostAt time.Time
 	// cordoned is true if the node accepts no new Pods. onNetwork is true if other nodes can reach the volume too.
 	cordoned, onNetwork bool
 	// missedIterations counts the observations since nodeLostAt in which the cluster had a quorum.
 	missedIterations int
-	// size is the requested size, and capacity is the volume's actual size.
-	size, capacity resource.Quantity
-	incarnation    uint64
-	disk           admin.Disk
-	// removed is true if the running member knows that it was removed from its group.
-	removed bool
-	// caughtUp is true if the member has caught up. staleMembership is true if it does not have the newest membership
-	// yet.
-	caughtUp, staleMembership bool
-	// standbys are the unused data directories next to the member's data. crowded is true if the disk has no room for a
-	// standby directory.
-	standbys []standby
-	crowded  bool
-	// abandoned are the abandoned cluster IDs in the claim's annotation.
-	abandoned []string
+
 	quorumLossState
 }
 
@@ -233,12 +241,16 @@ func minorIn(version string) int {
 	return minor
 }
 
-// id returns a new unique ID with the given prefix.
-func (w *world) id(prefix string) string {
+// newID returns a new unique ID with the given prefix.
+func (w *world) newID(prefix string) string {
 	w.lastID++
 	return prefix + strconv.Itoa(w.lastID)
 }
 
+// oneIn returns true with a probability of 1/n.
+func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
+
+// group returns the Raft group with the given cluster ID, or nil if there is none.
 func (w *world) group(id string) *group {
 	for _, g := range w.groups {
 		if g.id == id {
@@ -256,8 +268,8 @@ func (w *world) currentGroup() *group {
 	return w.group(w.persisted.ClusterID)
 }
 
-// count returns the number of non-nil elements.
-func count[T any](all [slots]*T) int {
+// countExisting returns the number of non-nil elements.
+func countExisting[T any](all [maxPods]*T) int {
 	n := 0
 	for _, one := range all {
 		if one != nil {
@@ -271,7 +283,7 @@ func count[T any](all [slots]*T) int {
 func (w *world) tick() {
 	w.now = w.now.Add(time.Second)
 	w.tally.iterations++
-	w.runCollector()
+	w.runGarbageCollector()
 	w.runStatefulSet()
 	w.runJob()
 
@@ -288,9 +300,9 @@ func (w *world) tick() {
 	w.checkOneCluster()
 }
 
-// runCollector simulates the garbage collector. Once the objects of a deleted RaftCluster are gone, it creates a new
+// runGarbageCollector simulates the garbage collector. Once the objects of a deleted RaftCluster are gone, it creates a new
 // RaftCluster with the same name, either on the old volumes or without them.
-func (w *world) runCollector() {
+func (w *world) runGarbageCollector() {
 	if w.garbageIterations > 0 {
 		w.garbageIterations--
 		if w.garbageIterations == 0 {
@@ -315,10 +327,16 @@ func (w *world) runCollector() {
 	}
 
 	w.deletionIterations--
-	if w.deletionIterations > 0 || count(w.pods) > 0 {
+	if w.deletionIterations > 0 || countExisting(w.pods) > 0 {
 		return
 	}
 
+	w.recreateRaftCluster()
+}
+
+// recreateRaftCluster creates a RaftCluster with the name of the deleted one, an empty status and a random size. In
+// half of the cases the old volumes still exist.
+func (w *world) recreateRaftCluster() {
 	w.want.Deleting = false
 	w.want.Paused = false
 	w.want.ReplaceMember = ""
@@ -332,15 +350,15 @@ func (w *world) runCollector() {
 	w.job = nil
 	w.objectsOutdated = true
 	w.resourceVersion++
-	w.unreachable = [slots]bool{}
+	w.unreachable = [maxPods]bool{}
 	w.want.Replicas = []int32{1, 3, 5}[w.rng.IntN(3)]
-	if w.rng.IntN(2) == 0 {
+	if w.oneIn(2) {
 		// The volumes are kept, and the operator adopts the cluster on them. If a claim is not annotated, the operator
 		// cannot know the cluster's size, so the user must give the new RaftCluster the old size.
 		if slices.ContainsFunc(w.claims[:], func(c *claimState) bool {
 			return c != nil && c.cluster == w.serving.id && c.annotated != c.member
 		}) {
-			w.want.Replicas = int32(count(w.claims) | 1)
+			w.want.Replicas = int32(countExisting(w.claims) | 1) // rounded up to an odd number
 		}
 		return
 	}
@@ -378,7 +396,7 @@ func (w *world) runStatefulSet() {
 		}
 		if w.claims[n] == nil {
 			w.claims[n] = &claimState{
-				uid:          w.id("claim"),
+				uid:          w.newID("claim"),
 				class:        w.templateClass,
 				attributes:   newAttributes(w.templateAttributes),
 				createdEmpty: w.persisted.Initialized,
@@ -388,7 +406,7 @@ func (w *world) runStatefulSet() {
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
 			w.pods[n] = &podState{
-				uid:         w.id("pod"),
+				uid:         w.newID("pod"),
 				revision:    w.statefulSet.Revision,
 				minor:       minorIn(w.statefulSet.Image),
 				untagged:    w.statefulSet.Version == "",
@@ -434,9 +452,9 @@ func (w *world) runMember(n int32) {
 		c.incarnation++
 	}
 	if c.member == "" {
-		c.member = w.id("m")
+		c.member = w.newID("m")
 	}
-	if w.delays && c.staleMembership && w.rng.IntN(2) == 0 {
+	if w.delays && c.staleMembership && w.oneIn(2) {
 		c.staleMembership = false
 	}
 
@@ -450,12 +468,13 @@ func (w *world) runMember(n int32) {
 
 	if _, member := g.membership.Find(c.member); !member {
 		// A running member that learns of its removal generates a new ID only at its next start.
-		if c.removed = w.delays && !starting; !c.removed {
+		c.removed = w.delays && !starting
+		if !c.removed {
 			*c = claimState{
 				uid:          c.uid,
 				annotated:    c.annotated,
 				terminating:  c.terminating,
-				member:       w.id("m"),
+				member:       w.newID("m"),
 				class:        c.class,
 				attributes:   c.attributes,
 				createdEmpty: c.createdEmpty,
@@ -529,11 +548,11 @@ func (w *world) runGroup(g *group) {
 	}
 
 	if e, _ := g.membership.Find(g.leader); !up.has(g.leader) || !votesInNew(e) {
-		can := 0
+		candidates := 0
 		for _, e := range g.membership.Members {
 			if votesInNew(e) && up.has(e.ID) {
-				can++
-				if w.rng.IntN(can) == 0 {
+				candidates++
+				if w.oneIn(candidates) { // reservoir sampling: every candidate is equally likely to win
 					g.leader = e.ID
 				}
 			}
@@ -543,12 +562,12 @@ func (w *world) runGroup(g *group) {
 
 	switch {
 	case !g.membership.Committed:
-		if w.rng.IntN(2) == 0 {
+		if w.oneIn(2) {
 			m := *g.membership
 			m.Committed = true
 			g.membership = &m
 		}
-	case g.membership.Joint && w.rng.IntN(2) == 0:
+	case g.membership.Joint && w.oneIn(2):
 		var members []admin.Member
 		for _, e := range g.membership.Members {
 			if e.Suffrage == admin.SuffrageIncoming {
@@ -569,7 +588,7 @@ func (w *world) runGroup(g *group) {
 		if _, member := g.membership.Find(c.member); member && c.cluster == "" && !w.isTooOld(p, g.id) {
 			c.cluster = g.id
 		}
-		if c.cluster == g.id && !c.corrupt && !p.terminating && w.rng.IntN(2) == 0 {
+		if c.cluster == g.id && !c.corrupt && !p.terminating && w.oneIn(2) {
 			c.caughtUp = c.class != tinyClass
 		}
 	}
@@ -581,7 +600,7 @@ func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 	g.previousMembership = g.membership
 	g.membership = &Membership{
 		Index:     g.previousMembership.Index + 1,
-		Committed: !w.delays || w.rng.IntN(2) == 0,
+		Committed: !w.delays || w.oneIn(2),
 		Joint:     joint,
 		Members:   members,
 	}
@@ -591,7 +610,7 @@ func (w *world) changeMembership(g *group, members []admin.Member, joint bool) {
 
 	for _, c := range w.claims {
 		if c != nil && c.cluster == g.id {
-			c.staleMembership = w.rng.IntN(3) == 0
+			c.staleMembership = w.oneIn(3)
 		}
 	}
 }
@@ -618,13 +637,18 @@ func (w *world) startCluster() {
 
 	w.minAvailable = &minAvailable
 	w.objectsOutdated = false
-	g := &group{id: w.id("cluster"), membership: &Membership{Index: 1, Committed: true}, openToClients: true, term: 1}
+	g := &group{
+		id:            w.newID("cluster"),
+		membership:    &Membership{Index: 1, Committed: true},
+		openToClients: true,
+		term:          1,
+	}
 	for n := range size {
-		id := w.id("m")
-		w.pods[n] = &podState{uid: w.id("pod"), revision: w.revision, minor: w.minor, running: true}
+		id := w.newID("m")
+		w.pods[n] = &podState{uid: w.newID("pod"), revision: w.revision, minor: w.minor, running: true}
 
 		w.claims[n] = &claimState{
-			uid:         w.id("claim"),
+			uid:         w.newID("claim"),
 			annotated:   id,
 			member:      id,
 			cluster:     g.id,

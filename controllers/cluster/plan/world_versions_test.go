@@ -19,7 +19,7 @@ func upgradeFaults() []fault {
 		{"an upgrade that is finalized soon", func(w *world, n int) bool {
 			w.want.FinalizeAfter = time.Duration(1+n) * time.Second
 			w.setVersion(w.minor + 1)
-			w.template(w.id("r"), false)
+			w.setGoodTemplate()
 			return true
 		}},
 		{"the finalization is requested", func(w *world, _ int) bool {
@@ -28,7 +28,7 @@ func upgradeFaults() []fault {
 			return true
 		}},
 		{"another version, by its digest", func(w *world, n int) bool {
-			w.upgrade(n)
+			w.changeVersion(n)
 			w.removeTag()
 			return true
 		}},
@@ -36,7 +36,7 @@ func upgradeFaults() []fault {
 		{"the operator has another version", func(w *world, n int) bool {
 			w.want.FollowsOperator = true
 			w.blocking.Name = []string{"", "other"}[w.rng.IntN(2)]
-			return w.upgrade(n)
+			return w.changeVersion(n)
 		}},
 	}
 }
@@ -137,8 +137,8 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 	if own := w.want.OperatorVersion; own != "" && minorIn(own) < minorIn(p.Upgrade.TargetVersion) {
 		w.violation("%s, although the operator %s does not support that version", s, own)
 	}
-	proven := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
-	if !proven && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion {
+	due := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
+	if !due && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion {
 		w.violation("%s is neither due nor requested", s)
 	}
 }

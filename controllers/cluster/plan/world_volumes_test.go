@@ -41,7 +41,7 @@ func newAttributes(class string) VolumeAttributes {
 // waits forever for missingClass, and rejects brokenClass.
 func (w *world) runModification(a *VolumeAttributes) {
 	switch {
-	case a.Requested == a.Current:
+	case a.Requested == a.Current: // nothing to modify
 	case a.Requested == missingClass:
 		a.Status = "Pending"
 	case a.Requested == brokenClass:
@@ -50,13 +50,13 @@ func (w *world) runModification(a *VolumeAttributes) {
 		a.Error = "too many IOPS"
 	case a.Status == "":
 		a.Status = "InProgress"
-	case w.rng.IntN(3) == 0:
+	case w.oneIn(3):
 		a.Current, a.Status = a.Requested, ""
 	}
 }
 
-// modify performs ModifyClaim, unless the claim has been replaced.
-func (w *world) modify(s Step, a ModifyClaim) {
+// modifyClaim performs ModifyClaim, unless the claim has been replaced.
+func (w *world) modifyClaim(s Step, a ModifyClaim) {
 	if !a.Claim.Bound || a.AttributesClass == "" {
 		w.violation("%s, which Kubernetes does not allow", s)
 	}
@@ -77,19 +77,17 @@ func (w *world) changeAttributesClass(int) bool {
 	return true
 }
 
-func (c *claimState) isLost() bool { return !c.nodeLostAt.IsZero() }
-
 // runVolumes expands and modifies the volumes whose claims request it, and completes the deletion of a StatefulSet.
 func (w *world) runVolumes() {
 	for _, c := range w.claims {
-		if c != nil && c.capacity.Cmp(c.size) < 0 && w.rng.IntN(3) == 0 {
+		if c != nil && c.capacity.Cmp(c.size) < 0 && w.oneIn(3) {
 			c.capacity = c.size
 		}
 		if c != nil && !c.isEmpty() {
 			w.runModification(&c.attributes)
 		}
 	}
-	if w.statefulSet != nil && w.statefulSet.Terminating && w.rng.IntN(2) == 0 {
+	if w.statefulSet != nil && w.statefulSet.Terminating && w.oneIn(2) {
 		w.statefulSet = nil
 	}
 }
@@ -131,8 +129,8 @@ func (w *world) observeVolumes(s *snapshot) {
 	}
 }
 
-// expand performs ExpandClaim, unless the claim has been replaced, is already large enough or cannot be expanded.
-func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
+// expandClaim performs ExpandClaim, unless the claim has been replaced, is already large enough or cannot be expanded.
+func (w *world) expandClaim(at *snapshot, s Step, a ExpandClaim) {
 	if a.Size.Cmp(at.specifiedStorage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
 		w.violation("%s exceeds the sizes in the spec", s)
 	}
@@ -147,9 +145,9 @@ func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
 	}
 }
 
-// orphan performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated with a
+// orphanPods performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated with a
 // different size or class.
-func (w *world) orphan(at *snapshot, s Step, planned *StatefulSet) {
+func (w *world) orphanPods(at *snapshot, s Step, planned *StatefulSet) {
 	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // shrinking the template need not wait for any volume
 	otherClass := at.seen.ChangesClass(at.want) || at.statefulSet.OtherAttributesClass
 	for _, c := range at.seen.Claims {
@@ -180,17 +178,6 @@ func (w *world) rollBackSize(int) bool {
 	return true
 }
 
-// requestReplacement requests the replacement of member n, as the user would.
-func (w *world) requestReplacement(n int) bool {
-	c := w.claims[n]
-	if c == nil || c.member == "" {
-		return false
-	}
-	w.want.ReplaceMember = c.member
-	w.resourceVersion++
-	return true
-}
-
 // fillDisk fills disk n until a fifth is free. The member keeps reporting these numbers after an expansion, which
 // simulates an outdated report.
 func (w *world) fillDisk(n int) bool {
@@ -209,27 +196,4 @@ func (w *world) changeClass(int) bool {
 	w.want.Class = classes[w.rng.IntN(len(classes))]
 	w.resourceVersion++
 	return true
-}
-
-// mayReplace reports whether the spec calls for replacing member e even though its data is intact.
-func mayReplace(at *snapshot, e admin.Member) bool {
-	c, _ := at.seen.claim(e.Name)
-	nodeLost := at.mayGiveUpNode(e.Name)
-	otherClass := c.OtherClass && (at.want.Class != "" || !votesInNew(e)) && at.want.Class != missingClass
-	return e.ID == at.want.ReplaceMember || nodeLost || otherClass
-}
-
-// forceDelete removes a Pod without waiting for its kubelet. The process may still be running, so this checks that it
-// is no longer a member.
-func (w *world) forceDelete(s Step, planned Pod) {
-	n := w.ordinal(planned.Name)
-	p := w.pods[n]
-	if p == nil || p.uid != planned.UID {
-		return
-	}
-
-	if _, member := w.serving.membership.Find(w.claims[n].member); member || !w.claims[n].terminating {
-		w.violation("%s, whose volume is still in use", s)
-	}
-	p.terminating, p.forceDeleted = true, true
 }

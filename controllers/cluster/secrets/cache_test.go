@@ -32,19 +32,20 @@ func (c stalledCache) Get(ctx context.Context, key client.ObjectKey, into client
 // disagree with the state, but the operator must not "repair" them.
 func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
-		s, store, reconcile := start(t)
+		s, store, reconcile := startCluster(t)
 		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
 		// Marks the signing key as used.
 		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now())
 
 		cache, old := stall(s), s.clientKey()
-		reconcile(80)
-		reconcile(80)
+		reconcile(renewalDue) // renews the certificates
+		reconcile(renewalDue) // lets the state settle, so that nothing is left to write
 		cache.earlier.secrets[received] = s.secrets[received]
 		store.Objects = cache
 
 		s.writes = 0
-		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now().AddDate(0, 0, 80))
+		now := time.Now().AddDate(0, 0, renewalDue)
+		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, now)
 		if s.writes != 0 {
 			t.Errorf("only %s is current in the cache: writes = %d, want 0", received, s.writes)
 		}
@@ -58,7 +59,7 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 }
 
 func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
-	s, store, reconcile := start(t)
+	s, store, reconcile := startCluster(t)
 	password := &api.PasswordSource{SecretName: "login", Key: "password"}
 	s.cluster.Spec.Access = []api.AccessEntry{{User: "shop", Password: password}}
 	hashOf := func(text string) string {
@@ -80,7 +81,7 @@ func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
 }
 
 func TestMatchingCopiesComeFromTheCache(t *testing.T) {
-	s, store, _ := start(t)
+	s, store, _ := startCluster(t)
 	store.Objects = stall(s)
 	s.unreadable = "demo-member"
 	if err := store.Load(t.Context(), s.cluster).err; err != nil {

@@ -22,8 +22,8 @@ func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	return pair.Cert, err
 }
 
-// admit returns an error if members with the current Secret would reject the PEM client certificate. It ignores expiry.
-func (s *server) admit(text []byte) error {
+// verifyClient returns an error if members with the current Secret would reject the PEM client certificate. It ignores expiry.
+func (s *server) verifyClient(text []byte) error {
 	files := s.secrets["demo-member"].Data
 	chain, chainErr := pki.ParseCertificates(text)
 	cas, caErr := pki.ParseCertificates(files[pki.FileClientCA])
@@ -70,7 +70,8 @@ func TestChangedEntryRevokesItsCertificates(t *testing.T) {
 		"a password is added":       {shop, []api.AccessEntry{password, shop}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, _, reconcile := start(t)
+			const renewed = 61 // days; certificates are renewed after 60 days
+			s, _, reconcile := startCluster(t)
 			inSecret := func(name string) []byte { return s.secrets[name].Data["tls.crt"] }
 			apply := func(days time.Duration, entries ...api.AccessEntry) {
 				s.cluster.Spec.Access = append([]api.AccessEntry{certificateEntry("root", "other")}, entries...)
@@ -82,40 +83,40 @@ func TestChangedEntryRevokesItsCertificates(t *testing.T) {
 			apply(0, c.before)
 			copies := [][]byte{inSecret("app")}
 			others := [][]byte{inSecret("other"), inSecret("demo-client")}
-			apply(61, c.before)
+			apply(renewed, c.before)
 			copies = append(copies, inSecret("app"))
 
 			check := func(when string, revoked bool) {
 				t.Helper()
 				for i, text := range copies {
-					if err := s.admit(text); errors.Is(err, pki.ErrGrantEnded) != revoked {
+					if err := s.verifyClient(text); errors.Is(err, pki.ErrGrantEnded) != revoked {
 						t.Errorf("%s: certificate %d: error = %v, want revoked = %t", when, i, err, revoked)
 					}
 				}
 				for i, text := range others {
-					if err := s.admit(text); err != nil {
+					if err := s.verifyClient(text); err != nil {
 						t.Errorf("%s: certificate %d of another holder: error = %v, want nil", when, i, err)
 					}
 				}
 			}
 			check("after a renewal", false)
 
-			apply(61, c.after...)
+			apply(renewed, c.after...)
 			check("after the change", c.revoked)
 
-			apply(61, c.before)
+			apply(renewed, c.before)
 			others = append(others, inSecret("app"))
 			check("with the entry back", c.revoked)
 
 			delete(s.secrets, caSecretName)
-			apply(61, c.before)
+			apply(renewed, c.before)
 			check("after the loss of the CAs", c.revoked)
 		})
 	}
 }
 
 func TestPodCertificatesStayRevoked(t *testing.T) {
-	s, _, reconcile := start(t)
+	s, _, reconcile := startCluster(t)
 	if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoCAs) {
 		t.Errorf("issuing a Pod certificate without a grant: error = %v, want ErrNoCAs", err)
 	}
@@ -135,17 +136,17 @@ func TestPodCertificatesStayRevoked(t *testing.T) {
 		issued = append(issued, text)
 	}
 
-	if err := s.admit(issued[0]); !errors.Is(err, pki.ErrGrantEnded) {
+	if err := s.verifyClient(issued[0]); !errors.Is(err, pki.ErrGrantEnded) {
 		t.Errorf("certificate of the removed entry: error = %v, want ErrGrantEnded", err)
 	}
-	if err := s.admit(issued[1]); err != nil {
+	if err := s.verifyClient(issued[1]); err != nil {
 		t.Errorf("certificate of the new entry: error = %v, want nil", err)
 	}
 }
 
 // The status reports a revocation as pending until every write on which it depends has succeeded.
 func TestRevocationIsNotConfirmedEarly(t *testing.T) {
-	s, _, reconcile := start(t)
+	s, _, reconcile := startCluster(t)
 	s.cluster.Spec.Access = []api.AccessEntry{certificateEntry("root", "app")}
 	reconcile(0)
 

@@ -23,6 +23,9 @@ import (
 
 const caSecretName = "raftsman-ca.shop.demo"
 
+// renewalDue is an age, in days, at which certificates are overdue for renewal but still valid. They last 90 days.
+const renewalDue = 80
+
 // server is a fake API server with one RaftCluster. It fails reads of the Secret whose name is in unreadable, and
 // writes of the Secret whose name is in unwritable.
 type server struct {
@@ -30,8 +33,8 @@ type server struct {
 	cluster                *api.RaftCluster
 	secrets                map[string]*corev1.Secret
 	unreadable, unwritable string
-	writes                 int
-	version                int
+	writes                 int // counts the successful creations and updates
+	version                int // the last resource version
 }
 
 func (s *server) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
@@ -70,9 +73,9 @@ func (s *server) Delete(_ context.Context, o client.Object, _ ...client.DeleteOp
 
 func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.key"] }
 
-// start returns a server with a cluster whose Secrets have been created, a Store for it, and a function that reconciles
+// startCluster returns a server with a cluster whose Secrets have been created, a Store for it, and a function that reconciles
 // the cluster as if the given number of days had passed since now.
-func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
+func startCluster(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
 	s := &server{
 		secrets: map[string]*corev1.Secret{},
 		cluster: &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo", UID: "1"}},
@@ -92,7 +95,7 @@ func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
 }
 
 func TestUnreadableCAsAreNotLost(t *testing.T) {
-	s, store, reconcile := start(t)
+	s, store, reconcile := startCluster(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
 	s.unreadable = caSecretName
 	got := reconcile(0).Status
@@ -113,37 +116,37 @@ func TestUnreadableCAsAreNotLost(t *testing.T) {
 // A request to move the cluster to another operator does not stop renewals. However, an operator whose view of the
 // RaftCluster is outdated may have missed the move itself, and must write nothing.
 func TestNoWriteAfterMove(t *testing.T) {
-	s, store, reconcile := start(t)
+	s, store, reconcile := startCluster(t)
 	s.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "other"}
 	observed := s.cluster.DeepCopy()
 	s.cluster.ResourceVersion = "later"
 
-	due := time.Now().Add(80 * 24 * time.Hour)
+	due := time.Now().Add(renewalDue * 24 * time.Hour)
 	store.Load(t.Context(), observed).Sync(t.Context(), plan.Spec{}, plan.Observation{}, due)
 	if s.writes != 0 {
 		t.Errorf("writes with an outdated RaftCluster = %d, want 0", s.writes)
 	}
 
-	reconcile(80)
+	reconcile(renewalDue)
 	if s.writes == 0 {
 		t.Error("writes with a current RaftCluster = 0, want a renewal despite the annotation")
 	}
 }
 
 func TestFailedWritesPublishOnlyStoredState(t *testing.T) {
-	s, _, reconcile := start(t)
+	s, _, reconcile := startCluster(t)
 	key := s.clientKey()
 	// If the state cannot be stored, the deleted client Secret is restored from the previous state.
 	s.unwritable = caSecretName
 	delete(s.secrets, "demo-client")
-	reconcile(80)
+	reconcile(renewalDue)
 	if !bytes.Equal(s.clientKey(), key) {
 		t.Error("the client Secret has a new key although the new state could not be stored")
 	}
 
 	// If one copy cannot be written, the others are written nevertheless.
 	s.unwritable = "demo-member"
-	got := reconcile(80).Status.Problem
+	got := reconcile(renewalDue).Status.Problem
 	if bytes.Equal(s.clientKey(), key) {
 		t.Error("the client Secret was not renewed while the members' Secret is unwritable")
 	}
@@ -157,7 +160,7 @@ func TestFailedWritesPublishOnlyStoredState(t *testing.T) {
 // A recreated RaftCluster inherits the CAs of its predecessor only if the members' Secret was orphaned.
 func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 	for _, orphaned := range []bool{false, true} {
-		s, _, reconcile := start(t)
+		s, _, reconcile := startCluster(t)
 		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 		reconcile(0)
 		ca := s.secrets[caSecretName].Data["client-ca.crt"]
@@ -186,7 +189,7 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 // The namespace is recreated before the CA Secret is deleted. Its new owner forges an orphaned members' Secret that is
 // complete except for the private keys.
 func TestForgedOrphanReceivesNoKeys(t *testing.T) {
-	s, _, reconcile := start(t)
+	s, _, reconcile := startCluster(t)
 	forged := s.secrets["demo-member"]
 	serverKey, clientKey := forged.Data[pki.FileServerKey], s.clientKey()
 	forged.OwnerReferences = nil
@@ -204,7 +207,7 @@ func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 }
 
 func TestOutdatedClusterWritesNothing(t *testing.T) {
-	s, store, _ := start(t)
+	s, store, _ := startCluster(t)
 	cached := s.cluster.DeepCopy()
 	s.cluster.DeletionTimestamp, s.secrets["demo-member"].OwnerReferences = new(metav1.Now()), nil
 	store.Load(t.Context(), cached).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
@@ -215,7 +218,7 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 
 func TestAccessSecretsAreCreatedKeptAndDeleted(t *testing.T) {
 	const app, web = "demo-client.shop.app", "demo-client.shop.web"
-	s, store, reconcile := start(t)
+	s, store, reconcile := startCluster(t)
 	s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}, {ServiceAccount: "web"}}
 	reconcile(0)
 	for _, name := range []string{app, web} {
@@ -228,7 +231,7 @@ func TestAccessSecretsAreCreatedKeptAndDeleted(t *testing.T) {
 	key := s.secrets[app].Data["tls.key"]
 	store.Signer, s.unreadable = true, "raftsman.dev:client:shop.demo"
 	delete(s.secrets, web)
-	if got := reconcile(80).Status.Problem; !strings.Contains(got, s.unreadable) {
+	if got := reconcile(renewalDue).Status.Problem; !strings.Contains(got, s.unreadable) {
 		t.Errorf("Problem = %q, want it to mention the ClusterTrustBundle %s", got, s.unreadable)
 	}
 	if bytes.Equal(s.secrets[app].Data["tls.key"], key) {
@@ -239,8 +242,8 @@ func TestAccessSecretsAreCreatedKeptAndDeleted(t *testing.T) {
 	}
 
 	s.cluster.Spec.Access = nil
-	reconcile(80)
-	reconcile(80)
+	reconcile(renewalDue) // deletes the Secret
+	reconcile(renewalDue) // sees that it is gone, and removes it from the state
 	if s.secrets[app] != nil {
 		t.Errorf("Secret %s still exists after its entry was removed", app)
 	}
@@ -263,7 +266,7 @@ func (s *server) chooseSecret(prefix api.SecretKey) {
 }
 
 func TestChosenSecretFollowsTheSpec(t *testing.T) {
-	s, store, reconcile := start(t)
+	s, store, reconcile := startCluster(t)
 	s.chooseSecret("old-")
 	reconcile(0)
 	first := s.secrets["app"].Data["old-cert"]
@@ -296,20 +299,20 @@ func TestChosenSecretFollowsTheSpec(t *testing.T) {
 		t.Error("the certificate was replaced before its renewal was due")
 	}
 
-	reconcile(80)
+	reconcile(renewalDue)
 	if bytes.Equal(s.secrets["app"].Data["new-cert"], first) {
 		t.Error("the certificate was not renewed")
 	}
 
 	s.cluster.Spec.Access = nil
-	reconcile(80)
+	reconcile(renewalDue)
 	if s.secrets["app"] != nil {
 		t.Error("the Secret still exists after its entry was removed")
 	}
 }
 
 func TestChosenSecretOfAnotherOwnerIsLeftAlone(t *testing.T) {
-	s, _, reconcile := start(t)
+	s, _, reconcile := startCluster(t)
 	other := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "app"}, Data: map[string][]byte{"key": []byte("a")}}
 	s.secrets["app"] = other
 
@@ -329,7 +332,7 @@ func TestChosenSecretOfAnotherOwnerIsLeftAlone(t *testing.T) {
 }
 
 func TestOperatorRenewsItsCertificate(t *testing.T) {
-	s, store, _ := start(t)
+	s, store, _ := startCluster(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
 	after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4))
 	if err != nil {
@@ -350,7 +353,7 @@ func TestUnreadableSecretIsNotMissing(t *testing.T) {
 			Access: []api.AccessEntry{{User: "shop", Password: &api.PasswordSource{SecretName: "own"}}},
 		},
 	} {
-		s, _, reconcile := start(t)
+		s, _, reconcile := startCluster(t)
 		s.cluster.Spec = spec
 		if got := reconcile(0); !strings.Contains(got.Refusal, "does not exist") {
 			t.Errorf("missing %s: Refusal = %q, want it to contain \"does not exist\"", name, got.Refusal)

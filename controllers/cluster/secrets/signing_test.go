@@ -13,7 +13,7 @@ import (
 // Neither an API server error nor an invalid key causes the operator to generate a new key.
 func TestSigningKeyIsNeverReplaced(t *testing.T) {
 	const name = "demo-backup-signing"
-	s, store, _ := start(t)
+	s, store, _ := startCluster(t)
 	sync := func() api.SigningStatus {
 		result := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
 		s.cluster.Status.Signing = result.Signing

@@ -7,10 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"sync"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -225,64 +222,4 @@ func (o Observer) missingArchiveSecret(ctx context.Context, s *Observation) stri
 		}
 	}
 	return ""
-}
-
-// Reports remembers the last status report of every member, which a recovery from quorum loss uses as evidence. The
-// reports are kept in memory, because storing them in the status would change the status with every client write. The
-// zero value is ready to use, and Reports is safe for concurrent use.
-type Reports struct {
-	mu       sync.Mutex
-	clusters map[types.NamespacedName]map[string]plan.LastReport
-}
-
-// record stores the reports in seen, and returns the last report of each of the cluster's members, keyed by member
-// name. A nil Reports stores nothing.
-func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now time.Time) map[string]plan.LastReport {
-	if r == nil {
-		return nil
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	all := map[string]plan.LastReport{}
-	maps.Copy(all, r.clusters[key])
-	for _, p := range seen.Pods {
-		if p.Report != nil && p.Report.State == admin.StateJoined {
-			all[p.Name] = plan.LastReport{Status: logOf(p.Report), At: now}
-		}
-	}
-	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool {
-		return last.ClusterID != seen.Persisted.ClusterID
-	})
-
-	if r.clusters == nil {
-		r.clusters = map[types.NamespacedName]map[string]plan.LastReport{}
-	}
-	r.clusters[key] = all
-	return all
-}
-
-// logOf returns a copy of r with only the IDs and the log position. The copy has a bounded size, even if the report
-// came from another program.
-func logOf(r *admin.Status) *admin.Status {
-	return &admin.Status{
-		MemberID:    fmt.Sprintf("%.16s", r.MemberID),
-		ClusterID:   fmt.Sprintf("%.16s", r.ClusterID),
-		Incarnation: r.Incarnation,
-		Term:        r.Term,
-		LastTerm:    r.LastTerm,
-		Last:        r.Last,
-		Commit:      r.Commit,
-		Revision:    r.Revision,
-	}
-}
-
-// Forget drops the reports of a deleted RaftCluster.
-func (r *Reports) Forget(key types.NamespacedName) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.clusters, key)
 }
