@@ -86,8 +86,11 @@ func (s oncePerClockTime) isRepetition(run time.Time) bool {
 
 	_, offsetBefore := changed.Add(-time.Second).Zone()
 	_, offset := run.Zone()
+
+	// If the clocks were set back, for example by an hour, the first hour after the change is the repetition.
 	repeated := run.Sub(changed) < time.Duration(offsetBefore-offset)*time.Second
 
+	// Hour is a bit set of the hours 0 to 23. Adding 23 gives the preceding hour.
 	namesHour := func(hour int) bool { return s.schedule.Hour&(1<<(hour%24)) != 0 }
 	hourly := namesHour(run.Hour()+23) || namesHour(run.Hour()+1)
 	return repeated && !hourly

@@ -20,7 +20,8 @@ func utc(t *testing.T, text string) time.Time {
 	return at
 }
 
-// All times are in UTC. An empty due means that no run is due.
+// runs must return the latest missed run, and the next run. All times are in UTC, and an empty due means that no run is
+// due. Berlin is at UTC+1 in winter and UTC+2 in summer, and its clocks change on 2026-03-29 and 2026-10-25.
 func TestDueAndNextRun(t *testing.T) {
 	for _, c := range []struct {
 		name, schedule, zone string
@@ -89,6 +90,8 @@ func TestDueAndNextRun(t *testing.T) {
 			if due.IsZero() {
 				return
 			}
+
+			// Once the due run has happened, nothing more is due.
 			if again, _, _ := runs(spec, due, now); !again.IsZero() {
 				t.Errorf("after the run for %v: due = %v, want none", due.UTC(), again.UTC())
 			}
@@ -147,6 +150,8 @@ func TestDailyRunsOnceWhenClocksChange(t *testing.T) {
 	}
 }
 
+// A schedule that runs at least hourly keeps its interval in real time while the clocks change. Berlin's clocks change
+// at 01:00 UTC, within the three hours that the test simulates.
 func TestFrequentRunsKeepTheirPace(t *testing.T) {
 	paces := map[string]time.Duration{
 		"30 * * * *":   time.Hour,
@@ -166,7 +171,8 @@ func TestFrequentRunsKeepTheirPace(t *testing.T) {
 	}
 }
 
-// When 02:30 occurs twice, only the first occurrence is a run, even if the operator starts after both.
+// When 02:30 occurs twice, only the first occurrence is a run, even if the operator starts after both. On 2026-10-25,
+// it is 02:30 in Berlin at both 00:30 and 01:30 UTC.
 func TestRepeatedHour(t *testing.T) {
 	spec := api.RaftBackupScheduleSpec{Schedule: "30 2 * * *", TimeZone: "Europe/Berlin"}
 	due, next, err := runs(spec, utc(t, "2026-10-24 00:30"), utc(t, "2026-10-25 02:00"))

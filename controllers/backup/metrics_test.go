@@ -13,7 +13,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The collector must count the backups by state, and report the time, duration and size of the newest complete backup,
+// which is b2. It must export nothing for a cluster that another operator manages.
 func TestMetrics(t *testing.T) {
+	// backup returns a RaftBackup in the state that reason selects. A complete backup began at the Unix time started,
+	// took a minute, and has 10*started bytes.
 	backup := func(name, schedule, reason string, started int64) api.RaftBackup {
 		b := &api.RaftBackup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name},

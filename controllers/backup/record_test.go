@@ -147,6 +147,8 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 			f := newFixture(t)
 			b := f.scheduled(1)
 			f.create(b)
+
+			// An empty outcome leaves the Job running.
 			f.finishJob(b, c.outcome)
 
 			for range 2 { // the restored copy may itself be restored later

@@ -148,6 +148,8 @@ func (c *Controller) runIfDue(
 	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 
+	// A due backup waits for an earlier backup that is still running. It does not wait for a pending backup, which it
+	// replaces.
 	running := slices.IndexFunc(newestFirst, func(b api.RaftBackup) bool { return isUnfinished(b) && !isPending(&b) })
 	switch {
 	case running >= 0 && !due.IsZero() && newestFirst[running].Name != backupName(s, due):
@@ -222,9 +224,11 @@ func hasScheduledName(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasPrefix && err == nil
 }
 
-// isOldRun reports whether the schedule has already completed a backup with b's name, or a later backup. In that case
-// b is an old RaftBackup that was reapplied without its record. Names sort by time. The name of the last run is an
-// additional bound, because after the schedule is edited, the newest run may be due before the last success.
+// isOldRun reports whether b is an old RaftBackup that was applied again without its record. That is the case if b is
+// the schedule's last successful backup, or is older than it. Names sort by time, so they can be compared.
+//
+// After the schedule is edited, however, its newest run may have an earlier time than the last success. To count as
+// old, b must therefore be older than the schedule's last run too.
 func isOldRun(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))

@@ -51,6 +51,7 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	requested := c.Annotations[api.AnnotationOperatorNamespace]
 	later := ctrl.Result{RequeueAfter: r.Poll}
 
+	// The annotation, or else the status, assigns the cluster to another operator.
 	if cmp.Or(requested, previous, own) != own {
 		r.unmanagedSince.Delete(c.UID)
 		if requested == "" || requested != previous { // otherwise the cluster is where the user wants it

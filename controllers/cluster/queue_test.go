@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
+// Clusters that use the operator's default image switch to a new image one at a time (see RolloutQueue). While one
+// cluster's rollout is blocking, the others wait. A stalled rollout blocks them until the user intervenes.
+
 // A rollout does not continue in a paused or hibernated cluster. The other clusters wait for such a rollout only if the
 // image may have failed there.
 func TestStoppedRolloutBlocksOnlyAfterFailure(t *testing.T) {
@@ -47,6 +50,8 @@ func TestStoppedRolloutBlocksOnlyAfterFailure(t *testing.T) {
 			Image: image,
 			Live:  fake.NewClientBuilder().WithScheme(scheme).WithObjects(first).Build(),
 		}
+
+		// blocking examines only the cluster that the last search has found.
 		queue.found.Store(new(client.ObjectKeyFromObject(first)))
 
 		if got := queue.blocking(t.Context()); got != c.want {

@@ -21,6 +21,8 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
+// The delay before the same write is repeated doubles with each attempt, up to a minute. It applies neither to other
+// writes nor after a spec change.
 func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
 	var b writeBackoff
 	c, now := &api.RaftCluster{}, time.Now()

@@ -103,8 +103,9 @@ func load(t *testing.T, file string) *api.RaftCluster {
 	return c
 }
 
-// WithRetention must add the cluster label to a claim. It must remove the instance label once, but leave it if the same
-// value is added again.
+// WithRetention must add the cluster label to a claim, and remove the label app.kubernetes.io/instance, which would
+// make Argo CD prune the claim. If an admission policy puts the same value back, the label must stay, so that the two
+// do not fight forever. HasRetention reports whether WithRetention has nothing left to change.
 func TestRetentionLabels(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
 	claim := &corev1.PersistentVolumeClaim{}

@@ -19,6 +19,10 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// These tests perform actions against a fake API server with the three-member RaftCluster "demo" (see fixture). The
+// actor's cache never changes, so a change on the server is one that the planner has not seen. f.sent lists the
+// requests that were sent, and f.wantRefused performs an action and checks that it fails without sending any.
+
 // These actions are valid for an unmodified fixture.
 var (
 	evictPod        = plan.EvictPod{Pod: plannedPod(1), StatefulSet: plannedSet()}
@@ -267,6 +271,7 @@ func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 // the old ID.
 func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	f := newFixture(t)
+	// Start with a full list of abandoned cluster IDs, so that the recovery pushes out the oldest.
 	var earlier []string
 	for n := range maxAbandoned {
 		earlier = append(earlier, fmt.Sprint("earlier-", n))
@@ -318,6 +323,7 @@ func TestErrorsMatchRetrySentinel(t *testing.T) {
 			f.rejection, f.memberError = c.cause, c.cause
 			err := f.perform(c.action)
 
+			// A member's rejection is sent as JSON, so the error contains a decoded copy instead of the cause itself.
 			_, decoded := errors.AsType[*admin.Error](err)
 			if !decoded && !errors.Is(err, c.cause) {
 				t.Errorf("error = %v, want it to wrap %v", err, c.cause)

@@ -17,6 +17,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// These tests cover how clients get and lose access: passwords, the shared CA and revocations. They run in a simulated
+// cluster (see world_test.go), in which w.settle runs the operator until nothing changes.
+//
+// The shared CA is a client CA whose key the operator gives to another program, such as Kamaji. That program then
+// issues its own client certificates, called tenant certificates here.
+
 // addUser adds a user whose password is in a Secret of the same name.
 func (w *world) addUser(name string) {
 	source := &api.PasswordSource{SecretName: api.ObjectName(name), Key: "p"}
@@ -57,6 +63,7 @@ func TestPasswordFollowsItsSecret(t *testing.T) {
 		t.Errorf("Passwords.Problem with a valid Secret = %q, want none", got)
 	}
 
+	// If the Secret is deleted, lacks the key or has too long a password, the user keeps the previous password.
 	for _, unusable := range []Data{nil, {"other": []byte("a")}, {"p": make([]byte, maxPasswordBytes+1)}} {
 		if got := hashOf(unusable); got != first {
 			t.Errorf("hash with the unusable Secret %q = %q, want the previous hash %q", unusable, got, first)
@@ -75,6 +82,7 @@ func TestPasswordFollowsItsSecret(t *testing.T) {
 	}
 }
 
+// Hashing is slow, so one reconcile hashes only hashesPerStep passwords. One more password takes a second reconcile.
 func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
 	w := newRunningWorld(t)
 	for i := range hashesPerStep + 1 {
@@ -162,6 +170,7 @@ func TestSharedCAIsPublishedRotatedAndRemoved(t *testing.T) {
 	w.wantRejected("a tenant after the removal of the field", second)
 }
 
+// If other clients trusted the shared CA, the program that has its key could impersonate the cluster.
 func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
 	w := newWorld(t)
 	w.Cluster.Spec.TLS.SharedCASecretName = clientName
@@ -209,6 +218,7 @@ func TestRevocationListFollowsItsSecret(t *testing.T) {
 	w.settle()
 	w.wantRefusal("cannot use Secret crl: it does not exist")
 
+	// The list revokes the client's certificate, so the operator issues a new one.
 	w.UserSecrets["crl"] = list
 	w.settle()
 	if bytes.Equal(w.client[keyKey], stolen[keyKey]) {

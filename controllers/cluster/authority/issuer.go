@@ -11,6 +11,10 @@ import (
 	"raftsman.dev/api/pki"
 )
 
+// Replacing a CA must not break connections, so a new CA is first added to the bundles, the lists of trusted CAs. It is
+// established once everyone who verifies its certificates has loaded it, and normally signs only from then on. This
+// file decides when a new CA takes over, and when a certificate is replaced.
+
 // certificate is a PEM certificate chain, leaf first, together with the leaf's private key.
 type certificate struct {
 	Cert []byte `json:"cert,omitempty"`
@@ -64,9 +68,13 @@ func newCA(in Input, purpose string) (*pki.CA, error) {
 // established in all the bundles, or earlier if the current CA can no longer renew certificates.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
 	ca := i.CA.Certificate
+
+	// A CA can renew certificates while it is valid, and is not just about to expire.
 	usable := func(c *x509.Certificate) bool {
 		return !in.Now.Before(c.NotBefore) && c.NotAfter.Sub(in.Now) > min(Lifetime(in.Cluster)/3, time.Hour)
 	}
+
+	// A rotation is due if spec.tls.caLifetime has changed, or the CA is unusable or has reached its renewal time.
 	otherLifetime := (ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate - caLifetime(in.Cluster)).Abs() > time.Second
 	due := otherLifetime || !usable(ca) || !in.Now.Before(pki.RenewalTime(ca))
 	if !requested && !due && i.Next.Cert == nil {
@@ -94,10 +102,13 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 	lifetime := Lifetime(in.Cluster)
 	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.CA.Cert, leaf, lifetime)))
 
+	// Keep a certificate that matches the request until its renewal time.
 	valid := current.Request == request && current.verify(i.CA.Cert, in.Now) == nil
 	if valid && in.Now.Before(pki.RenewalTime(parse(current.Cert)[0])) {
 		return current, nil
 	}
+
+	// Keep an outdated certificate for now if its replacement would come from a CA that is not trusted everywhere yet.
 	if current.Request != request && !trust.isEstablished(i.CA) && current.canWait(trust, in.Now) {
 		return current, nil
 	}
@@ -112,6 +123,8 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 func (i issuer) choose(
 	in Input, current certificate, leaf pki.Leaf, trust bundle, provided userSecret,
 ) (certificate, error) {
+	// The operator can renew only a certificate that it has issued itself. Switch to the user's certificate once its CA
+	// is trusted everywhere, or earlier if the previous user-provided certificate is about to expire.
 	renewable := current.Request != ""
 	if provided.usable() {
 		established := provided.verify(trust.established().PEM(), in.Now) == nil
@@ -121,6 +134,7 @@ func (i issuer) choose(
 		}
 	}
 
+	// The user's new certificate cannot be used yet, so keep the previous one while it is valid.
 	if provided.name != "" && !renewable && current.verify(trust.PEM(), in.Now.Add(userCertMargin)) == nil {
 		return current, nil
 	}

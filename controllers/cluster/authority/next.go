@@ -184,6 +184,8 @@ func (s *State) trust(in Input, provided userSecrets) {
 	}
 	s.readmitCAs()
 
+	// The signer issues Pod certificates from the operator's client CAs, and the state does not list them. Record how
+	// long they may be valid, so that their CA is not retired before they expire.
 	for i, r := range s.ClientCA {
 		if hasServiceAccounts(in.Cluster) && !r.FromUser && !r.Shared && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))

@@ -14,8 +14,17 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// These tests run Next in a simulated cluster (see world_test.go). w.settle and w.runFor fail the test as soon as any TLS
-// connection in that cluster would fail, so some tests need no further checks.
+// These tests run Next in a simulated cluster with three members and one client (see world_test.go). w.settle runs the
+// operator until nothing changes, and w.runFor does that while time passes. Both fail the test as soon as any TLS
+// connection in the cluster would fail, so some tests need no further checks. w.down is the number of members that are
+// down, and w.stored is the operator's state, including its CAs.
+//
+// The durations in the tests follow from the defaults:
+//
+//   - Certificates last 90 days, and are renewed after 60. They are overdue in the last sixth of their lifetime.
+//   - CAs last ten years, and are rotated when a third of that is left.
+//   - A rotation has three steps. Trusting adds the new CA, and gives clients 30 days (trustDelay) to load it. Issuing
+//     replaces the certificates. Retiring keeps the old client CA for another certificate lifetime.
 
 // A cluster with default settings runs for eleven years without human intervention.
 func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
@@ -74,7 +83,9 @@ func TestRenewalAfterTwoThirdsOfLifetime(t *testing.T) {
 	}
 }
 
-// If no certificate is valid any more, one reconcile repairs the Secrets, although no member can respond.
+// If no certificate is valid any more, one reconcile repairs the Secrets, although no member can respond. In the middle
+// of a rotation, the clock jumps past the expiry of the certificates, past the expiry of the CAs, or back to before
+// they were issued.
 func TestOneReconcileReplacesExpiredCertificates(t *testing.T) {
 	for _, absence := range []time.Duration{100 * day, 4000 * day, -day} {
 		w := newRunningWorld(t)
@@ -111,8 +122,12 @@ func TestShorterLifetimesReplaceCertificatesAndCAs(t *testing.T) {
 		t.Errorf("after shortening the lifetime, certificates expire in %s, want 1m", left)
 	}
 
+	// The ten-year CAs no longer match the spec, so they are rotated. That takes two minutes for the clients to load
+	// the new CA, and one certificate lifetime to retire the old CA.
 	w.runFor(4 * time.Minute)
 	w.wantOnlyNewCAs(first)
+
+	// The connections keep working beyond the expiry of the first short-lived CAs.
 	w.runFor(10 * time.Minute)
 }
 
@@ -160,6 +175,8 @@ func TestRotationWaitsInEachStep(t *testing.T) {
 	w.wantOnlyNewCAs(first)
 }
 
+// The members must not present a certificate from the new CA while the client's Secret lacks that CA, even without a
+// trust delay. If they did, the client's connections would fail.
 func TestRotationWaitsForClientSecrets(t *testing.T) {
 	w := newRunningWorld(t)
 	w.Cluster.Spec.TLS.TrustDelay = duration(0)
@@ -183,6 +200,8 @@ func TestRotationWaitsForTheTrustBundle(t *testing.T) {
 	w.wantRotation(api.RotationRetiring)
 }
 
+// The old client CA stays trusted until the Pod certificates that it may have signed have expired, which takes a day.
+// That holds even if the ServiceAccount has left the spec, and the certificate lifetime is now only six hours.
 func TestCAOutlivesPodCertificates(t *testing.T) {
 	w := newRunningWorld(t)
 	first := w.Directory
@@ -212,6 +231,9 @@ func TestUsersDoNotDelayRotation(t *testing.T) {
 	w.wantOnlyNewCAs(first)
 }
 
+// If any part of the stored state is corrupt, the operator creates new CAs and rotates to them without breaking a
+// connection. It rebuilds the list of trusted CAs from the Secrets, but must not adopt a CA that someone has added to a
+// client's Secret.
 func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
 	for _, key := range []string{keyState, keyMemberCAKey, keyClientCA} {
 		w := newRunningWorld(t)
@@ -264,6 +286,9 @@ func TestCopiedSecretsAreReplaced(t *testing.T) {
 	}
 }
 
+// After the state is lost, the operator recovers the client mode from the members' Secret and from the status, and the
+// stricter one wins. Each case also loses or edits some of these. The first reconcile must still publish Require, even
+// if the spec asks for Disable, which may be reached only step by step.
 func TestLostStateKeepsRequiringTLS(t *testing.T) {
 	for name, lose := range map[string]func(*world){
 		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
@@ -286,6 +311,8 @@ func TestLostStateKeepsRequiringTLS(t *testing.T) {
 	}
 }
 
+// The client mode moves through Disable, Allow and Require one step at a time, so that no two members ever use Disable
+// and Require at once.
 func TestModesChangeOneStepAtATime(t *testing.T) {
 	w := newWorld(t)
 	spec := &w.Cluster.Spec.TLS
@@ -319,11 +346,15 @@ func TestModesChangeOneStepAtATime(t *testing.T) {
 	spec.Clients = ""
 	w.settle()
 	w.wantMode(pki.ModeRequire)
+
+	// With all members up, the mode gets all the way to Disable.
 	spec.Clients, w.down = api.TLSDisable, 0
 	w.settle()
 	w.wantMode(pki.ModeDisable)
 }
 
+// Require may have locked clients out, so going back to Allow must not wait for a member that is down. Going on to
+// Disable must wait for it.
 func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	w := newWorld(t)
 	for _, mode := range []api.TLSMode{api.TLSAllow, api.TLSRequire, api.TLSAllow} {
@@ -337,6 +368,9 @@ func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	w.wantMode(pki.ModeAllow) // the member that is down may have loaded Require
 }
 
+// This test follows a cluster with user-provided Secrets through its life: the Secrets are missing, provided, replaced,
+// deleted, and finally removed from the spec. "m" has the member certificate, "s" the server certificate, and "c" the
+// client CA.
 func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.Cluster.Spec.TLS = api.TLSSpec{
@@ -420,6 +454,7 @@ func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	w.wantOnlyNewCAs(nil)
 }
 
+// Each case is an invalid member Secret, keyed by a part of the expected message. It must not change the state.
 func TestUnusableUserSecretsAreRejected(t *testing.T) {
 	w := newRunningWorld(t)
 	member := pki.Leaf{URI: w.memberIdentity().URI(), Server: true}
@@ -444,6 +479,8 @@ func TestUnusableUserSecretsAreRejected(t *testing.T) {
 	}
 }
 
+// The operator renews the certificates after 80 of their 90 days, but no member loads the new files. The status must
+// show the expiry of the certificates that are really in use, and warn about it.
 func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	w := newRunningWorld(t)
 	w.Now = w.Now.Add(80 * day)
@@ -488,6 +525,7 @@ func TestRandomOrder(t *testing.T) {
 				w.checkConnections()
 			}
 
+			// Any rotation that is left must finish. A short lifetime speeds up the retirement of the old CAs.
 			w.Cluster.Spec.TLS.CertificateLifetime = duration(day)
 			w.runFor(2 * day)
 			w.wantOnlyNewCAs(nil)

@@ -101,12 +101,16 @@ func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 				t.Errorf("Problem = %q, want none", got)
 			}
 
+			// Without a chain, clients trust the server certificate itself. Kubernetes would reject it in a
+			// ClusterTrustBundle.
 			for _, c := range parse([]byte(Decode(w.stored).TrustBundle())) {
 				if !c.IsCA {
 					t.Errorf("trust bundle contains a leaf certificate for %v, want only CAs", c.DNSNames)
 				}
 			}
 
+			// The operator's fallback certificate covers the host names that the user's certificate lacks. It must
+			// disappear together with the user's certificate.
 			w.Cluster.Spec.TLS.ServerSecretName = ""
 			w.settle()
 			if len(w.Directory[pki.FileFallbackKey]) > 0 {

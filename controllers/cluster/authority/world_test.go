@@ -22,9 +22,14 @@ const (
 	clientName = "demo-client"
 )
 
-// world simulates a cluster with three members, one client and the operator. It tracks which TLS files each member and
-// the client have loaded, and can check that all connections between them would succeed. The simulated operator keeps
-// nothing in memory between two reconciles.
+// world simulates a cluster with three members, one client and the operator.
+//
+// A change reaches the members in three separate steps, and a test can stop between any two of them: the operator
+// stores its next state (storeNextState), copies it into the Secrets (reconcile does both), and the members and the
+// client load their Secrets (loadSecrets). The operator keeps nothing in memory between two reconciles.
+//
+// The invariant is that all TLS connections work at every moment. checkConnections checks it by verifying the
+// certificates that each party has loaded against the CAs that the others have loaded.
 type world struct {
 	// Input holds the RaftCluster, the clock, and the Secrets that the operator has written: Directory for the members
 	// and Published for the client.
@@ -73,6 +78,9 @@ func newRunningWorld(t *testing.T) *world {
 // storeNextState computes and stores the next state, but does not write the cluster's Secrets.
 func (w *world) storeNextState() {
 	w.t.Helper()
+
+	// Each running member reports the digest of the files that it has loaded. All claim to be the leader, because only
+	// the existence of a leader matters here.
 	w.Seen.Pods = nil
 	for i, files := range w.members[:w.Seen.StatefulSet.Replicas] {
 		p := plan.Pod{Name: fmt.Sprint("demo-", i)}
@@ -111,8 +119,8 @@ func (w *world) reconcile() {
 	w.Cluster.Status.TLS = w.tls.Status
 }
 
-// loadSecrets makes the running members and then the client load their Secrets. If all connections worked before, it checks
-// that they still work while only one member has the new files.
+// loadSecrets makes the running members and then the client load their Secrets. If all connections worked before, it
+// checks that they still work while only one member has the new files.
 func (w *world) loadSecrets() {
 	w.t.Helper()
 	worked := w.connectionError() == nil
@@ -164,9 +172,10 @@ func (w *world) checkConnections() {
 	}
 }
 
-// connectionError returns an error if a connection between two running members, or between the client and a running member,
-// would fail.
+// connectionError returns an error if a connection between two running members, or between the client and a running
+// member, would fail.
 func (w *world) connectionError() error {
+	// Verification is slow, so skip members that have the same files as their neighbor.
 	members := slices.CompactFunc(slices.Clone(w.members[w.down:]), equal)
 	for _, a := range members {
 		if err := w.verifyClient(a, w.client); err != nil {

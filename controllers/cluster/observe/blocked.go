@@ -237,6 +237,7 @@ func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
 		return ""
 	case w.Reason == "CrashLoopBackOff" && last != nil:
 		return quote(w.Reason, stopped(last, "--previous "))
+	// A container that is waiting without a message or an error is merely starting.
 	case w.Message == "" && !strings.HasPrefix(w.Reason, "Err") && !strings.HasSuffix(w.Reason, "BackOff"):
 		return ""
 	case added:

@@ -35,6 +35,7 @@ func (r *eventReader) List(_ context.Context, list client.ObjectList, options ..
 	return r.err
 }
 
+// event returns an event that was recorded at the given second. Only the order of the events matters.
 func event(second int, kind, reason, message string) corev1.Event {
 	at := time.Date(2026, 1, 2, 3, 4, second, 0, time.UTC)
 	return corev1.Event{Type: kind, Reason: reason, Message: message, LastTimestamp: metav1.NewTime(at)}
@@ -193,6 +194,8 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 			got := ""
 			if b := s.Seen.Blocked; len(b) > 0 {
 				got = b[0].Reason
+
+				// The operator asks Kubernetes to retry the creation only if the Pod does not exist.
 				wantDue := len(c.pods) == 0
 				if _, due := plan.CreationRetry(s.Seen, time.Now()); due != wantDue {
 					t.Errorf("CreationRetry: due = %t, want %t", due, wantDue)

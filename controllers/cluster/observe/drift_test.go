@@ -12,6 +12,8 @@ import (
 // A desired field that the operator does not own counts as an edit only if the spec has not changed since the operator
 // applied it.
 func TestNewSpecIsNotAnEdit(t *testing.T) {
+	// The Service has no managedFields, so the operator owns none of its fields. The checksum identifies the spec from
+	// which it was applied: "applied" is the same spec, and "new" is a changed one.
 	have := &corev1.Service{}
 	have.Annotations = map[string]string{api.AnnotationChecksum: "applied"}
 

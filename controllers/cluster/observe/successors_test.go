@@ -30,11 +30,16 @@ func dryRunServer(t *testing.T, answer func(client.Object) error) client.Writer 
 	return interceptor.NewClient(nil, interceptor.Funcs{Create: create})
 }
 
+// CheckTemplate creates a Pod from the new template with a dry run, to decide whether that template may be applied. An
+// invalid Pod always rules the template out. A Pod that admission denies is tolerated only if nothing can get worse:
+// there is no StatefulSet yet, or a member is already down and the current template is denied too.
 func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 	kind, pods := schema.GroupKind{Kind: "Pod"}, corev1.Resource("pods")
 	noImage := field.Required(field.NewPath("spec", "containers").Index(1).Child("image"), "")
 	invalid := apierrors.NewInvalid(kind, "demo-0", field.ErrorList{noImage})
 	denied := apierrors.NewInvalid(kind, "demo-0", nil)
+
+	// The dry run uses the name of an existing Pod, so this is the response to an acceptable Pod.
 	exists := apierrors.NewAlreadyExists(pods, "demo-0")
 
 	for _, c := range []struct {

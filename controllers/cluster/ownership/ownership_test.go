@@ -61,6 +61,9 @@ func entry(manager, subresource, fields string) string {
 		subresource + "\", fieldsV1: " + fields + "}"
 }
 
+// Each case lists the managedFields entries of an object, and the change that Edit must find. When another manager
+// changes or removes a field, the API server drops it from the operator's entry. The cases simulate that by replacing
+// the field in ours with an unrelated one.
 func TestEditFindsChangesByOtherManagers(t *testing.T) {
 	var fields map[string]any
 	if err := yaml.Unmarshal([]byte(want), &fields); err != nil {
@@ -167,6 +170,8 @@ func TestReclaimIgnoresSharedFields(t *testing.T) {
 	}
 }
 
+// Reclaim moves other managers' spec fields to the operator. They keep their status fields, their metadata and the
+// address of a load balancer. kubectl-patch has nothing left, so four of the five managers remain.
 func TestReclaimTransfersOnlySpecFields(t *testing.T) {
 	o := object(t, ours,
 		entry("controller", "status", `{"f:status": {"f:replicas": {}}}`),

@@ -9,6 +9,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// These tests cover the SetAccess step, which sends the members the users from spec.access and turns authentication on
+// or off. Most tests take an observation of a healthy simulated cluster (see world_test.go), modify it, and check which
+// step Next returns.
+
 func TestUsersMergesAccessEntries(t *testing.T) {
 	got := fmt.Sprint(Users([]api.AccessEntry{
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"r", "rw"}, Permission: api.PermissionRead},
@@ -37,6 +41,11 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	return seen
 }
 
+// Without passwords, clients are identified by their certificates, so authentication belongs to the client TLS mode
+// Require. The operator switches it only while the members' Secret has that mode: on if the spec keeps Require, and off
+// if the spec leaves it. In other modes, the setting stays as it is.
+//
+// Each case runs twice. In the second run the members have a user that the spec lacks, so SetAccess is always needed.
 func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
@@ -73,6 +82,8 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	}
 }
 
+// If a user has a password, authentication is enabled in every TLS mode, but only once the password's hash is known.
+// root has no password here, so it is not sent.
 func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
 	w := readyWorld(t)
 	w.want.Users = []admin.User{{Name: "shop"}, {Name: api.RootUser}}
@@ -120,7 +131,8 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 	}
 }
 
-// requireAccessStepAndFailIt checks that seen leads to a SetAccess step, and returns the observation after that step has failed.
+// requireAccessStepAndFailIt checks that seen leads to a SetAccess step, and returns the observation after that step
+// has failed.
 func (w *world) requireAccessStepAndFailIt(t *testing.T, seen Observation) Observation {
 	t.Helper()
 	step := Next(w.want, seen, w.now)
@@ -144,6 +156,7 @@ func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 		t.Errorf("step = %s, want it to wait for the retry", step)
 	}
 
+	// While SetAccess keeps failing, a corrupt member is still removed.
 	w.claims[1].corrupt = true
 	seen = w.requireAccessStepAndFailIt(t, w.observeAccess(false))
 	if step := Next(w.want, seen, w.now); step.Kind() != "ChangeMembership" {
@@ -151,6 +164,8 @@ func TestFailingAccessIsReportedAndDoesNotDelayReplacement(t *testing.T) {
 	}
 }
 
+// A new cluster is opened to clients only once the access rules in the spec are in force. Otherwise its first clients
+// would have more access than they should.
 func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	w := readyWorld(t)
 	w.currentGroup().openToClients = false

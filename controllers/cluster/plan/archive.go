@@ -67,6 +67,8 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	}
 	a.LatestRestorableTime = new(statusTime(reported.RestorableTime))
 
+	// The archive is idle if uploads work, nothing was archived since the last status, and the newest write is
+	// restorable. The leader keeps advancing the restorable time even then, so freeze that time in the status.
 	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
 	uploadsWork := reported.Problem == "" && !reported.NeedsBackup && punctual
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision

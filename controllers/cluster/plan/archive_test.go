@@ -11,9 +11,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The status of an idle archive stays the same for hours, and shows a lag as soon as there is one.
+// If no client writes and the backup archive has everything, the archive is idle. Its status must then stay the same
+// for hours, so that the operator need not write it. It must show a lag as soon as there is one.
 func TestIdleArchiveStatusIsStable(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
+
+	// report returns the leader's report at the current time. Everything up to revision 7 is archived and restorable.
+	// The last upload was 5 s ago, and the latest restorable time is a minute ago.
 	report := func() *admin.Status {
 		return &admin.Status{
 			Revision: 7,
@@ -25,6 +29,8 @@ func TestIdleArchiveStatusIsStable(t *testing.T) {
 			},
 		}
 	}
+
+	// It takes two reports with the same revision to recognize an idle archive.
 	idle := archiveStatus(Spec{}, archiveStatus(Spec{}, nil, report(), now), report(), now)
 
 	now = now.Add(10 * time.Hour)
@@ -36,6 +42,8 @@ func TestIdleArchiveStatusIsStable(t *testing.T) {
 		t.Errorf("after 10 idle hours: status = %+v, want the unchanged status %+v", later, idle)
 	}
 
+	// Each of these changes ends the idle state. The lag is then the age of the restorable time, one minute. An
+	// unmarked write is archived, but is not covered by a restorable time yet.
 	for name, change := range map[string]func(*admin.Status){
 		"a write":           func(r *admin.Status) { r.Revision++ },
 		"an unmarked write": func(r *admin.Status) { r.Archive.RestorableRevision-- },

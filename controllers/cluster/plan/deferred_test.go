@@ -8,8 +8,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file simulates an API server that rejects housekeeping steps (see Step.Housekeeping), and tests that the planner
-// makes progress nevertheless. The simulated cluster is described in world_test.go.
+// These tests run the planner against a simulated cluster (see world_test.go) in which others interfere with the
+// operator's objects. A housekeeping step, such as ApplyObjects, only updates Kubernetes objects and disrupts no
+// member. If the API server rejects such a step, the operator must defer it and continue with its other work.
 
 // loseDiskWhileRejected returns a three-member cluster that has run for a minute after db-1 lost its disk, while the
 // API server rejected every step with the type of action. lost is the ID of the member that was on the disk, and
@@ -72,6 +73,8 @@ func TestRejectedApplyIsRetriedAndReported(t *testing.T) {
 	}
 }
 
+// Another client edits the StatefulSet's template, which makes all Pods outdated. The operator must not restart them
+// with that template, even while it cannot revert the edit.
 func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(6, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)
@@ -90,6 +93,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 	}
 }
 
+// A field that an admission webhook has changed is mentioned in the status, but leaves the cluster ready.
 func TestReadyReportsAdmissionChanges(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(7, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

@@ -13,8 +13,9 @@ import (
 // This file describes the members' disks for the status: how full they are, and which data they hold. After quorum
 // loss, the user needs this information to choose the member to recover from.
 
-// diskState classifies the free space of disk d, given its previous state. A disk that was not OK needs 50 % more free
-// space to become OK again. This hysteresis keeps the state from flapping.
+// diskState classifies the free space of disk d, given its previous state. The member itself reports whether the disk
+// is low or full. The disk counts as filling if less than twice the low threshold is free. To become OK again, it needs
+// three times that threshold, which keeps the state from flapping.
 func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 	bound := 2 * d.LowBytes
 	if before != "" && before != api.DiskOK {

@@ -53,8 +53,9 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 		return s, true
 	}
 
-	// A second upgrade is rejected until the first is finalized, and the user's request is the remedy for that. A later
-	// version in the spec therefore does not prevent a requested finalization.
+	// The user's request counts only if the spec does not roll the upgrade back. That is the case if the spec's image
+	// is in use. It is also the case if the spec has an even later version: that second upgrade is rejected until the
+	// first is finalized, so the request is its remedy.
 	wanted := minorOf(want.Version)
 	staysUpgraded := seen.Image(want) == want.Image ||
 		(wanted != nil && !isLater(upgrade.TargetVersion, wanted.String()))
@@ -79,6 +80,8 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	}
 
 	if seen.allMembersHealthy() {
+		// If the members now run another release, start over with a new target and a new waiting period. A decision to
+		// finalize is kept, however, as long as it is unfinished and the members still support its target.
 		to := seen.supportedByAll()
 		otherRelease := to != upgrade.TargetVersion || commonVersion(seen) != seen.Persisted.Version
 		unfinished := isLater(upgrade.TargetVersion, seen.clusterVersion())

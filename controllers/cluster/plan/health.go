@@ -66,12 +66,18 @@ func sharesBottleneck(a, b Pod) bool {
 
 // healthObstacle describes the unhealthy members that forbid disrupting a Pod, or returns "" if the Pod may be
 // disrupted. disrupted are the member IDs that belong to that Pod.
+//
+// The Pod to disrupt is the target. Normally, every other unhealthy member forbids the disruption. There is one
+// exception, so that a fix can reach a cluster with several unhealthy members: the target is unhealthy itself, and
+// enough voters remain without it. The table at the top of this file has examples.
 func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	m := leader.membership()
 	voters := m.Voters()
 	target, _ := find(o.Pods, func(p Pod) bool { return p.joined() && slices.Contains(disrupted, p.Report.MemberID) })
 	healthy := slices.ContainsFunc(disrupted, func(id string) bool { return o.isHealthy(leader, id) })
 
+	// Count the voters that would remain. A member that has stopped serving clients still counts if it is short of the
+	// same resource as the target, because the quorum gets no slower by relying on it.
 	failed := o.memberIDs(func(p Pod) bool { return p.Terminating || (p.isFailing() && !sharesBottleneck(p, target)) })
 	remaining := countKeepingUp(leader, voters, append(failed, disrupted...))
 	// If the target is itself unhealthy and enough other voters remain, the other impaired members are tolerated.
@@ -93,6 +99,8 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	anyImpaired := slices.ContainsFunc(pods, Pod.isImpaired)
 	for _, p := range slices.Backward(pods) {
+		// Consider only the impaired Pods if there are any. Take the highest ordinal, and move on only if it is the
+		// leader.
 		if p.isImpaired() == anyImpaired && (first.Name == "" || first.Name == leader.Name) {
 			first = p
 		}

@@ -127,6 +127,9 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	p.Request = &want.InPlace.Restore.Spec.RestoreOptions
 	if leader, ok := seen.Leader(); ok {
 		m := leader.membership()
+
+		// Record the number of voters if every Pod runs a voter that keeps up. Only then can othersHoldQuorum later
+		// conclude that a rollback does not need the first member's volume.
 		if n := countKeepingUp(leader, m.Voters(), nil); !m.Joint && n == m.requiredPods(want) {
 			p.OldVoters = n
 		}
@@ -251,6 +254,7 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	claim, hasClaim := seen.claim(want.Pod(0))
 	_, hasLeader := seen.Leader()
 
+	// Start the first Pod only once the template abandons the old cluster. Otherwise its member would use the old data.
 	var replicas int32
 	if seen.templateAbandons(status.OldClusterID) {
 		replicas = 1
@@ -399,6 +403,8 @@ func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreIn
 	}
 
 	p := requestedRestore(want, seen)
+
+	// Request is set when a restore starts, so without it there is no result to keep.
 	if status == nil || status.Request == nil {
 		return p
 	}

@@ -40,6 +40,9 @@ func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
 			c.seen.VolumeNodes.Stranded["db-3"] = UnusableNode{Problem: NodeOutOfService}
 		}, api.PhasePlanned},
 	} {
+		// Start with five members, of which db-2 to db-4 do not respond because their nodes are out of service. Take
+		// that explanation away for db-3, so that it may still return with newer writes. Then request the latest state
+		// of the cluster's own backup history, whose branch name starts with the cluster ID.
 		c := newRecoveryCase()
 		delete(c.seen.VolumeNodes.Stranded, "db-3")
 		request := &c.want.InPlace.Request

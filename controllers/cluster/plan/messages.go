@@ -39,8 +39,9 @@ func shortenMessages(status *api.RaftClusterStatus) {
 	status.Details = nil
 	for i := range status.Conditions {
 		c := &status.Conditions[i]
+
+		// A message that has the marker was already shortened, for example if another controller set it.
 		if !strings.Contains(c.Message, api.RunbookMarker) {
-			// Already shortened, for example if another controller set it.
 			c.Message = brief(status, *c)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 // These tests run the planner against a simulated cluster (see world_test.go). requireDone runs that cluster until it
 // matches its spec, and fails the test if it never does.
 
+// A scale-in removes the members with the highest ordinals. With eleven members, that differs from the order of their
+// names, in which db-10 comes before db-2.
 func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(11, 1)), Spec{Name: "db", Replicas: 11})
 	w.requireDone(t)
@@ -28,6 +30,8 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	}
 }
 
+// A scale-out whose new Pods never start is reported as stalled after the progress deadline. The operator keeps trying,
+// so the scale-out finishes once the template is corrected.
 func TestStalledAfterDeadline(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

@@ -20,16 +20,19 @@ func TestConcentrationOfVotersIsReported(t *testing.T) {
 		{"a/x a/x c/z", 3, api.ReasonMajorityOnOneNode},
 		{"a/x b/x c/z", 2, api.ReasonMajorityInOneZone},
 		{"a/x b/x c/x", 3, api.ReasonMajorityInOneZone},
+		// There is no warning if no other zone exists, or if the voters' zones are unknown.
 		{"a/x b/x c/x", 1, ""},
 		{"a/ b/ c/z", 2, ""},
 		{"a/x a/x b/y b/y c/z", 3, ""},
 		// Two of four voters are not a majority, but no quorum is possible without them.
 		{"a/x a/x b/y c/z", 3, api.ReasonMajorityOnOneNode},
+		// One or two voters tolerate no failure, wherever they run.
 		{"a/x", 3, ""},
 		{"a/x a/x", 3, ""},
 	}
 
 	for _, test := range tests {
+		// Every case also has a learner on node a, which would tip the balance if it were counted.
 		learner := Pod{Node: "a", Zone: "x", Report: &admin.Status{MemberID: "learner"}}
 		seen := Observation{Zones: test.zones, Pods: []Pod{learner}}
 

@@ -6,6 +6,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// This file has the quorum arithmetic on which the rules base their safety checks. It takes the leader's view: a member
+// counts only if the leader reports that it keeps up. A rule can also exclude members that its own step would disrupt.
+
 // quorum returns the majority of n voters.
 func quorum(n int) int32 { return int32(admin.Majority(n)) }
 

@@ -19,10 +19,12 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestRandomWorlds runs the planner against thousands of simulated clusters, called worlds (see world_test.go). Each
-// run has two phases. In the first phase random faults are injected, and every step is checked for safety. In the
-// second phase all faults are healed, and the cluster must reach the state that its spec describes. A world is
-// determined entirely by its seed.
+// TestRandomWorlds runs the planner against thousands of simulated clusters, called worlds (see world_test.go). A world
+// is determined entirely by its seed, and runs in iterations of one simulated second and one reconcile.
+//
+// Each run has two phases. In the first phase random faults are injected, and the world checks every step for safety,
+// for example that it does not lose the quorum. In the second phase all faults end, and the cluster must reach the
+// state that its spec describes. A failure prints the world's last steps and the flags that repeat it.
 
 var (
 	worlds = flag.Int("plan.worlds", seeds.Count(10_000), "how many random worlds to run")
@@ -60,6 +62,8 @@ func newRandomWorld(seed uint64, into *tally, verbose bool) *world {
 // the first phase, it calls afterTick whenever the members have reacted to the last fault.
 func (w *world) runWithFaults(all []fault, afterTick func()) error {
 	rng := w.rng
+
+	// Vary both the length of the run and the average number of iterations between two faults.
 	iterations, faultInterval := 15+rng.IntN(30), 3+rng.IntN(8)
 	for range iterations {
 		w.tick()
@@ -67,6 +71,9 @@ func (w *world) runWithFaults(all []fault, afterTick func()) error {
 		if rng.IntN(faultInterval) == 0 {
 			w.injectFault(all)
 		}
+
+		// Sometimes an operator that was suspended acts on an old observation, and sometimes the operator crashes
+		// between its status write and its step.
 		if rng.IntN(12) == 0 {
 			w.resumeOldOperator()
 		}
@@ -149,6 +156,8 @@ func TestRandomWorlds(t *testing.T) {
 	sum, failed := runWorlds(t, first, *worlds)
 	if len(failed) > 0 {
 		t.Logf("failed seeds: %v", failed)
+
+		// Run the first failed world again, this time with a log.
 		w, err := runWorld(failed[0], faults(), newTally(), true)
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}

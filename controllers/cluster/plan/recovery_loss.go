@@ -113,6 +113,9 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 	report := survivor.Report
 	lead := fmt.Sprintf("it has revision %d, and %s has applied revision %d",
 		end.Revision, survivor.Name, report.Revision)
+
+	// missing is the least number of log entries that the archive has and the survivor has not applied. A change of
+	// users or roles takes an entry, but no revision.
 	missing := max(end.Revision-report.Revision, 0)
 	if end.HasLaterAuth {
 		lead += " and lacks changes of users or roles"

@@ -11,6 +11,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// These tests cover the recovery from quorum loss (see recovery.go), which turns the volume of one member, the
+// survivor, into a new cluster. The operator first publishes a plan, and the user confirms it by copying the plan's ID,
+// a hash of the facts, into the spec. The phases are then Planned, Stopping (the Pods stop), Running (a Job converts
+// the volume), Starting and Complete.
+
 // recoveryCase is the planner's input for a five-member cluster that has lost its quorum.
 type recoveryCase struct {
 	want Spec
@@ -18,8 +23,8 @@ type recoveryCase struct {
 	now  time.Time
 }
 
-// newRecoveryCase returns a cluster with a valid recovery request. Only db-0 and db-1 respond, and the survivor db-1
-// has the newer log. The other members' nodes are out of service.
+// newRecoveryCase returns a cluster with a valid recovery request. Only db-0 and db-1 respond. Their logs end in term
+// 4, at the indexes 10 and 11, so the survivor db-1 has the newer log. The other members' nodes are out of service.
 func newRecoveryCase() *recoveryCase {
 	c := &recoveryCase{
 		want: Spec{
@@ -314,6 +319,7 @@ func TestRecoverySteps(t *testing.T) {
 		{planned, "withdrawn", dropped, withdraw},
 		{planned, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
 
+		// Until its Job exists, the recovery is dropped as soon as it turns out to be needless, unsafe or unwanted.
 		{stopping, "Pods run", "ScaleStatefulSet replicas=0", func(*recoveryCase) {}},
 		{stopping, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
 		{stopping, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) {
@@ -337,6 +343,7 @@ func TestRecoverySteps(t *testing.T) {
 			c.stopPods(nil)
 			c.seen.Claims = nil
 		}},
+		// The Job starts only after all Pods are gone, and after any other Job of that name.
 		{stopping, "another Pod is left", "Wait", func(c *recoveryCase) {
 			c.stopPods(nil)
 			c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}}
@@ -353,6 +360,7 @@ func TestRecoverySteps(t *testing.T) {
 			"DeleteJob",
 			func(c *recoveryCase) { c.stopPods(&Job{Key: "other", Succeeded: true}) },
 		},
+		// Once the Job exists, the volume may be half converted, so withdrawing the request no longer has any effect.
 		{stopping, "withdrawn while the Job runs", "Wait", func(c *recoveryCase) {
 			c.stopPods(&Job{Key: "new"})
 			withdraw(c)
@@ -385,6 +393,7 @@ func TestRecoverySteps(t *testing.T) {
 			c.seen.Job = &Job{Key: "new"}
 		}},
 
+		// The Pods start only after the Job is gone, and their template lists the old cluster as abandoned.
 		{starting, "the Job exists", "DeleteJob", func(*recoveryCase) {}},
 		{starting, "the Job is terminating", "Wait", func(c *recoveryCase) { c.seen.Job.Terminating = true }},
 		{starting, "an old template", "Wait", func(c *recoveryCase) {
@@ -491,6 +500,8 @@ func TestRecoveryExplainsStrandedVolumes(t *testing.T) {
 	w.startCluster()
 	w.clientsWrite = true
 	w.tick()
+
+	// Two of the three nodes are lost for good, and the user recovers from db-1. db-0 then cannot be scheduled.
 	w.togglePower(0)
 	w.togglePower(2)
 	w.checkRecoveryEnds()

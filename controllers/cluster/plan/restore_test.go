@@ -11,6 +11,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// These tests cover the creation of a cluster from a backup, which a Job restores onto the first member's volume (see
+// restore.go). The planner recognizes its Job by a key of the form CLUSTERID-DIGEST, where the digest is a hash of the
+// spec. If volumes grow automatically, the key ends in -SIZE. The cluster ID is "c" in all tests, so "c-" is the key
+// for an empty digest.
+
 // TestRestoreJobs checks the next step of a running restore for each state of its Job. The Job for the current cluster
 // ID and spec has the key "c-new". want is a prefix of the step's String.
 func TestRestoreJobs(t *testing.T) {
@@ -145,6 +150,7 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "db-0", NewClusterID: "c-"}
 	failed := &Job{Key: "c-", Failed: true}
 
+	// Run the same rows for a restore and for a recovery. phase points to the field in status that Describe updates.
 	for phase, status := range map[*api.Phase]*api.RaftClusterStatus{
 		&restore.Phase:  {Restore: restore},
 		&recovery.Phase: {Recovery: recovery},

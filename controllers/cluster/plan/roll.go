@@ -37,6 +37,8 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("waiting before %s is updated, because %s", next.Name, why)
 	}
 
+	// Wait until all other Pods serve clients. Along the way, find out whether the PodDisruptionBudget counts fewer
+	// members than really take part in the quorum (budgetMissesMember).
 	available := countKeepingUp(leader, voters, append(seen.unavailableMembers(), disrupted...))
 	budgetMissesMember := next.isImpaired() && available < budget(len(voters))
 	for _, p := range seen.Pods {
@@ -57,11 +59,12 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	if next.Name == leader.Name && len(voters) > 1 {
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
 	}
-	// Delete the Pod instead of evicting it if the PodDisruptionBudget would wrongly block the update. A cluster with
-	// one or two members tolerates no disruption, but this disruption is intended, because the user has changed the
-	// template. The budget also fails to count members that do take part in the quorum although their Pods are not
-	// ready: members that are held back (see isHeldBack), and members that turn clients away but still replicate the
-	// log.
+	// The PodDisruptionBudget would block the eviction forever in two cases, so delete the Pod instead:
+	//
+	//   - A cluster with one or two members tolerates no disruption. This disruption is intended, however, because the
+	//     user has changed the template.
+	//   - The budget counts only ready Pods. It misses members that are held back (see isHeldBack), and members that
+	//     turn clients away but still replicate the log.
 	if len(voters) <= 2 || budgetMissesMember {
 		s.Action = DeletePod{Pod: next, StatefulSet: seen.StatefulSet}
 	}
@@ -125,7 +128,9 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 	return Step{}, false
 }
 
-// nextToUpdate returns the Pod with an outdated revision that should be replaced next.
+// nextToUpdate returns the Pod with an outdated revision that should be replaced next, or false if there is none. A Pod
+// that is terminating or not ready goes first, because replacing it costs no availability. However, a Pod that is only
+// held back has a working member, so it waits for the unhealthy members.
 func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	outdated := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool { return !seen.outdated(p) })
 	anyImpaired := slices.ContainsFunc(outdated, Pod.isImpaired)

@@ -72,6 +72,8 @@ func (o Observation) clusterVersion() string {
 // and custom tags may skip numbers.
 func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	current := seen.clusterVersion()
+
+	// least is the oldest minor version that may run: the cluster version, or the version that it is being raised to.
 	least := current
 	if u := seen.Persisted.Upgrade; u != nil && u.Finalizing {
 		least = u.TargetVersion
@@ -89,6 +91,7 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 			"data; use an image of version %[2]s, or restore an earlier backup into a new cluster", wanted, least)
 	}
 
+	// The version is not too old. Now check that it is at most one minor version ahead of the cluster version.
 	running := seen.runningVersions()
 	from := minorOf(current + ".0")
 	if from == nil && len(running) > 0 {

@@ -148,6 +148,8 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 	}
 }
 
+// The image tag 2026.12.1 is not the version that the member reports, so tags say nothing about skipped versions. A tag
+// below the cluster version is still rejected.
 func TestCustomTagsMaySkipVersions(t *testing.T) {
 	seen := Observation{
 		Persisted: PersistedState{ClusterVersion: "1.2"},
@@ -164,6 +166,8 @@ func TestCustomTagsMaySkipVersions(t *testing.T) {
 	}
 }
 
+// While the image in the spec is queued or rejected, the members keep the last working image from the status, and not
+// an image that another client has put into the StatefulSet.
 func TestEditedImageIsNotAdopted(t *testing.T) {
 	seen := Observation{
 		Persisted:   PersistedState{ClusterVersion: "1.2", Image: image("1.2.0")},

@@ -14,10 +14,14 @@ import (
 // growthUnit is the unit to which grown sizes are rounded up. Most storage systems allocate whole GiB.
 const growthUnit = 1 << 30
 
-// NeededStorage returns the size that all volumes should have. That is want.Storage, or more, up to want.MaxStorage, if
-// a volume is filling up, is too small for a restore, or has already grown. All members hold the same data, so their
-// volumes grow together. The claims are the only record of earlier growth. The result is never smaller than the size
-// that all volumes already have.
+// NeededStorage returns the size that all volumes should have. All members hold the same data, so their volumes grow
+// together. The result is the largest of:
+//
+//   - want.Storage, the size in the spec;
+//   - the size that automatic growth asks for, up to want.MaxStorage. A volume asks for more if it is filling up or is
+//     too small for a restore. A size that a claim already requests counts too, because the claims are the only record
+//     of earlier growth;
+//   - the size that all volumes already have (see commonSize).
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
@@ -95,6 +99,8 @@ func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
 	if hasRoom || d.SizeBytes >= limit.Value() {
 		return resource.Quantity{}
 	}
+
+	// Less than a quarter is free, or a snapshot does not fit. Grow by half.
 	return inGrowthUnits(d.SizeBytes + d.SizeBytes/2)
 }
 

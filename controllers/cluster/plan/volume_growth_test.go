@@ -44,8 +44,9 @@ func TestSizeIsAMinimum(t *testing.T) {
 	}
 }
 
-// A StatefulSet that was just created is not recreated because of its volume size. The test tries all pairs of claim
-// states.
+// The planner recreates a StatefulSet whose claim template has the wrong size. That must never apply to a StatefulSet
+// that it has just created, or it would do so forever. The test tries all pairs of claim states, with sizes below and
+// above the 2Gi in the spec.
 func TestNewStatefulSetIsKept(t *testing.T) {
 	sizes := []resource.Quantity{resource.MustParse("1Gi"), resource.MustParse("3Gi")}
 	var claims []Claim
@@ -59,6 +60,7 @@ func TestNewStatefulSetIsKept(t *testing.T) {
 		}
 	}
 
+	// wanted returns the spec as package observe would complete it. Its size depends on the observation.
 	wanted := func(seen Observation) Spec {
 		want := Spec{Name: "db", Replicas: 1, Class: "fast", Storage: resource.MustParse("2Gi")}
 		want.Storage = seen.NeededStorage(want)

@@ -10,6 +10,10 @@ import (
 
 // This file has the basic faults that TestRandomWorlds injects into the simulated cluster (see world_test.go), and
 // endFaults, which ends all faults. A fault is anything that the planner must react to, including spec changes.
+//
+// Most methods here have the signature of fault.inject: n is the ordinal of the affected Pod, and the result is false
+// if the fault is not possible now. A fault that changes the spec increments resourceVersion, as the API server would.
+// w.serving is the Raft group that serves clients, and is nil until the cluster has been created.
 
 // fault is an event in the simulated cluster that the planner must handle. The basic faults never destroy the data of a
 // majority. inject applies the fault, to the Pod with ordinal n if it affects a single Pod, and reports whether the
@@ -107,7 +111,7 @@ func (w *world) changeReplicas(int) bool {
 	return true
 }
 
-// template changes the Pod template in the spec. The Pods of a bad template never start.
+// template changes the Pod template in the spec to the one named revision. If bad is true, its Pods never start.
 func (w *world) template(revision string, bad bool) {
 	if bad {
 		w.badRevisions = append(w.badRevisions, revision)
@@ -123,7 +127,7 @@ func (w *world) setGoodTemplate() { w.template(w.newID("r"), false) }
 func (w *world) setBadTemplate() { w.template(w.newID("r"), true) }
 
 // changeVersion changes the version in the spec by up to two minor versions in either direction, so the operator must
-// sometimes reject it.
+// sometimes reject it. One in six of the new images does not start.
 func (w *world) changeVersion(int) bool {
 	current := w.minor
 	if newest, ok := w.newestVersion(); ok {
@@ -149,6 +153,7 @@ func (w *world) deletePod(n int) bool {
 	return true
 }
 
+// loseDisk deletes Pod n and its claim, so that the member comes back with an empty disk.
 func (w *world) loseDisk(n int) bool {
 	if !w.canLoseDisk() || w.pods[n] == nil {
 		return false
@@ -165,6 +170,7 @@ func (w *world) corruptDisk(n int) bool {
 	return true
 }
 
+// deleteClaimOfRunningPod deletes only the claim. The member keeps its data until its Pod stops.
 func (w *world) deleteClaimOfRunningPod(n int) bool {
 	if !w.canLoseDisk() || w.pods[n] == nil || w.serving == nil {
 		return false
@@ -173,6 +179,7 @@ func (w *world) deleteClaimOfRunningPod(n int) bool {
 	return true
 }
 
+// scaleDownByHand scales the StatefulSet down behind the operator's back.
 func (w *world) scaleDownByHand(int) bool {
 	if w.statefulSet == nil || w.statefulSet.Replicas < 2 || w.serving == nil {
 		return false
@@ -181,6 +188,7 @@ func (w *world) scaleDownByHand(int) bool {
 	return true
 }
 
+// hibernate sets the replica count to zero. It declines half of the time, to make hibernation rarer than other faults.
 func (w *world) hibernate(int) bool {
 	if w.serving == nil || w.oneIn(2) {
 		return false
@@ -203,6 +211,7 @@ func (w *world) loseStatus(int) bool {
 	return true
 }
 
+// deleteObject deletes the PodDisruptionBudget or the StatefulSet. The Pods keep running.
 func (w *world) deleteObject(int) bool {
 	if w.statefulSet == nil {
 		return false
@@ -216,6 +225,8 @@ func (w *world) deleteObject(int) bool {
 	return true
 }
 
+// deleteRaftCluster starts the deletion of the RaftCluster, which runGarbageCollector completes. It declines two times
+// out of three, to make this fault rare.
 func (w *world) deleteRaftCluster(int) bool {
 	if w.serving == nil || w.needsStatus() || !w.oneIn(3) {
 		return false
@@ -225,7 +236,8 @@ func (w *world) deleteRaftCluster(int) bool {
 	return true
 }
 
-// canLoseDisk reports whether the cluster can lose one disk without losing committed data.
+// canLoseDisk reports whether the cluster can lose one disk without losing committed data. That requires at least three
+// voters, all of them running with intact data, and neither a joint configuration nor a claim deletion in progress.
 func (w *world) canLoseDisk() bool {
 	g := w.currentGroup()
 	if g == nil {
@@ -254,7 +266,8 @@ func (w *world) canLoseDisk() bool {
 	return !slices.ContainsFunc(g.membership.Members, isDownVoter)
 }
 
-// revertVersion reverts a rejected version in the spec, as the user would.
+// revertVersion reverts a rejected version in the spec, as the user would. It chooses the newest version that the
+// cluster already uses.
 func (w *world) revertVersion() {
 	newest := 0
 	if w.serving != nil {
@@ -271,7 +284,8 @@ func (w *world) revertVersion() {
 	w.setGoodTemplate()
 }
 
-// endFaults ends all faults.
+// endFaults ends all temporary faults, and corrects a spec that can never be reached, as the user would. Lost and
+// corrupt disks stay that way, because replacing their members is the operator's job.
 func (w *world) endFaults() {
 	w.endRestoreFaults()
 	w.endIncidents()

@@ -50,13 +50,14 @@ func (w *world) slowDownDisks(int) bool {
 	return true
 }
 
-// slowDownTemplate makes the members with the current Pod template slow, as if the template had too little CPU. Only a rollout
-// ends that, even after endFaults.
+// slowDownTemplate makes the members with the current Pod template slow, as if the template had too little CPU. Only a
+// rollout ends that, even after endFaults.
 func (w *world) slowDownTemplate(int) bool {
 	w.slowRevision = w.revision
 	return true
 }
 
+// impairmentOf returns the worse of the impairments that member n gets from its disk and from its Pod template.
 func (w *world) impairmentOf(n int) impairment {
 	p := w.pods[n]
 	switch {
@@ -94,9 +95,13 @@ func (w *world) reportHealth(r *admin.Status, n int) {
 }
 
 // checkHealth records a violation if step s ignores the health that the members have reported.
+//
+// at is the observation from which s was planned.
 func (w *world) checkHealth(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
 	case TransferLeadership:
+		// In a cluster that serves clients, an unhealthy member may become the leader only if it still serves clients
+		// itself, and the current leader is unhealthy too.
 		if to := a.To.Report; to.Unhealthy != nil && to.Open && (a.Leader.Report.Unhealthy == nil || !to.Ready) {
 			w.violation("%s chooses an unhealthy leader", s)
 		}
@@ -105,6 +110,7 @@ func (w *world) checkHealth(at *snapshot, s Step) {
 	case DeletePod:
 		w.checkDisruption(at, s, a.Pod)
 	case ChangeMembership:
+		// Removing a member that the spec still wants starts its replacement, which is a disruption too.
 		for _, p := range at.seen.Pods {
 			if p.Report != nil && at.want.isDesired(p.Name) && slices.Contains(a.Remove, p.Report.MemberID) {
 				w.checkDisruption(at, s, p)

@@ -9,8 +9,14 @@ import (
 )
 
 // This file simulates in-place restores during an incident, such as cordoned nodes or a bad image (see world_test.go
-// for the simulated cluster). It checks that the operator never stops a serving cluster that cannot start again, and
-// that it does not reject a restore needlessly.
+// for the simulated cluster).
+//
+// A restore stops all Pods. During an incident, running Pods may keep serving although new Pods could not start, so the
+// restore could turn a working cluster into a dead one. The operator must therefore reject it. It must not be too
+// cautious either, because incidents are when users need a restore. restoreDuringIncident checks both.
+//
+// The user first requests a restore without a confirmation. The operator answers with a plan or a rejection, and the
+// user then confirms the plan.
 
 // brokenRegistry is the name prefix of images that cannot be pulled.
 const brokenRegistry = "broken/"
@@ -168,6 +174,7 @@ func (w *world) restoreDuringIncident(int) bool {
 	}
 
 	// Let the incident take effect first, so that an outage that it causes by itself is not blamed on the restore.
+	// Automatic replacement is turned off, so that the operator does not end the incident.
 	w.want.ReplaceAfterNodeLoss = 0
 	const reactionTime = 12 // iterations in which the operator takes a few steps, despite its crashes
 	w.runFor(reactionTime)
@@ -183,7 +190,9 @@ func (w *world) restoreDuringIncident(int) bool {
 	w.setRestoreRequest(request)
 	begun := w.runUntil(reactionTime, func() bool { return w.persisted.InPlace.InProgress() })
 
-	// A rejection must have a reason, and must predict whether the restore starts.
+	// A rejection is needless if the incident is harmless, or if there is nothing to protect because the operator can
+	// see that the cluster is down anyway. Even then, a powered-off node or rejected Pods justify a rejection. In
+	// addition, the first answer must predict whether the confirmed restore starts.
 	refused := answer.Phase == api.PhaseRefused
 	isKnownDown := !served && !slices.Contains(w.unreachable[:], true)
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
@@ -196,6 +205,7 @@ func (w *world) restoreDuringIncident(int) bool {
 	case refused:
 		w.tally.events["restore Refused"]++
 	case served || harmless:
+		// The operator has accepted the restore, so it must get the cluster serving again.
 		w.checkRestoreEnds()
 	}
 
@@ -204,8 +214,8 @@ func (w *world) restoreDuringIncident(int) bool {
 	return true
 }
 
-// checkRestoreEnds completes or cancels a restore that has just started, with one of four random complications, and checks
-// that the cluster serves clients again.
+// checkRestoreEnds completes or cancels a restore that has just started, with one of four random complications, and
+// checks that the cluster serves clients again.
 func (w *world) checkRestoreEnds() {
 	ended := func() bool { return !w.persisted.InPlace.InProgress() }
 	switch w.rng.IntN(4) {
@@ -260,11 +270,14 @@ func (w *world) followScaleAdvice() {
 // checkRedundancy checks, when a restored cluster is opened, that its first write would survive the loss of any one
 // volume.
 func (w *world) checkRedundancy(at *snapshot, g *group) {
+	// The check applies only to the first opening of a cluster that replaces another, and has at least three replicas.
 	if g.openToClients || len(at.seen.Persisted.AbandonedClusters) == 0 || at.want.Replicas < 3 {
 		return
 	}
 
 	voters := g.membership.Voters()
+
+	// All voters count the same, so it is enough to try the loss of the first.
 	if !hasQuorum(g.membership, voters[1:]) {
 		w.violation("the restored cluster opens with %d voters, and would not survive a lost volume", len(voters))
 	}

@@ -34,6 +34,7 @@ func (w *world) groupLedBy(to Pod) *group {
 	return nil
 }
 
+// openGroup performs OpenToClients. A new cluster gets the highest cluster version that its running members support.
 func (w *world) openGroup(g *group) {
 	if !w.persisted.Initialized {
 		w.violation("opened before the cluster is initialized")
@@ -53,6 +54,8 @@ func (w *world) transferLeadership(g *group, to string) {
 	}
 }
 
+// bootstrap performs BootstrapCluster on the member with the state c. Like a real member, it forms a cluster only if
+// its disk is empty and the cluster ID was derived from its own ID.
 func (w *world) bootstrap(at *snapshot, s Step, pod Pod, c *claimState) {
 	if w.serving != nil {
 		w.violation("%s: a cluster is formed after one has served clients", s)
@@ -100,6 +103,8 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		members = append(members, m)
 	}
 
+	// Learners are removed directly. A change to the voters goes through a joint configuration, which runGroup
+	// completes.
 	joint := false
 	members = slices.DeleteFunc(members, func(e admin.Member) bool {
 		return !votesInNew(e) && slices.Contains(change.Remove, e.ID)
@@ -140,6 +145,9 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	if hadQuorum && !hasQuorum(g.membership, w.healthyMembers(g)) {
 		w.violation("change%s caused the loss of the quorum", change.describe())
 	}
+
+	// The PodDisruptionBudget must be raised before the cluster grows, or a node drain could end the larger quorum. The
+	// operator is excused while the API server rejects its housekeeping steps.
 	voters := len(g.membership.Voters())
 	grows := voters > len(old.Voters()) && voters > 2 && len(change.Remove) == 0
 	unprotected := w.minAvailable == nil || *w.minAvailable < requiredAvailable(g.membership)
@@ -162,6 +170,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 			continue
 		}
 
+		// An intact voter may be replaced only if at least two other voters remain.
 		if mayReplace(at, e) && (!votesInNew(e) || len(g.membership.Voters()) >= 3) {
 			continue
 		}
@@ -182,7 +191,9 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 	}
 }
 
-// mayReplace reports whether the spec calls for replacing member e even though its data is intact.
+// mayReplace reports whether the spec calls for replacing member e even though its data is intact. There are three
+// causes: the user has requested it, its node has been lost for too long, or its volume has another StorageClass. If
+// the spec has no class, voters keep their volumes. A class that is known to be missing is no cause either.
 func mayReplace(at *snapshot, e admin.Member) bool {
 	c, _ := at.seen.claim(e.Name)
 	nodeLost := at.mayGiveUpNode(e.Name)

@@ -14,9 +14,9 @@ import (
 	exported "raftsman.dev/hack/worlds"
 )
 
-// A moment is a snapshot of a simulated cluster (see world_test.go): the members' reports, the status that the operator
-// would write, and the true state of the cluster. Tests in other packages use moments to check that what they tell the
-// user about a cluster is true.
+// This file checks nothing itself. It exports test data, called moments, for tests in other packages. A moment
+// describes a simulated cluster (see world_test.go) at one instant: the members' reports, the status that the operator
+// would write, and the true state of the cluster. The other tests compare what they tell the user with that true state.
 
 var printMoments = flag.Bool("plan.print", false, "print moments of the random worlds, for hack/worlds")
 
@@ -29,6 +29,8 @@ func TestPrintMoments(t *testing.T) {
 	out := json.NewEncoder(os.Stdout)
 	for i := range uint64(*worlds) {
 		w := newRandomWorld(*seed+i, newTally(), false)
+
+		// Use a separate generator, so that the world runs exactly as in TestRandomWorlds with the same faults.
 		rng := rand.New(rand.NewPCG(*seed+i, 8))
 
 		_ = w.runWithFaults(faultsWithoutRestores(), func() { // TestRandomWorlds checks the result
@@ -88,6 +90,7 @@ func (w *world) addTruth(m *exported.Moment) {
 	}
 
 	up := w.healthyMembers(g)
+	// writing are the members that can store new entries. healthy are those among them that are not slow either.
 	var writing, healthy ids
 	for n, p := range w.pods {
 		if p == nil || !up.has(w.claims[n].member) {
@@ -111,6 +114,8 @@ func (w *world) addTruth(m *exported.Moment) {
 	}
 
 	m.Writes = m.Serves && hasQuorum(g.membership, writing)
+
+	// Whether a slow member counts toward the failure tolerance is debatable, so give a lower and an upper bound.
 	m.SurvivesAtLeast = survivedFailures(g.membership, healthy)
 	m.SurvivesAtMost = survivedFailures(g.membership, writing)
 

@@ -5,7 +5,11 @@ import (
 )
 
 // This file adds node failures to the simulated cluster (see world_test.go). Volumes are local, so the state of a node
-// is stored with its volume's claim.
+// is stored with its volume's claim. The faults take the ordinal n of a Pod, and report whether they were possible.
+//
+// If spec.replaceAfterNodeLoss is set, the operator replaces a member whose node stays off for that long. Time without
+// a quorum must not count, because a general outage says nothing about one node. cutPower and loseTwoNodes tempt the
+// operator to count it, and mayGiveUpNode decides whether a replacement was allowed.
 
 // node returns the name of the volume's node. Every volume has a node of its own.
 func (c *claimState) node() string { return "of-" + c.uid }
@@ -38,8 +42,8 @@ func (w *world) cutPower(n int) bool {
 	return true
 }
 
-// loseTwoNodes powers off two nodes while the operator is running, for longer than replaceAfterNodeLoss in any random
-// world. One of the nodes then comes back.
+// loseTwoNodes powers off the nodes of Pods n and n+1 for 5 s while the operator is running. That is longer than the
+// replaceAfterNodeLoss of 3 s in the random worlds. The node of Pod n then comes back.
 func (w *world) loseTwoNodes(n int) bool {
 	const iterations = 5
 	runs := func(n int) bool { return w.pods[n] != nil && !w.claims[n].isLost() }
@@ -82,4 +86,5 @@ func (s *snapshot) mayGiveUpNode(name string) bool {
 	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss
 }
 
+// isLost reports whether the volume's node is powered off.
 func (c *claimState) isLost() bool { return !c.nodeLostAt.IsZero() }

@@ -9,13 +9,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file does for the simulated cluster (see world_test.go) what package observe does for a real cluster.
+// This file does for the simulated cluster (see world_test.go) what package observe does for a real cluster: it turns
+// the world's true state into the planner's input. That input hides what a real operator could not know. For example,
+// an unreachable member has no report, and a follower may report an old membership.
 
 // snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may act on it after
 // the world has changed. The arrays are the storage for the slices and pointers in seen.
 type snapshot struct {
-	want    Spec
-	seen    Observation
+	want Spec
+	seen Observation
+	// version is the RaftCluster's resource version at the time of the observation.
 	version int
 	// revision and image describe the Pod template that the operator would apply. While the version in the spec is
 	// rejected, that is the current template.
@@ -32,8 +35,8 @@ type snapshot struct {
 	refusedKind      string
 }
 
-// observe returns what the operator sees now. Snapshots are reused, so the result is overwritten after a few more
-// calls.
+// observe returns what the operator sees now. It also advances the operator's timers for lost nodes (see observeNodes).
+// The snapshots in w.snapshots are reused in turn, so a later call overwrites the result.
 func (w *world) observe() *snapshot {
 	at := &w.snapshots[w.snapshotCount%len(w.snapshots)]
 	w.snapshotCount++
@@ -43,6 +46,8 @@ func (w *world) observe() *snapshot {
 
 	s := *at
 	s.want, s.version = w.want, w.resourceVersion
+
+	// The real digest covers all spec fields that affect the restore Job. Here, only the image does.
 	s.want.InPlace.Restore.Digest = w.want.Image
 	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
@@ -83,6 +88,7 @@ func (w *world) observe() *snapshot {
 		s.seen.Garbage = []string{"StatefulSet db"}
 	}
 
+	// Report the Pods that Kubernetes cannot create or cannot schedule.
 	for n, refused := range w.blocked {
 		if refused && w.pods[n] == nil && w.statefulSet != nil && n < int(w.statefulSet.Replicas) {
 			s.seen.Blocked = append(s.seen.Blocked, BlockedPod{Name: w.names[n], Reason: "exceeded quota: pods=2"})
@@ -141,9 +147,11 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 	}
 
 	switch {
+	// The node is running, but neither Kubernetes nor the operator can reach it.
 	case c.beyondPartition:
 		seen.NodeNotReady = true
 		return seen
+	// The node is off, but Kubernetes still shows the Pod's last state.
 	case c.unnoticed:
 		seen.Running = !p.unscheduled
 	case c.isLost():
@@ -158,6 +166,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		return seen
 	}
 
+	// The member responds. It counts as unjoined, unless one of the cases below applies.
 	r := &s.reports[n]
 	*r = admin.Status{
 		MemberID:    c.member,
@@ -188,6 +197,8 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		r.Leader = g.leader
 		r.Open = g.openToClients
 		r.Ready = w.serves(n)
+
+		// There is no log, so the membership's index stands in for the log position.
 		r.Last = g.membership.Index
 		r.Commit = g.membership.Index
 		r.NoSpace = c.disk.Low && g.leader == c.member

@@ -9,10 +9,16 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file adds quorum loss and recovery to the simulated cluster (see world_test.go). It checks one property: a
-// recovery never discards an acknowledged write that is in the archive or on a volume that may return, unless the
-// confirmed plan stated that loss and the user accepted it. Members and nodes may return at any step, and both
-// Kubernetes and the operator may notice a failure late.
+// This file adds quorum loss and recovery to the simulated cluster (see world_test.go). A recovery turns the volume of
+// one member, the survivor, into a new cluster, and discards all other volumes. The operator first publishes a plan
+// that states what may be lost, and the user confirms it.
+//
+// The file checks one property: a recovery never discards an acknowledged write that still exists, unless the user has
+// knowingly accepted that. A write still exists if it is in the backup archive, or on a volume that may return. Writes
+// are modeled as a revision number for each volume and for the archive.
+//
+// recoverUnderFaults is the scenario, and checkDiscardedWrites is the check. Members and nodes may return at any step,
+// and both Kubernetes and the operator may notice a failure late.
 
 // recoveryState is the part of a world that tracks quorum losses and recoveries.
 type recoveryState struct {
@@ -26,6 +32,7 @@ type recoveryState struct {
 
 // confirmation records what the user read and decided when confirming a plan.
 type confirmation struct {
+	// statedLoss is the plan's description of what may be lost. acceptDataLoss is the field in the request.
 	statedLoss     string
 	acceptDataLoss bool
 	// declaredLost are the volumes on nodes that had the out-of-service taint.
@@ -237,6 +244,7 @@ func (w *world) reportQuorumLoss(r *admin.Status, g *group, c *claimState) {
 // recoverUnderFaults lets a majority fail under write load. An impatient user then requests a recovery and confirms
 // every plan, while random events occur.
 func (w *world) recoverUnderFaults(int) bool {
+	// Start from a healthy cluster with at least three members.
 	w.setRestoreRequest(api.RestoreInPlaceSpec{})
 	w.endFaults()
 	w.want.Replicas = max(w.want.Replicas, 3)
@@ -249,6 +257,7 @@ func (w *world) recoverUnderFaults(int) bool {
 	w.want.Archive = w.oneIn(2)
 	w.failMajority()
 
+	// Let the user and the operator work on the recovery for a random time, while random events occur.
 	for range 10 + w.rng.IntN(30) {
 		w.tick()
 		if w.oneIn(8) {
@@ -266,6 +275,7 @@ func (w *world) recoverUnderFaults(int) bool {
 		}
 	}
 
+	// Whatever has happened, the recovery must be able to finish. Afterwards, end the scenario.
 	w.checkRecoveryEnds()
 	w.bringAllBack()
 	w.setRecovery(nil)
@@ -284,6 +294,7 @@ func (w *world) failMajority() {
 	for _, n := range minority {
 		w.claims[n].lagging = !w.oneIn(4)
 	}
+	// Each tick acknowledges one write, which the lagging members miss.
 	for range 3 {
 		w.tick()
 	}
@@ -335,6 +346,7 @@ func (w *world) pursueRecovery() {
 		}
 	}
 
+	// Like the command, first submit the request without a confirmation, and then confirm the plan that it produces.
 	last := w.want.Recovery
 	isRepeated := last != nil && last.ClusterID == request.ClusterID && last.Survivor == request.Survivor
 	if !isRepeated {
@@ -381,8 +393,9 @@ func (w *world) confirmRecovery(request *api.RecoverySpec) {
 	w.setRecovery(request)
 }
 
-// checkRecoveryEnds removes every reason to reject a recovery, and checks that the cluster then serves clients again. The
-// user accepts data loss only if the archive is newer than the survivor.
+// checkRecoveryEnds removes every reason to reject a recovery, acts as the user until the recovery is complete, and
+// checks that the cluster then serves clients again. The user accepts data loss only if the archive is newer than the
+// survivor.
 func (w *world) checkRecoveryEnds() {
 	w.archiveUnreadable = false
 	clear(w.blocked[:])
@@ -453,6 +466,8 @@ func (w *world) checkDiscardedWrites(survivor *claimState) {
 		return
 	}
 
+	// Newer writes in the archive may be discarded only if the plan has mentioned them, and the user has set
+	// acceptDataLoss.
 	archiveStated := strings.Contains(decision.statedLoss, "the archive is newer") ||
 		strings.Contains(decision.statedLoss, "the archive may have later writes")
 	if decision.archived > survivor.revision && !(archiveStated && decision.acceptDataLoss) {
@@ -460,7 +475,10 @@ func (w *world) checkDiscardedWrites(survivor *claimState) {
 			survivor.revision, decision.archived)
 	}
 
-	// A write may be on several volumes. Its loss counts as accepted if the plan has mentioned any of them.
+	// For the volumes, compare two revisions. newest has the highest revision of all intact volumes. accepted is the
+	// highest revision whose loss the user has accepted. The user accepts the loss of a volume if the plan names it,
+	// and the user has either set acceptDataLoss or tainted its node. A write may be on several volumes, and accepting
+	// the loss of any one of them is enough.
 	named := strings.FieldsFunc(decision.statedLoss, func(r rune) bool { return strings.ContainsRune(" (),", r) })
 	accepted := survivor.revision
 	newest := survivor

@@ -5,8 +5,15 @@ import (
 	"time"
 )
 
-// This file lets the API server of the simulated cluster (see world_test.go) reject new objects, as a quota or an
-// admission policy would. It checks that the planner deletes nothing that could not be recreated (see Recreation).
+// This file lets the API server of the simulated cluster (see world_test.go) reject requests, as a quota or an
+// admission policy would. There are two kinds of rejection:
+//
+//   - New objects of one kind are rejected (refusedKind). The planner must then delete nothing that depends on a
+//     successor of that kind being created (see Recreation). checkSuccessors checks that.
+//   - One type of housekeeping step is rejected (rejectedAction, see Step.Housekeeping). The operator must then defer
+//     that step, and continue with its other work.
+//
+// plan and next mirror how the real reconciler handles these two cases.
 
 // These are the kinds of objects whose creation the simulated API server can reject.
 const (
@@ -26,6 +33,7 @@ func (w *world) toggleRefusedKind(int) bool {
 }
 
 // plan plans a step in the same way as the reconciler, which does a dry run before any step that recreates an object.
+// If the dry run fails, the rejection is added to the observation, and the planner runs again.
 func (s *snapshot) plan(now time.Time) Step {
 	for {
 		step := Next(s.want, s.seen, now)
@@ -92,7 +100,8 @@ type rejectedAttempt struct {
 	refusal string
 }
 
-// next plans a step in the same way as the reconciler, which defers steps that were rejected recently.
+// next returns the step that the operator would perform for the observation s. Like the reconciler, it skips
+// housekeeping steps that were rejected recently: it changes s as if they had succeeded, and plans again.
 func (w *world) next(s *snapshot) Step {
 	for {
 		step := s.plan(w.now)

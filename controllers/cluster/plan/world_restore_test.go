@@ -8,8 +8,18 @@ import (
 )
 
 // This file adds in-place restores to the simulated cluster (see world_test.go), together with the Job that restores
-// and recoveries share. It checks that a restore runs only once and only after its confirmation, that it can be rolled
-// back until the restored member has started, and that two clusters never accept writes at the same time.
+// and recoveries share.
+//
+// In a restore, the user confirms the operator's plan, and the operator stops all Pods. A Job then writes the restored
+// data, with a new cluster ID, into a standby directory next to the first member's old data. The Pod template lists the
+// old cluster ID as abandoned, which makes that member switch to the standby directory (see chooseData). To cancel the
+// restore, the operator abandons the new cluster ID instead.
+//
+// The file checks that:
+//
+//   - a restore runs only once, and only after its confirmation (patchRestore);
+//   - it can be rolled back until the restored member has started (checkRollbackPossible);
+//   - two clusters never accept writes at the same time (checkOneCluster).
 
 // restoreState is the part of a world that tracks in-place restores.
 type restoreState struct {
@@ -158,8 +168,8 @@ func (w *world) cancelRestore(int) bool {
 	return true
 }
 
-// scaleUpByHand scales up the StatefulSet, as another client would. If the template lists their cluster as abandoned, the
-// old members then give up their data.
+// scaleUpByHand scales up the StatefulSet, as another client would. After the phase Running, the template may list the
+// old cluster as abandoned. The old members that start then give up their data, which is not the operator's fault.
 func (w *world) scaleUpByHand(int) bool {
 	if w.statefulSet == nil {
 		return false
@@ -288,6 +298,8 @@ func (w *world) runJob() {
 	}
 }
 
+// writeStandby writes the result of a restore to the volume c: a standby directory with the only member of the given
+// cluster. It replaces the result of an earlier attempt.
 func (w *world) writeStandby(c *claimState, cluster string) {
 	if g := w.group(cluster); g != nil && g.openToClients {
 		w.violation("cluster %s is restored again after it has served clients", cluster)
@@ -403,7 +415,8 @@ func (w *world) checkOneCluster() {
 }
 
 // needsStatus reports whether only the status records which data is current. If such a status were lost, the user would
-// have to decide, so the simulation does not lose it.
+// have to decide, so the simulation does not lose it. That is the case if the user has destroyed data, if the Pod
+// template abandons the serving cluster, or if a restore or a recovery has left another cluster's data on a volume.
 func (w *world) needsStatus() bool {
 	ofOtherGroup := func(c *claimState) bool {
 		return c != nil && (len(c.standbys) > 0 || (c.cluster != "" && c.cluster != w.serving.id))

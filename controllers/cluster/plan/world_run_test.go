@@ -29,6 +29,9 @@ func (w *world) runUntilDone() error {
 		if len(w.violations) > 0 {
 			break
 		}
+
+		// Act as the user: restore destroyed data, relieve slow members, revert a rejected version, and follow the
+		// advice to scale out.
 		w.restoreLostData()
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
 			w.slowRevision = "" // a scale-in precedes the rollout, and correctly waits for healthy members
@@ -61,7 +64,8 @@ func (w *world) recentLog() string {
 	return strings.Join(w.log[max(0, len(w.log)-80):], "\n")
 }
 
-// checkDone returns an error if the world differs from its spec.
+// checkDone returns an error if the world differs from its spec. It looks at the true state instead of the planner's
+// status: first at the cluster as a whole, and then at each member's Pod and volume.
 func (w *world) checkDone() error {
 	g := w.group(w.persisted.ClusterID)
 	size := int(w.want.Replicas)

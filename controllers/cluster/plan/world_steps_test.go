@@ -8,8 +8,12 @@ import (
 )
 
 // This file does for the simulated cluster (see world_test.go) what the reconciler and package act do for a real
-// cluster: it performs the planner's steps. It also checks each step for safety, and records a violation if, for
-// example, a step causes quorum loss or deletes a member's data.
+// cluster: it performs the planner's steps. Requests to members are in world_membership_test.go.
+//
+// The parameter at is the observation from which a step was planned. The world may have changed since then, so a step
+// can go wrong in two ways. If package act or the API server would reject the step as outdated, the function simply
+// returns, because that is normal. If the step takes effect and does harm, for example by causing quorum loss or
+// deleting a member's data, the function records a violation, which fails the test.
 
 // reconcile runs one complete reconcile of the operator, and returns its step.
 func (w *world) reconcile() Step { return w.reconcileOrCrash(false) }
@@ -26,6 +30,9 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 			w.log = append(w.log, line)
 		}
 	}
+
+	// Write the status. Computing all of it is slow, so only the fields that the planner reads back are stored, and
+	// only one reconcile in 16 checks the conditions.
 	if hash := hashStatus(s.seen); hash != w.statusHash {
 		w.statusHash = hash
 		w.resourceVersion++
@@ -89,6 +96,7 @@ func (w *world) checkStatus(s *snapshot, step Step) {
 	}
 }
 
+// violation records that the planner has broken a safety invariant.
 func (w *world) violation(format string, args ...any) {
 	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
@@ -207,8 +215,9 @@ func (w *world) claim(planned Claim) *claimState {
 	return nil
 }
 
-// writeStatefulSet sets the StatefulSet's replica count, provided that the step was planned for the current count. It reports
-// whether it did so.
+// writeStatefulSet performs the part of ApplyObjects or ScaleStatefulSet that creates or updates the StatefulSet. It
+// sets the replica count and the Pod template, and reports whether it did so. It does nothing if the StatefulSet no
+// longer has the size for which the step was planned.
 func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, replicas int32) bool {
 	if (planned == nil) != (w.statefulSet == nil) {
 		return false // the StatefulSet has been created or deleted since the observation
@@ -235,6 +244,8 @@ func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, rep
 		return false // the StatefulSet is being deleted, or has been replaced
 	}
 
+	// A scale-in must remove a member from the membership before it removes the Pod. Stopping all Pods is allowed, and
+	// so is any size during an in-place restore.
 	restores := w.persisted.InPlace.InProgress()
 	if g := w.serving; g != nil && replicas > 0 && replicas < w.statefulSet.Replicas && !restores {
 		for n, p := range w.pods {
@@ -256,7 +267,8 @@ func (w *world) writeStatefulSet(at *snapshot, s Step, planned *StatefulSet, rep
 	return true
 }
 
-// applyBudget performs the part of ApplyObjects that creates or updates the PodDisruptionBudget.
+// applyBudget performs the rest of ApplyObjects: it creates or updates the PodDisruptionBudget, and sets the abandoned
+// cluster IDs in the Pod template. It checks that the budget still protects the quorum.
 func (w *world) applyBudget(at *snapshot, s Step, minAvailable int32) {
 	if w.minAvailable != nil && minAvailable < *w.minAvailable && w.budgetTooLow(at, minAvailable) {
 		w.violation("%s lowers the budget from %d", s, *w.minAvailable)
@@ -392,6 +404,8 @@ func (w *world) evictionAllowed(ordinal int) bool {
 	return w.minAvailable == nil || ready >= *w.minAvailable
 }
 
+// deleteClaim performs DeleteClaim, and checks that the claim does not hold a member's data. A restore may delete such
+// a claim, as long as it can still be rolled back.
 func (w *world) deleteClaim(s Step, a DeleteClaim) {
 	n := w.ordinal(a.Claim.Pod)
 	c := w.claim(a.Claim)

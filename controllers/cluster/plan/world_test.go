@@ -18,15 +18,28 @@ import (
 // request.
 const maxPods = 16
 
-// world is a simulation of Kubernetes with one RaftCluster, against which the planner is tested. It has Pods, claims
-// with their disks, and Raft groups, and models only what the planner can observe.
+// world is a simulation of Kubernetes with one RaftCluster, against which the planner is tested. It models the Pods,
+// the PersistentVolumeClaims (claims) with their disks, and the Raft groups, but no logs and no messages.
 //
-// A test alternates between tick, which advances Kubernetes and the members by one second, and reconcile, which runs
-// the planner and performs its step. Steps that break a safety invariant are recorded in violations. The other
-// world_*_test.go files add faults and checks for specific features.
+// A test runs the world in iterations of one simulated second. In each iteration, tick advances Kubernetes and the
+// members, and reconcile plays the operator: it observes the world, asks the planner for a step, and performs it.
+// Between the two, the test may inject a fault.
+//
+// The world knows the true state of the cluster, whereas the planner sees only an observation. The world can therefore
+// judge the planner in two ways. For safety, it checks each step against the true state, and records a violation if the
+// step would, for example, lose the quorum. For liveness, the cluster must reach its spec once all faults have ended.
+//
+// This file has the state and tick. The other parts of the simulation are:
+//
+//	world_observe_test.go      what the operator sees
+//	world_steps_test.go        reconcile, and the steps that change Kubernetes objects
+//	world_membership_test.go   the steps that are requests to members
+//	world_run_test.go          the liveness check
+//	world_faults_test.go       the basic faults
+//	other world_*_test.go      the faults and safety checks for one feature each
 //
 // The random tests run millions of iterations, so the state is stored in arrays indexed by ordinal, and the log is
-// written only if verbose is set.
+// written only if verbose is set. All randomness comes from rng, so a seed determines the whole run.
 type world struct {
 	rng *rand.Rand
 	now time.Time
@@ -106,7 +119,8 @@ type world struct {
 	healthy          ids
 }
 
-// tally counts what happened in the worlds, so that a test can check its coverage.
+// tally counts what happened in the worlds, so that a test can check its coverage. events is keyed by event reason,
+// kinds by the kind of step, and faults by the fault's name.
 type tally struct {
 	worlds, iterations int
 	events             map[string]int
@@ -190,8 +204,9 @@ type claimState struct {
 	quorumLossState
 }
 
-// group is a simulated Raft group, that is, one cluster ID. Its members share a single consistent state. Memberships
-// are replaced instead of modified, because snapshots refer to them.
+// group is a simulated Raft group, that is, one cluster ID. Replication is not simulated: all members share this one
+// state. leader is a member ID, and is empty without a quorum. previousMembership is what a member with a stale
+// membership reports. Memberships are replaced instead of modified, because observations refer to them.
 type group struct {
 	id                 string
 	membership         *Membership
@@ -210,6 +225,8 @@ type ids []string
 
 func (s ids) has(id string) bool { return slices.Contains(s, id) }
 
+// newWorld returns a world in which a RaftCluster with the spec want has just been created, and no other object exists
+// yet. It sets the volume size to 1Gi and the version to 1.5.0.
 func newWorld(rng *rand.Rand, want Spec) *world {
 	want.Storage = resource.MustParse("1Gi")
 	w := &world{
@@ -300,8 +317,9 @@ func (w *world) tick() {
 	w.checkOneCluster()
 }
 
-// runGarbageCollector simulates the garbage collector. Once the objects of a deleted RaftCluster are gone, it creates a new
-// RaftCluster with the same name, either on the old volumes or without them.
+// runGarbageCollector deletes the objects of a deleted RaftCluster. There are two scenarios. In the first, the user has
+// recreated the RaftCluster at once, and the old objects disappear a few iterations later. In the second, the
+// RaftCluster stays in deletion until its Pods are gone, and is recreated only then.
 func (w *world) runGarbageCollector() {
 	if w.garbageIterations > 0 {
 		w.garbageIterations--
@@ -374,12 +392,14 @@ func (w *world) recreateRaftCluster() {
 // runStatefulSet simulates the StatefulSet controller, and completes the deletion of Pods and claims.
 func (w *world) runStatefulSet() {
 	for n, p := range w.pods {
+		// A deleted Pod disappears once its kubelet confirms that it has stopped, or if the deletion was forced.
 		if p != nil && p.terminating && (p.forceDeleted || w.claims[n].confirmsStop()) {
 			w.pods[n] = nil
 		}
 	}
 
 	for n, c := range w.claims {
+		// A Pod blocks the deletion of its claim, unless the claim never got a volume.
 		if c != nil && c.terminating && (w.pods[n] == nil || c.isEmpty()) {
 			w.claims[n], w.pods[n] = nil, nil
 		}
@@ -390,6 +410,7 @@ func (w *world) runStatefulSet() {
 		return
 	}
 
+	// Create the missing claims and Pods from the template.
 	for n := range w.statefulSet.Replicas {
 		if w.claims[n] == nil && w.refusedKind == kindClaim {
 			continue
@@ -417,6 +438,7 @@ func (w *world) runStatefulSet() {
 		}
 	}
 
+	// Delete the Pods beyond the replica count. Their claims stay.
 	for _, p := range w.pods[w.statefulSet.Replicas:] {
 		if p != nil {
 			p.terminating = true
@@ -436,6 +458,7 @@ func (w *world) runMember(n int32) {
 		return
 	}
 
+	// A member that is about to start first chooses its data directory, which matters after a restore or a recovery.
 	if !p.running && !p.terminating && !c.isLost() && !slices.Contains(w.badRevisions, p.revision) {
 		c.chooseData(p.abandoned)
 	}
@@ -459,6 +482,8 @@ func (w *world) runMember(n int32) {
 	}
 
 	g := w.group(c.cluster)
+
+	// Once its cluster serves clients, the member deletes its other data directories.
 	if g != nil && g.openToClients && !c.corrupt {
 		c.standbys = nil
 	}
@@ -466,6 +491,7 @@ func (w *world) runMember(n int32) {
 		return
 	}
 
+	// The member learns from the leader whether it was removed. If so, it erases its data and gets a new ID.
 	if _, member := g.membership.Find(c.member); !member {
 		// A running member that learns of its removal generates a new ID only at its next start.
 		c.removed = w.delays && !starting
@@ -486,8 +512,9 @@ func (w *world) runMember(n int32) {
 	}
 }
 
-// healthyMembers returns the IDs of the members of g that are running with intact data. The result is valid only until
-// the next call.
+// healthyMembers returns the IDs of the members of g that are running with intact data. During a partition, it returns
+// only the majority on the far side, because only those members can form a quorum. The result is valid only until the
+// next call.
 func (w *world) healthyMembers(g *group) ids {
 	partitioned := w.isPartitioned()
 	w.healthy = w.healthy[:0]
@@ -547,6 +574,7 @@ func (w *world) runGroup(g *group) {
 		return
 	}
 
+	// If the leader is down or no longer votes, elect a random running voter.
 	if e, _ := g.membership.Find(g.leader); !up.has(g.leader) || !votesInNew(e) {
 		candidates := 0
 		for _, e := range g.membership.Members {
@@ -561,6 +589,7 @@ func (w *world) runGroup(g *group) {
 	}
 
 	switch {
+	// A membership change takes a random time to commit. The leader then leaves a joint configuration by itself.
 	case !g.membership.Committed:
 		if w.oneIn(2) {
 			m := *g.membership
@@ -585,6 +614,8 @@ func (w *world) runGroup(g *group) {
 		if c == nil || p == nil || !p.running || c.member == "" {
 			continue
 		}
+
+		// A member that was added to the membership joins, and catches up a random time later.
 		if _, member := g.membership.Find(c.member); member && c.cluster == "" && !w.isTooOld(p, g.id) {
 			c.cluster = g.id
 		}

@@ -9,9 +9,14 @@ import (
 	"time"
 )
 
-// This file adds upgrades, their finalization and the rollout queue to the simulated cluster (see world_test.go). It
-// checks that no member is updated to an unsupported version, and that an upgrade is finalized only when that is
-// requested or due. All simulated versions have the form 1.minor.0.
+// This file adds upgrades to the simulated cluster (see world_test.go). All simulated releases have the form 1.minor.0.
+//
+// An upgrade first rolls out the new image, while the cluster version stays the same, so that it can be rolled back.
+// Finalizing the upgrade then raises the cluster version, which cannot be undone. Clusters that use the operator's
+// default image take turns, so a rollout may be queued behind another cluster (w.blocking).
+//
+// The file checks that no member is updated to an unsupported version, that a queued cluster waits, and that an upgrade
+// is finalized only when that is requested or due.
 
 // upgradeFaults are the events related to the finalization of an upgrade and to the rollout queue.
 func upgradeFaults() []fault {
@@ -41,6 +46,7 @@ func upgradeFaults() []fault {
 	}
 }
 
+// setOperatorVersion gives the operator the version in the spec if n is even, and the previous minor version otherwise.
 func (w *world) setOperatorVersion(n int) bool {
 	w.want.OperatorVersion = tagOf(w.minor - n%2)
 	w.resourceVersion++
@@ -123,6 +129,8 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 	w.persisted.DeferredImage = cmp.Or(p.DeferredImage, w.persisted.DeferredImage)
 	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
 	w.persisted.Rollout = cmp.Or(p.Rollout, w.persisted.Rollout)
+
+	// A rollout and an automatic finalization must wait for a blocking cluster. A requested finalization need not.
 	automatic := p.Upgrade != nil && w.want.FinalizeUpgrade != p.Upgrade.TargetVersion
 	if (p.Rollout != nil || automatic) && w.blocking.Name != "" {
 		w.violation("%s does not wait for the other cluster", s)
@@ -131,6 +139,8 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 		return
 	}
 
+	// The step decides to finalize. The spec and the operator must both support the new version, and either the user
+	// has requested it or no member has crashed for the waiting period.
 	if w.minor < minorIn(p.Upgrade.TargetVersion) {
 		w.violation("%s, although the spec has gone back to %s", s, w.want.Image)
 	}
@@ -172,6 +182,9 @@ func (w *world) checkImage(at *snapshot, s Step) {
 
 // upgradeForbidden reports whether the operator has enough information to know that no member may be updated to tag. It
 // does not use the planner's functions, because they are under test.
+//
+// A version is forbidden if it is below the cluster version, or below the target of a finalization in progress. It is
+// also forbidden if it skips a minor version, unless a member already runs it.
 func (w *world) upgradeForbidden(tag string) bool {
 	if tag == "" || w.serving == nil || w.persisted.ClusterVersion == "" {
 		return false

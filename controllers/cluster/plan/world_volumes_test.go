@@ -7,7 +7,12 @@ import (
 )
 
 // This file adds volume expansion, StorageClasses and VolumeAttributesClasses to the simulated cluster (see
-// world_test.go), and checks the steps that change volumes.
+// world_test.go). It has three kinds of methods:
+//
+//   - The run methods simulate the storage driver.
+//   - modifyClaim, expandClaim and orphanPods perform the planner's steps, and record a violation if a step is wrong.
+//     at is the observation from which the step was planned.
+//   - The methods of the form func(n int) bool are faults (see fault).
 
 // These classes provide no volumes. The operator can detect that only for missingClass.
 const (
@@ -131,10 +136,12 @@ func (w *world) observeVolumes(s *snapshot) {
 
 // expandClaim performs ExpandClaim, unless the claim has been replaced, is already large enough or cannot be expanded.
 func (w *world) expandClaim(at *snapshot, s Step, a ExpandClaim) {
+	// A volume may grow only to storage.size or, automatically, up to storage.maxSize.
 	if a.Size.Cmp(at.specifiedStorage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
 		w.violation("%s exceeds the sizes in the spec", s)
 	}
 
+	// An expansion cannot be undone, so no claim may grow while another claim is known to be unable to.
 	for _, c := range at.seen.Claims {
 		if c.Refusal != "" && at.seen.Enlarges(at.want, c) {
 			w.violation("%s, but %s cannot be expanded", s, c.Name)
@@ -145,9 +152,10 @@ func (w *world) expandClaim(at *snapshot, s Step, a ExpandClaim) {
 	}
 }
 
-// orphanPods performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated with a
-// different size or class.
+// orphanPods performs RecreateStatefulSet: it deletes the StatefulSet but not its Pods, so that it can be recreated
+// with a different size or class.
 func (w *world) orphanPods(at *snapshot, s Step, planned *StatefulSet) {
+	// If the only reason is a larger size, all volumes in use must have reached that size first.
 	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // shrinking the template need not wait for any volume
 	otherClass := at.seen.ChangesClass(at.want) || at.statefulSet.OtherAttributesClass
 	for _, c := range at.seen.Claims {
@@ -178,8 +186,8 @@ func (w *world) rollBackSize(int) bool {
 	return true
 }
 
-// fillDisk fills disk n until a fifth is free. The member keeps reporting these numbers after an expansion, which
-// simulates an outdated report.
+// fillDisk fills disk n until a fifth is free. That triggers automatic growth, which starts below a quarter, but is not
+// yet low on space. The member keeps reporting these numbers after an expansion, which simulates an outdated report.
 func (w *world) fillDisk(n int) bool {
 	c := w.claims[n]
 	if c == nil {

@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
+// The operator stores a cluster's CAs, certificates and password hashes, its state, in the CA Secret. The members'
+// Secret and the client Secrets are copies of parts of that state. These tests check that an outdated cache never makes
+// the operator go back to an earlier state. reconcile(n) reconciles as if n days had passed.
+
 // stalledCache is a client that writes to the fake API server, but reads from an earlier snapshot of it.
 type stalledCache struct {
 	*server
@@ -34,9 +38,11 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
 		s, store, reconcile := startCluster(t)
 		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
-		// Marks the signing key as used.
+		// The first sync of an initialized cluster updates the backup signing key's Secret. Get that write out of the
+		// way.
 		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now())
 
+		// Freeze the cache, renew the certificates, and let only one Secret's update reach the cache.
 		cache, old := stall(s), s.clientKey()
 		reconcile(renewalDue) // renews the certificates
 		reconcile(renewalDue) // lets the state settle, so that nothing is left to write
@@ -58,6 +64,7 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	}
 }
 
+// The cache stops before a password changes. The operator must still use the hash of the new password.
 func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
 	s, store, reconcile := startCluster(t)
 	password := &api.PasswordSource{SecretName: "login", Key: "password"}
@@ -80,6 +87,7 @@ func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
 	}
 }
 
+// Copies that match the state need no request to the API server. The test makes such a request fail.
 func TestMatchingCopiesComeFromTheCache(t *testing.T) {
 	s, store, _ := startCluster(t)
 	store.Objects = stall(s)

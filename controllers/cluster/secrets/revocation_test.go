@@ -10,6 +10,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// Each entry of spec.access gives access to a holder: a client Secret for a user, or a ServiceAccount. The holder gets
+// a grant, a number that all its certificates carry. The members accept only the current grants, so ending a grant
+// revokes all those certificates.
+
 // podCertificate issues a certificate for the ServiceAccount in the same way as the Pod certificate signer.
 func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	name := pki.ServiceAccount{Namespace: s.cluster.Namespace, Name: account}
@@ -22,7 +26,8 @@ func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	return pair.Cert, err
 }
 
-// verifyClient returns an error if members with the current Secret would reject the PEM client certificate. It ignores expiry.
+// verifyClient returns an error if members with the current Secret would reject the PEM client certificate. It ignores
+// expiry.
 func (s *server) verifyClient(text []byte) error {
 	files := s.secrets["demo-member"].Data
 	chain, chainErr := pki.ParseCertificates(text)
@@ -73,6 +78,8 @@ func TestChangedEntryRevokesItsCertificates(t *testing.T) {
 			const renewed = 61 // days; certificates are renewed after 60 days
 			s, _, reconcile := startCluster(t)
 			inSecret := func(name string) []byte { return s.secrets[name].Data["tls.crt"] }
+
+			// apply sets spec.access to entries, plus an unrelated entry that never changes, and reconciles.
 			apply := func(days time.Duration, entries ...api.AccessEntry) {
 				s.cluster.Spec.Access = append([]api.AccessEntry{certificateEntry("root", "other")}, entries...)
 				reconcile(days)
@@ -108,6 +115,7 @@ func TestChangedEntryRevokesItsCertificates(t *testing.T) {
 			others = append(others, inSecret("app"))
 			check("with the entry back", c.revoked)
 
+			// With the CA Secret lost, the operator recovers the grants from the members' Secret.
 			delete(s.secrets, caSecretName)
 			apply(renewed, c.before)
 			check("after the loss of the CAs", c.revoked)

@@ -21,6 +21,10 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
+// The operator stores a cluster's CAs and certificates, its state, in the CA Secret in its own namespace. The members'
+// Secret (demo-member) and the client Secrets (such as demo-client) are copies of parts of that state. A Secret is
+// orphaned if its RaftCluster was deleted with --cascade=orphan, which removes the owner reference.
+
 const caSecretName = "raftsman-ca.shop.demo"
 
 // renewalDue is an age, in days, at which certificates are overdue for renewal but still valid. They last 90 days.
@@ -73,8 +77,8 @@ func (s *server) Delete(_ context.Context, o client.Object, _ ...client.DeleteOp
 
 func (s *server) clientKey() []byte { return s.secrets["demo-client"].Data["tls.key"] }
 
-// startCluster returns a server with a cluster whose Secrets have been created, a Store for it, and a function that reconciles
-// the cluster as if the given number of days had passed since now.
+// startCluster returns a server with a cluster whose Secrets have been created, a Store for it, and a function that
+// reconciles the cluster as if the given number of days had passed since now.
 func startCluster(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
 	s := &server{
 		secrets: map[string]*corev1.Secret{},
@@ -94,6 +98,8 @@ func startCluster(t *testing.T) (*server, *Store, func(days time.Duration) plan.
 	return s, store, reconcile
 }
 
+// An error while reading the CA Secret must not be mistaken for the loss of the CAs. The operator writes nothing, and
+// keeps connecting to the members with the CAs that it has read before.
 func TestUnreadableCAsAreNotLost(t *testing.T) {
 	s, store, reconcile := startCluster(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
@@ -164,6 +170,8 @@ func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 		reconcile(0)
 		ca := s.secrets[caSecretName].Data["client-ca.crt"]
+
+		// Recreate the RaftCluster, which gives it a new UID.
 		s.cluster.UID = "2"
 		if orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
@@ -206,6 +214,8 @@ func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	}
 }
 
+// The RaftCluster is being deleted with --cascade=orphan, but the operator's cache does not show that yet. Restoring
+// the Secret's owner reference would make Kubernetes delete the Secret.
 func TestOutdatedClusterWritesNothing(t *testing.T) {
 	s, store, _ := startCluster(t)
 	cached := s.cluster.DeepCopy()
@@ -216,6 +226,8 @@ func TestOutdatedClusterWritesNothing(t *testing.T) {
 	}
 }
 
+// An operator that does not sign Pod certificates creates a client Secret for each ServiceAccount in spec.access. Once
+// it signs them, it keeps renewing the existing Secrets, because Pods still mount them, but creates no others.
 func TestAccessSecretsAreCreatedKeptAndDeleted(t *testing.T) {
 	const app, web = "demo-client.shop.app", "demo-client.shop.web"
 	s, store, reconcile := startCluster(t)
@@ -265,6 +277,8 @@ func (s *server) chooseSecret(prefix api.SecretKey) {
 	}}
 }
 
+// A chosen Secret is a client Secret whose name and data keys the spec specifies. The test follows one through its
+// creation, a renaming of its keys, a renewal and its removal.
 func TestChosenSecretFollowsTheSpec(t *testing.T) {
 	s, store, reconcile := startCluster(t)
 	s.chooseSecret("old-")
@@ -334,6 +348,8 @@ func TestChosenSecretOfAnotherOwnerIsLeftAlone(t *testing.T) {
 func TestOperatorRenewsItsCertificate(t *testing.T) {
 	s, store, _ := startCluster(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
+
+	// The operator's own client certificate is due for renewal after two thirds of its lifetime.
 	after, err := store.http.client(s.cluster, nil, time.Now().Add(operatorLifetime*3/4))
 	if err != nil {
 		t.Fatal(err)

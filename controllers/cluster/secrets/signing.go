@@ -19,6 +19,10 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// Backups and the archive are signed with a key that is stored in a Secret in the cluster's namespace. The Secret
+// outlives the RaftCluster, so that a recreated cluster can verify its predecessor's backups. This file creates the
+// key, unless the user provides one, and reports its public half for the status.
+
 // syncSigningKey returns the status of the backup signing key. If create is true, the key's Secret is missing and the
 // user does not provide a key, it generates a key. It never changes the data of an existing Secret or deletes it,
 // whatever its owner and contents, because stored backups depend on that key. After an API server error, the status
