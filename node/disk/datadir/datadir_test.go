@@ -19,8 +19,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// seededRandom returns a repeatable source from which Open generates a new member ID and the log's salt.
+// A data directory holds one member's identity: a random member ID, the ID of the cluster that it has joined, and its
+// incarnation, which is a number that grows with every start. Most tests in this file use the directory "data" on an
+// in-memory disk, the member name "a" and the cluster ID 7. They pass 0 as Open's minIncarnation, so incarnations count
+// 1, 2, 3. vfstest.Mem.Crash simulates a power loss, which keeps or loses each unsynced change at random.
+
 func seededRandom(seed uint64) func() uint64 { return rand.New(rand.NewPCG(seed, seed)).Uint64 }
 
+// open opens the directory "data" as the member with the given name. The seed is arbitrary.
 func open(t *testing.T, disk *vfstest.Mem, name string) *Dir {
 	t.Helper()
 	d, err := Open(disk, "data", name, 0, seededRandom(uint64(t.Name()[4])))
@@ -43,6 +50,7 @@ func createFile(t *testing.T, disk vfs.FS, path string) {
 	}
 }
 
+// The member ID, the cluster ID and a persisted incarnation all survive a power loss.
 func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -77,12 +85,16 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	}
 }
 
+// Open rejects a directory that is locked, belongs to another member, or has a damaged or missing identity. Each step
+// leaves the directory in the state that the next step needs.
 func TestOpenErrors(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
+	// The directory is still open.
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("a second Open: got %v, want ErrLocked", err)
 	}
+	// Joining the same cluster twice is allowed, but joining another cluster is not.
 	if err := errors.Join(d.Join(7), d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -90,10 +102,12 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatalf("join another cluster: got %v, want ErrForeign", err)
 	}
 
+	// The directory belongs to member "a".
 	if _, err := Open(disk, "data", "b", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
 		t.Fatalf("Open with another name: got %v, want ErrForeign", err)
 	}
 
+	// Overwrite a byte of the member ID, which occupies bytes 8 to 15.
 	f, err := disk.Open("data/member/identity")
 	if err != nil {
 		t.Fatal(err)
@@ -105,6 +119,7 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatalf("Open with a damaged identity: got %v, want ErrCorrupt", err)
 	}
 
+	// A directory with a log but without an identity must not be mistaken for a new one.
 	if err := disk.Remove("data/member/identity"); err != nil {
 		t.Fatal(err)
 	}
@@ -129,8 +144,9 @@ func TestFilesBesideTheMemberAreIgnored(t *testing.T) {
 	open(t, disk, "a")
 }
 
-// A directory with a member's files at its top level is rejected, because the member would start empty next to its
-// data.
+// A member's files belong in the subdirectory "member". A directory that has them at its top level is rejected, because
+// the member would start empty next to its data. The test tries the layout of an early version ("old"), and the
+// "member" subdirectories of Raftsman and of etcd.
 func TestMemberFilesAtTheTopLevelAreRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	err := errors.Join(open(t, disk, "a").Close(), disk.MkdirAll("old"))
@@ -182,6 +198,8 @@ func TestRemovalLeavesEmptiedDirectoryEmpty(t *testing.T) {
 	}
 }
 
+// After the cluster has removed the member, the next Open moves the member's data into the directory "aside-ID", and
+// creates a new identity with a new secret salt for the log.
 func TestRemovedMemberIsQuarantined(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
@@ -206,6 +224,7 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	}
 }
 
+// TestGolden pins the format of the identity file. The log's salt is 5.
 func TestGolden(t *testing.T) {
 	const want = "5241465449444e04070000000000000009000000000000000300000000000000050000000000000000010061374b2993"
 	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}, 5)); got != want {
@@ -213,6 +232,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+// An identity with a different version byte counts as damaged if its checksum is wrong, and as a newer format if its
+// checksum is correct.
 func TestNewerVersionIsNotCorruption(t *testing.T) {
 	id := Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}
 	flipped := encode(id, 5)
@@ -389,7 +410,9 @@ func (l *usage) run(disk vfs.FS) error {
 	return d.Close()
 }
 
-// check opens the directory after a power loss and checks its identity.
+// check opens the directory after a power loss, and checks that its identity reflects every step that had completed.
+// The interrupted step may or may not have taken effect. The member may therefore have a new ID as soon as MarkRemoved
+// has been called, and must have it once Open has returned that ID.
 func (l *usage) check(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(6))
 	if err != nil {
@@ -415,7 +438,8 @@ func (l *usage) check(disk vfs.FS) error {
 }
 
 // After a power loss at any operation, the directory can be opened again, and an identity that was in use is still
-// there.
+// there. cut is the number of disk operations that succeed before the power fails. It grows until the whole life cycle
+// completes.
 func TestPowerLossAtEveryStep(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
@@ -435,6 +459,7 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 		}
 
 		if err == nil {
+			// Make sure that the faults were really injected.
 			if cut < 30 {
 				t.Fatalf("the life cycle has only %d operations, want at least 30", cut)
 			}

@@ -11,6 +11,11 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
+// Raftsman can convert an etcd member's data directory in place. etcd keeps its database in member/snap and its log in
+// member/wal. To "lock etcd out" means to put a regular file at member/snap, so that etcd fails to start instead of
+// serving outdated data or none. etcd's own directory is then kept as member/etcd-snap. In these tests, Join(7) makes
+// the member part of the Raftsman cluster with ID 7.
+
 // withEtcdFiles returns a disk with an etcd member's data directory.
 func withEtcdFiles(t *testing.T) *vfstest.Mem {
 	disk := vfstest.NewMem()
@@ -28,6 +33,7 @@ func isLockedOut(t *testing.T, disk vfs.FS) bool {
 	return lockedOut
 }
 
+// A member without etcd's data locks etcd out as soon as it joins a cluster, and that survives a power loss.
 func TestJoinLocksEtcdOut(t *testing.T) {
 	disk := vfstest.NewMem()
 	if err := disk.MkdirAll("data/member/snap"); err != nil { // some Ansible playbooks create it in advance
@@ -42,6 +48,8 @@ func TestJoinLocksEtcdOut(t *testing.T) {
 	}
 }
 
+// During a conversion, joining a cluster does not lock etcd out, because the user must still be able to go back to
+// etcd.
 func TestJoinLeavesEtcdsFilesDuringAConversion(t *testing.T) {
 	disk := withEtcdFiles(t)
 	if err := open(t, disk, "a").Join(7); err != nil {
@@ -72,6 +80,7 @@ func TestEtcdsFilesBesideAMemberAreRejected(t *testing.T) {
 	}
 }
 
+// AbandonConversion gives the member a new ID, here 9, and no cluster. DiscardImport then deletes the converted store.
 func TestAbandonedConversionLeavesAnEmptyMemberWithANewID(t *testing.T) {
 	disk := withEtcdFiles(t)
 	d := open(t, disk, "a")
@@ -88,7 +97,7 @@ func TestAbandonedConversionLeavesAnEmptyMemberWithANewID(t *testing.T) {
 	}
 }
 
-// convert performs the remaining steps of a conversion.
+// convert performs all steps of a conversion. Steps that an earlier call has completed have no effect.
 func convert(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(3))
 	if err != nil {
@@ -110,6 +119,7 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 	if err != nil {
 		return err
 	}
+	// Unless the conversion had already finished, etcd's files must be complete, and repeating it must succeed.
 	if files != (EtcdFiles{}) {
 		_, databaseErr := disk.Open(files.Database())
 		_, logErr := disk.Open(files.Log + "/0.wal")
@@ -118,6 +128,7 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 		}
 	}
 
+	// The conversion is now over. etcd is locked out, and its files are kept.
 	if files, err := FindEtcd(disk, "data"); files != (EtcdFiles{}) || err != nil {
 		return errors.Join(fmt.Errorf("FindEtcd after the conversion = %+v, want no files and no error", files), err)
 	}
@@ -129,6 +140,8 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 	return errors.Join(databaseErr, logErr)
 }
 
+// The test cuts the power after each disk operation of a conversion in turn, until the conversion completes. Each seed
+// loses a different subset of the unsynced changes.
 func TestConversionSurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {

@@ -10,6 +10,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A data directory records its "home": the peer address and the file system location at which its member runs. A
+// different home at the next start reveals that the directory was copied. This file also tests OpenStopped and the
+// steps of `raftsman new-cluster`, which turns such a copy into a separate cluster and forgets the old home.
+
 func TestGoldenHome(t *testing.T) {
 	const want = "raftsman-home 1\na.peers:2380\n2-5f-0\n"
 	h := Home{Address: "a.peers:2380", DirID: "2-5f-0"}
@@ -39,6 +43,7 @@ func TestHomeSurvivesRestartAndDamageIsIgnored(t *testing.T) {
 		t.Errorf("home after a restart: got %+v and %v, want %+v", got, err, h)
 	}
 
+	// Truncate the record at every byte, and flip a bit in every byte.
 	whole := encodeHome(h)
 	for i := range whole {
 		for _, bad := range []string{whole[:i], whole[:i] + string(whole[i]^1) + whole[i+1:]} {
@@ -55,6 +60,7 @@ func TestHomeSurvivesRestartAndDamageIsIgnored(t *testing.T) {
 // Between BeginNewCluster and FinishNewCluster, only OpenStopped can open the directory. Afterwards none of the old
 // member's marker files prevents a start.
 func TestNewClusterIsFinishedFirst(t *testing.T) {
+	// The old member has joined cluster 7, has a home, and has a rollback marker that prevents its start.
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	err := errors.Join(d.Join(7), d.SetHome(Home{Address: "a:1"}), d.MarkRolledBack("older"), d.Close())
@@ -62,7 +68,8 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for member := range raft.MemberID(2) { // the second iteration repeats an interrupted run
+	// Begin to turn it into member 50 of cluster 9. Then begin again as member 51, as after an interrupted command.
+	for member := range raft.MemberID(2) {
 		stopped, err := OpenStopped(disk, "data")
 		if err != nil {
 			t.Fatal(err)
@@ -84,6 +91,7 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The directory opens as member 51 without a home. It keeps the log's secret salt, because it keeps the log.
 	salt := d.LogSalt()
 	d = open(t, disk, "a")
 	if d.LogSalt() != salt {

@@ -21,10 +21,12 @@ const (
 // ErrImported is returned if the directory already holds a member of the cluster that the import should create.
 var ErrImported = errors.New("the import has already finished")
 
-// BeginImport locks a data directory that is missing, is empty, or belongs to a member without a cluster. The caller
-// then creates a log and a store in it. An existing member keeps its ID. Until FinishImport is called, no member can
-// start on the directory, and another BeginImport deletes the log and the store. The error matches ErrImported if the
-// member already belongs to the given cluster, and ErrForeign if it belongs to another one.
+// BeginImport locks a data directory and prepares it for an import. The caller then creates a log and a store in it.
+// The directory must be missing, be empty, or belong to a member without a cluster. Such a member keeps its ID.
+//
+// Until FinishImport is called, no member can start on the directory, and another BeginImport deletes the log and the
+// store. The error matches ErrImported if the member already belongs to the given cluster, and ErrForeign if it belongs
+// to another one.
 func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, error) {
 	d, err := lockAndLoad(fsys, path, name, 1, Random64)
 	if err != nil {
@@ -56,6 +58,7 @@ func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 		return err
 	}
 
+	// Write the marker before anything is imported, and then delete any log and store that an empty member has created.
 	if err := d.writeMarker(importFile, "an import has not finished"); err != nil {
 		return err
 	}

@@ -9,6 +9,10 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
+// A store that is found to be damaged is first marked with a file that holds the reason. The next start "quarantines"
+// the store, which means moving it aside until a new store has been rebuilt. In these tests a store is a directory with
+// one file, whose content identifies the store.
+
 // dirWithStore creates a data directory whose store has one file with the given content.
 func dirWithStore(t *testing.T, content string) (*vfstest.Mem, *Dir) {
 	t.Helper()
@@ -47,6 +51,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 		t.Fatalf("StoreDamage of a new store = %q, %v; want no reason and no error", reason, err)
 	}
 
+	// Mark the store three times. An overlong reason is accepted, and the last reason survives the restart.
 	long := strings.Repeat("x", 2*maxReasonBytes)
 	if err := errors.Join(d.MarkStoreDamaged("block 3"), d.MarkStoreDamaged(long), d.MarkStoreDamaged("block 4"),
 		d.Close()); err != nil {
@@ -64,6 +69,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The quarantine has removed the marker and kept the store's content.
 	if reason, err := d.StoreDamage(); reason != "" || err != nil {
 		t.Fatalf("StoreDamage after QuarantineStore = %q, %v; want no reason and no error", reason, err)
 	}
@@ -85,6 +91,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	if _, err := disk.List(d.Store()); err == nil {
 		t.Fatal("the partly rebuilt store still exists, want it deleted")
 	}
+	// Without a store, there is nothing to do.
 	if err := d.QuarantineStore(); err != nil {
 		t.Fatalf("QuarantineStore without a store: error = %v, want nil", err)
 	}
@@ -97,7 +104,8 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	}
 }
 
-// After a power loss at any operation, the damaged store is either still marked as damaged or already in quarantine.
+// Whichever disk operation of QuarantineStore fails, the damaged store is either still marked as damaged or already in
+// quarantine, and a second call completes the work. The number 12 exceeds the number of operations in a call.
 func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 	for after := range 12 {
 		disk, d := dirWithStore(t, "old")

@@ -20,9 +20,13 @@ const (
 )
 
 // RecordIncarnationGap durably records that this directory had no incarnation between the previous start and the given
-// one. If a peer has seen an incarnation in that gap, the volume was rolled back. For example, if the directory goes
-// from 20 to 40 and a peer has seen 30, then without this record the next start would assume that 30 was one of its own
-// runs. The record is true whether or not the volume was rolled back, and does not prevent a start.
+// one, so that a rollback stays detectable after a restart.
+//
+// For example, a volume is restored to incarnation 20 and starts as 40, and a peer has seen incarnation 30. This start
+// detects the rollback, because 30 is later than 20. The next start would only know of 40, and would assume that 30 was
+// one of its own runs. The gap from 20 to 40 shows that it was not.
+//
+// The record is true whether or not the volume was rolled back, and does not prevent a start.
 func (d *Dir) RecordIncarnationGap(incarnation raft.Incarnation) error {
 	gaps, err := d.IncarnationGaps()
 	if err != nil || len(gaps) >= maxIncarnationGaps {

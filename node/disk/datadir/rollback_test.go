@@ -9,11 +9,15 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
+// A volume is "rolled back" if it was restored from an older copy, so that its member has forgotten votes and
+// acknowledgements. MarkRolledBack records that in a marker file, and the member must never start on it again.
+
 // A directory that was marked as rolled back is rejected with the recorded reason, even after a power loss.
 func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	reason := "member b has seen incarnation 9, and this is incarnation 4"
+	// The padding makes the reason too long. It must be truncated, not rejected.
 	err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close())
 	if err != nil {
 		t.Fatal(err)
@@ -21,6 +25,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 
 	for seed := range uint64(20) {
 		after := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
+		// The first Open must not clear the marker.
 		for range 2 {
 			_, err := Open(after, "data", "a", 0, seededRandom(1))
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
@@ -29,6 +34,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 		}
 	}
 
+	// Deleting the identity does not make the directory look new.
 	if err := disk.Remove("data/member/identity"); err != nil {
 		t.Fatal(err)
 	}
@@ -60,6 +66,7 @@ func TestRemovalClearsRollbackMarker(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The first Open moves the data aside, and the second Open shows that no marker is left.
 	for range 2 {
 		again, err := Open(disk, "data", "a", 0, seededRandom(5))
 		if err != nil {

@@ -34,9 +34,14 @@ const (
 	enteringStandby = admin.StandbyPrefix + "entering"
 )
 
-// ActivateStandby swaps a stopped member's data with a standby that replaces one of the abandoned clusters. It does so
-// only if the standby belongs to a cluster that is not abandoned, and the member does not. It also completes an
-// interrupted swap. The error is vfs.ErrLocked or comes from the file system.
+// ActivateStandby swaps a stopped member's data with a standby, and also completes an interrupted swap. A swap starts
+// only if all of these hold:
+//
+//   - The standby replaces one of the abandoned clusters.
+//   - The standby's own cluster is not abandoned.
+//   - The member's cluster is abandoned, or the member has none.
+//
+// The error is vfs.ErrLocked or comes from the file system.
 func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (activated bool, err error) {
 	if names, _ := standbys(fsys, path); len(names) == 0 { // Open will report any error
 		return false, nil

@@ -14,8 +14,13 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// withStandby returns a disk with a member of cluster 1, and a standby (the data from an in-place restore) of cluster
-// 2. Each log directory holds one file that is named after its cluster.
+// An in-place restore does not overwrite a member's data. It writes a "standby", which is a second data directory
+// inside the member's own, and which is named after the cluster that it replaces. Once the operator declares that
+// cluster "abandoned", ActivateStandby swaps the two. The old data then becomes a standby, so that abandoning the
+// restored cluster undoes the restore.
+
+// withStandby returns a disk with a member of cluster 1, and a standby that belongs to cluster 2 and replaces cluster
+// 1. Each log directory holds one file that is named after its cluster.
 func withStandby(t *testing.T) *vfstest.Mem {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -108,6 +113,7 @@ func TestStandbyNeedsAbandonedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Abandoning only the unrelated cluster 7 has no effect. Abandoning cluster 1 too activates the standby.
 	if activated, err := ActivateStandby(disk, "data", []raft.ClusterID{7}); activated || err != nil {
 		t.Errorf("ActivateStandby: got %v and %v, want false and no error", activated, err)
 	}

@@ -76,6 +76,7 @@ func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 		sorter: s,
 		end:    end,
 		runs:   runFile{scratch: s.Scratch},
+		// The sample gets 1/16 of the memory, and the buffer or the merge gets 7/8.
 		sample: sample{maxBytes: s.MemoryBytes / 16, stride: 1},
 	}
 	defer w.runs.close()
@@ -94,7 +95,8 @@ func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 			"error", err.Error())
 	}
 
-	// Size the new windows at two thirds of what fit this time, because the sample is not exact.
+	// Divide the window so that each part holds two thirds of the bytes that fit this time. The margin is needed
+	// because the sample is not exact. For example, if 10 of 40 MB fit, there are 40 / (10 * 2/3) + 1 = 7 parts.
 	ends, err = w.sample.divide(int(w.bytes*3/(w.heldBytes*2)) + 1)
 	return append(ends, end), err
 }

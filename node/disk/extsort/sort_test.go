@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
+// Sort keeps records in memory, and writes them to a scratch file as sorted "runs" when the memory is full. If the file
+// has no room or fails, Sort divides the key range and scans the source again for each part. The tests therefore count
+// the scans. Every record has 110 bytes: a key of 10 digits, and the value.
+
 const (
 	valueBytes   = 100
 	reserveBytes = 1 << 20
@@ -97,7 +101,9 @@ func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans 
 	return in.scans
 }
 
-// A sort needs one scan if there is enough room, and otherwise more scans in proportion to the shortage.
+// A sort needs one scan if the records fit into the memory or the scratch file. Otherwise it needs the failed first
+// scan, and then about 1.5 times the size of the records divided by the space that it has. Each case is sorted in
+// random, ascending and descending order.
 func TestNumberOfScansDependsOnRoom(t *testing.T) {
 	for _, test := range []struct {
 		name     string
@@ -111,9 +117,13 @@ func TestNumberOfScansDependsOnRoom(t *testing.T) {
 		{"one merge", 10_000, 256 << 10, plenty, 1},
 		{"several levels of merges", 5000, 8 << 10, plenty, 1},
 		{"records larger than the memory", 50, 1, plenty, 1},
+		// 2.2 MB in 1.1 MB of room: the first scan, and up to four parts.
 		{"room for half", 20_000, 256 << 10, 1100 << 10, 5},
+		// 550 KB of runs fit, but merging them into longer runs does not: the first scan, and two parts.
 		{"room for the runs but not for their merges", 5000, 64 << 10, 600 << 10, 3},
+		// 1.1 MB in a buffer of 192 KiB: about nine parts, some of which may have to be divided again.
 		{"a full volume", 10_000, 256 << 10, 0, 14},
+		// Each part is divided until it has one record. A binary tree with 50 leaves has 99 nodes.
 		{"no room and no memory", 50, 1, 0, 99},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -139,7 +149,8 @@ func TestSortWorksWithoutScratchFile(t *testing.T) {
 	}
 }
 
-// If the scratch file fails during the merge, the result continues after the last record that was visited.
+// If the scratch file fails halfway through the merge, the result continues after the last record that was visited.
+// That takes one or two more scans. The file is either evicted to free its space, or its last block is corrupted.
 func TestFailureDuringTheMerge(t *testing.T) {
 	scratch := newScratch(t, plenty)
 	damage := func() {
@@ -159,6 +170,8 @@ func TestFailureDuringTheMerge(t *testing.T) {
 	}
 }
 
+// The test sorts 16 MB with 512 KiB of memory, and measures the heap at the end of the scan and at the first record of
+// the final merge. It allows a quarter more for the few blocks that Resources.MemoryBytes does not cover.
 func TestMemoryIsBounded(t *testing.T) {
 	const memory = 512 << 10
 	liveBytes := func() int64 {
@@ -192,6 +205,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
+// Sort calls its pace function during a merge. An error from that function ends the sort, without another scan.
 func TestPaceEndsAMerge(t *testing.T) {
 	in := source{numbers: shuffled(1000)}
 	r := Resources{MemoryBytes: 8 << 10, Scratch: newScratch(t, plenty)}

@@ -13,8 +13,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// These tests damage the files of a log, and check what Open makes of them. recordLog writes a random log, whose parts
+// are its segment headers and records. A corruptedLog is a copy with damage, and its method expected predicts the
+// result of Open. All three are in recording_test.go.
+//
+// An entry is "lost" if its position is known but its content is not, and it can then be repaired with a peer's copy (a
+// "fill"). Options.Covered is the position up to which the store has the data, so that damage up to there is harmless:
+// Open "cuts" (compacts) the log at that position.
+
 // corruptions returns functions that each damage one byte range of a log in a different way.
 func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
+	// block returns the aligned block of the given size in which the range starts.
 	block := func(x *corruptedLog, s byteRange, size int64) []byte {
 		b := x.files[segmentName(s.segment)]
 		from := s.from / size * size
@@ -29,6 +38,7 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 		"zero part": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
 			clear(x.files[segmentName(s.segment)][s.from:s.to])
 		},
+		// The disk writes another part of the log to this place.
 		"misdirect": func(x *corruptedLog, s byteRange, rng *rand.Rand) {
 			parts := x.recording.parts()
 			other := parts[rng.IntN(len(parts))]
@@ -234,6 +244,7 @@ func TestCorruptionErrorRefersToDamagedSegment(t *testing.T) {
 func TestPowerLossInRepair(t *testing.T) {
 	r := recordLog(t, 7, 40)
 	repaired := 0
+	// Every third part is enough, and keeps the test fast.
 	for at, part := range r.parts() {
 		for name, corrupt := range corruptions() {
 			rng := rand.New(rand.NewPCG(7, uint64(at)))
@@ -245,10 +256,13 @@ func TestPowerLossInRepair(t *testing.T) {
 			corrupt(x, part, rng)
 			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng), Salt: testSalt}
 			want := x.expected(opts.Covered)
+			// Skip the cases in which Open must fail, and those with unreadable ranges, which this disk does not
+			// simulate.
 			if len(x.holes) > 0 || want.damaged {
 				continue
 			}
 
+			// Cut the power after 0, 1, 2, ... disk operations, until Open completes.
 			for after := 0; ; after++ {
 				disk := x.files.disk(t)
 				l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{

@@ -12,6 +12,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// After a failed sync, Linux keeps the data in the page cache but never writes it to disk. The next process can read
+// that data, and would lose it only in a later power loss. Open therefore writes the end of the log again.
+// vfstest.Mem.FailWriteback puts a file into that state. A workload (model_test.go) applies random operations both to
+// the log and to a model of its content.
+
 // The test fails each sync of a workload in turn, so that its data stays only in the page cache. It then reopens the
 // log and continues writing. A later power loss must not lose anything.
 func TestFailedSyncIsNotTrusted(t *testing.T) {
@@ -22,6 +27,7 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 		l, _, err := Open(faulty, "log", options)
 		must(t, err)
 
+		// Run the workload until the chosen sync fails, and leave the newest segment's unsynced data in the cache only.
 		o := &workload{rng: rand.New(rand.NewPCG(1, 1))}
 		faulty.Set(vfstest.Rule{Ops: vfstest.OpSync, After: sync, Err: syscall.EIO})
 		for err == nil {
@@ -31,6 +37,8 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 		must(t, err, l.Close())
 		must(t, disk.FailWriteback(l.path(numbers[len(numbers)-1])))
 
+		// Restart without a power loss. Whatever Open returns counts as acknowledged from now on, so it becomes the
+		// model.
 		l, got, err := Open(disk, "log", options)
 		must(t, err)
 		o.model = model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
@@ -54,14 +62,16 @@ func TestFailedSyncIsNotTrusted(t *testing.T) {
 	}
 }
 
-// The test fails each sync of an Open that is clearing a torn write. After the next Open, nothing of the torn write may
-// remain on disk, where it could fill a hole in a later write.
+// A torn write is one that a crash has interrupted. Open overwrites it with zeros, because its remains could otherwise
+// fill a hole in a later write. That takes two syncs, and the test fails each of them. After the next Open, nothing of
+// the torn write may remain on disk.
 func TestFailedClearingIsRepeated(t *testing.T) {
 	options := Options{SegmentBytes: 1 << 20, Create: true, Salt: testSalt}
 	torn := vfstest.NewMem()
 	l, _, err := Open(torn, "log", options)
 	must(t, err)
 
+	// Simulate a torn write whose first pages were lost, by putting bytes some way past the end of the log.
 	path := l.path(l.number)
 	payload := strings.Repeat("torn", pageBytes)
 	_, err = l.file.WriteAt([]byte(payload), l.offset+4*pageBytes)
@@ -87,8 +97,11 @@ func TestFailedClearingIsRepeated(t *testing.T) {
 	}
 }
 
-// Open rewrites the end of the log. The test makes one page there unreadable at each point during Open. Open may then
-// fail, but it must not overwrite that page with wrong data.
+// Open reads the end of the log twice: once to replay it, and once to write it again. If a page becomes unreadable in
+// between, Open must fail with errEvicted instead of overwriting that page with zeros.
+//
+// The entry spans several of Open's read windows, so that the second read cannot be served from memory. A page in its
+// middle becomes unreadable after 0 to 4 reads, and one of these counts falls between the replay and the rewrite.
 func TestOnlyVerifiedBytesAreWrittenAgain(t *testing.T) {
 	options := Options{SegmentBytes: 4 * windowBytes, Create: true, Salt: testSalt}
 	want := model{entries: []raft.Entry{entry(1, 1, strings.Repeat("x", 2*windowBytes))}}
@@ -112,6 +125,7 @@ func TestOnlyVerifiedBytesAreWrittenAgain(t *testing.T) {
 		}
 		noticed = noticed || errors.Is(err, errEvicted)
 
+		// Once the page is readable again, the entry must be intact.
 		l, got, err := Open(disk, "log", options)
 		must(t, err)
 		want.check(t, got, "unreadable after %d reads", reads)

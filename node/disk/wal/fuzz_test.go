@@ -54,8 +54,11 @@ func corpus(f *testing.F) [][]byte {
 	return all
 }
 
-// FuzzOpen opens arbitrary bytes as the segments of a log, either unchanged or with corrected checksums. Open must
-// return a log or an error, and must not allocate more than a fixed multiple of the input size.
+// FuzzOpen opens arbitrary bytes as two consecutive segments of a log. Open must not allocate more than a fixed
+// multiple of the input size. It must either return a log that accepts a write, or an error. If it reports corruption,
+// it must leave the disk unchanged.
+//
+// number selects the first segment's number (1 to 3) and Options.Create. fixSums corrects the checksums in the input.
 func FuzzOpen(f *testing.F) {
 	for _, b := range corpus(f) {
 		f.Add(b, byte(1), false)
@@ -99,9 +102,11 @@ func fixChecksums(b []byte, number uint64) {
 	if len(b) < segmentHeaderSize {
 		return
 	}
+	// Take the first write's number from the low byte of its field in the input, so that the fuzzer can vary it.
 	h := header{number: number, firstWrite: uint64(b[16]), size: uint64(len(b)), salt: testSalt}
 	copy(b, appendSegmentHeader(nil, h))
 	for at := segmentHeaderSize; at+recordHeaderSize <= len(b); {
+		// Use only the low two bytes of the record's length, so that most records fit into the input.
 		n := int(b[at]) | int(b[at+1])<<8
 		if at+recordHeaderSize+n > len(b) {
 			return
@@ -127,6 +132,7 @@ func FuzzDecoders(f *testing.F) {
 	})
 }
 
+// decodeAll passes b to each decoder, and checks the result if the decoder accepts b.
 func decodeAll(t *testing.T, b []byte) {
 	t.Helper()
 	same := func(what string, again []byte) {

@@ -10,6 +10,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file lists a log's records for debugging tools. A segment holds numbered writes, each of which is a group of
+// records that were synced together. A write's first record, its head, states the write's number and size, and the
+// newest earlier write that was durable. Every record contains the log's salt, a secret that distinguishes records from
+// other bytes.
+
 // RecordInfo describes one record that Inspect has found, or a range that holds no valid record.
 type RecordInfo struct {
 	Segment string `json:"segment"`

@@ -8,6 +8,9 @@ import (
 )
 
 // Inspect lists every record in a log with its position, and lists a record with a corrupt byte as damaged.
+//
+// A log consists of numbered "writes". Each write starts with a head record, which states the write's number and the
+// newest earlier write that was durable. A seal is a head without other records.
 func TestInspect(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{Create: true, Salt: testSalt, SegmentBytes: 1 << 20})
@@ -15,6 +18,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Make three writes with the entries 1 to 2, 3 to 4, and 5 to 6. The seal then lists the third write as durable.
 	for i := 1; i <= 3; i++ {
 		b := raft.Batch{
 			Hard:    &raft.HardState{Term: 1, Commit: raft.Index(i)},
@@ -32,6 +36,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// inspect returns the entries records, the damaged ranges, and the newest write that any head lists as durable.
 	look := func() (entries, damaged []RecordInfo, durable uint64) {
 		t.Helper()
 		if err := Inspect(disk, "log", testSalt, func(s RecordInfo) error {
@@ -81,8 +86,8 @@ func TestInspect(t *testing.T) {
 		t.Errorf("damaged ranges = %+v, want exactly the range of %+v", damaged, hit)
 	}
 
-	// Zero a range that includes the last write's head record. That write's entries must not be attributed to an
-	// earlier write.
+	// Zero everything from the corrupt record up to the third write's entries record, which is now entries[1]. That
+	// erases the third write's head, so its entries must have no write number, rather than that of the second write.
 	if _, err := f.WriteAt(make([]byte, entries[1].Offset-hit.Offset), hit.Offset); err != nil {
 		t.Fatal(err)
 	}

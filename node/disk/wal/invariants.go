@@ -5,9 +5,17 @@ import (
 	"fmt"
 )
 
-// CheckInvariants verifies the invariants listed in the package documentation, and returns the first violation. It
-// checks only the in-memory index, and does not read from disk. Only the writing goroutine may call it. It returns nil
-// for a log that has failed or is closed.
+// CheckInvariants verifies that the in-memory index is consistent, and returns the first violation. The index is a list
+// of runs, each of which locates consecutive entries on disk. An entry is "lost" if its content is damaged, and a
+// "fill" is the record that has repaired it. The invariants are:
+//
+//   - The runs cover every index from the log start to the last index, without gaps or overlaps.
+//   - A lost or filled entry has a run of its own.
+//   - No entry that the store contains (Options.Covered) is lost.
+//   - The segments that a run needs exist, and its oldest one (run.origin) is not older than that of the previous run.
+//
+// CheckInvariants does not read from disk. Only the writing goroutine may call it. It returns nil for a log that has
+// failed or is closed.
 func (l *Log) CheckInvariants() error {
 	if l.failed != nil {
 		return nil
@@ -33,8 +41,7 @@ func (l *Log) CheckInvariants() error {
 	return nil
 }
 
-// checkRunLocked checks one item of the index against the item before it. A run is a range of consecutive entries
-// together with their location on disk (see read.go).
+// checkRunLocked checks one run, given the run before it.
 func (l *Log) checkRunLocked(r, previous run) error {
 	isLost := r.lost != nil
 	switch {

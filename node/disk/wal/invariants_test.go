@@ -11,8 +11,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// openDocumented writes the example log from the package documentation, flips a bit in the entry whose payload is
-// damaged, and reopens the log.
+// openDocumented writes the example log from the package documentation: three writes, with the entries 1 and 2, 3 and
+// 4, and 5. The payloads are "one" to "five". It then flips a bit in the given payload, and reopens the log. covered is
+// the position up to which the store has the data.
 func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, raft.Restored) {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -37,16 +38,19 @@ func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, 
 	return l, restored
 }
 
-// Each key lists the entries that Open must return. Parentheses mark lost entries, which have a position but no
-// content.
+// Open treats a damaged write in one of three ways. Each key lists the entries that Open must return. Parentheses mark
+// lost entries, which have a position but no content.
 func TestDocumentedRepair(t *testing.T) {
 	for want, test := range map[string]struct {
 		damaged string
 		covered raft.LogStart
 	}{
-		"1 2 3 4":       {damaged: "five"},
+		// The last write may have been torn by a crash, so it is dropped.
+		"1 2 3 4": {damaged: "five"},
+		// A later write shows that this write was durable, so all its entries are kept as lost.
 		"1 2 (3) (4) 5": {damaged: "three"},
-		"(4) 5":         {damaged: "three", covered: startAt(raft.Position{Index: 3, Term: 1})},
+		// The store already has entry 3, so the log is compacted up to there.
+		"(4) 5": {damaged: "three", covered: startAt(raft.Position{Index: 3, Term: 1})},
 	} {
 		l, restored := openDocumented(t, test.damaged, test.covered)
 		must(t, l.CheckInvariants())
@@ -65,17 +69,31 @@ func TestDocumentedRepair(t *testing.T) {
 	}
 }
 
-// The test starts from a log whose index has four runs: entries 1 and 2, the repaired entry 3, the lost entry 4, and
-// entry 5. It then breaks one invariant at a time. Each key is part of the expected error text.
+// CheckInvariants detects each kind of inconsistency in the log's in-memory index. The index is a list of runs, each of
+// which locates consecutive entries on disk. The test starts from these runs:
+//
+//	runs[0]  entries 1 and 2
+//	runs[1]  entry 3, which was lost and has been repaired
+//	runs[2]  entry 4, which is lost
+//	runs[3]  entry 5
+//
+// It then breaks one invariant at a time. Each key is part of the expected error text.
 func TestViolatedInvariants(t *testing.T) {
 	for want, spoil := range map[string]func(*Log){
-		"do not follow":    func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, 2, 3) },
-		"but its index":    func(l *Log) { l.mu.runs = l.mu.runs[:2] },
-		"share one":        func(l *Log) { l.mu.runs[1].last++ },
+		// Entry 4 is missing between 3 and 5.
+		"do not follow": func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, 2, 3) },
+		// The index ends before the log does.
+		"but its index": func(l *Log) { l.mu.runs = l.mu.runs[:2] },
+		// A repaired entry must have a run of its own.
+		"share one": func(l *Log) { l.mu.runs[1].last++ },
+		// The placeholder for entry 4 has another index.
 		"has the position": func(l *Log) { l.mu.runs[2].lost.Index++ },
+		// An entry that the store has must not count as lost.
 		"the store covers": func(l *Log) { l.opts.Covered.Position.Index = 4 },
-		"is older":         func(l *Log) { l.mu.runs[3].origin-- },
-		"is missing":       func(l *Log) { l.mu.runs[1].segment++ },
+		// A later entry must not need an older segment than an earlier entry.
+		"is older": func(l *Log) { l.mu.runs[3].origin-- },
+		// The run refers to a segment that does not exist.
+		"is missing": func(l *Log) { l.mu.runs[1].segment++ },
 	} {
 		l, _ := openDocumented(t, "three", raft.LogStart{})
 		must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{entry(3, 1, "three")}}}))

@@ -19,6 +19,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// The tests in this file use a workload (model_test.go), which applies random operations both to a log and to an
+// in-memory model of its content. A "write" is a group of records that are synced together, and starts with a head
+// record. An entry is "lost" if its content is damaged but its position and checksum are known. A "fill" repairs it.
+
 // TestModel compares the log with a simple model over random workloads and clean restarts.
 func TestModel(t *testing.T) {
 	for seed := range uint64(40) {
@@ -51,7 +55,7 @@ func TestModel(t *testing.T) {
 
 // TestModelWithCorruption compares the log with its model over random workloads, and corrupts one durable write between
 // restarts. Open must either return the model's state, possibly with lost entries, or report corruption. In the second
-// case the test restores the undamaged files. The workload also repairs, replaces and compacts lost entries.
+// case the test continues with the undamaged files. The workload also repairs, replaces and compacts lost entries.
 func TestModelWithCorruption(t *testing.T) {
 	lost := 0
 	damaged := 0
@@ -59,6 +63,7 @@ func TestModelWithCorruption(t *testing.T) {
 	for seed := range uint64(30) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
+		// ever holds the checksum of every entry that the log has had.
 		ever := map[raft.Position]uint32{}
 		for range 10 {
 			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
@@ -73,6 +78,7 @@ func TestModelWithCorruption(t *testing.T) {
 
 			filled += l.Stats().Repaired
 			must(t, l.Seal(), l.Close())
+			// Flip a bit, and restart.
 			intact := imageOf(t, disk)
 			disk = o.corruptWrite(intact).disk(t)
 			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
@@ -91,7 +97,8 @@ func TestModelWithCorruption(t *testing.T) {
 		}
 	}
 
-	// Make sure that the workloads have exercised the interesting cases.
+	// Make sure that the 300 restarts have exercised the interesting cases, and that Open does not simply reject most
+	// logs.
 	if lost < 50 {
 		t.Errorf("%d entries were lost, want at least 50", lost)
 	}
@@ -132,9 +139,11 @@ func (o *workload) corruptWrite(intact image) image {
 	return im
 }
 
-// markLost updates the model for the lost entries that Open has returned, and returns their number. If the corruption
-// hit a compaction record and all earlier entries still exist, the model adopts the older log start.
+// markLost adjusts the model for the two permitted effects of corruption on got, the result of Open. It returns the
+// number of newly lost entries. Any other difference stays in the model, so that the caller's comparison fails.
 func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (lost int) {
+	// If the record of a compaction is damaged, the log may start n entries earlier again. That is permitted if the log
+	// really had these entries.
 	if n := int(o.model.start.Position.Index) - int(got.LogStart.Position.Index); n > 0 && n <= len(got.Entries) {
 		for _, e := range got.Entries[:n] {
 			if sum, ok := ever[e.Position()]; !ok || sum != e.Sum {
@@ -143,6 +152,7 @@ func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (l
 		}
 		o.model.start, o.model.entries = got.LogStart, append(slices.Clone(got.Entries[:n]), o.model.entries...)
 	}
+	// An entry may have become lost, provided that it has kept its position and checksum.
 	for _, e := range got.Entries {
 		i := int(e.Index) - int(o.model.start.Position.Index) - 1
 		if i < 0 || i >= len(o.model.entries) || !e.Lost() || o.model.entries[i].Lost() {
@@ -261,7 +271,8 @@ func TestMissingLogIsAnErrorWithoutCreate(t *testing.T) {
 	}
 }
 
-// TestGolden pins the bytes of two segments that contain records of every kind.
+// TestGolden pins the bytes of a log that contains records of every kind. To get a fill, it damages the first two
+// entries and repairs them. A snapshot at index 9 then replaces the log.
 func TestGolden(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true, Salt: testSalt})
@@ -298,7 +309,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// A log with an earlier or later format version is rejected because of its version, not as corrupt.
+// A log with an earlier or later format version is rejected because of its version, not as corrupt. The current version
+// is 3. Earlier versions had shorter segment headers, so their checksum is at a different offset.
 func TestOtherVersionIsNotCorruption(t *testing.T) {
 	for version, checksumAt := range map[byte]int{1: 24, 2: 32, 4: 40} {
 		b := make([]byte, 4096)
@@ -325,7 +337,9 @@ func TestDamagedVersionByteIsNotAnotherVersion(t *testing.T) {
 	}
 }
 
-// A repair (fill) that does not match a lost entry is rejected before anything is written.
+// A repair (fill) that does not match a lost entry is rejected before anything is written. The log has lost entry 3 in
+// term 1 ("three") and entry 4 in term 2, among others. Each case turns the valid repair of these two entries into an
+// invalid one.
 func TestFillIsRefused(t *testing.T) {
 	for name, corrupt := range map[string]func([]raft.Batch) []raft.Batch{
 		"entry is not lost": func([]raft.Batch) []raft.Batch {
@@ -334,11 +348,12 @@ func TestFillIsRefused(t *testing.T) {
 		"past end": func([]raft.Batch) []raft.Batch {
 			return []raft.Batch{{Repairs: []raft.Entry{entry(99, 1, "one")}}}
 		},
-		"content":  func(b []raft.Batch) []raft.Batch { b[0].Repairs[0].Payload = []byte("x"); return b },
-		"sum":      func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 1, "x"); return b },
-		"term":     func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 2, "three"); return b },
-		"order":    func(b []raft.Batch) []raft.Batch { slices.Reverse(b[0].Repairs); return b },
-		"twice":    func(b []raft.Batch) []raft.Batch { b[0].Repairs[1] = b[0].Repairs[0]; return b },
+		"content": func(b []raft.Batch) []raft.Batch { b[0].Repairs[0].Payload = []byte("x"); return b },
+		"sum":     func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 1, "x"); return b },
+		"term":    func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 2, "three"); return b },
+		"order":   func(b []raft.Batch) []raft.Batch { slices.Reverse(b[0].Repairs); return b },
+		"twice":   func(b []raft.Batch) []raft.Batch { b[0].Repairs[1] = b[0].Repairs[0]; return b },
+		// In the last two cases, the same batch overwrites the entries or replaces the log with a snapshot.
 		"replaced": func(b []raft.Batch) []raft.Batch { b[0].Entries = []raft.Entry{entry(4, 9, "y")}; return b },
 		"restarted": func(b []raft.Batch) []raft.Batch {
 			start := startAt(raft.Position{Index: 50, Term: 9})

@@ -16,16 +16,19 @@ import (
 )
 
 // This file has the helpers that the other tests share: a model of the log's content, a random workload that is applied
-// to both the log and the model, and in-memory images of a log directory.
+// to both the log and the model, and in-memory images of a log directory. The model is the oracle. It keeps the entries
+// in a slice and knows nothing of segments or records, and after any restart Open must return exactly its content.
 
 const testSalt = 0xa7a6a5a4a3a2a1
 
+// entry returns a command at index i in term t, with a valid checksum.
 func entry(i, t int, payload string) raft.Entry {
 	e := raft.Entry{Index: raft.Index(i), Term: raft.Term(t), Kind: raft.EntryCommand, Payload: []byte(payload)}
 	e.Seal()
 	return e
 }
 
+// startAt returns a log start at p, as a compaction or a snapshot sets it. The membership is arbitrary.
 func startAt(p raft.Position) raft.LogStart {
 	return raft.LogStart{
 		Position:   p,
@@ -47,6 +50,8 @@ func (w model) clone() model {
 	return w
 }
 
+// apply changes the model as Log.Append changes the log. A log start drops all entries, new entries replace the log
+// from their first index on, and a repair replaces one lost entry.
 func (w *model) apply(b raft.Batch) {
 	if b.LogStart != nil {
 		w.start, w.entries = *b.LogStart, nil
@@ -65,6 +70,7 @@ func (w *model) apply(b raft.Batch) {
 	}
 }
 
+// last returns the position of the last entry, or the log start if there is none.
 func (w *model) last() raft.Position {
 	if n := len(w.entries); n > 0 {
 		return w.entries[n-1].Position()
@@ -101,21 +107,25 @@ func (o *workload) batch() raft.Batch {
 	dice := o.rng.IntN(40)
 	switch {
 	case dice == 0:
+		// One batch in 40 is a snapshot from beyond the end of the log.
 		p := o.model.last()
 		start := startAt(raft.Position{Index: p.Index + 5, Term: p.Term + 1})
 		b.LogStart = &start
 		b.Hard = &raft.HardState{Term: p.Term + 1, Commit: p.Index + 5}
 		return b
 	case dice < 7:
+		// Six in 40 are votes.
 		b.Hard = &raft.HardState{Term: o.model.hard.Term + 1, Vote: raft.MemberID(o.rng.Uint64())}
 		return b
 	}
 
+	// While entries are lost, 18 in 40 are repairs.
 	if fills := o.fills(); len(fills) > 0 && dice < 25 {
 		b.Repairs = fills
 		return b
 	}
 
+	// The rest are 1 to 4 entries. One time in six, they come from a new leader and may overwrite a suffix.
 	from := int(o.model.last().Index) + 1
 	if n := len(o.model.entries); n > 2 && o.rng.IntN(6) == 0 {
 		from -= o.rng.IntN(n - 1)
@@ -144,6 +154,8 @@ func (o *workload) fills() []raft.Entry {
 // step performs one random Append, Compact or Seal on both the log and the model. After an error the model is
 // unchanged, and o.tried is the state that the step would have produced.
 func (o *workload) step(l *Log) error {
+	// One step in 12 compacts the log, keeping at least two entries, and one seals it. The others append 1 to 3
+	// batches.
 	dice := o.rng.IntN(12)
 	switch {
 	case dice == 0 && len(o.model.entries) > 4:

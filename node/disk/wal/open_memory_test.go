@@ -14,6 +14,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A log can be much larger than the member's memory, and these tests check that opening it needs little memory. Open
+// returns only the newest Options.KeepBytes of committed commands with their payload. Of the older entries, it lists
+// only the first and last of each term, and the "lost" entries, whose content is damaged. The log's index consists of
+// "runs", each of which locates up to 128 KiB of consecutive entries on disk.
+
 // readRecorder is a file system that records the size of the largest single read.
 type readRecorder struct {
 	vfs.FS
@@ -127,8 +132,12 @@ func (a agedLog) requireEntries(t *testing.T, l *Log, restored raft.Restored, af
 	}
 }
 
-// The test opens logs that are 40 times as large as KeepBytes. A compacted log is a special case: its first record
-// describes an entry in a removed segment, which looks like a lost entry until the log start is known.
+// The test opens logs of 4 MB, which is 40 times KeepBytes. Open may list 20 of the 200 entries: the five newest fit
+// into KeepBytes, and the rest is for the boundaries of three terms and for a lost entry.
+//
+// A segment holds about 50 entries, so compacting up to 60 removes the first segment. That is a special case. The first
+// remaining record describes an entry in the removed segment, which looks like a lost entry until the log start is
+// known.
 func TestOpenNeedsLittleMemory(t *testing.T) {
 	const keep = 100_000
 	for name, test := range map[string]struct {
@@ -191,6 +200,7 @@ func TestSmallWritesNeedLittleMemory(t *testing.T) {
 	requireSmall(t, restored, keep, 300) // two entries for each of 100 terms, plus the newest entries
 	aged.requireEntries(t, l, restored, 0)
 
+	// 8,000 writes take less than 2 MiB on disk, which is 16 full runs.
 	for i := aged.entries + 1; i <= aged.entries+1000; i++ {
 		e := aged.entry(i)
 		must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: e.Term}, Entries: []raft.Entry{e}}}))
@@ -207,6 +217,7 @@ func TestRunEndsAtDamage(t *testing.T) {
 
 	l, _, err := Open(disk, "log", Options{Salt: testSalt})
 	must(t, err)
+	// Write a vote between entries 1 and 2, and corrupt the first record of that write.
 	voteAt := l.offset
 	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 2}}}))
 	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{aged.entry(2)}}}), l.Seal(), l.Close())
@@ -220,14 +231,15 @@ func TestRunEndsAtDamage(t *testing.T) {
 	aged.requireEntries(t, l, restored, 0)
 }
 
-// No reader loads a whole segment. After damage, Open searches through client values for head records. It must not
-// trust a length that it finds in a value, or the corrupt length of a real head.
+// No reader loads a whole segment, even if damage suggests a huge record. Every write starts with a head record, and
+// after damage a reader searches the following bytes for the next head. That includes the values of clients.
 func TestSegmentsAreReadInSmallParts(t *testing.T) {
 	const payloadBytes = 100_000
 	aged := agedLog{entries: 100, payloadBytes: payloadBytes, segmentBytes: 16 << 20}
 	disk := aged.write(t)
 
-	// Both lengths are 8 MiB, which fits into the segment.
+	// Plant two record lengths of 8 MiB, which would fit into the segment: one in a value that imitates a head, and one
+	// in the real head that follows entry 6.
 	aged.damage(t, disk, 3, func(b []byte, at int) {
 		imitation := b[padded(at):]
 		binary.LittleEndian.PutUint32(imitation, 8<<20)

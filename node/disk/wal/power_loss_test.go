@@ -12,9 +12,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// These tests use a workload (model_test.go), which applies random operations both to a log and to a model of its
+// content. workload.model is the acknowledged state, and workload.tried is the state if the interrupted operation had
+// succeeded. After a power loss, the log must be in one of these two states. An entry is "lost" if its content is
+// damaged, but its position and checksum are known.
+
 var errPower = errors.New("simulated power loss")
 
-// session performs random operations and restarts on fsys, which may fail at any point. It returns the first error.
+// session opens the log on fsys, and performs random operations. One step in 15 is a restart, after which the log must
+// match the model. session returns the first error from fsys.
 func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) error {
 	t.Helper()
 	var l *Log
@@ -61,8 +67,8 @@ func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 	return o, im.disk(t)
 }
 
-// loseWrite returns the files of a log in which one write is corrupt, so that its entries are lost. At random, that
-// write is followed either by just a seal or by another write.
+// loseWrite returns the files of a log in which one write is corrupt, so that its entries 3 to 6 are lost. It sets the
+// model to match. At random, a new leader in term 3 has since replaced entry 6 and appended entry 7.
 func (o *workload) loseWrite(t *testing.T) image {
 	t.Helper()
 	disk := vfstest.NewMem()
@@ -93,7 +99,8 @@ func (o *workload) loseWrite(t *testing.T) image {
 	return im
 }
 
-// markLostRange marks the entries from first to last as lost in the model, if their term is at most 2.
+// markLostRange marks the entries from first to last as lost in the model. It skips entries in term 3, which loseWrite
+// has written after the corrupt write.
 func (o *workload) markLostRange(first, last raft.Index) {
 	for i, e := range o.model.entries {
 		if first <= e.Index && e.Index <= last && e.Term <= 2 {
@@ -113,6 +120,7 @@ func lostOf(e raft.Entry) raft.Entry {
 func TestPowerLoss(t *testing.T) {
 	const steps = 45
 	for seed := range uint64(seeds.Count(9)) {
+		// after is the number of disk operations that succeed. It grows until the whole session completes.
 		for after := 0; ; after++ {
 			o, disk := newWorkload(t, seed)
 			powerLoss := vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0}
@@ -137,12 +145,15 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// recover opens the log after a power loss, possibly with another power loss during Open, and then appends an entry.
+// checkRecovery opens the log after a power loss and checks its content. It then checks that a new entry survives
+// another power loss. seed and after identify the test case.
 func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
+	// If nothing was acknowledged yet, the power may have failed before the log was created.
 	isNew := o.model.last().Index == 0 && o.model.hard == raft.HardState{}
 	opts := Options{SegmentBytes: 4096, Create: isNew, Salt: testSalt}
+	// In six of eight cases, the power fails again after the first n disk operations of Open.
 	if n := rng.IntN(8); n < 6 {
 		l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
 			Ops:   vfstest.OpChange,
@@ -202,6 +213,8 @@ func TestFailedSyncErrorContainsFileName(t *testing.T) {
 		l, _, err := Open(faulty, "log", Options{SegmentBytes: 2 * zerosAheadBytes, Create: true, Salt: testSalt})
 		must(t, err)
 		faulty.Set(rule)
+		// The log writes zeros ahead of its records (zeros.go). This entry reaches past them, so its Append makes a
+		// second write for more zeros.
 		beyondZeros := entry(1, 1, string(make([]byte, zerosAheadBytes+pageBytes)))
 		err = l.Append([]raft.Batch{{Entries: []raft.Entry{beyondZeros}}})
 		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {

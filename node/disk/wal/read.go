@@ -238,7 +238,8 @@ func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
 		return 0
 	}
 
-	// Runs are also sorted by origin.
+	// Find the oldest segment that must stay: the oldest of the newest keep segments, or the one that the entry after
+	// limit needs. The result is the end of the last run before that segment. Runs are also sorted by origin.
 	newest := runs[len(runs)-1].origin
 	needed := newest + 1 - min(uint64(keep), newest)
 	if at := l.mu.find(limit + 1); at < len(runs) {

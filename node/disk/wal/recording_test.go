@@ -16,8 +16,17 @@ import (
 // write is stored and what the log contained after it. Given a damaged copy of the files, corruptedLog.expected then
 // computes what Open must return, by comparing the bytes with the original instead of verifying checksums.
 //
-// A write is a group of records that were synced together. Its first record, the head, states which earlier write was
-// durable ("proves" it), and summarizes the previous write. doc.go defines the other terms.
+// The log is a sequence of numbered writes, each a group of records that were synced together. A write's first record,
+// its head, states which earlier write was durable ("proves" it), and summarizes the previous write. A segment that is
+// full ends with a "next record". The expected result follows from these rules:
+//
+//   - A damaged write that nothing proves may have been torn by a crash. The log ends before it.
+//   - If a damaged write is proven and the next head is intact, the write's entries are "lost": the summary gives their
+//     positions and checksums, but not their content.
+//   - If that head is damaged too, all entries so far are "unknown", because the write may have replaced any of them.
+//   - Open fails if it needs an unknown entry. It does not need the entries up to "covered", the store's position.
+//
+// A cut record moves the log start, a restart record replaces the log with a snapshot, and a fill repairs lost entries.
 
 // checkedHeaderBytes is the size of a segment header without its padding.
 const checkedHeaderBytes = 44
@@ -184,17 +193,20 @@ func (x *corruptedLog) writeIsIntact(w *recordedWrite) bool {
 func (x *corruptedLog) proven() uint64 {
 	proven := uint64(0)
 	for i := range x.recording.writes {
+		// A head proves the write that it lists as durable.
 		if w := &x.recording.writes[i]; x.headIsIntact(w) {
 			proven = max(proven, w.head.durable)
 		}
 	}
 
+	// A segment is created only after all earlier writes are durable.
 	for number, h := range x.recording.segs {
 		if x.isIntact(byteRange{number, 0, checkedHeaderBytes}) {
 			proven = max(proven, h.firstWrite-1)
 		}
 	}
 
+	// A next record proves the last write of its segment, which it directly follows.
 	for i := range x.recording.writes {
 		w := &x.recording.writes[i]
 		end := w.at + int64(w.head.size)
@@ -216,6 +228,7 @@ type expectation struct {
 // knownEntries holds the entries whose position is known, by index. Their content may be lost.
 type knownEntries map[raft.Index]raft.Entry
 
+// cutFrom removes the entries from index first on.
 func (m knownEntries) cutFrom(first raft.Index) {
 	for i := range m {
 		if i >= first {
@@ -224,8 +237,9 @@ func (m knownEntries) cutFrom(first raft.Index) {
 	}
 }
 
-// expected returns the expected result of Open. It implements the rules from the package documentation in the simplest
-// possible way.
+// expected returns the expected result of Open for a store at covered. It goes through the writes in order, and tracks
+// the log start and the known entries. membershipUnknown is set while the log start comes from a summary, which has its
+// position but not its membership.
 func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 	proven, last := x.proven(), uint64(0)
 	known, start := knownEntries{}, raft.LogStart{}
@@ -234,6 +248,7 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 		w := &x.recording.writes[i]
 		described := i+1 < len(x.recording.writes) && x.headIsIntact(&x.recording.writes[i+1])
 		state := x.recording.states[w.head.number]
+		// If a compaction has removed earlier segments, the first head still describes the last removed write.
 		if i == 0 && w.head.number > 1 && x.headIsIntact(w) {
 			known.applySummary(w.head.summary)
 		}
@@ -242,12 +257,15 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 		case x.writeIsIntact(w):
 			start, membershipUnknown = known.applyWrite(w.records, start, membershipUnknown)
 		case w.head.number > proven:
+			// The write counts as torn, and the log ends before it.
 			return x.expectedAtEnd(known, start, membershipUnknown, last, covered)
 		case described:
+			// The write's entries are lost.
 			if at, restarted := known.applySummary(x.recording.writes[i+1].head.summary); restarted {
 				start, membershipUnknown = raft.LogStart{Position: at}, true
 			}
 		default:
+			// Nothing describes the write, so all entries are unknown.
 			clear(known)
 		}
 
@@ -305,6 +323,7 @@ func (x *corruptedLog) expectedAtEnd(
 	last uint64,
 	covered raft.LogStart,
 ) expectation {
+	// Open fails if no write is usable, if a durable write is missing at the end, or if it cannot find the end.
 	if last == 0 || last < x.proven() || x.endIsUnknown(last) {
 		return expectation{damaged: true}
 	}
@@ -329,7 +348,9 @@ func (x *corruptedLog) expectedAtEnd(
 		next, hasNext := known[at.Index+1]
 		_, hasCovered := known[at.Index]
 
-		// This is the last case in the table at repairAtStore.
+		// Open may be unable to tell whether the entries after the store's position follow the store's state. That
+		// happens if the entry at that position is unknown and possibly uncommitted, and the next entry has a later
+		// term. Open also fails if the cut would move the log start backward.
 		undecidable := hasNext && !hasCovered && at != start.Position && next.Term > at.Term &&
 			state.hard.Commit < at.Index
 		if at.Index < start.Position.Index || undecidable {
@@ -348,8 +369,7 @@ func (x *corruptedLog) expectedAtEnd(
 	return expectation{model: w}
 }
 
-// endIsUnknown reports whether Open cannot know where the log ends: either unreadable data follows the last write, or
-// the last write is damaged and no intact head describes it.
+// endIsUnknown reports whether Open cannot be sure that the log ends with the write numbered last.
 func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	w := &x.recording.writes[last-x.recording.writes[0].head.number]
 	end := w.at + int64(w.head.size)
@@ -372,6 +392,7 @@ func (x *corruptedLog) endIsUnknown(last uint64) bool {
 		return false
 	}
 
+	// The last write is damaged, so only a later head can give the state after it.
 	for i := range x.recording.writes {
 		if n := &x.recording.writes[i]; n.head.number > last && x.headIsIntact(n) {
 			return false

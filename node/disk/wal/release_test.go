@@ -9,9 +9,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Compact durably removes the segments' names, but leaves their disk space to Release, which frees it in small steps.
-// Close frees whatever is left.
+// Compact durably removes the segments' names, but leaves their disk space to Release, which frees releaseBytes in each
+// call. Close frees whatever is left. The test runs twice: with calls of Release, and with Close alone.
 func TestReleaseFreesSpaceInSteps(t *testing.T) {
+	// A segment is just over two steps large, so freeing it takes three calls.
 	const segments, size = 3, 2*releaseBytes + 1
 	for _, atOnce := range []bool{false, true} {
 		disk := vfstest.NewMem()
@@ -21,6 +22,7 @@ func TestReleaseFreesSpaceInSteps(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		// Fill three segments, and compact the log up to its last entry, which is in the fourth.
 		payload := string(make([]byte, releaseBytes/2))
 		last := raft.Entry{}
 		for l.Stats().Segments <= segments {
@@ -37,6 +39,7 @@ func TestReleaseFreesSpaceInSteps(t *testing.T) {
 			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.least)
 		}
 
+		// The compaction is already durable.
 		crashed := disk.Crash(rand.New(rand.NewPCG(1, 2)))
 		again, got, err := Open(crashed, "log", Options{SegmentBytes: size, Salt: testSalt})
 		if err != nil || got.LogStart.Position != last.Position() {

@@ -144,6 +144,7 @@ func (r *replay) advance() (done bool, err error) {
 		return false, r.leaveSegment()
 	}
 
+	// The next segment's first write number is unreadable, so rely on the next record.
 	adjacent := r.next.number == r.seg.number+1
 	if r.next.firstWrite == unknownWrite && adjacent && r.seg.isNextRecord(r.offset) {
 		return false, r.enterNext(true)
@@ -178,6 +179,7 @@ func (r *replay) step() (done bool, err error) {
 		if err := r.applyWrite(h, records); err != nil {
 			return true, err
 		}
+		// This head proves all earlier writes, so only its own write remains unproven.
 		if h.durable == h.number-1 {
 			r.unproven = r.offset
 		}

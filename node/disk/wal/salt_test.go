@@ -11,8 +11,12 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// After corruption, Open searches the following bytes for records, including the bytes of client values. The tests in
-// this file check that the log's secret salt keeps a client from forging ("imitating") a record in a value.
+// After corruption, Open searches the following bytes for records, including the bytes of client values. It looks for
+// heads, which start each write (a group of records synced together), and for next records, which end a segment. The
+// tests in this file check that the log's secret salt keeps a client from forging ("imitating") such a record.
+//
+// Results are written as in "term 1: 1@1 [2@1]". That is a log with the entries 1 and 2 in term 1, where the brackets
+// mean that entry 2 is lost: its position is known, but its content is not.
 
 const sectorBytes = 512
 
@@ -36,7 +40,8 @@ func logWithValue(t *testing.T, salt uint64, value []byte, sealed bool) (files i
 	return imageOf(t, disk), headAt
 }
 
-// logWithImitation is like logWithValue, but the value contains record, with the correct checksum for its location.
+// logWithImitation is like logWithValue, but the value has 2000 bytes and contains record, with the correct checksum
+// for its location. The record starts 512 bytes into the value, and valueAt is the value's offset in the segment.
 func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, headAt, valueAt int64) {
 	t.Helper()
 	value := bytes.Repeat([]byte("x"), 2000)
@@ -74,9 +79,11 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 	// Without a seal, the write counts as torn and is dropped. With a seal, it counts as damaged, and its entry is
 	// lost.
 	for sealed, want := range map[bool]string{false: "term 1: 1@1", true: "term 1: 1@1 [2@1]"} {
+		// The client guesses zero, or a salt that is wrong only in its lowest or its highest bit.
 		for _, guess := range []uint64{0, testSalt ^ 1, testSalt ^ 1<<55} {
 			for name, record := range imitations(guess) {
 				files, headAt, valueAt := logWithImitation(t, record, sealed)
+				// Erase the bytes before or after the imitation, which itself stays intact.
 				for part, lost := range map[string]byteRange{
 					"head": {from: headAt, to: valueAt},
 					"end":  {from: valueAt + 1000, to: valueAt + 2000},
@@ -102,8 +109,9 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 	}
 }
 
-// The only segment has lost its header and its first writes. Open continues after them if the store covers them.
-// Otherwise it reports corruption, even with Create, because a new log must not replace the remaining writes.
+// The only segment has lost its first sector, with its header and its first writes. Open continues after them if the
+// store has entry 1. Otherwise it reports corruption, even with Create, because a new log must not replace the
+// remaining writes. An imitated head with a wrong salt must not change either result.
 func TestLostFirstSector(t *testing.T) {
 	for _, guess := range []uint64{0, 1} {
 		files, _, _ := logWithImitation(t, imitations(guess)["head"], true)
@@ -124,7 +132,8 @@ func TestLostFirstSector(t *testing.T) {
 	}
 }
 
-// The salt can be recovered from any segment header, but from nothing else.
+// The salt can be recovered from any segment header, but from nothing else. The log has two segments, and the test
+// erases one header after the other.
 func TestRecoverSalt(t *testing.T) {
 	files, _ := logWithValue(t, testSalt, make([]byte, 8192), true)
 	for i, want := range []uint64{testSalt, 0} {
@@ -138,6 +147,7 @@ func TestRecoverSalt(t *testing.T) {
 // The last segment comes from a log that differs only in its salt. It must not be mistaken for a segment with a torn
 // write. If it is the only segment, the member must not adopt the vote in it.
 func TestSegmentOfAnotherLog(t *testing.T) {
+	// A small value gives a log of one segment, and a large value gives two.
 	for last, value := range map[uint64][]byte{1: make([]byte, 10), 2: make([]byte, 8192)} {
 		files, _ := logWithValue(t, testSalt, value, true)
 		other, _ := logWithValue(t, testSalt+1, value, true)

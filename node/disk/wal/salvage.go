@@ -116,7 +116,12 @@ func (r *SalvageReader) prepend(f fragment) {
 }
 
 // dropUnlessContinues drops all entries unless they are known to follow the store's state. They may not, because the
-// store may have installed a snapshot that supersedes them. repairAtStore lists the cases.
+// store may have installed a snapshot that supersedes them. The decision depends on the first readable entry at or
+// after the store's index. For a store at 5@2:
+//
+//	5@2 or 6@2          kept: it has the store's term
+//	5@1, 5@3 or 6@1     dropped: the snapshot has overruled it
+//	6@3                 kept only if the log has committed index 5, because only 5@2 can be committed there
 func (r *SalvageReader) dropUnlessContinues(store raft.Position) {
 	entries := r.Restored.Entries
 	i := slices.IndexFunc(entries, func(e raft.Entry) bool { return e.Index >= store.Index })

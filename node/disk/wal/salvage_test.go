@@ -10,9 +10,18 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Each case lists the log's writes. A write INDEX@TERM appends that entry, and "-" is a write without an entry. The
-// suffix c commits the entry, x overwrites the write with zeros, and t truncates the file before the write. want lists
-// the salvaged entries, followed by "of" and the last index.
+// Salvage reads whatever is left of a damaged log, for a store at a given position. It must not return an entry that an
+// unreadable write may have replaced, or that may not follow the store's state.
+//
+// Each case lists the log's writes. INDEX@TERM appends that entry, and "-" is a write without an entry. The suffixes
+// are:
+//
+//	c  the write also commits its entry
+//	x  the write is overwritten with zeros
+//	t  the file is truncated before the write
+//
+// want lists the salvaged entries, followed by "of" and the log's last index. "of 0 or more" means that the end is
+// unknown.
 func TestSalvage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -22,15 +31,21 @@ func TestSalvage(t *testing.T) {
 	}{
 		{name: "intact", writes: "1@1 2@1", want: "1@1 2@1 of 2"},
 		{name: "one write", writes: "1@1 2@1x 3@1", want: "1@1 3@1 of 3"},
+		// Entries before a gap are kept if the log continues in the same term, because a leader never replaces its own
+		// entries.
 		{name: "same term", writes: "1@1 2@1 3@1x 4@1x 5@1", want: "1@1 2@1 5@1 of 5"},
 		{name: "two gaps", writes: "1@1 2@1x 3@1x 4@1 5@1x 6@1x 7@1", want: "1@1 4@1 7@1 of 7"},
+		// If the term changes, only the committed entries before the gap are kept.
 		{name: "replaced in the gap", writes: "1@1c 2@1 2@2x 3@2x 4@2c", want: "1@1 4@2 of 4"},
 		{name: "replaced after the gap", writes: "1@1c 2@1 3@1x 4@1x 2@2", want: "1@1 2@2 of 2"},
 		{name: "gap at the end", writes: "1@1 2@1x -x", want: "1@1 of 2"},
 		{name: "replaced in a gap at the end", writes: "1@1c 2@1 2@2cx -x", want: "1@1 of 2"},
 		{name: "truncated", writes: "1@1 2@1 3@1t 4@1", want: "1@1 2@1 of 0 or more"},
+		// In the remaining cases the store is not empty. The entries after it are kept if they continue in its term, or
+		// if the log has committed its index.
 		{"store in the gap", "1@1 2@1x 3@1x 4@1", raft.Position{Index: 2, Term: 1}, "4@1 of 4"},
 		{"committed after the store", "1@1 2@1x 3@2x 4@2c", raft.Position{Index: 2, Term: 1}, "4@2 of 4"},
+		// The store has installed a snapshot from term 2 that contradicts the log, or that may contradict it.
 		{"overruled by a snapshot", "1@1 2@1 3@1", raft.Position{Index: 2, Term: 2}, "of 0"},
 		{"possibly overruled", "1@1 2@3x 3@3x 4@3", raft.Position{Index: 2, Term: 2}, "of 4"},
 	} {

@@ -11,6 +11,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// Log.Reserve preallocates the next segment as a "spare" file, so that a full disk is detected before a write needs the
+// space. The tests use segments of 4096 bytes, and compare the log with the model of a workload (model_test.go).
+
 // With preallocated segments, a power loss at any step leaves all acknowledged data and nothing else. A spare segment
 // is never read as part of the log, and Reserve works after the restart.
 func TestSpareAndPowerLoss(t *testing.T) {
@@ -23,6 +26,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 		}
 
 		for step := range 60 {
+			// Skip every third Reserve, so that some segments are created without a spare.
 			if step%3 > 0 {
 				if err := l.Reserve(); err != nil {
 					t.Fatal(err)
@@ -61,11 +65,13 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The disk has room for the current segment and one spare, but not for a third segment.
 	disk.SetSize(2*4096 + 1000)
 	if err := l.Reserve(); err != nil {
 		t.Fatal(err)
 	}
 
+	// Append until the disk is full. Reserve starts to fail as soon as the log has moved into the spare.
 	taken, early := 0, 0
 	for {
 		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
@@ -88,6 +94,7 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 		t.Errorf("Reserve reported the full disk for the last %d of %d appends, want at least 10", early, taken)
 	}
 
+	// The failed Append has changed nothing, in memory or on disk.
 	checkRead(t, l, o)
 	_, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	if err != nil || !o.model.equal(got) {
@@ -95,6 +102,7 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 			len(got.Entries), len(o.model.entries), err)
 	}
 
+	// With more space, the same log continues in a third segment.
 	disk.SetSize(1 << 20)
 	b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
 	if err := errors.Join(l.Append([]raft.Batch{b}), l.Reserve()); err != nil {
@@ -103,6 +111,7 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 
 	o.model.apply(b)
 	checkRead(t, l, o)
+	// Compacting the whole log frees the first two segments.
 	before, _, _ := disk.Free(".")
 	if err := l.Compact(raft.LogStart{Position: o.model.last()}); err != nil {
 		t.Fatal(err)
@@ -126,6 +135,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	}
 
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
+	// The disk has no room for a second segment.
 	disk.SetSize(4096 + 1000)
 	faulty.Set(vfstest.Rule{Ops: vfstest.OpRemove, Err: syscall.EIO})
 	for err == nil && len(o.model.entries) < 1000 {
@@ -139,6 +149,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 		t.Fatalf("after %d appends: %v, want EIO and not ErrNoSpace", len(o.model.entries), err)
 	}
 
+	// The size 0 removes the limit.
 	disk.SetSize(0)
 	again, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	if err != nil || !o.model.equal(got) {
@@ -153,6 +164,7 @@ func TestFailedRenameOfSpare(t *testing.T) {
 	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
+	// Only one such entry fits into a segment, so the second entry needs the spare.
 	large := string(make([]byte, 2500))
 	must(t, l.Reserve(), l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, large)}}}))
 

@@ -10,8 +10,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The log writes zeros ahead of its records, so that few syncs of small writes touch new blocks. Large writes get
-// hardly any zeros. The zeros never overwrite an entry, even after a restart in the middle of a segment.
+// The first write to a preallocated block makes the next sync commit the file system's journal, which is slow. The log
+// therefore writes 512 KiB of zeros ahead of its records, so that few syncs of small writes touch new blocks. Large
+// writes get hardly any zeros, because the zeros double the bytes written. The zeros never overwrite an entry, even
+// after a restart in the middle of a segment.
 func TestZerosAhead(t *testing.T) {
 	const writes = 200
 
@@ -20,7 +22,10 @@ func TestZerosAhead(t *testing.T) {
 		maxCommits int
 		maxBytes   float64 // bytes written per byte of payload
 	}{
-		"small":        {sizes: []int{10_000}, maxCommits: writes / 10, maxBytes: 2.7},
+		// One batch of zeros serves about 50 writes. Each byte is written twice, and some zeros are wasted or repeated
+		// at the restart.
+		"small": {sizes: []int{10_000}, maxCommits: writes / 10, maxBytes: 2.7},
+		// Every sync may touch new blocks, but there must be almost no zeros.
 		"mostly large": {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -29,6 +34,7 @@ func TestZerosAhead(t *testing.T) {
 			var want model
 			payload := 0
 
+			// Write half of the entries, lose power, and write the other half.
 			for range 2 {
 				journal.FS = disk
 				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true, Salt: testSalt})

@@ -78,9 +78,11 @@ func TestContract(t *testing.T) {
 	}
 }
 
+// contractNames checks creating, listing and removing files and directories. top is an empty directory.
 func contractNames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
 	must(t, create(t, f, at("b"), "1").Close(), create(t, f, at("a"), "2").Close())
+	// Creating an existing file fails, and so does using a missing file or directory.
 	_, err := f.Create(at("a"))
 	wantError(t, err, fs.ErrExist)
 	_, err = f.Open(at("c"))
@@ -91,6 +93,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 	wantError(t, f.SyncDir(at("no")), fs.ErrNotExist)
 	_, err = f.List(at("no"))
 	wantError(t, err, fs.ErrNotExist)
+	// MkdirAll can be repeated, and List returns sorted names.
 	must(t, f.MkdirAll(at("d/e")), f.MkdirAll(at("d/e")), create(t, f, at("d/e/f"), "3").Close(), f.SyncDir(top),
 		f.SyncDir(at("d/e")))
 	if names, err := f.List(top); err != nil || !reflect.DeepEqual(names, []string{"a", "b", "d"}) {
@@ -101,6 +104,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 		t.Fatal("Remove of a directory that is not empty succeeded, want an error")
 	}
 
+	// RemoveAll removes a whole tree, and can be repeated.
 	must(t, f.Remove(at("a")), f.RemoveAll(at("d")), f.RemoveAll(at("d")), f.MkdirAll(at("empty")))
 	if names, err := f.List(at("empty")); err != nil || len(names) != 0 {
 		t.Fatalf("List of an empty directory: got %q and %v, want no names", names, err)
@@ -112,6 +116,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 	}
 }
 
+// contractFiles checks reading, writing and resizing one file.
 func contractFiles(t *testing.T, f vfs.FS, top string) {
 	path := filepath.Join(top, "f")
 	file := create(t, f, path, "hello")
@@ -130,6 +135,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	}
 
 	checkContent("a hole reads as zeros", "hello\x00\x00\x00\x00X")
+	// A read that reaches past the end returns io.EOF.
 	b := make([]byte, 4)
 	if n, err := file.ReadAt(b, 1); n != 4 || err != nil || string(b) != "ello" {
 		t.Fatalf("ReadAt offset 1: got %d bytes %q and %v, want ello", n, b, err)
@@ -145,6 +151,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 		t.Fatalf("an empty read: got %d bytes and %v, want 0 and no error", n, err)
 	}
 
+	// Truncate sets the size, whereas Preallocate only ever extends the file.
 	must(t, file.Truncate(3))
 	checkContent("truncated", "hel")
 	must(t, file.Truncate(5))
@@ -175,8 +182,10 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	must(t, again.Close())
 }
 
+// contractRenames checks renaming files and directories.
 func contractRenames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
+	// A rename replaces the target, and an open handle follows the file to its new name.
 	old, replaced := create(t, f, at("old"), "new content"), create(t, f, at("name"), "old content")
 	must(t, f.Rename(at("old"), at("name")))
 	if got := content(t, f, at("name")); got != "new content" {
@@ -192,8 +201,10 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 	}
 
 	must(t, old.Close(), replaced.Close())
+	// The source and the target's directory must exist.
 	wantError(t, f.Rename(at("old"), at("x")), fs.ErrNotExist)
 	wantError(t, f.Rename(at("name"), at("no/x")), fs.ErrNotExist)
+	// A directory moves with its content.
 	must(t, f.MkdirAll(at("d/sub")), create(t, f, at("d/sub/f"), "deep").Close(), f.MkdirAll(at("other")))
 	must(t, f.Rename(at("d"), at("other/moved")))
 	if got := content(t, f, at("other/moved/sub/f")); got != "deep" {
@@ -206,6 +217,7 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 	}
 }
 
+// contractLocks checks that a lock is exclusive until it is closed, and that its file remains afterwards.
 func contractLocks(t *testing.T, f vfs.FS, top string) {
 	path := filepath.Join(top, "lock")
 	lock, err := f.Lock(path)
@@ -226,6 +238,7 @@ func contractLocks(t *testing.T, f vfs.FS, top string) {
 	wantError(t, err, fs.ErrNotExist)
 }
 
+// contractWholeFiles checks vfs.WriteFile and vfs.ReadFile.
 func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 	for _, text := range []string{"first", "", strings.Repeat("long ", 1000)} {
 		must(t, vfs.WriteFile(f, top, "file", []byte(text)))
@@ -240,12 +253,14 @@ func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 
 	_, err := vfs.ReadFile(f, filepath.Join(top, "none"), 100)
 	wantError(t, err, fs.ErrNotExist)
+	// WriteFile replaces a temporary file that a crash has left behind.
 	left := create(t, f, filepath.Join(top, "file.tmp"), "left by a crash, and longer than the new content")
 	must(t, left.Close(), vfs.WriteFile(f, top, "file", []byte("x")))
 	if names, err := f.List(top); err != nil || len(names) != 1 || content(t, f, filepath.Join(top, "file")) != "x" {
 		t.Fatalf("WriteFile over an old temporary file: got %q and %v, want one file that holds x", names, err)
 	}
 
+	// A file of exactly the limit can be read.
 	b, err := vfs.ReadFile(f, filepath.Join(top, "file"), 1)
 	if err != nil || !bytes.Equal(b, []byte("x")) {
 		t.Fatalf("read of the written file: got %q and %v, want x", b, err)

@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// A rule can fail each kind of operation, and a failed operation does not change the disk. Rules for other operations
-// or paths have no effect.
+// A Faulty file system injects errors according to rules. A rule can fail each kind of operation, and a failed
+// operation does not change the disk.
 func TestEachOperationCanFail(t *testing.T) {
 	broken := errors.New("broken")
 	for op, act := range map[Op]func(vfs.FS) error{
@@ -41,11 +41,14 @@ func TestEachOperationCanFail(t *testing.T) {
 		if got := content(t, m, "d/f"); got != "content" {
 			t.Errorf("file after the failed operation %b = %q, want it unchanged", op, got)
 		}
+		// The same operation succeeds if one rule is for other operations on another path, and the other rule lets the
+		// first two calls pass.
 		f.Set(Rule{Ops: OpAny &^ op, Path: "elsewhere", Err: broken}, Rule{Ops: op, After: 2, Err: broken})
 		must(t, act(f))
 	}
 }
 
+// onFile returns a function that opens the file "d/f", calls act on it, and closes it.
 func onFile(act func(vfs.File) error) func(vfs.FS) error {
 	return func(f vfs.FS) error {
 		file, err := f.Open("d/f")
@@ -83,6 +86,7 @@ func TestRulesCount(t *testing.T) {
 	must(t, log.Close(), other.Close())
 }
 
+// A torn write stores only its first half. A Flip rule corrupts one bit in the result of a read, but not in the file.
 func TestTornWriteAndFlippedBit(t *testing.T) {
 	m := NewMem()
 	f := NewFaulty(m, Rule{Ops: OpWrite, Times: 1, Torn: true, Err: syscall.EIO})
@@ -96,6 +100,7 @@ func TestTornWriteAndFlippedBit(t *testing.T) {
 
 	_, err = file.WriteAt([]byte("12345678"), 0)
 	must(t, err)
+	// Only the second of three reads is affected.
 	f.Set(Rule{Ops: OpRead, After: 1, Times: 1, Flip: true})
 	for i, want := range []int{0, 1, 0} {
 		b := make([]byte, 8)
@@ -144,6 +149,7 @@ func TestHangBlocksOnlyMatchingOperations(t *testing.T) {
 	must(t, slow.Close(), gone.Close(), quick.Close())
 }
 
+// Operations inside WithoutFaults neither fail nor use up a rule's count.
 func TestWithoutFaults(t *testing.T) {
 	f := NewFaulty(NewMem(), Rule{Ops: OpCreate, Times: 1, Err: syscall.EIO})
 	f.WithoutFaults(func() {

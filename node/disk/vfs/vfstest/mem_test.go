@@ -13,6 +13,10 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
+// Mem is an in-memory disk. Mem.Crash returns a copy of it as after a power loss, in which each unsynced directory
+// change and each unsynced sector is kept or lost at random. Most tests here crash one disk many times, and check the
+// set of possible results.
+
 // crashes returns the disks after n power losses with different random outcomes.
 func crashes(m *Mem, n uint64) []*Mem {
 	var all []*Mem
@@ -34,7 +38,8 @@ func contentAfterCrash(t *testing.T, m *Mem, path string) string {
 }
 
 // outcomes simulates many power losses, and returns the distinct results, sorted and separated by spaces. Each result
-// lists the contents of paths, separated by commas.
+// lists the contents of paths, separated by commas, with "-" for a missing file. For example, "-,t t,-" means that
+// exactly one of two files exists, and holds "t".
 func outcomes(t *testing.T, m *Mem, paths ...string) string {
 	t.Helper()
 	var all []string
@@ -64,6 +69,7 @@ func TestCrashOutcomes(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt([]byte("one"), 0)
 	must(t, err)
+	// The file may be empty (the first result is ""), missing or complete.
 	check("nothing synced", " - one", "d/f")
 	must(t, f.Sync())
 	check("content synced, but no name", "- one", "d/f")
@@ -74,6 +80,7 @@ func TestCrashOutcomes(t *testing.T) {
 	_, err = f.WriteAt([]byte("two"), 0)
 	must(t, err)
 	check("overwritten", "one two", "d/f")
+	// The overwrite and the truncation survive independently of each other.
 	must(t, f.Truncate(1))
 	check("overwritten and truncated", "o one t two", "d/f")
 	must(t, f.Sync())
@@ -89,6 +96,10 @@ func TestCrashOutcomes(t *testing.T) {
 	must(t, f.Close())
 }
 
+// A power loss keeps or loses each sector of an unsynced write independently, but never splits a sector. The test
+// overwrites the middle of a file of three sectors, from sector 0.5 to sector 2.5:
+//
+//	| a b | b b | b a |
 func TestCrashTearsWritesBySector(t *testing.T) {
 	m := NewMem()
 	f := create(t, m, "f", strings.Repeat("a", 3*sector))
@@ -103,6 +114,7 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 			t.Fatalf("size after the crash: got %d bytes, want %d", len(got), 3*sector)
 		}
 
+		// Sample one byte before the write, one from each of its three sectors, and one after it.
 		shape := ""
 		for _, at := range []int{0, sector / 2, sector, 2 * sector, 2*sector + sector/2} {
 			shape += got[at : at+1]
@@ -150,6 +162,7 @@ func TestCrashCopiesTheDisk(t *testing.T) {
 
 // After a power loss during WriteFile, the file has either the old or the new content.
 func TestWriteFileIsAtomic(t *testing.T) {
+	// cut is the number of disk operations that succeed before the power fails. It grows until WriteFile completes.
 	for cut := 0; ; cut++ {
 		m := NewMem()
 		must(t, vfs.WriteFile(m, ".", "f", []byte("old")))
@@ -239,6 +252,8 @@ func perform(f vfs.FS, op int, one, two, text string) string {
 	return fmt.Sprintf("done %v", out)
 }
 
+// Lost reports how many directory changes and sectors a crash has discarded. Each of 64 disks crashes with three
+// unsynced sectors in file "a", and with the unsynced name "b".
 func TestLostCountsDiscardedChanges(t *testing.T) {
 	names, sectors := 0, 0
 	for seed := range uint64(64) {
@@ -275,6 +290,7 @@ func TestLostCountsDiscardedChanges(t *testing.T) {
 	}
 }
 
+// Corrupt changes a file's content on one disk only. It does not affect an earlier clone, and rejects a directory.
 func TestCorruptDoesNotAffectAClone(t *testing.T) {
 	m := NewMem()
 	if err := m.MkdirAll("d"); err != nil {

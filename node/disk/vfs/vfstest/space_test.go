@@ -41,6 +41,7 @@ func TestSetSize(t *testing.T) {
 		t.Errorf("Free: got %d of %d bytes, want 90 of 100", left, size)
 	}
 
+	// Preallocation takes the whole disk. Only writes within the preallocated 100 bytes succeed.
 	must(t, f.Preallocate(100))
 	_, err := f.WriteAt([]byte("xy"), 99)
 	wantError(t, err, syscall.ENOSPC)
@@ -52,6 +53,7 @@ func TestSetSize(t *testing.T) {
 		t.Errorf("the file holds %q, want 100 bytes that begin with the ten digits and end with z", got)
 	}
 
+	// No space is left for a second file, until the first file is truncated.
 	g := create(t, m, "d/g", "")
 	_, err = g.WriteAt([]byte("x"), 0)
 	wantError(t, err, syscall.ENOSPC)
@@ -60,11 +62,13 @@ func TestSetSize(t *testing.T) {
 		t.Errorf("Free after truncating to 40 bytes = %d, want 60", left)
 	}
 
+	// The size limit also applies to the disk after a power loss, whether or not the removal survives.
 	must(t, m.Remove("d/f"))
 	if left, _ := free(t, m.Crash(rand.New(rand.NewPCG(1, 1))), "."); left < 0 || left > 100 {
 		t.Errorf("Free after a power loss = %d, want 0 to 100", left)
 	}
 
+	// The removed file takes no space although it is still open, so the second file can fill an enlarged disk.
 	m.SetSize(200)
 	must(t, g.Preallocate(200), f.Close(), g.Close())
 	if left, size := free(t, m, "d"); left != 0 || size != 200 {
@@ -78,6 +82,7 @@ func TestFullDisk(t *testing.T) {
 	m.SetSize(10)
 	a, b := create(t, m, "a", "123456"), create(t, m, "b", "")
 	must(t, b.Preallocate(2))
+	// File a takes 6 of the 10 bytes, so only 4 bytes of this write fit.
 	n, err := b.WriteAt([]byte("abcdefgh"), 0)
 	wantError(t, err, syscall.ENOSPC)
 	if n != 4 || content(t, m, "b") != "abcd" {
@@ -91,6 +96,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatalf("write to a full disk: got %d bytes and the content %q, want 0 and 123456", n, content(t, m, "a"))
 	}
 
+	// The size 0 removes the limit.
 	m.SetSize(0)
 	_, err = a.WriteAt([]byte("789"), 6)
 	must(t, err)
