@@ -237,15 +237,15 @@ func TestGolden(t *testing.T) {
 func TestNewerVersionIsNotCorruption(t *testing.T) {
 	id := Identity{Member: 7, Cluster: 9, Incarnation: 3, Name: "a"}
 	flipped := encode(id, 5)
-	flipped[7] ^= 4
+	flipped[versionOffset] ^= 4
 	if _, _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("decode with a flipped bit in the version: error = %v, want ErrCorrupt", err)
 	}
 
 	next := encode(id, 5)
-	next[7]++
-	binary.LittleEndian.PutUint32(next[len(next)-4:],
-		crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
+	next[versionOffset]++
+	end := len(next) - checksumSize
+	binary.LittleEndian.PutUint32(next[end:], crc32.Checksum(next[:end], crc32.MakeTable(crc32.Castagnoli)))
 	_, _, err := decode(next)
 	if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatalf("identity of the next version: got %v, want ErrVersion that says to run the newer version", err)
@@ -294,7 +294,8 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 		}
 
 		_, err := Open(disk, "data", "member-0", 0, seededRandom(1))
-		if !errors.Is(err, ErrCorrupt) && !(errors.Is(err, ErrForeign) && bad[7] != whole[7]) {
+		otherVersion := errors.Is(err, ErrForeign) && bad[versionOffset] != whole[versionOffset]
+		if !errors.Is(err, ErrCorrupt) && !otherVersion {
 			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt, or ErrForeign for another version", bad, err)
 		}
 		if !strings.Contains(err.Error(), "data/member/identity") {
@@ -366,9 +367,9 @@ func TestConcurrentStartsShareIdentity(t *testing.T) {
 	}
 }
 
-// usage takes a directory through a member's life cycle, and records how far it got. That determines what must be on
+// lifeCycle takes a directory through a member's life cycle, and records how far it got. That determines what must be on
 // disk after a power loss.
-type usage struct {
+type lifeCycle struct {
 	member      raft.MemberID    // the first member ID
 	joined      bool             // Join has returned
 	incarnation raft.Incarnation // the last incarnation that is known to be durable
@@ -378,7 +379,7 @@ type usage struct {
 
 // run creates a member, joins cluster 7, restarts, marks the member as removed, and restarts again. It stops at the
 // first error.
-func (l *usage) run(disk vfs.FS) error {
+func (l *lifeCycle) run(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(3))
 	if err != nil {
 		return err
@@ -413,7 +414,7 @@ func (l *usage) run(disk vfs.FS) error {
 // check opens the directory after a power loss, and checks that its identity reflects every step that had completed.
 // The interrupted step may or may not have taken effect. The member may therefore have a new ID as soon as MarkRemoved
 // has been called, and must have it once Open has returned that ID.
-func (l *usage) check(disk vfs.FS) error {
+func (l *lifeCycle) check(disk vfs.FS) error {
 	d, err := Open(disk, "data", "a", 0, seededRandom(6))
 	if err != nil {
 		return err
@@ -445,7 +446,7 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 	for cut := 0; ; cut++ {
 		disk := vfstest.NewMem()
 		failingDisk := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
-		var l usage
+		var l lifeCycle
 		err := l.run(failingDisk)
 		if err != nil && !errors.Is(err, powerLoss) {
 			t.Fatalf("power lost after %d operations: got %v, want no other error", cut, err)

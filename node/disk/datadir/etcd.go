@@ -70,7 +70,8 @@ func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 		return EtcdFiles{}, foreignError("%s holds etcd's directory snap, and the one of an earlier conversion: "+
 			"move %s away", d.path, files.Snapshots)
 	case found.lockedOut && !(found.keptSnapshots && found.log):
-		return EtcdFiles{}, nil // there were no etcd files, or the user has deleted them
+		// There is nothing to convert: etcd never had files here, the user has deleted them, or the conversion is over.
+		return EtcdFiles{}, nil
 	case found.canStart() || found.converting:
 		return files, nil
 	}

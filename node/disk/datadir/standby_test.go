@@ -39,9 +39,9 @@ func withStandby(t *testing.T) *vfstest.Mem {
 	return disk
 }
 
-// startAs starts the member with the given abandoned clusters, and checks that it then has the identity and the log of
-// cluster want.
-func startAs(disk vfs.FS, want raft.ClusterID, abandoned ...raft.ClusterID) error {
+// checkStart swaps in a standby if the abandoned clusters call for it, and opens the directory. It returns an error
+// unless the directory then has the identity and the log of cluster want.
+func checkStart(disk vfs.FS, abandoned []raft.ClusterID, want raft.ClusterID) error {
 	if _, err := ActivateStandby(disk, "data", abandoned); err != nil {
 		return err
 	}
@@ -71,8 +71,12 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 
 		for seed := range uint64(20) {
 			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
+
+			// Even seeds return to cluster 1 first, and odd seeds complete the swap to cluster 2 first.
 			first, second := raft.ClusterID(1+seed%2), raft.ClusterID(2-seed%2)
-			if err := errors.Join(startAs(after, first, second), startAs(after, second, first)); err != nil {
+			firstErr := checkStart(after, []raft.ClusterID{second}, first)
+			secondErr := checkStart(after, []raft.ClusterID{first}, second)
+			if err := errors.Join(firstErr, secondErr); err != nil {
 				t.Fatalf("start after a power loss at operation %d, seed %d: %v", cut, seed, err)
 			}
 		}
@@ -90,8 +94,11 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 func TestStandbyWaitsUntilClusterIsAbandoned(t *testing.T) {
 	disk := withStandby(t)
 	createFile(t, disk, "data/notes/mine")
-	if err := errors.Join(startAs(disk, 1), startAs(disk, 2, 1)); err != nil {
-		t.Fatal(err)
+	if err := checkStart(disk, nil, 1); err != nil {
+		t.Fatalf("start while no cluster is abandoned: %v", err)
+	}
+	if err := checkStart(disk, []raft.ClusterID{1}, 2); err != nil {
+		t.Fatalf("start after cluster 1 is abandoned: %v", err)
 	}
 
 	if err := open(t, disk, "a").DeleteStandbys(); err != nil {
@@ -117,7 +124,7 @@ func TestStandbyNeedsAbandonedCluster(t *testing.T) {
 	if activated, err := ActivateStandby(disk, "data", []raft.ClusterID{7}); activated || err != nil {
 		t.Errorf("ActivateStandby: got %v and %v, want false and no error", activated, err)
 	}
-	if err := startAs(disk, 2, 7, 1); err != nil {
+	if err := checkStart(disk, []raft.ClusterID{7, 1}, 2); err != nil {
 		t.Error(err)
 	}
 }

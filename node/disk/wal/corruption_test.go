@@ -243,14 +243,14 @@ func TestCorruptionErrorRefersToDamagedSegment(t *testing.T) {
 // result as an uninterrupted Open.
 func TestPowerLossInRepair(t *testing.T) {
 	r := recordLog(t, 7, 40)
-	repaired := 0
+	interruptions := 0
 	// Every third part is enough, and keeps the test fast.
 	for at, part := range r.parts() {
+		if at%3 != 0 {
+			continue
+		}
 		for name, corrupt := range corruptions() {
 			rng := rand.New(rand.NewPCG(7, uint64(at)))
-			if at%3 != 0 {
-				continue
-			}
 
 			x := &corruptedLog{recording: r, files: r.files.clone()}
 			corrupt(x, part, rng)
@@ -274,7 +274,7 @@ func TestPowerLossInRepair(t *testing.T) {
 				if err == nil {
 					want.model.check(t, got, "%s at %v", name, part)
 					must(t, l.Close())
-					repaired += after
+					interruptions += after
 					break
 				}
 
@@ -292,7 +292,7 @@ func TestPowerLossInRepair(t *testing.T) {
 		}
 	}
 
-	if repaired < 100 {
-		t.Errorf("the test interrupted %d operations, want at least 100", repaired)
+	if interruptions < 100 {
+		t.Errorf("the test interrupted %d operations, want at least 100", interruptions)
 	}
 }

@@ -37,7 +37,7 @@ func TestInspect(t *testing.T) {
 	}
 
 	// inspect returns the entries records, the damaged ranges, and the newest write that any head lists as durable.
-	look := func() (entries, damaged []RecordInfo, durable uint64) {
+	inspect := func() (entries, damaged []RecordInfo, durable uint64) {
 		t.Helper()
 		if err := Inspect(disk, "log", testSalt, func(s RecordInfo) error {
 			switch s.Kind {
@@ -54,7 +54,7 @@ func TestInspect(t *testing.T) {
 		return entries, damaged, durable
 	}
 
-	entries, damaged, durable := look()
+	entries, damaged, durable := inspect()
 	if len(entries) != 3 {
 		t.Fatalf("entries records = %+v, want 3", entries)
 	}
@@ -78,7 +78,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	entries, damaged, _ = look()
+	entries, damaged, _ = inspect()
 	if len(entries) != 2 {
 		t.Fatalf("entries records after the corruption = %+v, want 2", entries)
 	}
@@ -91,7 +91,7 @@ func TestInspect(t *testing.T) {
 	if _, err := f.WriteAt(make([]byte, entries[1].Offset-hit.Offset), hit.Offset); err != nil {
 		t.Fatal(err)
 	}
-	if entries, _, _ = look(); entries[1].Write != 0 {
+	if entries, _, _ = inspect(); entries[1].Write != 0 {
 		t.Errorf("after a hole: got %+v, want no write number", entries[1])
 	}
 }

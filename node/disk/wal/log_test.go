@@ -128,13 +128,14 @@ func (o *workload) corruptWrite(intact image) image {
 	names := slices.Sorted(maps.Keys(im))
 	number, _ := parseSegmentName(names[o.rng.IntN(len(names))])
 	s := inMemory(number, im[segmentName(number)])
-	var ends []int64
+	var heads []int64
 	for at := range s.heads(segmentHeaderSize) {
-		ends = append(ends, at)
+		heads = append(heads, at)
 	}
 
-	if n := len(ends); n > 1 {
-		s.window.data[segmentHeaderSize+o.rng.Int64N(ends[n-1]-segmentHeaderSize)] ^= 1 << o.rng.IntN(8)
+	if n := len(heads); n > 1 {
+		lastWriteAt := heads[n-1]
+		s.window.data[segmentHeaderSize+o.rng.Int64N(lastWriteAt-segmentHeaderSize)] ^= 1 << o.rng.IntN(8)
 	}
 	return im
 }
@@ -289,7 +290,7 @@ func TestGolden(t *testing.T) {
 	l, got, err := Open(disk, "log", Options{SegmentBytes: 1024, Salt: testSalt})
 	must(t, err)
 	if len(got.Entries) != 2 || !got.Entries[1].Lost() {
-		t.Fatalf("entries after the damage: got %v, want two, the second of them lost", list(got.Entries))
+		t.Fatalf("entries after the damage: got %v, want two, the second of them lost", positionsOf(got.Entries))
 	}
 
 	start := startAt(raft.Position{Index: 9, Term: 2})

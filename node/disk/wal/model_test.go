@@ -197,11 +197,11 @@ func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) 
 	}
 	t.Errorf(format, args...)
 	t.Fatalf("Open returned start %v, hard state %+v and entries %v; want %v, %+v and %v",
-		r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
+		r.LogStart.Position, r.Hard, positionsOf(r.Entries), w.start.Position, w.hard, positionsOf(w.entries))
 }
 
-// list formats the positions of entries, with lost entries in brackets.
-func list(entries []raft.Entry) []string {
+// positionsOf formats the positions of entries, with lost entries in brackets.
+func positionsOf(entries []raft.Entry) []string {
 	var all []string
 	for _, e := range entries {
 		s := e.Position().String()

@@ -132,7 +132,7 @@ func TestPowerLoss(t *testing.T) {
 			}
 
 			for outcome := range uint64(3) {
-				o.recover(t, disk.Crash(rand.New(rand.NewPCG(seed, outcome))), seed, after)
+				o.checkRecovery(t, disk.Crash(rand.New(rand.NewPCG(seed, outcome))), seed, after)
 			}
 
 			if err == nil {
@@ -147,7 +147,7 @@ func TestPowerLoss(t *testing.T) {
 
 // checkRecovery opens the log after a power loss and checks its content. It then checks that a new entry survives
 // another power loss. seed and after identify the test case.
-func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
+func (o *workload) checkRecovery(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
 	// If nothing was acknowledged yet, the power may have failed before the log was created.
@@ -199,7 +199,7 @@ func TestInterruptedCreation(t *testing.T) {
 	disk := image{segmentName(1): make([]byte, 4096)}.disk(t)
 	l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
-	appendAndCrash(t, disk, l, got)
+	checkAppendSurvivesCrash(t, disk, l, got)
 }
 
 // The error from a failed sync or write contains the file name and the operating system's error.

@@ -43,9 +43,9 @@ type recordedWrite struct {
 // recording is an undamaged log with all its writes, and the log's state after each write.
 type recording struct {
 	files  image
-	writes []recordedWrite // sorted by number, without gaps
-	states map[uint64]model
-	segs   map[uint64]header
+	writes []recordedWrite   // sorted by number, without gaps
+	states map[uint64]model  // by write number
+	segs   map[uint64]header // by segment number
 }
 
 // recordLog runs a random workload with restarts, seals the log, and returns the recording.
@@ -166,11 +166,11 @@ func (x *corruptedLog) isIntact(s byteRange) bool {
 	if int64(len(now)) < s.to || !bytes.Equal(now[s.from:s.to], was[s.from:s.to]) {
 		return false
 	}
-	return !x.hidden(s)
+	return !x.isUnreadable(s)
 }
 
-// hidden reports whether a range overlaps an unreadable hole.
-func (x *corruptedLog) hidden(s byteRange) bool {
+// isUnreadable reports whether a range overlaps an unreadable hole.
+func (x *corruptedLog) isUnreadable(s byteRange) bool {
 	return slices.ContainsFunc(x.holes, func(h byteRange) bool {
 		return h.segment == s.segment && h.from < s.to && s.from < h.to
 	})
@@ -210,8 +210,8 @@ func (x *corruptedLog) proven() uint64 {
 	for i := range x.recording.writes {
 		w := &x.recording.writes[i]
 		end := w.at + int64(w.head.size)
-		if i+1 < len(x.recording.writes) && x.recording.writes[i+1].segment != w.segment &&
-			x.isIntact(byteRange{w.segment, end, end + nextRecordSize}) {
+		endsSegment := i+1 < len(x.recording.writes) && x.recording.writes[i+1].segment != w.segment
+		if endsSegment && x.isIntact(byteRange{w.segment, end, end + nextRecordSize}) {
 			proven = max(proven, w.head.number)
 		}
 	}
@@ -373,19 +373,23 @@ func (x *corruptedLog) expectedAtEnd(
 func (x *corruptedLog) endIsUnknown(last uint64) bool {
 	w := &x.recording.writes[last-x.recording.writes[0].head.number]
 	end := w.at + int64(w.head.size)
-	number, from := w.segment, end
-	_, was := x.recording.segs[number+1]
-	if was && x.recording.segs[number+1].firstWrite == last+1 && !x.headerKnown(number+1) &&
-		x.isIntact(byteRange{number, end, end + nextRecordSize}) {
-		return true // a next record refers to the missing segment
+	number, from := w.segment, end // where the next write would be
+
+	// A next record refers to a segment of which nothing can be identified, and which may have held writes.
+	next, hadNext := x.recording.segs[number+1]
+	endsSegment := hadNext && next.firstWrite == last+1
+	if endsSegment && !x.headerKnown(number+1) && x.isIntact(byteRange{number, end, end + nextRecordSize}) {
+		return true
 	}
 
-	_, ok := x.files[segmentName(number+1)]
-	if ok && x.recording.segs[number+1].firstWrite == last+1 && x.headerKnown(number+1) {
+	_, nextExists := x.files[segmentName(number+1)]
+	if endsSegment && nextExists && x.headerKnown(number+1) {
 		number, from = number+1, segmentHeaderSize
 	}
-	if x.hidden(byteRange{number, from, math.MaxInt64}) ||
-		int64(len(x.files[segmentName(number)])) < int64(len(x.recording.files[segmentName(number)])) {
+
+	// An unreadable range or a truncated file may hide further writes.
+	truncated := len(x.files[segmentName(number)]) < len(x.recording.files[segmentName(number)])
+	if truncated || x.isUnreadable(byteRange{number, from, math.MaxInt64}) {
 		return true
 	}
 	if x.writeIsIntact(w) {

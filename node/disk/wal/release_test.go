@@ -14,9 +14,9 @@ import (
 func TestReleaseFreesSpaceInSteps(t *testing.T) {
 	// A segment is just over two steps large, so freeing it takes three calls.
 	const segments, size = 3, 2*releaseBytes + 1
-	for _, atOnce := range []bool{false, true} {
+	for _, onlyClose := range []bool{false, true} {
 		disk := vfstest.NewMem()
-		truncated := &truncateRecorder{FS: disk, least: map[string]int64{}}
+		truncated := &truncateRecorder{FS: disk, sizes: map[string]int64{}}
 		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true, Salt: testSalt})
 		if err != nil {
 			t.Fatal(err)
@@ -35,8 +35,8 @@ func TestReleaseFreesSpaceInSteps(t *testing.T) {
 		if err := l.Compact(raft.LogStart{Position: last.Position()}); err != nil {
 			t.Fatal(err)
 		}
-		if len(truncated.least) > 0 {
-			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.least)
+		if len(truncated.sizes) > 0 {
+			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.sizes)
 		}
 
 		// The compaction is already durable.
@@ -51,20 +51,20 @@ func TestReleaseFreesSpaceInSteps(t *testing.T) {
 		}
 
 		steps := 0
-		for more := !atOnce; more; steps++ {
+		for more := !onlyClose; more; steps++ {
 			if more, err = l.Release(); err != nil || steps > 100 {
 				t.Fatalf("call %d of Release: got %v, want no error and an end within 100 calls", steps, err)
 			}
 		}
 
-		if want := 3 * segments; !atOnce && steps != want {
+		if want := 3 * segments; !onlyClose && steps != want {
 			t.Errorf("freed in %d parts, want %d", steps, want)
 		}
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if truncated.open != 0 {
-			t.Errorf("without Release = %v: %d files are open after Close, want 0", atOnce, truncated.open)
+			t.Errorf("without Release = %v: %d files are open after Close, want 0", onlyClose, truncated.open)
 		}
 	}
 }
@@ -73,7 +73,7 @@ func TestReleaseFreesSpaceInSteps(t *testing.T) {
 // open.
 type truncateRecorder struct {
 	vfs.FS
-	least map[string]int64
+	sizes map[string]int64
 	open  int
 }
 
@@ -92,7 +92,7 @@ func (s *truncateRecorder) Create(name string) (vfs.File, error) {
 }
 
 func (f truncateRecorderFile) Truncate(size int64) error {
-	f.fs.least[f.name] = size
+	f.fs.sizes[f.name] = size
 	return f.File.Truncate(size)
 }
 

@@ -70,7 +70,7 @@ func openAndDescribe(t *testing.T, files image, covered raft.LogStart) string {
 		return err.Error()
 	}
 	must(t, l.Close())
-	return fmt.Sprintf("term %d: %s", got.Hard.Term, strings.Join(list(got.Entries), " "))
+	return fmt.Sprintf("term %d: %s", got.Hard.Term, strings.Join(positionsOf(got.Entries), " "))
 }
 
 // A client's value imitates a record, and the write with that value is damaged. Open must return the same result as for

@@ -49,7 +49,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 					t.Fatal(err)
 				}
 
-				appendAndCrash(t, after, again, got)
+				checkAppendSurvivesCrash(t, after, again, got)
 			}
 		}
 	}
@@ -72,26 +72,26 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 	}
 
 	// Append until the disk is full. Reserve starts to fail as soon as the log has moved into the spare.
-	taken, early := 0, 0
+	appends, warnings := 0, 0
 	for {
 		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
 		err := l.Append([]raft.Batch{b})
 		if errors.Is(err, ErrNoSpace) {
 			break
 		}
-		if err != nil || taken > 1000 {
-			t.Fatalf("after %d appends: got %v, want ErrNoSpace within 1000 appends", taken, err)
+		if err != nil || appends > 1000 {
+			t.Fatalf("after %d appends: got %v, want ErrNoSpace within 1000 appends", appends, err)
 		}
 
 		o.model.apply(b)
-		taken++
+		appends++
 		if errors.Is(l.Reserve(), ErrNoSpace) {
-			early++
+			warnings++
 		}
 	}
 
-	if early < 10 {
-		t.Errorf("Reserve reported the full disk for the last %d of %d appends, want at least 10", early, taken)
+	if warnings < 10 {
+		t.Errorf("Reserve reported the full disk for the last %d of %d appends, want at least 10", warnings, appends)
 	}
 
 	// The failed Append has changed nothing, in memory or on disk.
@@ -156,7 +156,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 		t.Fatalf("a restart finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
 	}
 
-	appendAndCrash(t, disk, again, got)
+	checkAppendSurvivesCrash(t, disk, again, got)
 }
 
 // If the spare segment cannot be renamed, Append must fail, because Open would not read a write in the spare file.
@@ -174,8 +174,8 @@ func TestFailedRenameOfSpare(t *testing.T) {
 	}
 }
 
-// appendAndCrash appends an entry to a newly opened log, and checks that the entry survives another power loss.
-func appendAndCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
+// checkAppendSurvivesCrash appends an entry to a newly opened log, and checks that the entry survives another power loss.
+func checkAppendSurvivesCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
 	t.Helper()
 	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
 	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}

@@ -3,7 +3,7 @@ package vfstest
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -78,9 +78,16 @@ func TestRulesCount(t *testing.T) {
 		seen = append(seen, fmt.Sprint(log.Sync()), fmt.Sprint(other.Sync()))
 	}
 
-	want := "<nil> <nil> <nil> <nil> sync log-1: broken <nil> sync log-1: broken sync other: late"
-	if got := strings.Join(seen, " "); got != want {
-		t.Fatalf("syncs returned %s, want %s", got, want)
+	// The first rule counts only the log's syncs, and fails the third and the fourth. The second rule counts all
+	// syncs, and fails them from the seventh on. Both rules select the seventh sync, and the first rule wins.
+	want := []string{
+		"<nil>", "<nil>",
+		"<nil>", "<nil>",
+		"sync log-1: broken", "<nil>",
+		"sync log-1: broken", "sync other: late",
+	}
+	if !slices.Equal(seen, want) {
+		t.Fatalf("syncs returned %q, want %q", seen, want)
 	}
 
 	must(t, log.Close(), other.Close())

@@ -200,12 +200,12 @@ func TestMemMatchesOS(t *testing.T) {
 		}
 
 		for step := range 400 {
-			op := rng.IntN(7)
+			op := rng.IntN(operations)
 			one := name()
 			two := name()
 			text := fmt.Sprint(step)
 			if strings.HasPrefix(two+"/", one+"/") {
-				op = min(op, 5) // a directory cannot move into itself
+				op = min(op, opRemove) // replaces a rename, because a directory cannot move into itself
 			}
 
 			var results [2]string
@@ -221,26 +221,39 @@ func TestMemMatchesOS(t *testing.T) {
 	}
 }
 
-// perform runs operation number op, and describes its result in a form that can be compared between file systems.
+// The operations of perform. Creating a file has two numbers, so that it is chosen twice as often.
+const (
+	opCreate = iota
+	opCreateToo
+	opMkdir
+	opList
+	opRead
+	opRemove
+	opRename
+	operations
+)
+
+// perform runs operation op on the path one, and describes its result in a form that can be compared between file
+// systems. two is the target of a rename, and text is the content of a new file.
 func perform(f vfs.FS, op int, one, two, text string) string {
 	var err error
 	var out any
 	switch op {
-	case 0, 1:
+	case opCreate, opCreateToo:
 		var file vfs.File
 		if file, err = f.Create(one); err == nil {
 			_, err = file.WriteAt([]byte(text), 0)
 			err = errors.Join(err, file.Close())
 		}
-	case 2:
+	case opMkdir:
 		err = f.MkdirAll(one)
-	case 3:
+	case opList:
 		out, err = f.List(one)
-	case 4:
+	case opRead:
 		out, err = vfs.ReadFile(f, one, 100)
-	case 5:
+	case opRemove:
 		err = f.Remove(one)
-	case 6:
+	case opRename:
 		err = f.Rename(one, two)
 	}
 
