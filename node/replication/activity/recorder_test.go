@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A Recorder turns the Raft core's messages and events into a history for the status page. The tests play the part of
+// the member's main loop, and compare the recorded events. The member under test is a (ID 1), and its peers are b and
+// c.
+
 const tick = 100 * time.Millisecond
 
 var (
@@ -38,6 +42,7 @@ func newFollower() *Recorder {
 	return r
 }
 
+// receive passes the recorder one message from a peer.
 func receive(r *Recorder, from raft.MemberID, term raft.Term, body raft.Body) {
 	r.BeginIteration([]raft.Message{{From: from, Term: term, Body: body}})
 }
@@ -65,8 +70,10 @@ func checkEvents(t *testing.T, r *Recorder, want ...admin.Event) {
 	}
 }
 
+// The recorder lists each step of an election once: the timeout, the campaign, the votes, the win and the step-down.
 func TestElectionAfterTimeout(t *testing.T) {
 	r := newFollower()
+	// The leader b sends its last heartbeat, and is then silent for 12 ticks. Its pre-vote does not count as contact.
 	tickTimes(r, 5)
 	receive(r, 2, 1, raft.Heartbeat{})
 
@@ -75,6 +82,7 @@ func TestElectionAfterTimeout(t *testing.T) {
 	receive(r, 2, 2, raft.VoteRequest{Pre: true}) // b has restarted and is no longer the leader
 	tickTimes(r, 6)
 
+	// a wins term 2 with c's vote. b's rejection arrives after the election, and is still recorded.
 	r.Event(raft.RoleChanged{Role: raft.RolePreCandidate, Term: 1})
 	r.Event(raft.RoleChanged{Role: raft.RolePreCandidate, Term: 1}) // a repeated timeout
 	receive(r, 3, 2, raft.VoteReply{Pre: true, Granted: true})
@@ -101,12 +109,15 @@ func TestElectionAfterTimeout(t *testing.T) {
 	)
 }
 
+// A follower that becomes a candidate without a pre-vote was handed the leadership. The event names the previous
+// leader.
 func TestCampaignAfterTransfer(t *testing.T) {
 	r := newFollower()
 	r.Event(raft.RoleChanged{Role: raft.RoleCandidate, Term: 2})
 	checkEvents(t, r, admin.Event{Kind: admin.EventCampaign, Term: 2, Peer: "b"})
 }
 
+// The leader b removes itself and then hands over. The event still has b's name, although b is no longer a member.
 func TestRemovedLeaderKeepsItsName(t *testing.T) {
 	r := newFollower()
 	without := raft.Membership{Members: slices.Delete(threeVoters().Members, 1, 2)}
@@ -119,6 +130,7 @@ func TestRemovedLeaderKeepsItsName(t *testing.T) {
 	)
 }
 
+// A follower reports contact only if its leader was heard within contactTicks. Another member's message does not count.
 func TestLeaderContact(t *testing.T) {
 	r := newFollower()
 	hasContact := func() bool { return r.Report(following, admin.ActivityOptions{}).LeaderContact }
@@ -151,6 +163,8 @@ func TestOldConfigurationsAreNotRecorded(t *testing.T) {
 	checkEvents(t, r, admin.Event{Kind: admin.EventMembership, Term: 1, Index: 4})
 }
 
+// A client passes the cursor from its last report to get only newer events. A cursor has the form
+// INCARNATION-EVENTS-SAMPLES, and this member's incarnation is 7.
 func TestCursorSelectsNewerEvents(t *testing.T) {
 	r := newFollower()
 	eventsAfter := func(cursor string) []admin.Event {
@@ -165,6 +179,7 @@ func TestCursorSelectsNewerEvents(t *testing.T) {
 		}
 	}
 
+	// If more events follow the cursor than the history holds, the client gets the newest maxEvents.
 	for i := range 3 * maxEvents {
 		r.Event(raft.TransferStarted{To: 2, Reason: fmt.Sprint(i)})
 	}
@@ -177,6 +192,8 @@ func TestCursorSelectsNewerEvents(t *testing.T) {
 	}
 }
 
+// Samples are taken at full seconds, even though sampling starts 300 ms into a second. Each holds the commit index and
+// the increase of the write counters, which is nil if they have not changed.
 func TestSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newFollower()

@@ -10,6 +10,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// On request, a leader traces its next log entry. It records how long the entry takes to become durable on each member,
+// to be committed, and to be applied. The tests run in virtual time, and each iteration of the main loop takes 1 ms.
+
 // leader simulates the main loop of member a, which is the leader in term 2.
 type leader struct {
 	*Recorder
@@ -17,6 +20,7 @@ type leader struct {
 	applied raft.Index
 }
 
+// newLeader returns the leader of the voters a, b and c (IDs 1 to 3). Its log ends at index 9.
 func newLeader() *leader {
 	l := &leader{Recorder: newFollower(), status: raft.BasicStatus{Role: raft.RoleLeader, Term: 2, Last: 9}}
 	l.EndIteration(&l.status, 0)
@@ -56,10 +60,14 @@ func TestTraceRecordsEachStep(t *testing.T) {
 		l.propose()
 		proposed := time.Now()
 
+		// After 1 ms, entry 10 is durable on a. An ack for an earlier entry and a rejection do not count.
 		l.status.Durable = 10
 		l.iterate(ack(2, 9), raft.Message{From: 3, Term: 2, Body: raft.AppendReply{Match: 10, Rejected: true}})
+		// After 2 ms, c acknowledges the entry, which commits it.
 		l.status.Commit = 10
 		l.iterate(ack(3, 10))
+		// After 3 ms it is applied, and c's second ack changes nothing. After 4 ms, b's ack for a later entry covers
+		// it.
 		l.applied = 10
 		l.iterate(ack(3, 11))
 		l.iterate(ack(2, 12))
@@ -82,6 +90,7 @@ func TestTraceRecordsEachStep(t *testing.T) {
 	})
 }
 
+// A trace also ends if its entry is never committed, and then has neither a commit time nor an apply time.
 func TestTraceOfAnEntryThatIsNotCommitted(t *testing.T) {
 	endings := map[string]func(*leader){
 		"no quorum": func(l *leader) {
@@ -109,6 +118,7 @@ func TestTraceOfAnEntryThatIsNotCommitted(t *testing.T) {
 	}
 }
 
+// An entry is traced only within requestLifetime after a request, and no sooner than tracePause after the last trace.
 func TestTracesNeedARequestAndAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader()
@@ -145,6 +155,7 @@ func TestTracesNeedARequestAndAPause(t *testing.T) {
 	})
 }
 
+// Unless a trace is requested, an iteration neither allocates nor reads the clock.
 func TestIterationWithoutTraceIsFree(t *testing.T) {
 	l := newLeader()
 	messages := []raft.Message{ack(2, 9), ack(3, 9)}

@@ -10,6 +10,11 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
+// A peer can report that this member was removed, that it is a copy of another process, or that its volume was rolled
+// back. One faulty peer must not be able to stop a member, so a report takes full effect only once a quorum confirms
+// it. The last two reports already "isolate" the member before that, which means that it rejects clients. The tests
+// submit reports by calling the methods of Reports, and CheckReports is the loop that polls the other members.
+
 // reports returns a Reports for s, and a counter of its RejectClients calls.
 func (s *testService) reports() (Reports, *atomic.Int64) {
 	var rejections atomic.Int64
@@ -31,6 +36,7 @@ func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 	reports, rejections := b.reports()
 	inBackground(t, b.CheckReports)
 
+	// b is still a member, so a denies the report.
 	reports.Removed()
 	b.awaitLogged("a quorum refutes the report")
 	if b.Runner.Status().Removed {
@@ -40,6 +46,7 @@ func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 		t.Fatalf("clients were rejected %d times after a false report, want 0", n)
 	}
 
+	// Now a really removes b, and confirms the same report.
 	_, err := a.Remove(testContext(t), b.Self.ID)
 	must(t, err)
 	reports.Removed()
@@ -82,6 +89,7 @@ func TestConfirmedReportsStopTheMember(t *testing.T) {
 		t.Fatalf("Fail was called with %v, want no call before a confirmation", failure)
 	}
 
+	// Instead of polling, take the pending reports and confirm each of them by hand.
 	open := map[raft.Report]PendingReport{}
 	s.PendingReports.moveTo(open)
 	wanted := map[raft.Report]error{raft.ReportCopy: datadir.ErrCopy, raft.ReportRolledBack: datadir.ErrCorrupt}

@@ -8,6 +8,10 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
+// To convert a stopped etcd cluster, each member surveys the etcd files of all members, and computes a plan from the
+// answers. The plan picks the member with the newest database, the "founder", whose database is imported. etcd's logs
+// are not imported. If converting could lose data, there is an "obstacle" instead of a plan.
+
 // stoppedEtcd returns the answers of a stopped etcd cluster whose databases and logs all end at index 7. The members
 // use "a", "b" and so on as both their names and their addresses.
 func stoppedEtcd(size int) survey {
@@ -43,7 +47,9 @@ func planOfA(seen survey) (conversionPlan, string) {
 	return plan, ""
 }
 
-// Each case gives, for every member, the applied index of its database and the last request in its log.
+// The conversion is rejected if at least half of the logs have a request beyond the newest database, because that
+// request may be committed. Each case gives, for every member, the applied index of its database and the last request
+// in its log.
 func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 	for _, test := range []struct {
 		applied, logged []uint64
@@ -93,7 +99,7 @@ func TestConversionObstacles(t *testing.T) {
 			b.Members = b.Members[1:2]
 		},
 		"member c is ahead of the logs of the majority": func(seen survey) {
-			// A and b were restored, and etcd ran on them.
+			// a and b were restored from a snapshot, and etcd has run on them since. c still has the old history.
 			seen.answers["c"].Etcd.Applied = 5000
 			seen.answers["c"].Etcd.Last = 5000
 		},
@@ -128,6 +134,8 @@ func TestConversionObstacles(t *testing.T) {
 	}
 }
 
+// The new cluster's ID is a hash of the answers. It must change whenever an earlier import may have become outdated.
+// Each case changes the answer of member c, which is not the founder.
 func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
 	before, _ := planOfA(stoppedEtcd(3))
 	if again, _ := planOfA(stoppedEtcd(3)); again.cluster != before.cluster {

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/disk/datadir"
 )
 
+// Bootstrap can be repeated for the same cluster ID. It fails for another ID, and the member keeps its cluster.
 func TestBootstrapIsRepeatableForOneCluster(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -28,6 +29,8 @@ func TestBootstrapIsRepeatableForOneCluster(t *testing.T) {
 	}
 }
 
+// A member without a cluster waits for the operator, and logs that after five election timeouts. Joining a cluster ends
+// the wait without that message. The election timeout is so long that nothing else can end the wait.
 func TestJoinEndsTheWaitForACluster(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

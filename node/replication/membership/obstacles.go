@@ -255,6 +255,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	var lost, silent []string
 	votes := map[raft.MemberID]bool{}
 	for _, x := range newest.membership.Members {
+		// Count a member as a vote against only if its data is known to be lost. Any other member may still vote.
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
 		case seen.answered(x.ID) || x.Unassigned:
@@ -303,6 +304,8 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	endpointList := strings.Join(slices.Sorted(maps.Keys(endpoints)), ",")
 	etcdctl := "ETCDCTL_ENDPOINTS=" + shell.Quote(endpointList) + " etcdctl "
 
+	// Find this member's predecessor, which has the same name but no longer answers. Without one, this member is new,
+	// and the cluster may be expecting it at a wrong address.
 	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
 		return x.Name == self.Name && !seen.answered(x.ID)
 	})

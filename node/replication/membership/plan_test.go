@@ -8,8 +8,10 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// The founder a (ID 1) has lost its disk before the cluster was opened, and has returned as learner 4. It had
-// advertised a different spelling of its listed address, so the old entry can only be found by name.
+// While a cluster is being bootstrapped, Bootstrapper.plan returns the next membership change toward the members in
+// --initial-cluster. Here the member that created the cluster, a (ID 1), has lost its disk and has returned as learner
+// 4. The plan must promote member 4 and remove member 1. Member 1 had advertised a different spelling of its address,
+// so it can only be found by its name.
 func TestPlanReplacesTheFounderByName(t *testing.T) {
 	list := InitialCluster{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}
 	b := NewBootstrapper(&Service{}, BootstrapConfig{InitialCluster: list})
@@ -20,6 +22,7 @@ func TestPlanReplacesTheFounderByName(t *testing.T) {
 		{ID: 4, Name: "a", PeerAddress: "a:1", Suffrage: raft.SuffrageLearner},
 	}}
 
+	// All members but the lost member 1 answer.
 	seen := survey{answers: map[string]answer{}}
 	for _, x := range members.Members[1:] {
 		seen.answers[x.PeerAddress] = answer{Identity: transport.Identity{Member: x.ID, Name: x.Name}}

@@ -7,8 +7,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Learner 3 is replacing voter 2. If it were renamed before its promotion, the promotion would not find member 2, which
-// would remain a voter with the same address.
+// renamed returns the updates for members that report a new name. Here members 1 and 3 do, but only member 1 is
+// renamed. Learner 3 is replacing the lost voter 2, and its promotion finds and removes member 2 by their common name.
+// If learner 3 were renamed first, member 2 would remain a voter with the same address.
 func TestRenameWaitsForAReplacement(t *testing.T) {
 	members := raft.Membership{Members: []raft.Member{
 		{ID: 1, Name: "a", PeerAddress: "a:1", Suffrage: raft.SuffrageVoter},

@@ -29,12 +29,14 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	origin := b.lineage()
 	for _, listed := range b.InitialCluster {
 		a := seen.answers[listed.Address]
+		// The listed member serves a second cluster that was meant to be the same one.
 		isListed := a.InitialCluster == b.InitialCluster.String() || b.isEarlierCopy(a)
 		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
 		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites && !origin.replaces(a.Cluster) {
 			return b.secondClusterError(a)
 		}
 
+		// Its cluster has added a member at this member's address, and is waiting for that member to start empty.
 		if a.Cluster != own && acceptsWrites && b.isExpected(a.membership, seen) {
 			return fmt.Errorf("this member was added to cluster %v, but its data directory %s holds another cluster, "+
 				"%v: if you do not need that data, start the member with an empty data directory",

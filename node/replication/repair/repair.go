@@ -124,6 +124,9 @@ func (s *Service) Run(ctx context.Context) {
 
 // awaitTurn restarts the member once it may replace its store. It returns without a restart if an incoming snapshot
 // replaces the store first.
+//
+// In a poll's result, Supported means that another member can send a snapshot, and Denied means that another member is
+// replacing its store or goes first.
 func (s *Service) awaitTurn(ctx context.Context) {
 	defer s.replaceable.Store(false)
 
@@ -136,11 +139,13 @@ func (s *Service) awaitTurn(ctx context.Context) {
 
 		others := s.poll(ctx)
 		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
+		// The source for a new store is either another member, or this member's own complete log if both stores fit.
 		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 		s.replaceable.Store(replaceable && !others.Denied) // a member that has to wait must not block the other member
 
 		confirmations++
 		waited++
+		// Wait for the other member's turn to end. If the own log is the only source, wait only for maxWaitingPolls.
 		mustWait := others.Denied && (others.Supported || waited < maxWaitingPolls)
 		if !replaceable || mustWait {
 			confirmations = 0
@@ -191,8 +196,11 @@ func (s *Service) Finish() error {
 }
 
 // makeRoom deletes the quarantined (old, damaged) store before its replacement has arrived, if disk space requires it.
-// If a quorum has intact stores, it deletes the old store as soon as both stores might not fit. If there is only a
-// single source, it waits until a snapshot has actually failed to fit and it is this member's turn.
+// The stronger the evidence that the data exists elsewhere, the earlier it does so:
+//
+//	intact stores elsewhere   the old store is deleted
+//	a quorum (Confirmed)      as soon as both stores might not fit
+//	one member (Supported)    once a snapshot has failed to fit, and no member with a lower ID is replacing its store
 func (s *Service) makeRoom(ctx context.Context) {
 	space := s.cfg.Disk.Space
 	isInTheWay := s.cfg.Runner.Stats().UnfitSnapshotBytes > 0

@@ -11,7 +11,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// payloads returns a work item with committed commands that follow the index behind and have the given payload sizes.
+// The Applier has a queue of work items, each with consecutive committed entries or a snapshot. In every iteration,
+// take moves items from the queue to a.taken, and Run applies them to the store. The backlog is the queued payload.
+
+// payloads returns a work item with one command for each payload size. The first command has the index after+1.
 func payloads(behind raft.Index, sizes ...int) applyWork {
 	var w applyWork
 	for i, n := range sizes {
@@ -25,7 +28,7 @@ func payloads(behind raft.Index, sizes ...int) applyWork {
 	return w
 }
 
-// An iteration takes at least one whole work item, and then as many more as fit. Taken entries no longer count as
+// An iteration takes whole work items until their payload exceeds maxApplyBytes. Taken entries no longer count as
 // backlog.
 func TestApplyBatchIsBounded(t *testing.T) {
 	var a Applier
@@ -59,6 +62,7 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		}
 	}
 
+	// The queue is now empty.
 	a.take()
 	if n := len(a.taken.entries); n != 0 {
 		t.Fatalf("take on an empty queue took %d entries, want 0", n)
@@ -128,6 +132,7 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 	}
 	defer store.Close()
 
+	// A transaction with 8000 puts is large enough to fill a store batch by itself. Queue three of them as one item.
 	var puts command.Txn
 	for key := range 8000 {
 		puts.Success = append(puts.Success, command.Op{Put: &command.PutRequest{Key: fmt.Append(nil, key)}})
@@ -141,6 +146,7 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 
 	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
 	a.queue(run)
+	// The index 0 means that nothing is left.
 	for _, want := range []raft.Index{1, 2, 3, 0} {
 		if result, err := a.Run(); err != nil || result.Index != want {
 			t.Fatalf("an iteration ends at index %d with error %v, want index %d", result.Index, err, want)
@@ -166,6 +172,8 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 		return raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
 	}
 
+	// Each iteration applies 8 transactions of 64 puts, which is 8 revisions and 512 history events. It then compacts
+	// the history up to the revision before the iteration.
 	iterate := func() {
 		var run applyWork
 		for n := range 8 {
@@ -192,11 +200,13 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 		iterate()
 	}
 
+	// Make sure that the compactions have taken effect.
 	if at := store.Compacted(); at < 8*(iterations-2) {
 		t.Fatalf("compacted revision = %d of %d, want at least %d", at, store.Revision(), 8*(iterations-2))
 	}
 
-	// Count how much compacted history the iterations have left behind.
+	// Count how much compacted history the iterations have left behind. Each GC call removes up to gcIdleEvents events.
+	// If the iterations did not keep up, nearly all events would be left, so an eighth is a generous limit.
 	steps := 1
 	for more := true; more; steps++ {
 		if more, err = a.GC(); err != nil {

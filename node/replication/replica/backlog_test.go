@@ -9,6 +9,10 @@ import (
 	"raftsman.dev/node/outcome"
 )
 
+// A member's backlog is the payload of the committed entries that it has not applied yet. Above
+// Tuning.MaxApplyBacklogBytes, the member accepts no further entries. The tests run a simulated cluster
+// (world_test.go), whose arguments are a seed and the number of members.
+
 const (
 	backlogBound = 10_000
 	backlogValue = 1000
@@ -21,6 +25,7 @@ func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
 	slow := w.followers()[0]
 	slow.applierHangs = true
 
+	// Write ten times the limit. The backlog may overshoot by the entries that were in flight when it became full.
 	for i := range 100 {
 		p, err := w.leader().put(fmt.Sprint("k", i), strings.Repeat("v", backlogValue))
 		slow.must(err)

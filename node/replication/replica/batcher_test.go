@@ -7,7 +7,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The batcher holds forwarded proposals in their order of arrival, and does not hold other messages.
+// The batcher holds proposals back until the next Pump, so that the Raft core gets them together. Of the messages that
+// Receive gets, it holds the forwarded proposals, in their order of arrival, and no others. A proposal's Ref is its
+// number.
 func TestForwardedProposalsAreBatched(t *testing.T) {
 	r := newWorld(t, 1, Tuning{}).add(1).replica
 	forward := func(refs ...uint64) raft.Message {

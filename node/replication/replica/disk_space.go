@@ -37,9 +37,7 @@ const (
 )
 
 // compactionPointWithoutRoom returns the index up to which to compact the log while it has no room, or 0. It counts
-// segments instead of entries, so that the log frees space regardless of the size of the commands. Every member, not
-// just the leader, keeps the entries that other members still need, because those members would have to delete their
-// stores to make room for a snapshot.
+// segments instead of entries, so that the log frees space regardless of the size of the commands.
 func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	keep := r.logRoom
 	if r.space.Low {
@@ -52,6 +50,9 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 		return 0
 	}
 
+	// Keep the entries that some member still lacks (Replicated is the index that all members have). That member would
+	// otherwise need a snapshot, and on a full disk it would have to delete its store first. Followers keep them too,
+	// because any of them may become the leader.
 	limit := r.compactionLimit()
 	if replicated := r.core.Replicated(); !r.lagsBeyondReserve(replicated) {
 		limit = min(limit, replicated)
@@ -59,7 +60,8 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	return r.log.EndOfSegment(limit, keep)
 }
 
-// reserveSegments is more segments than the log can gain while the disk is low on space, with the default sizes.
+// reserveSegments is how far a member may lag and still have the log kept for it while space is short. With the default
+// sizes, a log grows by fewer segments than this between becoming low on space and filling the disk.
 const reserveSegments = 10
 
 // lagsBeyondReserve reports whether a member whose log ends at match is more than reserveSegments behind. Such a member

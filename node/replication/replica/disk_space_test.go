@@ -13,6 +13,10 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
+// A disk that is filling up is first "low" on space and then "out" of space. The tests set that state with ReportSpace,
+// on members of a simulated cluster (world_test.go). Pump makes a replica act on its input. The log's segments have 16
+// KiB.
+
 // remove proposes a transaction on h that deletes the given keys.
 func (h *host) remove(keys ...string) (*Proposal, error) {
 	var deletes []command.Op
@@ -42,7 +46,8 @@ func TestNoSpaceIsReported(t *testing.T) {
 	l.must(err)
 	w.outcome(p)
 
-	// The follower has not learned the state yet, so it forwards the put and the leader rejects it.
+	// The follower has not learned the state yet, so it forwards the put and the leader rejects it. The error also
+	// matches ErrUnknown, because the network could have delivered a second copy of the put.
 	l.replica.ReportSpace(raft.Space{Low: true})
 	l.replica.Pump()
 	p, err = other.put("k", "sent on")
@@ -51,6 +56,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 		t.Errorf("outcome of a forwarded put = %+v, want both ErrNoSpace and ErrUnknown", o)
 	}
 
+	// Once a member knows the state, it rejects puts itself. It still accepts deletes.
 	for _, id := range w.ids {
 		h := w.hosts[id]
 		w.until(fmt.Sprint("member ", id, " knows of low space"), func() bool {
@@ -66,6 +72,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 		}
 	}
 
+	// The leader has space again.
 	l.replica.ReportSpace(raft.Space{})
 	l.replica.Pump()
 	w.until("space everywhere", func() bool { return !other.replica.BasicStatus().Space.Low })
@@ -82,6 +89,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 // out of space, the log keeps one segment.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
+	// Fill more than two segments, with too few entries for an ordinary compaction.
 	for i := range 300 {
 		p, err := h.put("k", fmt.Sprint(i))
 		h.must(err)
@@ -100,6 +108,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 	h.replica.Pump()
 	w.until("the log has one segment", func() bool { return h.replica.log.Stats().Segments == 1 })
 
+	// Each of these deletes has 64 KiB, and so takes a segment of its own.
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
 	for range 10 {
@@ -113,6 +122,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.
 func TestWriterRetriesAfterNoSpace(t *testing.T) {
 	w, h := singleMember(t, 7, Tuning{})
+	// Make the disk full, and write until the current segment is full too. The test runs the Writer by hand.
 	h.log.SetSize(1)
 	var last *Proposal
 	for i := 0; ; i++ {
@@ -129,12 +139,14 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 		}
 	}
 
+	// A second write queues up behind the one that did not fit.
 	more, err := h.put("k", "last word")
 	h.must(err)
 	if _, err := h.replica.Writer().Run(); !errors.Is(err, wal.ErrNoSpace) {
 		t.Errorf("second Run on a full disk: error = %v, want ErrNoSpace", err)
 	}
 
+	// Remove the size limit, and let the simulation run the Writer again. The second write must be applied last.
 	h.log.SetSize(0)
 	h.writing = true
 	for _, p := range []*Proposal{last, more} {
@@ -169,6 +181,7 @@ func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 		w.outcome(p)
 	}
 
+	// The follower low would now shrink its log to two segments, if out did not need them.
 	low.ReportSpace(raft.Space{Low: true})
 	low.Pump()
 	later := low.Now() + 5
@@ -177,6 +190,7 @@ func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 		t.Fatalf("first log index = %d, want at most %d, the next entry that the other follower needs", first, last+1)
 	}
 
+	// out gets space and catches up.
 	out.ReportSpace(raft.Space{})
 	w.until("the log is compacted", func() bool {
 		low.ReportSpace(raft.Space{Low: true}) // as the runner does after each measurement

@@ -9,9 +9,13 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// deliverLate delivers a duplicate of a forwarded command to the leader, as a network might after a long delay. It
-// checks that the duplicate is appended to the log, because the test would prove nothing otherwise, and that it has no
-// effect on any store.
+// A follower forwards its clients' commands to the leader, and the network may deliver such a message twice. The log
+// then contains the command twice, and the store must recognize the second copy by its ID. The tests run a simulated
+// cluster (world_test.go) of the members 1 to 3, in which id%3+1 is the member after id.
+
+// checkDuplicateIsIgnored delivers m, a duplicate of the forwarded put of the key "once", to the leader. It checks that
+// the duplicate is appended to the log, because the test would prove nothing otherwise, and that it has no effect on
+// any store.
 func (w *world) deliverLate(m raft.Message, to *host) {
 	w.t.Helper()
 	w.checkEqual()
@@ -42,7 +46,7 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 	}
 }
 
-// waitForLeader waits until a member other than not is the leader.
+// waitForLeader waits until a member other than not is the leader. If not is 0, any leader will do.
 func (w *world) waitForLeader(not raft.MemberID) *host {
 	w.t.Helper()
 	w.until("another leader", func() bool {
@@ -88,9 +92,10 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		}
 		w.deliverLate(copied, first)
 
-		// Replay it to the next leader.
+		// Replay it to the next leader. Meanwhile the first leader misses entries that the others compact, so that it
+		// needs a snapshot, which the step after this one relies on.
 
-		w.partitioned[first.id] = true // so that it misses entries that the others compact, and needs a snapshot
+		w.partitioned[first.id] = true
 		second := w.waitForLeader(first.id)
 		w.writeMany(second)
 		clear(w.partitioned)
@@ -104,7 +109,7 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		}
 		w.deliverLate(copied, second)
 
-		// Replay it to a leader that has installed a snapshot.
+		// Replay it to the first leader again, whose store now comes from that snapshot.
 		done := make(chan ChangeOutcome, 1)
 		second.replica.Transfer(first.id, done)
 		second.replica.Pump()

@@ -7,6 +7,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// Installing a snapshot changes both the store and the log, and these tests check the order. The store switches first.
+// Log batches, which have consecutive sequence numbers, go through the Writer's queue: r.queued is the newest batch in
+// the queue, and r.written the newest durable one. The members are simulated (world_test.go).
+
 // While the store is switching to a snapshot, no batches reach the Writer, and neither do the replies that depend on
 // them. Afterwards all of them are queued in order.
 func TestBatchesWaitForInstall(t *testing.T) {
@@ -15,12 +19,14 @@ func TestBatchesWaitForInstall(t *testing.T) {
 	w.until("the log has nothing to do", func() bool { return r.queued == r.written })
 	done := make(chan error, 1)
 
+	// Pretend that the store is switching to a snapshot.
 	r.received = &receivedSnapshot{
 		start:     raft.LogStart{Position: raft.Position{Index: 100, Term: 5}},
 		done:      done,
 		switching: true,
 	}
 
+	// Submit three batches, each with a vote that may be sent only once its batch is durable.
 	for i, to := range []raft.MemberID{2, 3, 4} {
 		seq := r.queued + uint64(i) + 1
 		r.write(raft.Batch{Seq: seq, Hard: &raft.HardState{Term: raft.Term(seq)}}, []raft.Message{
@@ -32,6 +38,7 @@ func TestBatchesWaitForInstall(t *testing.T) {
 		t.Errorf("%d batches and messages reached the Writer during the switch, want 0", n)
 	}
 
+	// End the switch.
 	first := r.queued + 1
 	r.installed()
 	var seqs []uint64
@@ -66,6 +73,7 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 	w.until("an entry is applied", func() bool { return h.store.Applied().Index > 0 })
 	at := h.store.Applied()
 	voted := raft.HardState{Term: raft.Term(at.Term), Vote: 7}
+	// Reconcile the store with an empty log, borrowed from a new member, as after a crash during an installation.
 	restored, err := reconcile(w.add(9).wal, raft.Restored{Hard: voted}, at)
 	h.must(err)
 	if restored.Hard != voted {
@@ -80,6 +88,7 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	_, h := singleMember(t, 24, Tuning{})
 	r := h.replica
+	// The compaction must wait for the next batch.
 	r.pendingCompaction = &pendingCompaction{after: r.written + 1}
 	r.startPendingCompaction()
 	if len(h.compactions) != 0 {
@@ -93,8 +102,9 @@ func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	}
 }
 
-// A member that has lost its store receives entries, and then a snapshot that covers them, before the owner calls Pump.
-// The snapshot must not compact entries that have not reached the log yet.
+// A member that has lost its store receives entries, and then a snapshot that covers them, before its main loop calls
+// Pump to write those entries. The snapshot must not compact entries that have not reached the log yet. If it did, the
+// compaction would fail, and the simulation would fail the test.
 func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 	w := newCluster(t, 12, 3, Tuning{KeepEntries: 8})
 	w.load(60)
@@ -102,11 +112,13 @@ func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 	h.crash()
 	h.loseStore()
 
+	// The follower misses one entry while it is down.
 	p, err := leader.put("missed", "v")
 	leader.must(err)
 	w.outcome(p)
 
 	h.start()
+	// Pass it that entry by hand, without calling Pump.
 	missed, err := leader.replica.log.Read(h.replica.BasicStatus().Last+1, 1<<20)
 	leader.must(err)
 	s := leader.replica.Status()

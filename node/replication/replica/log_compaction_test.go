@@ -9,6 +9,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// These tests check when a replica compacts its log. They run a simulated cluster (world_test.go), whose log segments
+// have 16 KiB. In a status, First is the first index that the log still has. log_retention_test.go covers the entries
+// that are kept for snapshots and for members that are down.
+
 // singleMember returns a single-member cluster.
 func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
 	t.Helper()
@@ -68,6 +72,7 @@ func TestLogIsCompacted(t *testing.T) {
 			compactions, first = compactions+1, b.First
 		}
 
+		// A compaction runs in the background, so a few more entries may be applied before it takes effect.
 		kept := int(l.replica.Applied()) - int(b.First) + 1
 		if most := 2*keep + keep/2; kept > most {
 			t.Fatalf("%d applied entries are kept after write %d, want at most %d", kept, i, most)
@@ -77,6 +82,7 @@ func TestLogIsCompacted(t *testing.T) {
 		}
 	}
 
+	// After the first 2*keep writes, a compaction is due every keep writes, plus the same delay.
 	if least := 100/(keep+keep/2) - 2; compactions < least {
 		t.Errorf("%d compactions in 100 writes, want at least %d", compactions, least)
 	}
@@ -87,6 +93,8 @@ func TestLogIsCompacted(t *testing.T) {
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	w := newCluster(t, 21, 3, Tuning{KeepEntries: 10_000})
 	l := w.leader()
+	// The store is reported as huge, and 2000 writes are far fewer than KeepEntries. Only the number of segments can
+	// therefore trigger a compaction.
 	for _, h := range w.hosts {
 		h.replica.ReportStoreSize(1000 * h.wal.SegmentBytes())
 	}
@@ -120,6 +128,8 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 		}
 	}
 
+	// No tick passes in this test, so the leader considers the partitioned follower active. Up to three segments, the
+	// log keeps everything after the follower's last entry.
 	w.partitioned[lagging.id] = true
 	last := lagging.replica.BasicStatus().Last
 	l.replica.tuning.KeepSegments = 3
@@ -130,6 +140,7 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 		w.putWithoutTicks(l, fmt.Sprint("k", i%50))
 	}
 
+	// The log now exceeds KeepSegments. Write enough for another compaction, which no longer waits for the follower.
 	for i := range 3 * keep {
 		w.putWithoutTicks(l, fmt.Sprint("more", i))
 	}
@@ -203,12 +214,14 @@ func TestTuningDefaults(t *testing.T) {
 func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	w := newCluster(t, 24, 3, Tuning{})
 	l := w.leader()
+	// Start with an idle Writer.
 	w.putWithoutTicks(l, "a")
 	for l.writing {
 		l.write()
 	}
 
 	l.checkDelays(1, false, "with nothing in flight")
+	// Two proposals enter the log, and their batches wait in the Writer.
 	for _, key := range []string{"b", "c"} {
 		l.replica.batcher.ticked = true // so that the batcher releases the proposal
 		if _, err := l.put(key, "v"); err != nil {
@@ -217,6 +230,7 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	}
 
 	l.checkDelays(9, true, "with a batch in the Writer")
+	// Pretend that the followers have unfinished batches too.
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {
 			h.replica.queued, h.replica.written = 9, 1
@@ -224,11 +238,13 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 		}
 	}
 
+	// The Writer finishes, but no follower has acknowledged the two entries yet.
 	l.write()
 	l.checkDelays(1, true, "with two uncommitted entries")
 	l.checkDelays(2, false, "with two uncommitted entries")
 }
 
+// checkDelays checks whether h would hold back the given number of waiting proposals.
 func (h *host) checkDelays(waiting int, want bool, when string) {
 	h.w.t.Helper()
 	if got := h.replica.delaysProposals(waiting); got != want {
@@ -244,6 +260,7 @@ func TestWhenCompactionStarts(t *testing.T) {
 		prepare func(r *Replica)
 		want    int // compactions
 	}{
+		// A compaction is due at 2*keep applied entries, and is attempted at most once every keep/4 entries.
 		"no obstacle":         {func(*Replica) {}, 1},
 		"already compacting":  {func(r *Replica) { r.compacting = true }, 0},
 		"switching the store": {func(r *Replica) { r.received = &receivedSnapshot{switching: true} }, 0},
@@ -253,6 +270,8 @@ func TestWhenCompactionStarts(t *testing.T) {
 		"just enough entries": {func(r *Replica) { r.applied = r.core.BasicStatus().First + 2*keep }, 1},
 		"sending a snapshot":  {func(r *Replica) { r.snapshotPeers[7] = &snapshotPeer{streams: 1} }, 0},
 	} {
+		// Build a log of 3*keep entries while compaction is effectively off, and then lower KeepEntries to make one
+		// due.
 		w, l := singleMember(t, 26, Tuning{KeepEntries: 1000})
 		for i := range 3 * keep {
 			w.putWithoutTicks(l, fmt.Sprint("k", i))
@@ -282,10 +301,12 @@ func TestWhenCompactionStarts(t *testing.T) {
 	}
 }
 
-// The core's answers reach the right proposal, read or membership change, even for the first ref in each range.
+// The Raft core identifies a request by a number, its ref. Proposals, reads and membership changes use separate ranges
+// of refs. The core's answers must reach the right request, even for the first ref in each range.
 func TestAnswersMatchRequests(t *testing.T) {
 	_, l := singleMember(t, 27, Tuning{})
 	r := l.replica
+	// Start one request of each kind.
 	p, err := r.Register(put(), r.Now())
 	l.must(err)
 	r.proposals.recordAttempt([]*Proposal{p})
@@ -298,6 +319,7 @@ func TestAnswersMatchRequests(t *testing.T) {
 		t.Fatalf("read ref = %d and change ref = %d, want firstReadRef and firstChangeRef", ref, change)
 	}
 
+	// Refuse the read, and then the change.
 	r.answer(nil, []raft.Refused{{Ref: ref, Reason: raft.RefusedBusy}})
 	if len(r.reads.refused) != 1 || r.reads.refused[0] != b {
 		t.Fatalf("refused barriers = %v, want only the test's barrier", r.reads.refused)
@@ -311,11 +333,13 @@ func TestAnswersMatchRequests(t *testing.T) {
 
 	// A repeated answer is ignored, because the request no longer exists.
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
+	// Refuse the proposal.
 	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
 	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {
 		t.Fatalf("outcome of the proposal = %+v, want ErrNoSpace", o)
 	}
 
+	// Accept a second change.
 	again := r.registerChange(done)
 	r.answer([]raft.Accepted{{Ref: again, At: raft.Position{Index: 9, Term: 2}}}, nil)
 	if o := <-done; o.Err != nil || o.At.Index != 9 {
@@ -323,7 +347,9 @@ func TestAnswersMatchRequests(t *testing.T) {
 	}
 }
 
-// Waiting requests are resent when the leader changes, and when the same leader starts a new term.
+// A follower resends its waiting requests when the leader changes, and when the same leader starts a new term. The test
+// fakes these changes by altering lastStatus, with which the replica compares its current status. No message is
+// delivered, so the put stays unanswered.
 func TestNewTermRepeatsRequests(t *testing.T) {
 	w := newCluster(t, 28, 3, Tuning{})
 	for _, id := range w.ids {
@@ -361,6 +387,7 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 			t.Fatalf("Forward messages after a term change = %d, want %d", got, before+1)
 		}
 
+		// A new leader also makes the follower retry a read that the old leader has refused.
 		h.replica.reads.refused = []*Barrier{NewBarrier()}
 		h.replica.lastStatus.Leader++
 		if got := pumpTwice(); got != before+2 {

@@ -8,8 +8,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// These tests check how long the log keeps entries that other members still need. They run a simulated cluster
+// (world_test.go), whose log segments have 16 KiB. A status's First is the first index that the log still has, so the
+// entries after index i are retained as long as First <= i+1. The log's "room" is the number of segments that its disk
+// has space for.
+
 // While a snapshot is being sent to a peer, and for SnapshotTicks after the stream has ended, the log retains the
 // entries after that snapshot, up to KeepSegments or the store size.
+//
+// No snapshot is really sent. trackSnapshot reports the start of a stream, and SnapshotSent reports its end and whether
+// it succeeded. Peers 7 and 8 do not exist, so they never acknowledge anything. With KeepEntries at 10, any 50 writes
+// compact the log unless something holds it back.
 func TestLogIsKeptForASnapshot(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10, KeepSegments: 1000, SnapshotTicks: 1 << 40})
 	l := w.leader()
@@ -63,6 +72,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	write(150)
 	requireRetained("after the stream failed")
 
+	// Let SnapshotTicks expire.
 	l.replica.snapshotPeers[7].untilTick = l.replica.Now()
 	write(50)
 	requireCompacted("after SnapshotTicks")
@@ -77,6 +87,7 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	write(100)
 	requireRetained("before the acknowledgement")
 
+	// Write enough to exceed KeepSegments. The limit is then the store size, which is first huge and then one segment.
 	l.replica.tuning.KeepSegments = 1
 	l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
 	write(600)
@@ -106,6 +117,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 			return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
 		})
 
+		// Write far more than KeepEntries. The log is still smaller than the store.
 		for l.wal.Stats().Segments < 4 {
 			w.putWithoutTicks(l, "k")
 		}
@@ -114,6 +126,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 		}
 
 		endRetention(l)
+		// Twice KeepEntries writes are enough for another compaction.
 		for range 20 {
 			w.putWithoutTicks(l, "k")
 		}
@@ -124,7 +137,8 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 }
 
 // The leader's log stays within its room, although one follower responds but accepts no entries, and another peer never
-// completes its snapshot.
+// completes its snapshot. The room exceeds reserveSegments, so that the follower is too far behind to be waited for by
+// the time that the room is used up.
 func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	const room = reserveSegments + 2
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10_000})
@@ -136,6 +150,7 @@ func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	full.replica.ReportSpace(raft.Space{Out: true})
 	full.replica.Pump()
 
+	// Write until the first compaction, which starts once the log has one segment too many.
 	for l.replica.BasicStatus().First == 1 {
 		w.putWithoutTicks(l, "k")
 		if got := l.wal.Stats().Segments; got > room+1 {
@@ -158,6 +173,7 @@ func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
 		return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
 	})
 
+	// Fill many segments with far fewer than KeepEntries entries, as large entries would with real segments.
 	for range 1500 {
 		w.putWithHeartbeat(l, "k")
 	}
@@ -170,6 +186,7 @@ func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
 		}
 	}
 
+	// The member returns. ReportLogRoom, which a real member calls periodically, starts the compactions.
 	w.partitioned[down.id] = false
 	w.until("logs of the ordinary size on all members", func() bool {
 		shrunk := down.replica.Applied() == l.replica.Applied()

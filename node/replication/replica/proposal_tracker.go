@@ -73,9 +73,12 @@ func newProposalTracker(origin raft.MemberID, incarnation raft.Incarnation, maxC
 	return t
 }
 
-// register assigns an ID to the command and encodes it. It keeps every sequence number less than maxCount above the
-// lowest number without an outcome, so that the store's window of command IDs stays bounded. kind supplies the
-// proposal's flags. A preferred proposal is exempt from maxBytes.
+// register assigns an ID to the command and encodes it. kind supplies the proposal's flags, and deadline is the tick at
+// which it times out.
+//
+// It returns ErrBusy if the waiting proposals already have maxBytes, unless this proposal is preferred. It also does so
+// if the oldest waiting proposal is maxCount sequence numbers behind, because the store remembers only a bounded window
+// of command IDs.
 func (t *proposalTracker) register(
 	cmd command.Command,
 	kind raft.Proposal,
@@ -187,6 +190,7 @@ func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now u
 	case reason == raft.RefusedNoSpace && p.attempts == 1:
 		t.finishLocked(p, Outcome{Err: errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)})
 	default:
+		// The pause doubles with each attempt: 1, 2, 4, and then always 8 ticks.
 		p.retryTick = now + 1<<min(max(p.attempts-1, 0), maxRefusalDoublings)
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A proposalTracker holds a member's proposals until they have an outcome. It gives each command an ID, which consists
+// of the member, its incarnation and a sequence number. Here the member is always 7 and the incarnation 3. The other
+// two arguments of newProposalTracker limit the number and the bytes of waiting proposals. Times are in ticks.
+
 // put returns a small command.
 func put() command.Command {
 	return command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
@@ -29,6 +33,7 @@ func outcomeOf(p *Proposal) *Outcome {
 	}
 }
 
+// mustRegister registers a put that times out at the tick deadline.
 func mustRegister(t *testing.T, w *proposalTracker, deadline uint64) *Proposal {
 	t.Helper()
 	p, err := w.register(put(), raft.Proposal{}, false, deadline)
@@ -38,7 +43,7 @@ func mustRegister(t *testing.T, w *proposalTracker, deadline uint64) *Proposal {
 	return p
 }
 
-// due returns the sequence numbers of the proposals that the tracker wants to resend.
+// due returns the sequence numbers of the proposals that the tracker wants to resend at the tick now.
 func due(w *proposalTracker, now uint64, all bool) []uint64 {
 	var seqs []uint64
 	for _, p := range w.due(now, all) {
@@ -48,7 +53,7 @@ func due(w *proposalTracker, now uint64, all bool) []uint64 {
 }
 
 // Sequence numbers increase by one. Each command's Floor is the lowest sequence number that had no outcome when the
-// command was registered.
+// command was registered. The store may forget the IDs below the floor.
 func TestSequencesAndFloors(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	var ps []*Proposal
@@ -78,6 +83,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	answer := func(seq uint64) {
 		w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
 	}
+	// Complete proposals 2 and 1, in that order, and register a new proposal after each.
 	answer(2)
 	if p := mustRegister(t, w, 100); floor(p) != 1 {
 		t.Fatalf("Floor while proposal 1 is waiting = %d, want 1", floor(p))
@@ -95,6 +101,7 @@ func TestSequencesAndFloors(t *testing.T) {
 		}
 	}
 
+	// Proposals 3, 4 and 5 are still waiting.
 	if got := w.count(); got != 3 {
 		t.Fatalf("count = %d, want 3", got)
 	}
@@ -134,6 +141,7 @@ func TestRoomForProposals(t *testing.T) {
 	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 
+	// A second tracker has room for many proposals, but only for the bytes of two.
 	size := len(first.encoded.Payload)
 	w = newProposalTracker(7, 3, 100, 2*size)
 	mustRegister(t, w, 100)
@@ -156,7 +164,17 @@ func TestMalformedCommandIsNotRegistered(t *testing.T) {
 	}
 }
 
-// The error of a proposal that times out depends on whether any of its attempts may still take effect.
+// The error of a proposal that times out depends on whether any of its attempts may still take effect. A rejection by
+// the member's own Raft core ends an attempt. A rejection by the leader does not, because the network may have
+// delivered another copy. The test has six proposals with a deadline at tick 50:
+//
+//	proposal  attempts  rejected                           error
+//	1         0                                            ErrNoLeader
+//	2         1                                            ErrUnknown
+//	3         1         by its own core: no leader         ErrNoLeader
+//	4         1         by its own core: busy              ErrBusy
+//	5         1         by the leader                      ErrUnknown
+//	6         2         by its own core, one attempt only  ErrUnknown
 func TestAttemptsAndOutcomes(t *testing.T) {
 	w := newProposalTracker(7, 3, 100, 1<<20)
 	var ps []*Proposal
@@ -173,6 +191,7 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 		t.Fatalf("due after a leader change = %v, want 2 to 6: proposal 1 was never sent", got)
 	}
 
+	// The last argument is the tick of the rejection. A rejected proposal is due one tick later.
 	w.refused(3, raft.RefusedNoLeader, 30) // rejected by this member's own core, so that attempt is over
 	w.refused(4, raft.RefusedBusy, 30)
 	w.refused(6, raft.RefusedBusy, 30) // one of two attempts

@@ -8,6 +8,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A barrier is a request for a linearizable read. readRounds groups barriers into rounds, each of which asks the leader
+// for one read index, and has a number called its ref. A barrier completes once its round is granted and the store has
+// applied the read index. The tests call these methods, with times in ticks:
+//
+//	begin(now)                       starts a round for the waiting barriers
+//	grant(grant, applied)            delivers a round's read index, given the store's applied index
+//	serve(applied)                   reports a new applied index
+//	tick(now, retryTicks, hasLeader) retries rounds after retryTicks, and fails barriers at their deadline
+
 // answerOf returns whether a barrier has completed, and its result.
 func answerOf(b *Barrier) (bool, error) {
 	select {
@@ -47,6 +56,7 @@ func TestRoundsOfReads(t *testing.T) {
 		t.Fatalf("begin = %d, %t; want a ref in the range for reads, and true", first, ok)
 	}
 
+	// Start rounds up to the limit, all in the same tick. One more barrier has to wait.
 	seen := map[uint64]bool{first: true}
 	for range maxRounds - 1 {
 		addBarrier(&r, 100)
@@ -62,6 +72,7 @@ func TestRoundsOfReads(t *testing.T) {
 		t.Fatalf("begin started another round with %d in flight, want it to wait", maxRounds)
 	}
 
+	// The first round gets read index 5. Both its barriers complete when the store reaches that index.
 	r.grant(raft.ReadGrant{Ref: first, Index: 5}, 4)
 	wantAnswer(t, "first barrier, store one entry behind", a, false, nil)
 	r.serve(4)
@@ -70,6 +81,7 @@ func TestRoundsOfReads(t *testing.T) {
 	wantAnswer(t, "first barrier, store caught up", a, true, nil)
 	wantAnswer(t, "second barrier, store caught up", b, true, nil)
 
+	// That has made room for the delayed barrier.
 	ref, ok := r.begin(1)
 	if !ok || seen[ref] {
 		t.Fatalf("begin after a round has ended = %d, %t; want an unused ref, and true", ref, ok)
@@ -105,6 +117,7 @@ func TestReadsOnSlowLink(t *testing.T) {
 // deadline.
 func TestReadsAreRetried(t *testing.T) {
 	r := newReadRounds()
+	// Two barriers, with deadlines at ticks 50 and 60, get separate rounds at tick 10.
 	refused := addBarrier(&r, 50)
 	first, _ := r.begin(10)
 	silent := addBarrier(&r, 60)
@@ -139,7 +152,7 @@ func TestReadsAreRetried(t *testing.T) {
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // a grant that arrives too late
 	wantAnswer(t, "grant for an abandoned round", silent, false, nil)
 
-	// Both barriers fail at their deadlines.
+	// Both barriers fail at their deadlines. The first has read index 9, which the store does not reach in time.
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
 	r.tick(49, 20, true)
 	wantAnswer(t, "before the deadline", refused, false, nil)
@@ -199,6 +212,7 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 		f = w.hosts[w.ids[1]]
 	}
 
+	// No message is delivered from here on, so the follower's requests pile up in w.inflight.
 	w.inflight = nil
 	requested := func() (refs []uint64) {
 		for _, m := range w.inflight {
@@ -219,6 +233,7 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 		t.Fatalf("read requests = %v, want %d of them", out, maxRounds)
 	}
 
+	// Answer the first request by hand.
 	s := f.replica.BasicStatus()
 	reply := raft.Message{
 		From:            lead.id,

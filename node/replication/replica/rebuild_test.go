@@ -22,6 +22,7 @@ func (h *host) walOptions() wal.Options {
 	return o
 }
 
+// loseStore gives a crashed member an empty disk for its store. The member keeps its log.
 func (h *host) loseStore() {
 	h.disk = pebblefs.NewCrashableMem()
 }
@@ -54,6 +55,7 @@ func (w *world) followers() []*host {
 // their logs, and compact them up to the snapshot.
 func TestStoresAreRebuilt(t *testing.T) {
 	for n := 1; n <= 2; n++ {
+		// Write enough for all members to compact their logs, so that a store cannot be rebuilt from its own log.
 		w := newCluster(t, 12, 3, Tuning{KeepEntries: 8})
 		w.load(60)
 		damaged := w.followers()[:n]
@@ -69,6 +71,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 			}
 		}
 
+		// Wait until the snapshots are installed and the compactions that follow them are done.
 		w.until("the stores are rebuilt", func() bool {
 			for _, h := range damaged {
 				if h.replica.BasicStatus().Rebuilding || h.replica.pendingCompaction != nil || len(h.compactions) > 0 {
@@ -78,6 +81,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 			return true
 		})
 
+		// The rebuilt members take part in further writes, and their new state survives another crash.
 		w.load(10)
 		for _, h := range damaged {
 			if h.installed == 0 {

@@ -13,6 +13,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// These tests run replicas in a simulated cluster (world_test.go). newCluster takes a seed and the number of members,
+// and w.until runs the simulation until a condition holds. Pump makes a replica act on the input that it was given.
+
 // outcome waits for the outcome of a proposal.
 func (w *world) outcome(p *Proposal) Outcome {
 	w.t.Helper()
@@ -35,6 +38,7 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 		h := w.hosts[id]
 		p, err := h.put("k", fmt.Sprint(id))
 		h.must(err)
+		// An empty store is at revision 1, so the first put creates revision 2.
 		if o := w.outcome(p); o.Err != nil || o.Result.Revision != kv.Revision(i+2) {
 			t.Fatalf("put on member %d: outcome = %+v, want success at revision %d", id, o, i+2)
 		}
@@ -73,6 +77,7 @@ func TestWithoutQuorum(t *testing.T) {
 		}
 	}
 
+	// The leader has not noticed the partition yet, and appends this write.
 	early, err := l.put("k", "early")
 	l.must(err)
 	b := NewBarrier()
@@ -95,6 +100,7 @@ func TestWithoutQuorum(t *testing.T) {
 		t.Errorf("barrier without a quorum: error = %v, want ErrNoLeader", answer)
 	}
 
+	// By now the leader has stepped down.
 	delayed, err := l.put("k", "late")
 	l.must(err)
 	if o := w.outcome(delayed); !errors.Is(o.Err, outcome.ErrNoLeader) {
@@ -116,6 +122,7 @@ func TestTimedOutProposalIsNotProposed(t *testing.T) {
 		t.Fatalf("outcome after the timeout = %+v, want ErrNoLeader", o)
 	}
 
+	// Propose it late. Once a later write is applied, the first one would have been applied too.
 	l.replica.Propose([]*Proposal{p})
 	l.replica.Pump()
 	in, err := l.put("after", "v")
@@ -180,6 +187,7 @@ func TestStopAnswersWaitingRequests(t *testing.T) {
 		t.Errorf("put after Stop: error = %v, want ErrStopped", err)
 	}
 
+	// A membership change after Stop also gets an answer, instead of blocking its caller.
 	l.replica.Change(raft.Change{}, done)
 	l.replica.Pump()
 	if o := <-done; o.Err == nil {
@@ -235,6 +243,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 
 // If a log begins after the end of a store that is not empty, the store is damaged, and New fails.
 func TestStoreBehindLog(t *testing.T) {
+	// Create a log that begins after index 10.
 	disk := vfstest.NewMem()
 	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Salt: logSalt, SegmentBytes: 16 << 10})
 	if err != nil {
@@ -251,6 +260,7 @@ func TestStoreBehindLog(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Take the store from a new member, which has applied only its first entries.
 	w := newWorld(t, 6, Tuning{})
 	h := w.add(1)
 	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))

@@ -16,9 +16,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// world is a deterministic test cluster of replicas with real logs and real stores on in-memory disks. The seed decides
-// which member runs next and the order in which messages are delivered. Each test injects its own faults. Testing with
-// random faults is done in package sim.
+// world is a deterministic test cluster of replicas with real logs and real stores on in-memory disks. It has no
+// goroutines and no clock. A replica only requests background work, such as writing its log, and the world performs
+// that work step by step inside until. The seed decides which member runs next and the order in which messages are
+// delivered. After each input, the world calls Replica.Pump, which makes the replica act on that input.
+//
+// Each test injects its own faults. Testing with random faults is done in package sim.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -30,7 +33,8 @@ type world struct {
 	tuning      Tuning
 }
 
-// host is one member of a world. Its disks (log and disk) survive a crash, and the other state does not.
+// host is one member of a world, and implements its replica's Env. Its disks survive a crash, and the other state does
+// not.
 type host struct {
 	w           *world
 	id          raft.MemberID
@@ -72,6 +76,7 @@ func (w *world) add(id raft.MemberID) *host {
 	return h
 }
 
+// start opens the member's disks and creates its replica, with a new incarnation.
 func (h *host) start() {
 	h.w.t.Helper()
 	h.incarnation++
@@ -237,6 +242,8 @@ func (h *host) snapshot() {
 	h.replica.Pump()
 }
 
+// transferSnapshot copies h's store to the member to, and runs that member's workers until it has installed the copy.
+// It returns the snapshot's position and whether it was installed. One transfer in four fails at random.
 func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 	view := h.store.View()
 	defer view.Close()
@@ -325,6 +332,7 @@ func (w *world) until(what string, holds func() bool) {
 	w.t.Fatalf("seed %d: timed out waiting for: %s", w.seed, what)
 }
 
+// leader returns the running leader with the highest term, or nil.
 func (w *world) leader() *host {
 	var best *host
 	for _, id := range w.ids {

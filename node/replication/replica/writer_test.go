@@ -9,6 +9,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// The Writer writes log batches, and holds each batch's messages, such as acks and votes, until the batch is durable.
+
 // Consecutive acks to the same leader in the same term are merged into the newest, if they wait for the same sync.
 func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	ack := func(to raft.MemberID, term raft.Term, match raft.Index) raft.Message {

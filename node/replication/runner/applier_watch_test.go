@@ -9,14 +9,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The status reports a hanging applier as stalled, counts a store write as progress, and shows an idle applier as not
-// busy.
+// The status has two durations for the applier. Busy is how long its current iteration has been running, and Stalled is
+// the last part of that in which the store has written nothing. A hanging applier is reported as stalled, a store write
+// counts as progress, and an idle applier is not busy.
 func TestStuckApplierIsReported(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 
 	hang, release := context.WithCancel(ctx)
 	defer release()
+	// The applier hangs while it applies the first put, which creates revision 2.
 	r := newRunnerWith(t, func(c kv.Changes) {
 		if c.Revision == 2 {
 			<-hang.Done()
@@ -41,6 +43,7 @@ func TestStuckApplierIsReported(t *testing.T) {
 		return r.disk.Store.Revision() == 2 && s.Applier.Stalled > long && !s.Applier.Replaying
 	})
 
+	// A flush restarts Stalled, but not Busy.
 	if err := r.disk.Store.Flush(); err != nil {
 		t.Fatal(err)
 	}

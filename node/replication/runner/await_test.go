@@ -38,6 +38,7 @@ func bootstrap(ctx context.Context, t *testing.T, r *Runner) {
 	}
 }
 
+// AwaitStatus returns when its condition becomes true, here because the member becomes the leader.
 func TestAwaitStatusWakesAtAChange(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -53,6 +54,7 @@ func TestAwaitStatusWakesAtAChange(t *testing.T) {
 	}
 }
 
+// The member is never bootstrapped, so it never leads. Only the context or Stop can end the wait.
 func TestAwaitStatusEndsWithTheContextAndAtStop(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -82,6 +84,7 @@ func TestAwaitPurged(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Write 100 versions of 100 keys, and compact them. That is many times what the applier purges in one iteration.
 	var puts command.Command
 	for key := range byte(100) {
 		puts.Txn.Success = append(puts.Txn.Success, put(string('0'+rune(key))).Txn.Success...)

@@ -32,6 +32,8 @@ func (r *Runner) runFlusher() {
 		case <-r.wakeFlusher:
 		}
 
+		// If the durable index has not passed the index that was applied at the previous check, that work is still
+		// unflushed.
 		durable, err := store.DurableIndex()
 		if err == nil && durable <= checked {
 			err = store.Flush()

@@ -17,7 +17,8 @@ type waste struct {
 }
 
 // tooMuch reports whether a rewrite would free more bytes than it writes. size is the store's size on disk, and used is
-// the size of its live data.
+// the size of its live data, which a rewrite copies. Twice w.remaining is added to the threshold, so that a rewrite
+// that has freed little is not repeated at once.
 func (w *waste) tooMuch(size, used int64) bool {
 	unused := max(size-used, 0)
 	w.remaining = min(w.remaining, unused)
@@ -42,12 +43,16 @@ func (r *Runner) runReclaimer() {
 		size := store.Size()
 		r.inbox.call(func(x *replica.Replica) { x.ReportStoreSize(size) })
 
+		// A rewrite frees nothing unless history was purged since the last rewrite. PurgeSteps counts the purge steps
+		// so far, and Purged reports that no compacted history is left to purge.
 		purged := store.PurgeSteps()
 		if purged == reclaimed || store.Compacted() < 0 {
 			wasLow = wasLow && !store.Purged()
 			continue
 		}
 
+		// Rewrite if space is low, or was low at the last rewrite, while the purge was still going on. With enough
+		// space, wait until the purge is complete, and rewrite only if most of the store is unused.
 		low := r.disk.Space.State().Low
 		wasteful := store.Purged() && waste.tooMuch(size, store.UsedBytes())
 		if !low && !wasLow && !wasteful {
@@ -61,6 +66,7 @@ func (r *Runner) runReclaimer() {
 		r.reclaiming.Store(true)
 		err := store.Reclaim(r.running)
 		r.reclaiming.Store(false)
+		// On a disk that is out of space, the applier does not purge during a rewrite. Let it continue.
 		signal(r.wakeApplier)
 
 		if err != nil {

@@ -79,12 +79,14 @@ func (r *Runner) checkRoom(meta snapshot.Meta) error {
 		return err
 	}
 
+	// Forget an earlier shortage if the member has caught up since then.
 	if !r.needsLastSnapshot() {
 		r.room.ranOut.Store(false)
 		r.room.unfitBytes.Store(0)
 	}
 	r.room.index.Store(uint64(meta.LogStart.Position.Index))
 
+	// If the last attempt filled the volume, the size estimate is too low. Assume that the snapshot does not fit.
 	if r.room.ranOut.Swap(false) {
 		needed = max(needed, free+1)
 	}

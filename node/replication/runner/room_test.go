@@ -19,7 +19,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// unconfirmed is an Env in which the other members never confirm that they hold the snapshot's state.
+// A member receives a snapshot next to its old store. If both do not fit, checkRoom tries to make room by deleting the
+// old store, but only if the other members confirm that they hold the data (Env.OthersHold). Until the member has
+// caught up, it reports the shortage in Stats.UnfitSnapshotBytes.
+
+// unconfirmed is an Env in which the other members never confirm that they hold the snapshot's state. It counts how
+// often they are asked, and checks that the question has a deadline.
 type unconfirmed struct {
 	alone
 	asked int
@@ -72,7 +77,8 @@ func snapshotAt(t *testing.T, index raft.Index) (snapshot.Meta, io.ReadWriter) {
 	}{&stream, io.Discard}
 }
 
-// failSnapshot returns a runner whose volume filled up while it was receiving a snapshot that seemed to fit.
+// failSnapshot returns a runner at index 5 whose volume filled up while it was receiving a snapshot at index 10, which
+// had seemed to fit. It also returns that snapshot's metadata. Afterwards the volume accepts writes again.
 func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 	t.Helper()
 	var full atomic.Bool
@@ -100,6 +106,7 @@ func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 func TestSnapshotFillsTheVolume(t *testing.T) {
 	env := &unconfirmed{alone: alone{t}}
 	r, meta := failSnapshot(t, env)
+	// The sender offers the snapshot again. The member asks the others whether it may delete its store, and may not.
 	if err := r.checkRoom(meta); !errors.Is(err, errNoRoom) {
 		t.Fatalf("checkRoom after ENOSPC = %v, want errNoRoom", err)
 	}
@@ -107,6 +114,7 @@ func TestSnapshotFillsTheVolume(t *testing.T) {
 		t.Fatalf("OthersHold was called %d times, want 1", env.asked)
 	}
 
+	// The member catches up without the snapshot: first to one entry before it, and then to its index.
 	applyUpTo(t, r, meta.LogStart.Position.Index-1)
 	if r.Stats().UnfitSnapshotBytes == 0 {
 		t.Error("UnfitSnapshotBytes = 0 while the member is behind the snapshot, want more")

@@ -137,6 +137,7 @@ func TestRunnerServesRequestsUntilStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// An empty store is at revision 1, so the first put creates revision 2.
 	res, err := r.Propose(ctx, put("k"))
 	if err != nil || res.Revision != 2 {
 		t.Fatalf("Propose = revision %d, %v; want revision 2 and nil", res.Revision, err)
@@ -145,6 +146,7 @@ func TestRunnerServesRequestsUntilStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The published status catches up with the store, and describes this member as the leader.
 	applied := raft.Index(r.disk.Store.Applied().Index)
 	s, err := r.AwaitStatus(ctx, func(s *Status) bool { return s.Applied >= applied })
 	if err != nil {
@@ -191,6 +193,7 @@ func TestProposeThenOutlastsTheClient(t *testing.T) {
 	client, leave := context.WithCancel(ctx)
 	hang, release := context.WithCancel(ctx)
 	defer release()
+	// While the applier is applying the put (revision 2), the client gives up and the applier hangs.
 	r := newRunnerWith(t, func(c kv.Changes) {
 		if c.Revision == 2 {
 			leave()

@@ -14,6 +14,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A snapshot is sent as a stream of chunks. If a stream is interrupted, the receiver reports which chunks it holds
+// (HeldChunks: the snapshot's ID, their number and their combined checksum), and the sender's Source continues after
+// them. To do so without exporting everything again, the Source remembers the first key of recent chunks, which are its
+// "resume points".
+
 // state is a fake store state: a list of chunks, and the key of each chunk's first row.
 type state struct {
 	keys, chunks []string
@@ -32,6 +37,7 @@ func newState(n int, rng *rand.Rand) *state {
 	return s
 }
 
+// export implements Export.
 func (s *state) export(from []byte, f func(first, chunk []byte) error) error {
 	i, _ := slices.BinarySearch(s.keys, string(from))
 	for ; i < len(s.keys); i++ {
@@ -42,6 +48,7 @@ func (s *state) export(from []byte, f func(first, chunk []byte) error) error {
 	return nil
 }
 
+// source returns a Source that sends the state as the snapshot with the given ID.
 func (s *state) sending(id ID) *Source {
 	m := sampleMeta()
 	m.ID = id
@@ -124,6 +131,7 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 	}
 
 	for cut := range whole.Len() {
+		// The first stream breaks after cut bytes. The receiver must keep every chunk that has arrived completely.
 		s, r := src.sending(7), &receiver{}
 		if err := r.stream(t, s, cut); err == nil {
 			t.Fatalf("cut at %d: the snapshot is complete, want an interruption", cut)
@@ -134,6 +142,7 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 			t.Fatalf("cut at %d: %d chunks held, want %d", cut, had, want)
 		}
 
+		// The second stream must carry exactly the missing chunks.
 		sent, missing := 0, 0
 		for _, c := range src.chunks[had:] {
 			missing += len(c)
@@ -184,6 +193,7 @@ func TestManyInterruptions(t *testing.T) {
 			if streams > 200 {
 				t.Fatalf("seed %d: not complete after %d streams", seed, streams)
 			}
+			// Sometimes drop the oldest resume points. The one for the first chunk always stays.
 			if rng.IntN(4) == 0 {
 				dropped := rng.IntN(len(s.resumePoints))
 				s.resumePoints = slices.Delete(s.resumePoints, 1, 1+dropped)
@@ -211,6 +221,7 @@ func TestResumePointsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
+	// Keys of up to 31 KB reach the byte limit long before the count limit. About 270 resume points fit.
 	for i := range uint64(100_000) {
 		s.addResumePoint(resumePoint{before: HeldChunks{Chunks: i}, key: key[:1+i%32*1000]})
 		if len(s.resumePoints) > maxResumePoints {
@@ -235,6 +246,7 @@ func TestResumePointsAreBounded(t *testing.T) {
 		}
 	}
 
+	// Only one key of 3 MiB fits, and it must be the newest.
 	for i := range uint64(4) {
 		s.addResumePoint(resumePoint{before: HeldChunks{Chunks: 100_000 + i}, key: key})
 	}
@@ -252,6 +264,8 @@ func TestResumePointsAreBounded(t *testing.T) {
 func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	src, other := newState(50, rng), newState(50, rng)
+	// Interrupt snapshot 1, which has 50 chunks, after 1000 bytes. Each of the following cases continues from there. A
+	// limit of 1<<20 bytes lets a stream complete.
 	s, r := src.sending(1), &receiver{}
 	_ = r.stream(t, s, 1000)
 	held := r.held
@@ -311,6 +325,7 @@ func encodeHeld(t testing.TB, h HeldChunks, busy bool) []byte {
 	return b.Bytes()
 }
 
+// The test pins the format of the receiver's first message, and checks that any truncation or flipped bit is rejected.
 func TestHeldChunksEncoding(t *testing.T) {
 	h := HeldChunks{ID: 0xabc, Chunks: 5, Sum: 6}
 	b := encodeHeld(t, h, false)
@@ -344,6 +359,7 @@ func TestHeldChunksEncoding(t *testing.T) {
 	}
 }
 
+// FuzzHeld checks that arbitrary bytes are either rejected with a known error, or encode back to the same bytes.
 func FuzzHeld(f *testing.F) {
 	f.Add(encodeHeld(f, HeldChunks{ID: 1, Chunks: 2, Sum: 3}, false))
 	f.Add(encodeHeld(f, HeldChunks{}, true))
@@ -373,6 +389,8 @@ func TestThrottle(t *testing.T) {
 		wait := throttle.Take(n)
 		now = now.Add(wait)
 		passed += n
+		// Take returns the wait for the earlier bytes, so the newest n bytes are not paid for yet. 16 allows for
+		// rounding.
 		most := rate*(now.Sub(start)+burst).Seconds() + float64(n) + 16
 		if float64(passed) > most {
 			t.Fatalf("%d bytes passed in %v, want at most %.0f", passed, now.Sub(start), most)
@@ -383,7 +401,7 @@ func TestThrottle(t *testing.T) {
 		t.Fatalf("%d bytes passed in %v, want at least %.0f", passed, now.Sub(start), least)
 	}
 
-	// A pause allows no more than one burst.
+	// A pause allows no more than one burst. Of ten parts of 100 ms each, the last waits for the nine before it.
 	now = now.Add(time.Hour)
 	waited := time.Duration(0)
 	for range 10 {
@@ -420,6 +438,7 @@ func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 		}
 	}
 
+	// Read one chunk of a first stream.
 	var whole, rest bytes.Buffer
 	sent := func(int) error { return nil }
 	if err := s.Send(&whole, HeldChunks{}, sent); err != nil {
@@ -437,6 +456,7 @@ func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// A second stream continues after that chunk.
 	if err := s.Send(&rest, in.HeldChunks(), sent); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A snapshot stream consists of a header with the metadata, the chunks, and a footer. Each chunk starts with 8 bytes
+// for its length and checksum, and the footer has 8 bytes too.
+
 func sampleMeta() Meta {
 	return Meta{
 		ID:      0xabc,
@@ -47,6 +50,7 @@ func sample(t testing.TB) []byte {
 	return b.Bytes()
 }
 
+// readAll reads a stream. After an error, it also returns the chunks that it has read until then.
 func readAll(b []byte) (Meta, []string, error) {
 	r, err := NewReader(bytes.NewReader(b), HeldChunks{})
 	if err != nil {
@@ -175,6 +179,7 @@ func TestWriteErrorsAreReported(t *testing.T) {
 // A huge length field that is not followed by data does not cause a large allocation.
 func TestLengthsAllocateNothing(t *testing.T) {
 	whole := sample(t)
+	// Cut off the footer and the two chunks of three bytes each.
 	head := whole[:len(whole)-8-2*(8+3)]
 	hugeChunk := binary.LittleEndian.AppendUint64(bytes.Clone(head), MaxChunk)
 	hugeMeta := binary.LittleEndian.AppendUint64([]byte(magic), 1<<32-1)
@@ -202,6 +207,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+// FuzzReader checks that arbitrary bytes are either rejected as malformed, or can be written back as the same stream.
 func FuzzReader(f *testing.F) {
 	f.Add(sample(f))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -71,8 +71,8 @@ func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) 
 	skipped := from.before
 	var out *Writer
 
+	// begin writes the header once, after verifying that the receiver holds exactly the skipped chunks.
 	begin := func() (err error) {
-		// Begin writes the header once, after verifying that the receiver holds exactly the skipped chunks.
 		if out != nil {
 			return nil
 		}

@@ -27,8 +27,9 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-// openOn opens the data directory on an in-memory file system. Pebble cannot run on that file system, so two empty
-// files stand in for a store that has applied entries 1 and 2.
+// openOn opens the data directory on an in-memory file system. Pebble cannot run on that file system, so the store is
+// faked from the number of files in its directory. No file gives an empty store, and two files give a store that has
+// applied entries 1 and 2. One file means that a deletion was interrupted, and fails as a damaged store would.
 func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, err error) {
 	cfg.FS = fsys
 	cfg.Path = "data"
@@ -79,8 +80,8 @@ func newVolume(t *testing.T) *vfstest.Mem {
 	return volume.Clone()
 }
 
-// The test cuts the power after each disk operation of a start with DiscardStore. The member must always keep its vote
-// and its last entry.
+// A start with DiscardStore deletes the store to make room for a snapshot. The test cuts the power after each of its
+// disk operations, with 8 random outcomes each. The member must always keep its vote and its last entry.
 func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 	before := newVolume(t)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -141,6 +142,7 @@ func TestTornWriteIsLogged(t *testing.T) {
 			t.Errorf("start %d: logged an incomplete write = %t, want %t; log: %q", start, got, want, &lines)
 		}
 
+		// Tear a write, for the next start to find.
 		if start == 0 {
 			faulty.Set(vfstest.Rule{Ops: vfstest.OpWrite, Err: syscall.EIO, Torn: true})
 			if appendEntry(d, 4) == nil {

@@ -53,9 +53,10 @@ func (r Reservation) Release() {
 
 // ReserveFor reserves the disk space that c needs in the log and the store.
 //
-// A command is admitted if its size plus its headroom fits into its room, after subtracting the reservations of the
-// other commands in flight. A command is also admitted if no other reservation exists, or if mayExceedRoom exempts it.
-// Large deletions and other commands are counted separately, so that neither can starve the other.
+// Each command has a room, which is the part of the free space that it may use. It is admitted if the room holds its
+// own size, the reservations of the other commands in flight, and a headroom that large commands must leave for smaller
+// ones. A command is also admitted if no other reservation exists, or if mayExceedRoom exempts it. Large deletions and
+// other commands are counted separately, so that neither can starve the other.
 //
 // For example, with three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
 //
@@ -163,8 +164,9 @@ func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 		room = free - d.Space.OutBound()
 	}
 
-	// If other members are low on space and this member is not, their disks must be smaller. They hold the same store,
-	// so their volumes are about as large as the store, and their OutBound is about a sixteenth of that.
+	// The other members must apply the command too. If they are low on space and this member is not, their disks are
+	// smaller, and this member's free space says nothing about theirs. They hold the same store, so estimate their
+	// volumes as the store's size, and allow a sixteenth of that, which is their OutBound.
 	if cluster.Space.Low && !d.Space.State().Low {
 		room = min(room, d.Store.Size()/16)
 	}

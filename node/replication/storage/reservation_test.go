@@ -12,6 +12,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// Every command reserves its disk space before it is proposed (Disk.ReserveFor). Deleting keys needs space too, because
+// the store writes a history record for each key. A "repair" is a command that adds no data and comes from the root
+// user or the leader, such as a lease revocation or expiry. Authentication is off here, so every client is root.
+//
+// The simulated volume has 1 GiB. It is low on space below 128 MiB free, and out of space below 64 MiB. Repairs may use
+// all but the last 32 MiB, and the tests call that amount the room. Other commands get a third of the space above 64
+// MiB, because the cluster has three members.
+
 // leasedDisk is the disk of one member in a cluster of three. All keys in its store are attached to lease 1.
 type leasedDisk struct {
 	Disk
@@ -20,6 +28,7 @@ type leasedDisk struct {
 	deletion int64 // the bytes that revoking the lease writes
 }
 
+// newLeasedDisk returns a disk whose store has the given number of keys, of 4000 bytes each.
 func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
 	store, err := kv.Open(t.TempDir(), kv.Options{})
 	if err != nil {
@@ -55,8 +64,7 @@ const (
 	byExpiry = 1
 )
 
-// reserve sets the free space so that repairs have room bytes available, and reserves the space to revoke the lease. 32
-// MiB is the volume's FlushBound.
+// reserve sets the free space so that repairs have room bytes available, and reserves the space to revoke the lease.
 func (d *leasedDisk) reserve(term uint64, room int64) (Reservation, error) {
 	d.volume.free = 32<<20 + d.Store.Unflushed() + room
 	space, err := d.Space.Measure()
@@ -78,6 +86,8 @@ func (d *leasedDisk) fits(term uint64, room int64) bool {
 // A lease expiry may use as much disk space as a revocation by the root user.
 func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	d := newLeasedDisk(t, 100)
+	// With a room of 33 MiB the volume is low on space, and with 300 MiB it has enough. The smaller rooms are out of
+	// space.
 	for _, room := range []int64{0, d.deletion - 1, d.deletion, 33 << 20, 300 << 20} {
 		want := room >= d.deletion
 		if got := d.fits(byClient, room); got != want {
@@ -105,6 +115,7 @@ func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 		if !d.fits(byClient, 0) {
 			t.Fatal("root's revocation was rejected after the expiries, want it accepted")
 		}
+		// Having space again resets the allowance for the second round.
 		if !d.fits(byExpiry, 300<<20) {
 			t.Fatal("an expiry on a disk with free space was rejected, want it accepted")
 		}
@@ -143,6 +154,7 @@ func (d *leasedDisk) fillWithPuts(bytes int) int {
 	return 0
 }
 
+// While space is low, the root user's revocation is accepted even if expiries have reserved all the room.
 func TestRevocationByRootDoesNotWaitForExpiries(t *testing.T) {
 	d := newLeasedDisk(t, 100)
 	const room = 60 << 20 // low on space
@@ -157,6 +169,7 @@ func TestRevocationByRootDoesNotWaitForExpiries(t *testing.T) {
 // is full.
 func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	d := newLeasedDisk(t, 1)
+	// Fill this member's disk.
 	if _, err := d.reserve(byClient, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -172,6 +185,7 @@ func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	}
 }
 
+// Large deletions and puts are counted separately, so expiries that hold all their room do not block a put.
 func TestLargeExpiriesDoNotBlockPuts(t *testing.T) {
 	d := newLeasedDisk(t, 400) // in a smaller store, measureDeletion does not count the keys
 	d.fillWithExpiries(150 << 20)
@@ -186,7 +200,7 @@ func TestLargeDeletionsShareTheirRoom(t *testing.T) {
 	d := newLeasedDisk(t, 400)
 	d.fillWithExpiries(150 << 20)
 
-	// Without authentication, a command of this size does not count as a repair.
+	// Without authentication, only commands of up to 4 KiB count as repairs. The long range end makes this one larger.
 	all := command.DeleteRequest{Key: []byte("0"), End: bytes.Repeat([]byte("9"), 8<<10)}
 	deletion := &command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &all}}}}
 	if _, err := d.ReserveFor(t.Context(), deletion, Cluster{Members: 3}); !errors.Is(err, outcome.ErrBusy) {
@@ -194,9 +208,13 @@ func TestLargeDeletionsShareTheirRoom(t *testing.T) {
 	}
 }
 
+// A put is accepted only if it leaves as much room as it takes. Large puts therefore leave room for smaller ones. They
+// do not affect expiries, which are counted separately.
 func TestLargePutsDoNotBlockSmallPutsOrExpiries(t *testing.T) {
 	d := newLeasedDisk(t, 400)
-	const room = 150 << 20 // of which puts have about 40 MiB, enough for three large puts in log and store
+	// Puts get about 40 MiB of this. Each reserves twice its size, for the log and the store, so a large put takes 13
+	// MiB.
+	const room = 150 << 20
 	if !d.fits(byExpiry, room) {
 		t.Fatal("a single expiry was rejected, want it accepted")
 	}

@@ -18,13 +18,18 @@ func (v *sharedVolume) Free(string) (free, size int64, err error) {
 	return v.free - v.scratch.Bytes(), 1 << 30, nil
 }
 
-// A stalled sort keeps its scratch file until writes need the space. The file never makes the volume low on space, and
-// the sort still completes after the file is evicted.
+// A sort borrows free space for its scratch file, and a sort that is stalled keeps the file until writes need the
+// space. The file counts as free space, so it never makes the volume low on space. The sort still completes after the
+// file is evicted.
+//
+// On this volume, scratch files may grow while 192 MiB are free, and are evicted below 160 MiB. The volume is low on
+// space below 128 MiB.
 func TestScratchYieldsToWrites(t *testing.T) {
 	volume := &sharedVolume{FS: vfs.OS(), free: 200 << 20}
 	space := NewSpace(Config{FS: volume, Path: t.TempDir()})
 	volume.scratch = space.Scratch()
 
+	// checkAt sets the volume's free space, measures it, and checks whether the scratch file is kept.
 	measure := func(free int64, wantKept bool) {
 		volume.free = free
 		state, err := space.Measure()
@@ -49,6 +54,7 @@ func TestScratchYieldsToWrites(t *testing.T) {
 	}
 
 	sorted := ""
+	// The sort has no memory, so it uses a scratch file. At its first result, the free space drops in two steps.
 	err := extsort.Sort(extsort.Resources{Scratch: space.Scratch()}, scan, t.Context().Err, func(key, _ []byte) error {
 		if sorted == "" {
 			measure(170<<20, true)

@@ -9,7 +9,8 @@ import (
 )
 
 // The default bounds leave most of a small volume usable, and keep enough space free on a large volume for the store's
-// compactions.
+// compactions. A volume is low on space below 1/8 of its size (at most 1 GiB), and out of space below half of that. A
+// log segment is 1/64 of the volume, between 1 and 64 MiB.
 func TestDiskBounds(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	c := Bounds{}
@@ -58,7 +59,8 @@ func TestExplicitBoundsOverrideDefaults(t *testing.T) {
 	}
 }
 
-// A measurement wakes the log writer only if the writer has previously failed for lack of space.
+// After each free-space measurement, the log writer is woken if NeedsRetry is true. That is the case only if it has
+// failed for lack of space, either to write a batch or to allocate a segment.
 func TestRetryOnlyWhatWaits(t *testing.T) {
 	s := NewSpace(Config{})
 	if s.NeedsRetry() {

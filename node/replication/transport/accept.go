@@ -14,6 +14,11 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// This file is the accepting side of a peer connection. It performs the handshake, in which the dialer's hello states
+// its identity and the kind of connection, and then passes the connection to the code for that kind. An incarnation is
+// the number of one run of a member. A "known address" comes from the membership or from discovery, and is trusted,
+// whereas anything that a dialer says about itself is not. To "isolate" a member is to close all its peer connections.
+
 // accept accepts connections until the listener is closed.
 func (t *Transport) accept() {
 	for {
@@ -178,8 +183,9 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 	return notRefused, nil
 }
 
-// checkRollbackReport polls the other members after a dialer has reported that this member's volume was rolled back. If
-// the report is true, one of the poll's handshakes fails in the same way and isolates this member.
+// checkRollbackReport polls the other members after a dialer has reported that this member's volume was rolled back.
+// The dialer alone is not trusted. If the report is true, a member at a known address makes the same report in the
+// poll's handshake, and that isolates this member. unjoined is set if this member has no cluster.
 func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, report error) {
 	result, _ := t.pollForDialer(cluster, raft.Question{Report: raft.ReportRolledBack})
 	if !result.alone {

@@ -12,6 +12,16 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A peer must not be able to exhaust a member's memory with a small frame. Decoding a body may allocate at most
+// maxGrowth times its size, plus freeGrowth bytes. A body consists of two msgpack arrays, the envelope and the
+// message's fields. The hand-written bodies here use these msgpack type bytes:
+//
+//	0x90+n       an array of n elements       0xdc, 0xdd   an array with a 16-bit or 32-bit length
+//	0xa0+n       a string of n bytes          0xc6, 0xdb   a byte string or a string with a 32-bit length
+//	0xc0         nil                          0xdf         a map with a 32-bit length
+//
+// A proposal is an array of four fields, the last of which is its payload.
+
 // allocated returns the number of bytes that f allocates. Other goroutines may allocate at the same time, so it returns
 // the smallest of up to three measurements.
 func allocated(f func()) uint64 {
@@ -128,6 +138,7 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 		return append(append(bytes.Clone(head), 0xdd, 0, n>>16, 0, 0), bytes.Repeat(element, n)...)
 	}
 	head := []byte{0x93, 0, 0, 0, 0x91} // the envelope, and an array of one field
+	// Build the two legitimate bodies: an append of 100,000 empty entries, and 100,000 forwarded proposals.
 	entry := raft.Entry{Index: 1, Term: 1, Kind: raft.EntryNoop}
 	entry.Seal()
 	enc := newEncoder()

@@ -46,6 +46,7 @@ func TestFieldsOfOtherVersions(t *testing.T) {
 	}{
 		{
 			"more fields",
+			// The bodies are msgpack: 0x90+n starts an array of n elements. The 99s are the unknown fields.
 			[]byte{0x94, 3, 1, 2, 99, 0x93, 0x93, 7, 2, 99, 6, 0x91, 99}, // [3, 1, 2, 99] [[7, 2, 99], 6, [99]]
 			raft.Message{
 				Term:            3,
@@ -124,6 +125,7 @@ func TestLargeAppendIsCopiedOnce(t *testing.T) {
 	if n := len(got.Body.(raft.Append).Entries); n != len(a.Entries) {
 		t.Errorf("%d entries decoded, want %d", n, len(a.Entries))
 	}
+	// Clearing the body shows whether the payloads alias it. Entry 1 was filled with ones.
 	clear(body)
 	if b := got.Body.(raft.Append).Entries[1].Payload[0]; b != 0 {
 		t.Errorf("payload byte after clearing the frame body = %d, want 0: entries must alias the body", b)

@@ -7,9 +7,12 @@ import (
 	"testing"
 )
 
-// A process that runs on a copy of a member's data is refused while the original answers at its address in the
-// membership, even by a peer that has seen neither of them before. If that member does not answer there, or the dialer
-// itself answers, the dialer has moved or restarted and is accepted.
+// A process that runs on a copy of a member's data has the same member ID and a later incarnation, just like a
+// restarted member. To tell them apart, the acceptor checks who answers at that member's addresses in the membership.
+// If the original does, the dialer is refused as a copy, even by a peer that has seen neither of them before. If nobody
+// or the dialer itself answers, the dialer has moved or restarted, and is accepted.
+//
+// In every case, incarnation 6 of member 2 dials a new acceptor a, while incarnation 5 is still running.
 func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never answers
@@ -64,7 +67,8 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 
 		a.setKnownAddresses(2, c.addresses...)
 		dialer := dialer
-		if c.refused { // a refused member isolates itself
+		// A refused member shuts down its transport, so use a separate instance of the dialer.
+		if c.refused {
 			dialer = startWithDisk(t, dialer.self(), DiskState{Incarnation: 5})
 		}
 
@@ -90,8 +94,8 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 	}
 }
 
-// A member that has met a copy of its peer at another member's address keeps using the original's address for that
-// peer.
+// Member a is connected to member 2. It then dials member 3, and reaches a copy of member 2 at that address. It must
+// keep using the original's address for member 2.
 func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 	copied := start(t, Identity{
 		Member:      2,
@@ -122,7 +126,7 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 		t.Fatalf("connected to incarnation %d, want the original, incarnation 5", incarnation)
 	}
 
-	// While dialing member 3, a reaches the copy of member 2.
+	// First dial the copy's address directly, and then as the address of member 3 in the membership.
 	if _, _, err := a.connect(t.Context(), kindMessages, copied.address, 3); err == nil {
 		t.Fatal("connect to member 3 at the copy's address succeeded, want an error")
 	}

@@ -10,6 +10,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file is the dialing side of a peer connection. Addresses change, so a peer is searched for at several addresses,
+// and the handshake reveals who answers at each. An address from the membership or from discovery is "known", and the
+// member that answers there is trusted. An address that a peer reports for itself is not.
+
 // open dials address and verifies that the intended member answers there. If intended is 0, any member may answer.
 func (t *Transport) open(
 	ctx context.Context,
@@ -102,6 +106,8 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	obstacle := ObstacleNone
 	var occupant Occupant
 
+	// try dials the addresses that have not been tried yet, until the peer answers. It collects the errors, the most
+	// informative kind of failure (obstacle), and any other member that answers at the peer's own address (occupant).
 	try := func(addresses []string) (net.Conn, hello, bool) {
 		for _, address := range addresses {
 			if address == "" || tried[address] || ctx.Err() != nil {

@@ -33,7 +33,9 @@ func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 	await(t, "the end of the backoff", ended)
 }
 
-// A peer's status shows the most informative failure among all the addresses that were tried.
+// Dialing a peer tries several addresses, and each can fail differently. The peer's status shows the most informative
+// failure as its Obstacle: a failed handshake over a DNS failure, that over an unknown name, that over a refused
+// connection, and that over silence. A discovered address may belong to any member, so its failure does not count.
 func TestStatusReportsObstacle(t *testing.T) {
 	dialing := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	silent := dialing(os.ErrDeadlineExceeded)

@@ -15,6 +15,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// These tests cover the handshake. Each side first sends a hello, with its identity and the range of versions that it
+// supports. Each side then sends a last-seen message, with its random run ID and its record of the other side. That
+// record reveals a member that runs on an older copy of its volume, because a later incarnation of it has been seen.
+
 func TestGoldenHello(t *testing.T) {
 	h := hello{
 		kind:     kindAccepted,
@@ -72,6 +76,7 @@ func TestGoldenLastSeen(t *testing.T) {
 	}
 }
 
+// FuzzLastSeen checks that arbitrary bytes are either rejected with ErrHandshake, or encode back to the same bytes.
 func FuzzLastSeen(f *testing.F) {
 	r := lastSeen{
 		RunID:  1,
@@ -135,6 +140,7 @@ func TestMixedVersions(t *testing.T) {
 				t.Errorf("connected to incarnation %d, want 5", incarnation)
 			}
 
+			// Send one message in each direction.
 			a.Send([]raft.Message{{
 				From:            1,
 				To:              2,
@@ -155,6 +161,7 @@ func TestMixedVersions(t *testing.T) {
 			}})
 
 			await(t, "an answer", a.received)
+			// Send one snapshot in each direction.
 			for from, to := range map[*testMember]*testMember{a: b, b: a} {
 				to.snapshot = func(c io.ReadWriter) error { _, err := io.ReadFull(c, make([]byte, 4)); return err }
 				err := from.SendSnapshot(t.Context(), to.self().Member, func(c io.ReadWriter) error {
@@ -166,6 +173,8 @@ func TestMixedVersions(t *testing.T) {
 				}
 			}
 
+			// a has recorded b's run ID (20) and b has recorded a's (10). b's vote has also shown a that b is in term
+			// 3.
 			runIDs := [2]uint64{20, 10}
 			if got := [2]uint64{a.handshaker.records.of(2).RunID, b.handshaker.records.of(1).RunID}; got != runIDs {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
@@ -186,6 +195,7 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, dials := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " dials ", dials), func(t *testing.T) {
+				// Member 2 runs as incarnation 4, but a has already seen incarnation 5.
 				a, old := startTwo(t, protocol[0], protocol[1], 4, DiskState{})
 				a.handshaker.records.update(Identity{Member: 2, Incarnation: 5, RunID: 50}, ReportedState{})
 				old.setKnownAddresses(1, a.address)
@@ -254,6 +264,7 @@ func fixed(r version.Range) func() version.Range { return func() version.Range {
 
 // If two members have no version in common, the error on each side specifies which member must run which release.
 func TestNoCommonVersion(t *testing.T) {
+	// A version is 0xMAJOR_MINOR. One member supports 1.3 to 1.4, and the other 1.5 to 1.6.
 	old := version.Range{Lowest: 0x01_03, Highest: 0x01_04}
 	finalized := version.Range{Lowest: 0x01_05, Highest: 0x01_06}
 	a, b := startTwo(t, old, finalized, 1, DiskState{})
@@ -311,6 +322,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 		t.Errorf("Record.Incarnation = %d, want 5", r.Record.Incarnation)
 	}
 
+	// A message after the refusal is not delivered either.
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("Read after a refusal succeeded, want the connection closed")

@@ -9,7 +9,13 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The member under test runs as incarnation 7 with run ID 70. Each case is a different record that a peer has of it.
+// A member whose volume was restored from an older copy has forgotten votes and entries. To detect that, every member
+// keeps a PeerRecord of each peer: the newest incarnation that it has seen, that process's random run ID, and the term
+// and log index that the peer's messages have shown to be durable. The handshake compares that record with what the
+// peer's disk held at startup (DiskState).
+
+// The member under test runs as incarnation 7 with run ID 70. Its disk records incarnation 6, which directly followed
+// incarnation 4. Each case is a different record that a peer has of it.
 func TestCheckRollback(t *testing.T) {
 	held := DiskState{Incarnation: 6, Term: 4, Last: 100, Gaps: [][2]raft.Incarnation{{4, 6}}}
 	for _, c := range []struct {
@@ -64,7 +70,9 @@ func TestCheckRollback(t *testing.T) {
 	}
 }
 
-// A message is recorded only if it is sent after its state is durable, and only as far as that state cannot be revoked.
+// RecordMessage records a message's term only if Raft sends that message after syncing the term, which rules out
+// pre-votes and a leader's messages. It records an acknowledged index only as far as that index is committed, because
+// the peer may truncate later entries. Every message here is from incarnation 2 in term 3.
 func TestReportedState(t *testing.T) {
 	for _, c := range []struct {
 		body      raft.Body
@@ -134,8 +142,8 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 	}
 }
 
-// recordedPair connects two members of one cluster, lets b acknowledge committed entry 40 in term 3, and closes b.
-// Afterwards a has a record of b with incarnation 5 and run ID 50.
+// startWithRecordOfB returns a running member a that has a record of its peer b: incarnation 5 with run ID 50, which
+// has acknowledged committed entry 40 in term 3. b itself is stopped.
 func recordedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{
@@ -192,6 +200,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 	} {
 		for _, dials := range []bool{true, false} {
 			a, _ := recordedPair(t)
+			// b starts again on the case's volume.
 			again := startWithDisk(t, Identity{
 				Member:      2,
 				Cluster:     9,
@@ -220,6 +229,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 					t.Errorf("%s: the reason for RolledBack is %q, want a rollback that names member a", c.name, reason)
 				}
 
+				// The copy has left no trace in a's record, so the up-to-date volume still works.
 				right := startWithDisk(t, Identity{
 					Member:      2,
 					Cluster:     9,
@@ -260,6 +270,7 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 		Name:        "c",
 	}, nil)
 
+	// The older copy of b first connects to c, which has no record of b and accepts it. It then meets a, which does.
 	old.SetPeers([]Peer{{ID: 3, Addresses: []string{third.address}}})
 	await(t, "the connection to a member without a record", old.connected)
 	await(t, "the connection back", third.connected)
@@ -267,6 +278,7 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 	await(t, "the call of RolledBack", old.rolledBack)
 	await(t, "the call of Unreachable", third.unreachable)
 
+	// From now on, nothing gets through in either direction.
 	old.Send([]raft.Message{{
 		From:            2,
 		To:              3,

@@ -11,6 +11,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A member has two connections to each peer, called lanes. The data lane carries entries and proposals, and the control
+// lane everything else. Both are pinged. If the data lane has no pong for stalledIntervals ping intervals, heartbeats
+// are dropped. If a lane has none for lostIntervals, both lanes are closed and dialed again.
+
 // faultyConn is a connection that can be switched to silently discard all writes, or to deliver them slowly.
 type faultyConn struct {
 	net.Conn
@@ -53,6 +57,7 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 	var dials atomic.Int32
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		// The lanes are dialed in order, so dial number l opens lane l.
 		if err != nil || lane(dials.Add(1)-1) != l {
 			return c, err
 		}
@@ -123,6 +128,8 @@ func TestHeartbeatsEndWhileDataIsLost(t *testing.T) {
 	a, b, c := faultyPair(t, dataLane)
 	c.loses.Store(true)
 
+	// Send pairs of a heartbeat and a vote, which arrive in order. Once a vote arrives first, its heartbeat was
+	// dropped.
 	pace := time.NewTicker(slowInterval)
 	defer pace.Stop()
 	for len(a.unreachable) == 0 {

@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// A member does not act on a single peer's report about it, such as "you were removed". It first polls the members at
+// all known addresses, which are those from the membership or from discovery. Each answers yes, no or unknown.
+
 func votersOf(ids ...raft.MemberID) (m raft.Membership) {
 	for _, id := range ids {
 		m.Members = append(m.Members, raft.Member{ID: id, Suffrage: raft.SuffrageVoter})
@@ -32,7 +35,9 @@ func (e *testMember) setKnownAddresses(id raft.MemberID, addresses ...string) {
 	}
 }
 
-// Member 1 of three polls the other two, which answer with the given verdicts and membership.
+// Member 1 of three polls the other two, which answer with the given verdicts and membership. A report is confirmed if
+// a quorum without member 1 says yes. It is refuted if nobody says yes, and those who say no form a quorum with member
+// 1.
 func TestPoll(t *testing.T) {
 	const (
 		yes     = raft.VerdictYes
@@ -45,7 +50,8 @@ func TestPoll(t *testing.T) {
 		theirs             raft.Membership
 		confirmed, refuted bool
 	}{
-		"both agree":    {raft.ReportDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		"both agree": {raft.ReportDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		// A divergence is counted in member 1's own membership, so the other membership in this answer does not matter.
 		"one agrees":    {raft.ReportDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
 		"they disagree": {raft.ReportDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
 		"one denies": {
@@ -56,6 +62,7 @@ func TestPoll(t *testing.T) {
 			true,
 		},
 		"neither knows": {raft.ReportDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		// A removal is counted in the membership from the answers, because member 1 may not know the current one.
 		"one of two remaining members": {
 			raft.ReportRemoved,
 			[2]raft.Verdict{yes, unknown},
@@ -115,6 +122,7 @@ func TestTermJump(t *testing.T) {
 	b.setKnownAddresses(1, a.address)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 
+	// send makes a send b a heartbeat with the given term. When b polls a about that term, a answers with verdict.
 	send := func(verdict raft.Verdict, term raft.Term) {
 		a.answer.Store(&raft.Answer{Verdict: verdict})
 		await(t, "a connection", a.connected)
@@ -129,8 +137,8 @@ func TestTermJump(t *testing.T) {
 	}
 }
 
-// An incarnation far ahead of the clock, as after a start with a wrong clock, is accepted only if it answers at a known
-// address.
+// An incarnation is roughly the start time in milliseconds. One that is far ahead of the clock would lock out all later
+// restarts, so it is accepted only if it answers at a known address, as after a start with a wrong clock.
 func TestIncarnationJump(t *testing.T) {
 	for name, c := range map[string]struct {
 		lead                        time.Duration
@@ -154,6 +162,7 @@ func TestIncarnationJump(t *testing.T) {
 			a.SetPeers([]Peer{{ID: 2}})
 			await(t, "a connection", a.connected)
 		default:
+			// The dialer is a member, but has no known address.
 			a.setKnownAddresses(2)
 		}
 
@@ -171,6 +180,7 @@ func TestIncarnationJump(t *testing.T) {
 // reported for itself.
 func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
+	// The liar has a false record of b, by which b looks rolled back. b knows only the address that the liar reports.
 	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})
 	b.setKnownAddresses(1)
 	b.Transport.mu.peers[1].reportedAddress = liar.address
@@ -197,6 +207,7 @@ func TestGoldenQuestion(t *testing.T) {
 	}
 }
 
+// FuzzQuestionAndAnswer gives arbitrary bytes a valid checksum. Whatever is then decoded must survive a round trip.
 func FuzzQuestionAndAnswer(f *testing.F) {
 	for _, b := range [][]byte{
 		encodeQuestion(raft.Question{Report: 1, Index: 2, Term: 3, Sum: 4}),

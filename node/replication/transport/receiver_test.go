@@ -16,6 +16,9 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// These tests play the dialer by hand, and check how the accepting member reads its frames. Frames larger than
+// readBufferBytes take their size from a memory budget, Config.ReceiveBytes, that all connections share.
+
 // dialMessages opens a message connection as incarnation 4 of member 2, with run ID 20.
 func dialMessages(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
@@ -38,6 +41,7 @@ func send(t *testing.T, c net.Conn, m raft.Message) {
 	}
 }
 
+// awaitClosed fails the test unless the other side closes c before c's deadline.
 func awaitClosed(t *testing.T, what string, c net.Conn) {
 	t.Helper()
 	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -66,6 +70,7 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 // A large frame holds its share of the memory budget until it has been handled. Other large frames wait for it, but
 // small frames do not.
 func TestLargeFramesShareABudget(t *testing.T) {
+	// The budget is large enough for one large frame at a time.
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, Config{ReceiveBytes: readBufferBytes})
 	large := raft.Forward{Proposals: []raft.Proposal{{Payload: make([]byte, readBufferBytes)}}}
 
@@ -99,14 +104,18 @@ func TestDisconnect(t *testing.T) {
 	await(t, "a message", a.received)
 	a.Disconnect(2)
 	awaitClosed(t, "Disconnect", c)
+	// The handshake is made as incarnation 4.
 	c = dialMessages(t, a)
 	send(t, c, raft.Message{FromIncarnation: 5, Body: raft.Heartbeat{}})
 	awaitClosed(t, "a later incarnation", c)
 }
 
-// A term that this member has not reached itself is not recorded, so it cannot cause a false rollback report later.
+// A member records the term in a peer's messages, and later reports a rollback if the peer restarts with a lower term.
+// A term that this member has not reached itself is not recorded, so it cannot cause a false report. Test members are
+// in term 3.
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
+	// a records only messages from an incarnation that it has reached at a known address, so connect to b first.
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
 	send(t, dialMessages(t, a), raft.Message{FromIncarnation: 4, Term: 50, Body: raft.VoteRequest{}})
@@ -125,8 +134,9 @@ type scriptedConn struct {
 func (c scriptedConn) Read(b []byte) (int, error)  { return c.script.Read(b) }
 func (c scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 
-// FuzzHandshake feeds arbitrary input to both sides of the handshake, and to the code that runs after it. It adds valid
-// checksums so that the input gets past them. Input from an unknown address must never isolate the member or be
+// FuzzHandshake feeds arbitrary input to both sides of the handshake, and to the code that runs after it. The input is
+// a hello h, a last-seen message r, and the bytes that follow. The test adds valid checksums to the two messages, so
+// that the input gets past them. Input from an unknown address must never shut down (isolate) the member or be
 // recorded.
 func FuzzHandshake(f *testing.F) {
 	for _, kind := range []uint8{

@@ -42,7 +42,8 @@ func echo(c net.Conn) error {
 	return err
 }
 
-// A request connection is served only if the dialer is in the membership, and is closed together with the transport.
+// A request connection carries the client requests that a follower forwards to the leader. It is served only if the
+// dialer is in the membership, and is closed together with the transport.
 func TestRequestConnections(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	ended := echoRequests(b)
@@ -61,12 +62,14 @@ func TestRequestConnections(t *testing.T) {
 		t.Error("echo from a dialer outside the membership succeeded, want an error")
 	}
 
+	// Add a to b's membership.
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 	c := dial()
 	if err := echo(c); err != nil {
 		t.Fatal(err)
 	}
 
+	// Closing b ends its listener and the open connection.
 	b.Close()
 	if err := await(t, "the end of Accept", ended); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Accept ends with %v, want %v", err, net.ErrClosed)

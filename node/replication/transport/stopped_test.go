@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// When a peer's connection ends, the transport asks who answers at that peer's address (reportIfStopped). If the
+// process is gone, it calls Handler.PeerStopped, so that an election can start without waiting for a timeout. In these
+// tests, each such call is sent to the channel testMember.stopped. The peer's contactRecord keeps the result for its
+// status.
+
 // PeerStopped is called when a peer that has sent messages closes its connections and its port.
 func TestStoppedPeerIsReported(t *testing.T) {
 	a, _ := recordedPair(t) // closes b
@@ -15,7 +20,8 @@ func TestStoppedPeerIsReported(t *testing.T) {
 	}
 }
 
-// A peer that still answers with the same incarnation has only lost its connection, and is not reported as stopped.
+// A peer that still answers with the same incarnation has only lost its connection, and is not reported as stopped. If
+// a later incarnation answers, the process whose connection ended is gone, and is reported.
 func TestOnlyStoppedPeersAreReported(t *testing.T) {
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 5, Name: "b"}, nil)
@@ -27,6 +33,7 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 		t.Fatal("PeerStopped was called for a peer that is still running")
 	}
 
+	// Pretend that the connection that ended came from b's previous incarnation.
 	earlier := b.self()
 	earlier.Incarnation--
 	a.reportIfStopped(earlier, &contactRecord{})
@@ -35,6 +42,7 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 	}
 }
 
+// A peer that does not answer in time may just be slow, and is not reported as stopped.
 func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 	timeOut := func(context.Context, string) (net.Conn, error) { return nil, context.DeadlineExceeded }
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{Dial: timeOut})
@@ -45,8 +53,8 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 	}
 }
 
-// A peer whose connection ends after a long silence does not count as stopped, because it may be running behind a
-// network partition.
+// A peer whose connection ends counts as stopped only if it was heard from just before. After a silence of several ping
+// intervals it does not, because it may be running behind a network partition.
 func TestSilentPeerIsNotMarkedStopped(t *testing.T) {
 	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
 		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}

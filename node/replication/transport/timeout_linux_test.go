@@ -11,6 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// A request connection carries the client requests that a follower forwards to the leader. These tests check the TCP
+// options that it has on Linux. They use faultyPair only to get two connected members, and inject none of its faults.
+// SetPeers puts a into b's membership, without which b would close the connection.
+
 // dropIncoming makes the kernel drop all incoming packets for c, including acknowledgements.
 func dropIncoming(t *testing.T, c net.Conn) {
 	t.Helper()
@@ -42,6 +46,7 @@ func TestSilentRequestConnectionFails(t *testing.T) {
 	}
 	defer c.Close()
 
+	// Nobody on b reads the byte, but b's kernel acknowledges it. The connection must outlive twice its TCP timeout.
 	if _, err := c.Write([]byte{1}); err != nil {
 		t.Fatal(err)
 	}
@@ -52,14 +57,16 @@ func TestSilentRequestConnectionFails(t *testing.T) {
 		t.Fatalf("the connection to a slow member ends with %v, want it open until the read deadline", err)
 	}
 
+	// Without acknowledgements, the TCP timeout ends the connection.
 	dropIncoming(t, c)
 	if err := echo(c); !errors.Is(err, unix.ETIMEDOUT) {
 		t.Errorf("the silent connection ends with %v, want %v", err, unix.ETIMEDOUT)
 	}
 }
 
-// Both ends of a request connection need the socket options, because a lost response stalls lease renewals just as a
-// lost request does.
+// Linear timeouts make TCP retransmit a lost packet without exponential backoff, but have no effect under BBR
+// congestion control. Both ends of a request connection need them, because a lost response stalls lease renewals just
+// as a lost request does.
 func TestRequestConnectionHasLinearTimeouts(t *testing.T) {
 	t.Parallel()
 	a, b, _ := faultyPair(t, controlLane)

@@ -16,6 +16,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file has the harness for the package's tests, and the tests of the basic paths. A testMember is a real transport
+// whose handler reports every event on a channel, so a test acts and then awaits the events that it expects.
+
 // recordingHandler is a Handler that forwards messages and events to channels.
 type recordingHandler struct {
 	received    chan raft.Message
@@ -101,6 +104,7 @@ func (e *testMember) self() Identity {
 	return e.id
 }
 
+// start starts a member with the given identity. discover is its Config.Discover, and may be nil.
 func start(t *testing.T, id Identity, discover func(context.Context) ([]string, error)) *testMember {
 	t.Helper()
 	return startWith(t, id, Config{Discover: discover})
@@ -112,6 +116,7 @@ func startWithDisk(t *testing.T, id Identity, held DiskState) *testMember {
 	return startWith(t, id, Config{DiskState: held})
 }
 
+// startWith starts a member with the given configuration. The member is in term 3, and has committed index 1000.
 func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -185,6 +190,8 @@ func bodies() []raft.Body {
 	}
 }
 
+// Every type of message survives encoding and decoding. A message without a body cannot be encoded, and a frame of an
+// unknown kind is skipped without an error.
 func TestEveryBodyRoundTrips(t *testing.T) {
 	enc, dec := newEncoder(), newDecoder()
 	for _, b := range bodies() {
@@ -269,6 +276,7 @@ func TestDiscoveryFindsPeerWithStaleAddresses(t *testing.T) {
 	}
 }
 
+// A member of another cluster cannot open a message connection, whichever member it asks for. It may ask who answers.
 func TestMemberOfAnotherClusterCanOnlyRequestIdentity(t *testing.T) {
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1, Name: "b"}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 8, Incarnation: 1}, nil)
@@ -282,6 +290,7 @@ func TestMemberOfAnotherClusterCanOnlyRequestIdentity(t *testing.T) {
 	}
 }
 
+// A member without a cluster joins the cluster of a dialer, but only if the dialer addresses it by its member ID.
 func TestUnjoinedMemberJoinsByID(t *testing.T) {
 	b := start(t, Identity{Member: 2, Incarnation: 1}, nil)
 	b.join = func(c raft.ClusterID) error {
@@ -303,6 +312,7 @@ func TestUnjoinedMemberJoinsByID(t *testing.T) {
 	}
 }
 
+// SendSnapshot returns the receiver's result, and a sender's failure makes the receiver fail too.
 func TestSnapshotStream(t *testing.T) {
 	b := start(t, Identity{Member: 2, Cluster: 9, Incarnation: 1}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
@@ -372,6 +382,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	began, ended := make(chan int, 2), make(chan error, 2)
 	var calls atomic.Int32
 
+	// The receiver sends one byte, and then waits for a word of four bytes.
 	b.snapshot = func(c io.ReadWriter) error {
 		n := int(calls.Add(1))
 		if _, err := c.Write([]byte{byte(n)}); err != nil {
@@ -383,6 +394,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 		return err
 	}
 
+	// The sender reads that byte, waits for hang if it is set, and sends its word.
 	protocol := func(word string, hang <-chan struct{}) func(io.ReadWriter) error {
 		return func(c io.ReadWriter) error {
 			if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
@@ -396,6 +408,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 		}
 	}
 
+	// The first stream hangs, and the second stream must succeed and end it.
 	hang, first := make(chan struct{}), make(chan error, 1)
 	go func() { first <- a.SendSnapshot(t.Context(), 2, protocol("lost", hang)) }()
 	await(t, "the first stream", began)
@@ -415,6 +428,7 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	}
 }
 
+// FuzzHello checks that whatever is read as a hello encodes back to the same bytes.
 func FuzzHello(f *testing.F) {
 	h := hello{kind: kindMessages, Identity: Identity{Member: 1, Name: "a", Address: "b:1"}}
 	f.Add(h.encode())

@@ -35,6 +35,7 @@ func TestWaitForSpace(t *testing.T) {
 		t.Errorf("waitForSpace = %v, want an error that matches both ErrStopped and ENOSPC", err)
 	}
 
+	// A stopping member no longer waits for space, but must not let the store retry in a busy loop.
 	start := time.Now()
 	if p.waitForSpace(space, syscall.ENOSPC) == nil {
 		t.Error("waitForSpace on a stopping member = nil, want an error")
@@ -44,7 +45,8 @@ func TestWaitForSpace(t *testing.T) {
 	}
 }
 
-// Transient errors do not stop the member, but other errors do.
+// Errors that go away without a restart, such as a full disk, count as transient. The store retries after those, and
+// any other error stops the member. transient takes the arguments of one of Pebble's log messages.
 func TestTransientErrors(t *testing.T) {
 	for err, want := range map[error]bool{
 		syscall.ENOSPC: true,
