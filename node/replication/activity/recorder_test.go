@@ -172,8 +172,13 @@ func TestCursorSelectsNewerEvents(t *testing.T) {
 	}
 	cursor := r.Report(following, admin.ActivityOptions{}).Cursor
 
-	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 2, Leader: 3})
-	for cursor, want := range map[string]int{cursor: 1, "6-2-0": 3, "garbage": 3, "7-99-99": 0} {
+	r.Event(raft.RoleChanged{Role: raft.RoleFollower, Term: 2, Leader: 3}) // the third event
+	for cursor, want := range map[string]int{
+		cursor:    1,
+		"6-2-0":   3, // a cursor from another incarnation selects everything
+		"garbage": 3, // and so does an invalid cursor
+		"7-99-99": 0, // this cursor is ahead of the history
+	} {
 		if got := eventsAfter(cursor); len(got) != want {
 			t.Errorf("after %q: %d events, want %d", cursor, len(got), want)
 		}

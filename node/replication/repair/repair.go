@@ -212,7 +212,8 @@ func (s *Service) makeRoom(ctx context.Context) {
 	others := s.poll(ctx)
 	self := s.cfg.Runner.Status().Self
 	mustWait := slices.ContainsFunc(others.DeniedBy, func(id raft.MemberID) bool { return id < self })
-	if !others.Confirmed && (!isInTheWay || !others.Supported || mustWait) {
+	mayRelyOnOne := isInTheWay && others.Supported && !mustWait
+	if !others.Confirmed && !mayRelyOnOne {
 		return
 	}
 

@@ -15,11 +15,11 @@ import (
 // take moves items from the queue to a.taken, and Run applies them to the store. The backlog is the queued payload.
 
 // payloads returns a work item with one command for each payload size. The first command has the index after+1.
-func payloads(behind raft.Index, sizes ...int) applyWork {
+func payloads(after raft.Index, sizes ...int) applyWork {
 	var w applyWork
 	for i, n := range sizes {
 		w.entries = append(w.entries, raft.Entry{
-			Index:   behind + 1 + raft.Index(i),
+			Index:   after + 1 + raft.Index(i),
 			Term:    3,
 			Kind:    raft.EntryCommand,
 			Payload: make([]byte, n),
@@ -34,7 +34,11 @@ func TestApplyBatchIsBounded(t *testing.T) {
 	var a Applier
 	half := maxApplyBytes/2 + 1
 	for i, w := range []applyWork{
-		payloads(0, half, 1), payloads(2, half), payloads(3, 5), payloads(4, 2*maxApplyBytes), payloads(5, 1),
+		payloads(0, half, 1),         // entries 1 and 2
+		payloads(2, half),            // entry 3 exceeds the limit, and ends the first iteration
+		payloads(3, 5),               // entry 4
+		payloads(4, 2*maxApplyBytes), // entry 5 ends the second iteration
+		payloads(5, 1),               // entry 6
 	} {
 		a.queue(w)
 		if a.backlog() == 0 {
@@ -44,8 +48,12 @@ func TestApplyBatchIsBounded(t *testing.T) {
 
 	for i, want := range []struct {
 		first, last uint64
-		left        int
-	}{{1, 3, 5 + 2*maxApplyBytes + 1}, {4, 5, 1}, {6, 6, 0}} {
+		backlog     int
+	}{
+		{first: 1, last: 3, backlog: 5 + 2*maxApplyBytes + 1},
+		{first: 4, last: 5, backlog: 1},
+		{first: 6, last: 6, backlog: 0},
+	} {
 		install := a.take()
 		entries := a.taken.entries
 		if install != nil {
@@ -57,8 +65,8 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		if n := len(entries); n == 0 || entries[0].Index != want.first || entries[n-1].Index != want.last {
 			t.Fatalf("iteration %d took %d entries, want entries %d to %d", i, n, want.first, want.last)
 		}
-		if got := a.backlog(); got != want.left {
-			t.Fatalf("backlog after iteration %d = %d bytes, want %d", i, got, want.left)
+		if got := a.backlog(); got != want.backlog {
+			t.Fatalf("backlog after iteration %d = %d bytes, want %d", i, got, want.backlog)
 		}
 	}
 

@@ -14,8 +14,8 @@ import (
 // (world_test.go), whose arguments are a seed and the number of members.
 
 const (
-	backlogBound = 10_000
-	backlogValue = 1000
+	backlogBound = 10_000 // the limit, in bytes
+	backlogValue = 1000   // the size of each written value
 )
 
 // A follower whose applier hangs keeps only a bounded backlog in memory while the other members continue. It catches up

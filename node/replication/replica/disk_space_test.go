@@ -37,10 +37,7 @@ func (h *host) remove(keys ...string) (*Proposal, error) {
 func TestNoSpaceIsReported(t *testing.T) {
 	w := newCluster(t, 5, 3, Tuning{})
 	l := w.leader()
-	other := w.hosts[w.ids[0]]
-	if other == l {
-		other = w.hosts[w.ids[1]]
-	}
+	other := w.followers()[0]
 
 	p, err := l.put("k", "v")
 	l.must(err)
@@ -165,13 +162,9 @@ func TestWriterRetriesAfterNoSpace(t *testing.T) {
 func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 	w := newCluster(t, 5, 3, Tuning{KeepEntries: 1000})
 	l := w.leader()
-	var followers []*host
-	for _, id := range w.ids {
-		if w.hosts[id] != l {
-			followers = append(followers, w.hosts[id])
-		}
-	}
+	followers := w.followers()
 
+	// The follower out is out of space, so it stops accepting entries. It falls behind by fewer than reserveSegments.
 	low, out := followers[0].replica, followers[1].replica
 	out.ReportSpace(raft.Space{Out: true})
 	out.Pump()

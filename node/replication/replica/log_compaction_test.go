@@ -120,13 +120,7 @@ func TestLogIsKeptForLaggingFollower(t *testing.T) {
 	const keep = 8
 	w := newCluster(t, 22, 3, Tuning{KeepEntries: keep})
 	l := w.leader()
-	var lagging *host
-
-	for _, id := range w.ids {
-		if id != l.id {
-			lagging = w.hosts[id]
-		}
-	}
+	lagging := w.followers()[1]
 
 	// No tick passes in this test, so the leader considers the partitioned follower active. Up to three segments, the
 	// log keeps everything after the follower's last entry.

@@ -110,7 +110,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 		l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
 		w.putWithoutTicks(l, "first")
 
-		down := w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]
+		down := w.followers()[0].id
 		w.partitioned[down] = true
 		last := w.hosts[down].replica.BasicStatus().Last
 		w.until("the leader considers the follower inactive", func() bool {
@@ -146,7 +146,7 @@ func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
 	l.replica.ReportLogRoom(room)
 	l.replica.trackSnapshot(7)
 
-	full := w.hosts[w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]]
+	full := w.followers()[0]
 	full.replica.ReportSpace(raft.Space{Out: true})
 	full.replica.Pump()
 
@@ -166,7 +166,7 @@ func TestLargeEntriesAreKeptForAMemberThatIsDown(t *testing.T) {
 	l := w.leader()
 	w.putWithHeartbeat(l, "first")
 
-	down := w.hosts[w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]]
+	down := w.followers()[0]
 	w.partitioned[down.id] = true
 	last := down.replica.BasicStatus().Last
 	w.until("the leader considers the follower inactive", func() bool {

@@ -44,9 +44,15 @@ func mustRegister(t *testing.T, w *proposalTracker, deadline uint64) *Proposal {
 }
 
 // due returns the sequence numbers of the proposals that the tracker wants to resend at the tick now.
-func due(w *proposalTracker, now uint64, all bool) []uint64 {
-	var seqs []uint64
-	for _, p := range w.due(now, all) {
+func due(w *proposalTracker, now uint64) []uint64 { return sequenceNumbers(w.due(now, false)) }
+
+// dueForNewLeader is like due, but for the moment after a leader change.
+func dueForNewLeader(w *proposalTracker, now uint64) []uint64 {
+	return sequenceNumbers(w.due(now, true))
+}
+
+func sequenceNumbers(ps []*Proposal) (seqs []uint64) {
+	for _, p := range ps {
 		seqs = append(seqs, p.seq)
 	}
 	return seqs
@@ -184,10 +190,10 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 
 	w.recordAttempt(ps[1:])
 	w.recordAttempt(ps[5:]) // a second attempt
-	if got := due(w, 29, false); len(got) != 0 {
+	if got := due(w, 29); len(got) != 0 {
 		t.Fatalf("due while in flight = %v, want none: slow proposals must not be resent", got)
 	}
-	if got := due(w, 5, true); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
+	if got := dueForNewLeader(w, 5); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
 		t.Fatalf("due after a leader change = %v, want 2 to 6: proposal 1 was never sent", got)
 	}
 
@@ -200,16 +206,16 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	w.refusedByLeader(5, raft.RefusedNoLeader, 40)
 	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
 
-	if got := due(w, 31, false); !slices.Equal(got, []uint64{3, 4, 6}) {
+	if got := due(w, 31); !slices.Equal(got, []uint64{3, 4, 6}) {
 		t.Fatalf("due at tick 31 = %v, want [3 4 6]", got)
 	}
-	if got := due(w, 41, false); !slices.Equal(got, []uint64{3, 4, 5, 6}) {
+	if got := due(w, 41); !slices.Equal(got, []uint64{3, 4, 5, 6}) {
 		t.Fatalf("due at tick 41 = %v, want [3 4 5 6]", got)
 	}
-	if got := due(w, 49, false); len(got) != 4 || w.count() != 6 {
+	if got := due(w, 49); len(got) != 4 || w.count() != 6 {
 		t.Fatalf("just before the deadline: due = %v and count = %d, want 4 due and count 6", got, w.count())
 	}
-	if got := due(w, 50, false); len(got) != 0 || w.count() != 0 {
+	if got := due(w, 50); len(got) != 0 || w.count() != 0 {
 		t.Fatalf("at the deadline: due = %v and count = %d, want none due and count 0", got, w.count())
 	}
 

@@ -27,11 +27,19 @@ func answerOf(b *Barrier) (bool, error) {
 	}
 }
 
-// wantAnswer fails the test unless the barrier's completion state is want and its result matches is.
-func wantAnswer(t *testing.T, what string, b *Barrier, want bool, is error) {
+// wantPending fails the test if the barrier has a result.
+func wantPending(t *testing.T, what string, b *Barrier) {
 	t.Helper()
-	if got, err := answerOf(b); got != want || !errors.Is(err, is) {
-		t.Fatalf("%s: answered %v (%v), want %v (%v)", what, got, err, want, is)
+	if done, err := answerOf(b); done {
+		t.Fatalf("%s: the barrier has the result %v, want it still pending", what, err)
+	}
+}
+
+// wantResult fails the test unless the barrier has a result that matches want.
+func wantResult(t *testing.T, what string, b *Barrier, want error) {
+	t.Helper()
+	if done, err := answerOf(b); !done || !errors.Is(err, want) {
+		t.Fatalf("%s: done = %t with the result %v, want done with %v", what, done, err, want)
 	}
 }
 
@@ -207,10 +215,7 @@ func TestAnsweredRoundStartsNext(t *testing.T) {
 	w := newCluster(t, 1, 3, Tuning{})
 	w.until("settled", w.settled)
 	lead := w.leader()
-	f := w.hosts[w.ids[0]]
-	if f == lead {
-		f = w.hosts[w.ids[1]]
-	}
+	f := w.followers()[0]
 
 	// No message is delivered from here on, so the follower's requests pile up in w.inflight.
 	w.inflight = nil

@@ -11,14 +11,14 @@ import (
 func TestReconnectRepeatsRequests(t *testing.T) {
 	for _, toLeader := range []bool{false, true} {
 		w := newCluster(t, 1, 3, Tuning{})
-		follower := w.hosts[w.leader().id%3+1]
+		follower, other := w.followers()[0], w.followers()[1]
 		// The follower sends a read and a write to the leader, and the network loses both.
 		follower.replica.Barrier([]*Barrier{NewBarrier()})
 		_, err := follower.put("k", "v")
 		follower.must(err)
 		w.inflight = nil
 
-		peer, want := follower.id%3+1, 0
+		peer, want := other.id, 0
 		if toLeader {
 			peer, want = w.leader().id, 2
 		}

@@ -28,7 +28,7 @@ type world struct {
 	seed        uint64
 	hosts       map[raft.MemberID]*host
 	ids         []raft.MemberID
-	inflight    []raft.Message
+	inflight    []raft.Message         // sent, but not delivered yet
 	partitioned map[raft.MemberID]bool // these members receive and send nothing
 	tuning      Tuning
 }
@@ -39,21 +39,23 @@ type host struct {
 	w           *world
 	id          raft.MemberID
 	incarnation raft.Incarnation
-	log         *vfstest.Mem
-	disk        *pebblefs.MemFS
+	log         *vfstest.Mem    // the log's disk
+	disk        *pebblefs.MemFS // the store's disk
 
-	replica     *Replica
-	wal         *wal.Log
-	store       *kv.Store
-	writing     bool
-	applying    bool
-	fetches     []raft.Fetch
-	snapshots   []raft.MemberID
+	replica *Replica // nil while the member is down
+	wal     *wal.Log
+	store   *kv.Store
+
+	// The background work that the replica has requested, and that step performs.
+	writing     bool            // the Writer has batches to write
+	applying    bool            // the Applier has entries to apply
+	fetches     []raft.Fetch    // reads of old log entries for a follower
+	snapshots   []raft.MemberID // the peers that need a snapshot
 	compactions []raft.LogStart
 
-	applierHangs bool
-	installed    int
-	events       []raft.Event
+	applierHangs bool         // set by a test to keep the Applier from running
+	installed    int          // the number of snapshots that the member has installed
+	events       []raft.Event // all events from the Raft core
 }
 
 func newWorld(t *testing.T, seed uint64, tuning Tuning) *world {

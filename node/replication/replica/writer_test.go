@@ -20,7 +20,7 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	vote := raft.Message{To: 1, Term: 3, Body: raft.VoteReply{Granted: true}}
 
 	for name, c := range map[string]struct {
-		late, want []raft.Message
+		queued, want []raft.Message
 	}{
 		"ascending acks are merged": {
 			[]raft.Message{ack(1, 3, 5), ack(1, 3, 6), ack(1, 3, 8)},
@@ -50,8 +50,8 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Writer
-			w.queue(raft.Batch{}, c.late[:1])
-			w.queue(raft.Batch{}, c.late[1:])
+			w.queue(raft.Batch{}, c.queued[:1])
+			w.queue(raft.Batch{}, c.queued[1:]) // merging must also work across calls
 			got, err := w.Run()
 			if err != nil || len(got.MessagesAfterPersist) != len(c.want) {
 				t.Fatalf("got %+v, %v; want %+v", got.MessagesAfterPersist, err, c.want)

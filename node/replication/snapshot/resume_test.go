@@ -168,12 +168,16 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 
 // chunksWithin returns the number of chunks that end at or before offset cut in the stream.
 func chunksWithin(src *state, whole []byte, cut int) int {
-	end := len(whole) - 8
+	const footerBytes, chunkHeaderBytes = 8, 8
+
+	// Work back from the end of the stream to find the end of its header.
+	end := len(whole) - footerBytes
 	for _, c := range src.chunks {
-		end -= 8 + len(c)
+		end -= chunkHeaderBytes + len(c)
 	}
+
 	for i, c := range src.chunks {
-		end += 8 + len(c)
+		end += chunkHeaderBytes + len(c)
 		if end > cut {
 			return i
 		}
@@ -287,10 +291,10 @@ func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 
 	// The receiver reports the right ID, but a wrong checksum or number of chunks.
 	for _, h := range []HeldChunks{
-		{1, held.Chunks, held.Sum + 1},
-		{1, held.Chunks - 1, held.Sum},
-		{1, 51, held.Sum},
-		{1, 1 << 60, 0},
+		{ID: 1, Chunks: held.Chunks, Sum: held.Sum + 1},
+		{ID: 1, Chunks: held.Chunks - 1, Sum: held.Sum},
+		{ID: 1, Chunks: 51, Sum: held.Sum},
+		{ID: 1, Chunks: 1 << 60},
 	} {
 		var wire bytes.Buffer
 		if err := s.Send(&wire, h, unthrottled); !errors.Is(err, ErrMismatch) || wire.Len() != 0 {
@@ -432,7 +436,13 @@ func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 		held  ID
 		first raft.Index
 		want  bool
-	}{{7, 1, true}, {7, at.Index + 1, true}, {7, at.Index + 2, false}, {8, 1, false}, {0, 1, false}} {
+	}{
+		{held: 7, first: 1, want: true},
+		{held: 7, first: at.Index + 1, want: true},
+		{held: 7, first: at.Index + 2, want: false}, // the log lacks the entry after the snapshot
+		{held: 8, first: 1, want: false},            // another snapshot
+		{held: 0, first: 1, want: false},            // no snapshot
+	} {
 		if got := s.CanResume(c.held, c.first); got != c.want {
 			t.Errorf("CanResume(%v, %d) = %t, want %t", c.held, c.first, got, c.want)
 		}

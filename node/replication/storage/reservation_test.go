@@ -66,7 +66,8 @@ const (
 
 // reserve sets the free space so that repairs have room bytes available, and reserves the space to revoke the lease.
 func (d *leasedDisk) reserve(term uint64, room int64) (Reservation, error) {
-	d.volume.free = 32<<20 + d.Store.Unflushed() + room
+	const flushBound = 32 << 20
+	d.volume.free = flushBound + d.Store.Unflushed() + room
 	space, err := d.Space.Measure()
 	if err != nil {
 		return Reservation{}, err

@@ -30,7 +30,7 @@ func TestScratchYieldsToWrites(t *testing.T) {
 	volume.scratch = space.Scratch()
 
 	// checkAt sets the volume's free space, measures it, and checks whether the scratch file is kept.
-	measure := func(free int64, wantKept bool) {
+	checkAt := func(free int64, wantKept bool) {
 		volume.free = free
 		state, err := space.Measure()
 		if err != nil {
@@ -57,8 +57,8 @@ func TestScratchYieldsToWrites(t *testing.T) {
 	// The sort has no memory, so it uses a scratch file. At its first result, the free space drops in two steps.
 	err := extsort.Sort(extsort.Resources{Scratch: space.Scratch()}, scan, t.Context().Err, func(key, _ []byte) error {
 		if sorted == "" {
-			measure(170<<20, true)
-			measure(space.LowBound(), false)
+			checkAt(170<<20, true)
+			checkAt(space.LowBound(), false)
 		}
 		sorted += string(key)
 		return nil

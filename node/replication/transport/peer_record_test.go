@@ -76,9 +76,9 @@ func TestCheckRollback(t *testing.T) {
 func TestReportedState(t *testing.T) {
 	for _, c := range []struct {
 		body      raft.Body
-		committed raft.Index
-		at        raft.Term
-		want      ReportedState
+		committed raft.Index    // the receiver knows this index to be committed
+		at        raft.Term     // in this term or earlier
+		want      ReportedState // incarnation, term, durable index
 	}{
 		{raft.VoteRequest{Last: raft.Position{Index: 50, Term: 2}}, 90, 3, ReportedState{2, 3, 0}},
 		{raft.VoteRequest{Pre: true}, 90, 3, ReportedState{}},
@@ -144,7 +144,17 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 
 // startWithRecordOfB returns a running member a that has a record of its peer b: incarnation 5 with run ID 50, which
 // has acknowledged committed entry 40 in term 3. b itself is stopped.
-func recordedPair(t *testing.T) (a, b *testMember) {
+func startWithRecordOfB(t *testing.T) *testMember {
+	t.Helper()
+	a, b := connectedPair(t)
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+// connectedPair connects the members a (ID 1) and b (ID 2) in both directions, and lets b send a an ack.
+func connectedPair(t *testing.T) (a, b *testMember) {
 	t.Helper()
 	a = start(t, Identity{
 		Member:      1,
@@ -176,9 +186,6 @@ func recordedPair(t *testing.T) (a, b *testMember) {
 	}})
 
 	await(t, "the ack", a.received)
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
 	return a, b
 }
 

@@ -14,7 +14,10 @@ import (
 
 // PeerStopped is called when a peer that has sent messages closes its connections and its port.
 func TestStoppedPeerIsReported(t *testing.T) {
-	a, _ := recordedPair(t) // closes b
+	a, b := connectedPair(t)
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
 	if id := await(t, "the call of PeerStopped", a.stopped); id != 2 {
 		t.Errorf("PeerStopped was called for member %v, want 2", id)
 	}
@@ -56,19 +59,38 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 // A peer whose connection ends counts as stopped only if it was heard from just before. After a silence of several ping
 // intervals it does not, because it may be running behind a network partition.
 func TestSilentPeerIsNotMarkedStopped(t *testing.T) {
-	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
-		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}
-		c.recordStop()
-		if got := c.get(); got.Recent || got.Stopped != stopped {
-			t.Errorf("the contact after a silence of %v is %+v, want not recent and stopped %t", silence, got, stopped)
-		}
-
-		var peer Transport
-		peer.Report(MaxWait, time.Second)
-		c.recordReport(peer.report.Load())
-		want := Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second, AwaitsPong: true}
-		if got := c.get(); got != want {
-			t.Errorf("the contact after another ping is %+v, want %+v", got, want)
+	for silence, wantStopped := range map[time.Duration]bool{0: true, time.Hour: false} {
+		got := contactAfterStop(silence).get()
+		if got.Recent || got.Stopped != wantStopped {
+			t.Errorf("the contact after a silence of %v is %+v, want not recent and stopped %t",
+				silence, got, wantStopped)
 		}
 	}
+}
+
+// A ping from a peer that was stopped or silent makes its contact recent again, with the latencies in that ping.
+func TestPingRestoresContact(t *testing.T) {
+	// Report encodes the two latencies for the peer's next ping.
+	var peer Transport
+	peer.Report(MaxWait, time.Second)
+	ping := peer.report.Load()
+
+	for _, silence := range []time.Duration{0, time.Hour} {
+		c := contactAfterStop(silence)
+		c.recordReport(ping)
+
+		// AwaitsPong is set because no round trip has been measured.
+		want := Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second, AwaitsPong: true}
+		if got := c.get(); got != want {
+			t.Errorf("the contact after a silence of %v and another ping is %+v, want %+v", silence, got, want)
+		}
+	}
+}
+
+// contactAfterStop returns the record of a peer that pings once a minute, and whose port stopped answering after the
+// given silence.
+func contactAfterStop(silence time.Duration) *contactRecord {
+	c := &contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}
+	c.recordStop()
+	return c
 }
