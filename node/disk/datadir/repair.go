@@ -3,9 +3,7 @@ package datadir
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
-	"slices"
 
 	"raftsman.dev/node/disk/vfs"
 )
@@ -16,7 +14,6 @@ import (
 const (
 	damagedFile      = "store-damaged"
 	quarantinedStore = "aside-store"
-	maxReasonBytes   = 1 << 10
 )
 
 // OpenDamaged is like OpenStopped, but for a tool that salvages what is left of a member. If the identity is damaged or
@@ -41,26 +38,6 @@ func (d *Dir) MarkStoreDamaged(reason string) error {
 // StoreDamage returns the reason that MarkStoreDamaged has recorded, or "" if there is none.
 func (d *Dir) StoreDamage() (string, error) {
 	return d.readMarker(damagedFile, "it was found damaged while the member ran")
-}
-
-// writeMarker durably writes a marker file. Its existence records a state of the directory, and its content is the
-// reason, truncated to maxReasonBytes.
-func (d *Dir) writeMarker(name, reason string) error {
-	return vfs.WriteFile(d.fs, d.path, name, []byte(reason[:min(len(reason), maxReasonBytes)]))
-}
-
-// readMarker returns the reason in a marker file, or "" if the file does not exist. If the file is unreadable or empty,
-// it returns the text in otherwise.
-func (d *Dir) readMarker(name, otherwise string) (string, error) {
-	there, err := d.has(name)
-	if err != nil || !there {
-		return "", err
-	}
-	reason, err := vfs.ReadFile(d.fs, filepath.Join(d.path, name), maxReasonBytes)
-	if err != nil || len(reason) == 0 {
-		return otherwise, nil
-	}
-	return string(reason), nil
 }
 
 // QuarantineStore moves the store aside, and then removes the damage marker, so that the next start repeats an
@@ -90,20 +67,6 @@ func (d *Dir) moveStoreAside(occupied bool) error {
 	return d.remove(damagedFile)
 }
 
-// rename renames a file or subdirectory, if it exists.
-func (d *Dir) rename(from, to string) error {
-	err := d.fs.Rename(filepath.Join(d.path, from), filepath.Join(d.path, to))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
-
-// remove durably removes a file or subdirectory, if it exists.
-func (d *Dir) remove(name string) error {
-	return errors.Join(d.fs.RemoveAll(filepath.Join(d.path, name)), d.fs.SyncDir(d.path))
-}
-
 // HasQuarantinedStore reports whether a damaged store was moved aside and still exists.
 func (d *Dir) HasQuarantinedStore() (bool, error) { return d.has(quarantinedStore) }
 
@@ -116,12 +79,4 @@ func (d *Dir) DeleteQuarantinedStore() error {
 		return fmt.Errorf("remove the damaged store of data directory %s: %w", d.root, err)
 	}
 	return nil
-}
-
-func (d *Dir) has(name string) (bool, error) {
-	names, err := d.fs.List(d.path)
-	if err != nil {
-		return false, fmt.Errorf("data directory %s: %w", d.root, err)
-	}
-	return slices.Contains(names, name), nil
 }

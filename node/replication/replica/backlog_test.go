@@ -37,7 +37,7 @@ func TestSlowFollowerTakesNoMoreEntries(t *testing.T) {
 
 	slow.applierHangs = false
 	w.until("the follower has caught up", w.settled)
-	w.checkEqual()
+	w.settleAndCheckEqual()
 }
 
 // While the leader's applier hangs and its backlog is full, writes on all members wait, and fail only at their

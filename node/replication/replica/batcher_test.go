@@ -41,3 +41,46 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 		t.Errorf("count = %d, want 3", r.batcher.count)
 	}
 }
+
+// A leader holds back proposals while its Writer has an unfinished batch, and while there are more uncommitted entries
+// than waiting proposals. A follower never does.
+func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
+	w := newCluster(t, 24, 3, Tuning{})
+	l := w.leader()
+	// Start with an idle Writer.
+	w.putWithoutTicks(l, "a")
+	for l.writing {
+		l.write()
+	}
+
+	l.checkDelays(1, false, "with nothing in flight")
+	// Two proposals enter the log, and their batches wait in the Writer.
+	for _, key := range []string{"b", "c"} {
+		l.replica.batcher.ticked = true // so that the batcher releases the proposal
+		if _, err := l.put(key, "v"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	l.checkDelays(9, true, "with a batch in the Writer")
+	// Pretend that the followers have unfinished batches too.
+	for _, id := range w.ids {
+		if h := w.hosts[id]; h != l {
+			h.replica.queued, h.replica.written = 9, 1
+			h.checkDelays(1, false, "on a follower")
+		}
+	}
+
+	// The Writer finishes, but no follower has acknowledged the two entries yet.
+	l.write()
+	l.checkDelays(1, true, "with two uncommitted entries")
+	l.checkDelays(2, false, "with two uncommitted entries")
+}
+
+// checkDelays checks whether h would hold back the given number of waiting proposals.
+func (h *host) checkDelays(waiting int, want bool, when string) {
+	h.w.t.Helper()
+	if got := h.replica.delaysProposals(waiting); got != want {
+		h.w.t.Errorf("delaysProposals(%d) %s = %t, want %t", waiting, when, got, want)
+	}
+}

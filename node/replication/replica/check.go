@@ -81,11 +81,3 @@ type MessageRejected struct {
 func (e MessageRejected) String() string {
 	return fmt.Sprintf("rejects a message of %v: %v", e.From, e.Reason)
 }
-
-// Answer answers another member's question. See raft.Core.Answer.
-func (r *Replica) Answer(from raft.MemberID, q raft.Question) raft.Answer {
-	return r.core.Answer(from, q)
-}
-
-// ClearDivergence records that a quorum has confirmed that this member's state matches theirs.
-func (r *Replica) ClearDivergence() { r.core.ClearDivergence() }

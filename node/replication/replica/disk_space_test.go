@@ -79,7 +79,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 		t.Errorf("put once there is space: error = %v, want nil", o.Err)
 	}
 
-	w.checkEqual()
+	w.settleAndCheckEqual()
 }
 
 // While the disk is low on space, the log keeps only two segments, regardless of how few entries they hold. While it is

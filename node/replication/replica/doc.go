@@ -20,7 +20,8 @@
 //	reads.go, revocations.go            linearizable reads, and pending revocations for lease renewals
 //	replica.go                          the inputs, and recovery after a crash
 //	log_compaction.go, disk_space.go    log retention
-//	repair.go, check.go                 damaged disks and invalid messages
+//	pending_compaction.go               the log compaction after a store was rebuilt
+//	check.go                            invalid messages
 //
 // # Invariants
 //

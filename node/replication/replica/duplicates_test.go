@@ -16,9 +16,9 @@ import (
 // checkDuplicateIsIgnored delivers m, a duplicate of the forwarded put of the key "once", to the leader. It checks that
 // the duplicate is appended to the log, because the test would prove nothing otherwise, and that it has no effect on
 // any store.
-func (w *world) deliverLate(m raft.Message, to *host) {
+func (w *world) checkDuplicateIsIgnored(m raft.Message, to *host) {
 	w.t.Helper()
-	w.checkEqual()
+	w.settleAndCheckEqual()
 	last, revision := to.replica.BasicStatus().Last, to.store.Revision()
 
 	// The Raft core drops messages from earlier incarnations and from the member itself. Duplicate detection must not
@@ -34,7 +34,7 @@ func (w *world) deliverLate(m raft.Message, to *host) {
 		w.t.Fatalf("member %d: last log index after the duplicate = %d, want %d", to.id, got, last+1)
 	}
 
-	w.checkEqual()
+	w.settleAndCheckEqual()
 	for _, id := range w.ids {
 		h := w.hosts[id]
 		if value, version := h.value("once"); value != "v" || version != 1 {
@@ -90,7 +90,7 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		if o := w.outcome(p); o.Err != nil || o.Result.Duplicate {
 			t.Fatalf("seed %d: outcome of the original = %+v, want success and no duplicate", seed, o)
 		}
-		w.deliverLate(copied, first)
+		w.checkDuplicateIsIgnored(copied, first)
 
 		// Replay it to the next leader. Meanwhile the first leader misses entries that the others compact, so that it
 		// needs a snapshot, which the step after this one relies on.
@@ -99,7 +99,7 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		second := w.waitForLeader(first.id)
 		w.writeMany(second)
 		clear(w.partitioned)
-		w.checkEqual()
+		w.settleAndCheckEqual()
 		second = w.waitForLeader(0)
 		if second.id == first.id {
 			t.Fatalf("seed %d: member %d is the leader again, want another member", seed, first.id)
@@ -107,14 +107,14 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		if first.installed == 0 {
 			t.Fatalf("seed %d: member %d installed no snapshot, want at least one", seed, first.id)
 		}
-		w.deliverLate(copied, second)
+		w.checkDuplicateIsIgnored(copied, second)
 
 		// Replay it to the first leader again, whose store now comes from that snapshot.
 		done := make(chan ChangeOutcome, 1)
 		second.replica.Transfer(first.id, done)
 		second.replica.Pump()
 		w.until("the member with the snapshot leads", func() bool { return w.leader() == first && w.settled() })
-		w.deliverLate(copied, first)
+		w.checkDuplicateIsIgnored(copied, first)
 
 		// Replay it after a restart of all members.
 		for _, id := range w.ids {
@@ -123,8 +123,8 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 		for _, id := range w.ids {
 			w.hosts[id].start()
 		}
-		w.checkEqual()
-		w.deliverLate(copied, w.waitForLeader(0))
+		w.settleAndCheckEqual()
+		w.checkDuplicateIsIgnored(copied, w.waitForLeader(0))
 	}
 }
 

@@ -136,5 +136,5 @@ func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 		}
 		leader.transferSnapshot(h)
 	}
-	w.checkEqual()
+	w.settleAndCheckEqual()
 }

@@ -5,26 +5,12 @@ import (
 	"fmt"
 	"testing"
 
-	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
 
 // These tests check when a replica compacts its log. They run a simulated cluster (world_test.go), whose log segments
 // have 16 KiB. In a status, First is the first index that the log still has. log_retention_test.go covers the entries
 // that are kept for snapshots and for members that are down.
-
-// singleMember returns a single-member cluster.
-func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
-	t.Helper()
-	w := newWorld(t, seed, tuning)
-	h := w.add(1)
-	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
-	h.replica.Pump()
-	w.until("a first member that leads and has applied its first entry", func() bool {
-		return w.leader() != nil && h.replica.applier.backlog() == 0
-	})
-	return w, h
-}
 
 // putWithoutTicks writes one value on h and waits for the outcome. Messages are delivered and disk work is done, but no
 // tick passes.
@@ -166,86 +152,6 @@ func TestFailedCompaction(t *testing.T) {
 	}
 }
 
-// TestTuningDefaults pins the default values, and checks that Default keeps explicit values.
-func TestTuningDefaults(t *testing.T) {
-	var got Tuning
-	got.Default()
-
-	want := Tuning{
-		RequestTicks:         70,
-		RetryTicks:           20,
-		MaxProposals:         8192,
-		MaxProposalBytes:     64 << 20,
-		MaxApplyBacklogBytes: 64 << 20,
-		KeepEntries:          10_000,
-		KeepSegments:         32,
-		SnapshotTicks:        3000,
-	}
-	if got != want {
-		t.Errorf("defaults = %+v, want %+v", got, want)
-	}
-
-	given := Tuning{
-		RequestTicks:         1,
-		RetryTicks:           2,
-		MaxProposals:         3,
-		MaxProposalBytes:     4,
-		MaxApplyBacklogBytes: 5,
-		KeepEntries:          6,
-		KeepSegments:         7,
-		SnapshotTicks:        8,
-	}
-
-	kept := given
-	kept.Default()
-	if kept != given {
-		t.Errorf("explicit values after Default = %+v, want %+v", kept, given)
-	}
-}
-
-// A leader holds back proposals while its Writer has an unfinished batch, and while there are more uncommitted entries
-// than waiting proposals. A follower never does.
-func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
-	w := newCluster(t, 24, 3, Tuning{})
-	l := w.leader()
-	// Start with an idle Writer.
-	w.putWithoutTicks(l, "a")
-	for l.writing {
-		l.write()
-	}
-
-	l.checkDelays(1, false, "with nothing in flight")
-	// Two proposals enter the log, and their batches wait in the Writer.
-	for _, key := range []string{"b", "c"} {
-		l.replica.batcher.ticked = true // so that the batcher releases the proposal
-		if _, err := l.put(key, "v"); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	l.checkDelays(9, true, "with a batch in the Writer")
-	// Pretend that the followers have unfinished batches too.
-	for _, id := range w.ids {
-		if h := w.hosts[id]; h != l {
-			h.replica.queued, h.replica.written = 9, 1
-			h.checkDelays(1, false, "on a follower")
-		}
-	}
-
-	// The Writer finishes, but no follower has acknowledged the two entries yet.
-	l.write()
-	l.checkDelays(1, true, "with two uncommitted entries")
-	l.checkDelays(2, false, "with two uncommitted entries")
-}
-
-// checkDelays checks whether h would hold back the given number of waiting proposals.
-func (h *host) checkDelays(waiting int, want bool, when string) {
-	h.w.t.Helper()
-	if got := h.replica.delaysProposals(waiting); got != want {
-		h.w.t.Errorf("delaysProposals(%d) %s = %t, want %t", waiting, when, got, want)
-	}
-}
-
 // A compaction does not start during another compaction or during a switch to a snapshot, and is not attempted after
 // every applied entry.
 func TestWhenCompactionStarts(t *testing.T) {
@@ -291,128 +197,6 @@ func TestWhenCompactionStarts(t *testing.T) {
 		}
 		if r.lastCompactionAttempt != r.applied {
 			t.Errorf("%s: lastCompactionAttempt = %d, want %d", name, r.lastCompactionAttempt, r.applied)
-		}
-	}
-}
-
-// The Raft core identifies a request by a number, its ref. Proposals, reads and membership changes use separate ranges
-// of refs. The core's answers must reach the right request, even for the first ref in each range.
-func TestAnswersMatchRequests(t *testing.T) {
-	_, l := singleMember(t, 27, Tuning{})
-	r := l.replica
-	// Start one request of each kind.
-	p, err := r.Register(put(), r.Now())
-	l.must(err)
-	r.proposals.recordAttempt([]*Proposal{p})
-	b := addBarrier(&r.reads, 1000)
-	r.reads.next = firstReadRef
-	ref, _ := r.reads.begin(r.now)
-	done := make(chan ChangeOutcome, 1)
-	change := r.registerChange(done)
-	if ref != firstReadRef || change != firstChangeRef {
-		t.Fatalf("read ref = %d and change ref = %d, want firstReadRef and firstChangeRef", ref, change)
-	}
-
-	// Refuse the read, and then the change.
-	r.answer(nil, []raft.Refused{{Ref: ref, Reason: raft.RefusedBusy}})
-	if len(r.reads.refused) != 1 || r.reads.refused[0] != b {
-		t.Fatalf("refused barriers = %v, want only the test's barrier", r.reads.refused)
-	}
-
-	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
-	var refused *RefusedError
-	if o := <-done; !errors.As(o.Err, &refused) || refused.Reason != raft.RefusedExists {
-		t.Fatalf("outcome of the first change = %+v, want RefusedExists", o)
-	}
-
-	// A repeated answer is ignored, because the request no longer exists.
-	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
-	// Refuse the proposal.
-	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
-	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {
-		t.Fatalf("outcome of the proposal = %+v, want ErrNoSpace", o)
-	}
-
-	// Accept a second change.
-	again := r.registerChange(done)
-	r.answer([]raft.Accepted{{Ref: again, At: raft.Position{Index: 9, Term: 2}}}, nil)
-	if o := <-done; o.Err != nil || o.At.Index != 9 {
-		t.Fatalf("outcome of the second change = %+v, want success at index 9", o)
-	}
-}
-
-// A follower resends its waiting requests when the leader changes, and when the same leader starts a new term. The test
-// fakes these changes by altering lastStatus, with which the replica compares its current status. No message is
-// delivered, so the put stays unanswered.
-func TestNewTermRepeatsRequests(t *testing.T) {
-	w := newCluster(t, 28, 3, Tuning{})
-	for _, id := range w.ids {
-		h := w.hosts[id]
-		if h == w.leader() {
-			continue
-		}
-
-		_, err := h.put("k", "v")
-		h.must(err)
-
-		forwards := func() int {
-			n := 0
-			for _, m := range w.inflight {
-				if _, ok := m.Body.(raft.Forward); ok && m.From == id {
-					n++
-				}
-			}
-			return n
-		}
-
-		pumpTwice := func() int {
-			h.replica.Pump() // detects the change
-			h.replica.Pump() // sends the request
-			return forwards()
-		}
-
-		before := forwards()
-		if got := pumpTwice(); got != before {
-			t.Fatalf("Forward messages without any change = %d, want %d", got, before)
-		}
-
-		h.replica.lastStatus.Term--
-		if got := pumpTwice(); got != before+1 {
-			t.Fatalf("Forward messages after a term change = %d, want %d", got, before+1)
-		}
-
-		// A new leader also makes the follower retry a read that the old leader has refused.
-		h.replica.reads.refused = []*Barrier{NewBarrier()}
-		h.replica.lastStatus.Leader++
-		if got := pumpTwice(); got != before+2 {
-			t.Fatalf("Forward messages after a leader change = %d, want %d", got, before+2)
-		}
-		if got := len(h.replica.reads.rounds); got != 1 {
-			t.Fatalf("read rounds after a leader change = %d, want 1 for the refused read", got)
-		}
-	}
-}
-
-// Each member's last RoleChanged event matches its current role and term.
-func TestEventsMatchStatus(t *testing.T) {
-	w := newCluster(t, 29, 3, Tuning{})
-	w.hosts[w.leader().id].crash()
-	w.until("another leader", func() bool { return w.leader() != nil })
-	for _, id := range w.ids {
-		h := w.hosts[id]
-		if !h.up() {
-			continue
-		}
-
-		var last raft.RoleChanged
-		for _, e := range h.events {
-			if x, ok := e.(raft.RoleChanged); ok {
-				last = x
-			}
-		}
-
-		if b := h.replica.BasicStatus(); last.Role != b.Role || last.Term != b.Term {
-			t.Errorf("member %d: last event = %v, want role %v in term %d", id, last, b.Role, b.Term)
 		}
 	}
 }

@@ -82,12 +82,12 @@ func TestRoundsOfReads(t *testing.T) {
 
 	// The first round gets read index 5. Both its barriers complete when the store reaches that index.
 	r.grant(raft.ReadGrant{Ref: first, Index: 5}, 4)
-	wantAnswer(t, "first barrier, store one entry behind", a, false, nil)
+	wantPending(t, "first barrier, store one entry behind", a)
 	r.serve(4)
-	wantAnswer(t, "second barrier, store one entry behind", b, false, nil)
+	wantPending(t, "second barrier, store one entry behind", b)
 	r.serve(5)
-	wantAnswer(t, "first barrier, store caught up", a, true, nil)
-	wantAnswer(t, "second barrier, store caught up", b, true, nil)
+	wantResult(t, "first barrier, store caught up", a, nil)
+	wantResult(t, "second barrier, store caught up", b, nil)
 
 	// That has made room for the delayed barrier.
 	ref, ok := r.begin(1)
@@ -96,7 +96,7 @@ func TestRoundsOfReads(t *testing.T) {
 	}
 	r.grant(raft.ReadGrant{Ref: ref, Index: 5}, 5)
 
-	wantAnswer(t, "granted at the store's applied index", delayed, true, nil)
+	wantResult(t, "granted at the store's applied index", delayed, nil)
 	r.grant(raft.ReadGrant{Ref: first, Index: 1}, 5) // a repeated grant is ignored
 	if len(r.granted) != 0 || len(r.rounds) != maxRounds-1 {
 		t.Fatalf("%d granted, %d rounds in flight; want none and %d", len(r.granted), len(r.rounds), maxRounds-1)
@@ -158,18 +158,18 @@ func TestReadsAreRetried(t *testing.T) {
 	}
 
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // a grant that arrives too late
-	wantAnswer(t, "grant for an abandoned round", silent, false, nil)
+	wantPending(t, "grant for an abandoned round", silent)
 
 	// Both barriers fail at their deadlines. The first has read index 9, which the store does not reach in time.
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
 	r.tick(49, 20, true)
-	wantAnswer(t, "before the deadline", refused, false, nil)
+	wantPending(t, "before the deadline", refused)
 	r.tick(50, 20, true)
-	wantAnswer(t, "granted, but not applied by the deadline", refused, true, outcome.ErrUnknown)
+	wantResult(t, "granted, but not applied by the deadline", refused, outcome.ErrUnknown)
 	r.tick(59, 20, false)
-	wantAnswer(t, "before its deadline", silent, false, nil)
+	wantPending(t, "before its deadline", silent)
 	r.tick(60, 20, false)
-	wantAnswer(t, "at its deadline, without a leader", silent, true, outcome.ErrNoLeader)
+	wantResult(t, "at its deadline, without a leader", silent, outcome.ErrNoLeader)
 	r.serve(100)
 	if ok, _ := answerOf(refused); ok {
 		t.Fatal("a barrier that had timed out received a second result")
@@ -186,7 +186,7 @@ func TestLateGrantServesNoNewerRead(t *testing.T) {
 	newer := addBarrier(&r, 50)
 	r.begin(2)
 	r.grant(raft.ReadGrant{Ref: abandoned, Index: 1}, 1)
-	wantAnswer(t, "a read that began after the abandoned round", newer, false, nil)
+	wantPending(t, "a read that began after the abandoned round", newer)
 }
 
 // stop fails every barrier, whatever state it is in.
@@ -205,7 +205,7 @@ func TestStoppedReads(t *testing.T) {
 	r.stop()
 	barriers := map[string]*Barrier{"in flight": inFlight, "refused": refused, "granted": granted, "waiting": waiting}
 	for name, b := range barriers {
-		wantAnswer(t, name, b, true, outcome.ErrStopped)
+		wantResult(t, name, b, outcome.ErrStopped)
 	}
 }
 

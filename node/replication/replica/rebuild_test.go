@@ -5,22 +5,7 @@ import (
 	"testing"
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
-
-	"raftsman.dev/node/disk/wal"
 )
-
-const logSalt = 0x5a17
-
-// walOptions returns the options for opening the log, including the position up to which the store covers it.
-func (h *host) walOptions() wal.Options {
-	o := wal.Options{Create: h.incarnation == 1, Salt: logSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
-	if applied := h.store.Applied(); applied.Index > 0 {
-		start, err := LogStartOf(applied)
-		h.must(err)
-		o.Covered = start
-	}
-	return o
-}
 
 // loseStore gives a crashed member an empty disk for its store. The member keeps its log.
 func (h *host) loseStore() {
@@ -37,18 +22,7 @@ func (w *world) load(n int) {
 		l.must(err)
 		w.outcome(p)
 	}
-	w.checkEqual()
-}
-
-// followers returns all members but the leader.
-func (w *world) followers() []*host {
-	var all []*host
-	for _, id := range w.ids {
-		if w.hosts[id] != w.leader() {
-			all = append(all, w.hosts[id])
-		}
-	}
-	return all
+	w.settleAndCheckEqual()
 }
 
 // If one or two of three members lose their stores, the stores are rebuilt from a peer's snapshot. The members keep
@@ -99,6 +73,6 @@ func TestStoresAreRebuilt(t *testing.T) {
 			}
 		}
 
-		w.checkEqual()
+		w.settleAndCheckEqual()
 	}
 }

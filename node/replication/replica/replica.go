@@ -203,6 +203,14 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 	return found, nil
 }
 
+// StoreBehindLog returns the error for a store that ends before its log begins, which means that the entries in between
+// are lost. The error matches kv.ErrCorrupt.
+func StoreBehindLog(start raft.LogStart, applied kv.Applied) error {
+	return fmt.Errorf(
+		"the log begins after %v, but the store ends at %d@%d: it is damaged or belongs to another member: %w",
+		start.Position, applied.Index, applied.Term, kv.ErrCorrupt)
+}
+
 // LogStartOf returns the LogStart for a log that begins where the store ends. It also describes a snapshot of that
 // store. The error matches raft.ErrMalformed if the store's membership cannot be decoded.
 func LogStartOf(applied kv.Applied) (raft.LogStart, error) {
@@ -311,6 +319,14 @@ func (r *Replica) PeerStopped(peer raft.MemberID) { r.core.PeerStopped(peer) }
 
 // ReportDelay reports how much this member would delay writes if it were the leader. See raft.Core.ReportDelay.
 func (r *Replica) ReportDelay(ticks int) { r.core.ReportDelay(ticks) }
+
+// Answer answers another member's question. See raft.Core.Answer.
+func (r *Replica) Answer(from raft.MemberID, q raft.Question) raft.Answer {
+	return r.core.Answer(from, q)
+}
+
+// ClearDivergence records that a quorum has confirmed that this member's state matches theirs.
+func (r *Replica) ClearDivergence() { r.core.ClearDivergence() }
 
 // Change requests a membership change. The outcome reports whether the change has started.
 func (r *Replica) Change(c raft.Change, done chan<- ChangeOutcome) {

@@ -16,21 +16,6 @@ import (
 // These tests run replicas in a simulated cluster (world_test.go). newCluster takes a seed and the number of members,
 // and w.until runs the simulation until a condition holds. Pump makes a replica act on the input that it was given.
 
-// outcome waits for the outcome of a proposal.
-func (w *world) outcome(p *Proposal) Outcome {
-	w.t.Helper()
-	var got *Outcome
-	w.until("an outcome", func() bool {
-		select {
-		case o := <-p.Done():
-			got = &o
-		default:
-		}
-		return got != nil
-	})
-	return *got
-}
-
 // A write can be proposed on any member, and is visible on another member after a read barrier there.
 func TestWriteAndReadEverywhere(t *testing.T) {
 	w := newCluster(t, 1, 3, Tuning{})
@@ -63,7 +48,7 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 			t.Fatalf("member %d: value after a barrier = %q, want %q", reader.id, got, fmt.Sprint(id))
 		}
 	}
-	w.checkEqual()
+	w.settleAndCheckEqual()
 }
 
 // Without a quorum nothing is acknowledged, but every request gets an answer. A proposal that is in the log fails with
@@ -131,7 +116,7 @@ func TestTimedOutProposalIsNotProposed(t *testing.T) {
 		t.Fatal(o.Err)
 	}
 
-	w.checkEqual()
+	w.settleAndCheckEqual()
 	if got, _ := l.value("k"); got != "" {
 		t.Errorf("value = %q, want none, because the client got ErrNoLeader", got)
 	}
@@ -206,7 +191,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 		w.outcome(p)
 	}
 
-	w.checkEqual()
+	w.settleAndCheckEqual()
 
 	// Install a snapshot in a new member's store only, and restart that member.
 	empty := w.add(9)
@@ -238,7 +223,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 	p, err := l.put("more", "v")
 	l.must(err)
 	w.outcome(p)
-	w.checkEqual()
+	w.settleAndCheckEqual()
 }
 
 // If a log begins after the end of a store that is not empty, the store is damaged, and New fails.
@@ -275,5 +260,42 @@ func TestStoreBehindLog(t *testing.T) {
 	})
 	if !errors.Is(err, kv.ErrCorrupt) {
 		t.Fatalf("New error = %v, want ErrCorrupt", err)
+	}
+}
+
+// TestTuningDefaults pins the default values, and checks that Default keeps explicit values.
+func TestTuningDefaults(t *testing.T) {
+	var got Tuning
+	got.Default()
+
+	want := Tuning{
+		RequestTicks:         70,
+		RetryTicks:           20,
+		MaxProposals:         8192,
+		MaxProposalBytes:     64 << 20,
+		MaxApplyBacklogBytes: 64 << 20,
+		KeepEntries:          10_000,
+		KeepSegments:         32,
+		SnapshotTicks:        3000,
+	}
+	if got != want {
+		t.Errorf("defaults = %+v, want %+v", got, want)
+	}
+
+	given := Tuning{
+		RequestTicks:         1,
+		RetryTicks:           2,
+		MaxProposals:         3,
+		MaxProposalBytes:     4,
+		MaxApplyBacklogBytes: 5,
+		KeepEntries:          6,
+		KeepSegments:         7,
+		SnapshotTicks:        8,
+	}
+
+	kept := given
+	kept.Default()
+	if kept != given {
+		t.Errorf("explicit values after Default = %+v, want %+v", kept, given)
 	}
 }

@@ -409,8 +409,8 @@ func (w *world) settled() bool {
 	return true
 }
 
-// checkEqual waits until the cluster has settled, and checks that all members have the same state hash.
-func (w *world) checkEqual() {
+// settleAndCheckEqual waits until the cluster has settled, and checks that all members have the same state hash.
+func (w *world) settleAndCheckEqual() {
 	w.t.Helper()
 	w.until("all members settled", w.settled)
 	var first uint64
@@ -450,4 +450,56 @@ func (h *host) value(key string) (string, int64) {
 		return "", 0
 	}
 	return string(kvs[0].Value), kvs[0].Version
+}
+
+// outcome waits for the outcome of a proposal.
+func (w *world) outcome(p *Proposal) Outcome {
+	w.t.Helper()
+	var got *Outcome
+	w.until("an outcome", func() bool {
+		select {
+		case o := <-p.Done():
+			got = &o
+		default:
+		}
+		return got != nil
+	})
+	return *got
+}
+
+const logSalt = 0x5a17
+
+// walOptions returns the options for opening the log, including the position up to which the store covers it.
+func (h *host) walOptions() wal.Options {
+	o := wal.Options{Create: h.incarnation == 1, Salt: logSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
+	if applied := h.store.Applied(); applied.Index > 0 {
+		start, err := LogStartOf(applied)
+		h.must(err)
+		o.Covered = start
+	}
+	return o
+}
+
+// followers returns all members but the leader.
+func (w *world) followers() []*host {
+	var all []*host
+	for _, id := range w.ids {
+		if w.hosts[id] != w.leader() {
+			all = append(all, w.hosts[id])
+		}
+	}
+	return all
+}
+
+// singleMember returns a single-member cluster.
+func singleMember(t *testing.T, seed uint64, tuning Tuning) (*world, *host) {
+	t.Helper()
+	w := newWorld(t, seed, tuning)
+	h := w.add(1)
+	h.must(h.replica.Bootstrap(raft.Member{ID: 1, Name: "m1"}))
+	h.replica.Pump()
+	w.until("a first member that leads and has applied its first entry", func() bool {
+		return w.leader() != nil && h.replica.applier.backlog() == 0
+	})
+	return w, h
 }

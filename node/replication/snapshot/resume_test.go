@@ -2,14 +2,12 @@ package snapshot
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"raftsman.dev/node/raft"
 )
@@ -49,7 +47,7 @@ func (s *state) export(from []byte, f func(first, chunk []byte) error) error {
 }
 
 // source returns a Source that sends the state as the snapshot with the given ID.
-func (s *state) sending(id ID) *Source {
+func (s *state) source(id ID) *Source {
 	m := sampleMeta()
 	m.ID = id
 	return NewSource(m, s.export)
@@ -126,13 +124,13 @@ func TestInterruptedAtEveryByte(t *testing.T) {
 	t.Parallel()
 	src := newState(60, rand.New(rand.NewPCG(1, 1)))
 	var whole bytes.Buffer
-	if err := src.sending(7).Send(&whole, HeldChunks{}, unthrottled); err != nil {
+	if err := src.source(7).Send(&whole, HeldChunks{}, unthrottled); err != nil {
 		t.Fatal(err)
 	}
 
 	for cut := range whole.Len() {
 		// The first stream breaks after cut bytes. The receiver must keep every chunk that has arrived completely.
-		s, r := src.sending(7), &receiver{}
+		s, r := src.source(7), &receiver{}
 		if err := r.stream(t, s, cut); err == nil {
 			t.Fatalf("cut at %d: the snapshot is complete, want an interruption", cut)
 		}
@@ -192,7 +190,7 @@ func TestManyInterruptions(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		src := newState(3000+rng.IntN(3000), rng)
-		s, r := src.sending(ID(seed+1)), &receiver{}
+		s, r := src.source(ID(seed+1)), &receiver{}
 		for streams := 1; ; streams++ {
 			if streams > 200 {
 				t.Fatalf("seed %d: not complete after %d streams", seed, streams)
@@ -270,7 +268,7 @@ func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 	src, other := newState(50, rng), newState(50, rng)
 	// Interrupt snapshot 1, which has 50 chunks, after 1000 bytes. Each of the following cases continues from there. A
 	// limit of 1<<20 bytes lets a stream complete.
-	s, r := src.sending(1), &receiver{}
+	s, r := src.source(1), &receiver{}
 	_ = r.stream(t, s, 1000)
 	held := r.held
 	if held.Chunks == 0 {
@@ -285,7 +283,7 @@ func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 
 	// The sender has lost the snapshot, and sends a new one with a different ID.
 	r = &receiver{held: held, chunks: src.chunks[:held.Chunks]}
-	if err := r.stream(t, other.sending(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
+	if err := r.stream(t, other.source(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
 		t.Fatalf("sender with a new snapshot: got %d chunks and error %v, want the new snapshot", len(r.chunks), err)
 	}
 
@@ -321,116 +319,10 @@ func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 	}
 }
 
-func encodeHeld(t testing.TB, h HeldChunks, busy bool) []byte {
-	var b bytes.Buffer
-	if err := WriteHeldChunks(&b, h, busy); err != nil {
-		t.Fatal(err)
-	}
-	return b.Bytes()
-}
-
-// The test pins the format of the receiver's first message, and checks that any truncation or flipped bit is rejected.
-func TestHeldChunksEncoding(t *testing.T) {
-	h := HeldChunks{ID: 0xabc, Chunks: 5, Sum: 6}
-	b := encodeHeld(t, h, false)
-	const want = "0052414654535203bc0a00000000000005000000000000000600000000000000fcfbe271"
-	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("encoded message = %s, want %s; format version 3 must not change", got, want)
-	}
-	if got, err := ReadHeldChunks(bytes.NewReader(b)); err != nil || got != h {
-		t.Errorf("decoded %+v (error %v), want %+v", got, err, h)
-	}
-	if _, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{}, true))); !errors.Is(err, ErrBusy) {
-		t.Errorf("message with the busy flag: error = %v, want ErrBusy", err)
-	}
-
-	_, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{Chunks: 1}, false)))
-	if !errors.Is(err, ErrMalformed) {
-		t.Errorf("chunks without a snapshot ID: error = %v, want ErrMalformed", err)
-	}
-
-	for i := range b {
-		if _, err := ReadHeldChunks(bytes.NewReader(b[:i])); !errors.Is(err, ErrMalformed) {
-			t.Errorf("cut at %d: error = %v, want ErrMalformed", i, err)
-		}
-		for bit := range 8 {
-			bad := bytes.Clone(b)
-			bad[i] ^= 1 << bit
-			if _, err := ReadHeldChunks(bytes.NewReader(bad)); !errors.Is(err, ErrMalformed) {
-				t.Errorf("bit %d of byte %d flipped: error = %v, want ErrMalformed", bit, i, err)
-			}
-		}
-	}
-}
-
-// FuzzHeld checks that arbitrary bytes are either rejected with a known error, or encode back to the same bytes.
-func FuzzHeld(f *testing.F) {
-	f.Add(encodeHeld(f, HeldChunks{ID: 1, Chunks: 2, Sum: 3}, false))
-	f.Add(encodeHeld(f, HeldChunks{}, true))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		h, err := ReadHeldChunks(bytes.NewReader(b))
-		switch {
-		case errors.Is(err, ErrMalformed) || errors.Is(err, ErrBusy):
-		case err != nil:
-			t.Fatal(err)
-		case !bytes.Equal(encodeHeld(t, h, false), b[:heldSize]):
-			t.Fatalf("%x was read as %+v, which is encoded as %x", b, h, encodeHeld(t, h, false))
-		}
-	})
-}
-
-// The throttle lets through no more than the rate plus one burst, and not much less than the rate.
-func TestThrottle(t *testing.T) {
-	start := time.Unix(1000, 0)
-	now := start
-	const rate = 1 << 20
-	throttle := NewThrottle(rate, func() time.Time { return now })
-	rng := rand.New(rand.NewPCG(4, 4))
-	passed := 0
-
-	for range 2000 {
-		n := 1 + rng.IntN(200_000)
-		wait := throttle.Take(n)
-		now = now.Add(wait)
-		passed += n
-		// Take returns the wait for the earlier bytes, so the newest n bytes are not paid for yet. 16 allows for
-		// rounding.
-		most := rate*(now.Sub(start)+burst).Seconds() + float64(n) + 16
-		if float64(passed) > most {
-			t.Fatalf("%d bytes passed in %v, want at most %.0f", passed, now.Sub(start), most)
-		}
-	}
-
-	if least := rate * (now.Sub(start) - time.Second).Seconds(); float64(passed) < least {
-		t.Fatalf("%d bytes passed in %v, want at least %.0f", passed, now.Sub(start), least)
-	}
-
-	// A pause allows no more than one burst. Of ten parts of 100 ms each, the last waits for the nine before it.
-	now = now.Add(time.Hour)
-	waited := time.Duration(0)
-	for range 10 {
-		wait := throttle.Take(rate / 10)
-		waited, now = waited+wait, now.Add(wait)
-	}
-
-	if want := 900*time.Millisecond - burst; waited < want-time.Millisecond || waited > want+time.Millisecond {
-		t.Fatalf("the bytes of one second took %v after a pause, want %v", waited, want)
-	}
-}
-
-func TestThrottleWithoutLimit(t *testing.T) {
-	throttle := NewThrottle(0, time.Now)
-	for range 3 {
-		if wait := throttle.Take(MaxChunk); wait != 0 {
-			t.Fatalf("Take = %v, want no wait", wait)
-		}
-	}
-}
-
 // A transfer is resumed only for the same snapshot, and only while the log has the entries that follow it. The receiver
 // accepts a resumed stream only for the log position that it holds.
 func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
-	s := newState(3, rand.New(rand.NewPCG(1, 9))).sending(7)
+	s := newState(3, rand.New(rand.NewPCG(1, 9))).source(7)
 	at := s.Meta().LogStart.Position
 	for _, c := range []struct {
 		held  ID

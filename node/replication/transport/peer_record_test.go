@@ -206,7 +206,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		{"a shorter log", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
 	} {
 		for _, dials := range []bool{true, false} {
-			a, _ := recordedPair(t)
+			a := startWithRecordOfB(t)
 			// b starts again on the case's volume.
 			again := startWithDisk(t, Identity{
 				Member:      2,
@@ -260,7 +260,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 // A member that is found to run on an older copy closes all its connections and accepts no new ones.
 func TestRolledBackMemberDisconnects(t *testing.T) {
-	a, _ := recordedPair(t)
+	a := startWithRecordOfB(t)
 	old := startWithDisk(t, Identity{
 		Member:      2,
 		Cluster:     9,
@@ -305,7 +305,7 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 
 // A volume copy from before the member joined the cluster is also detected.
 func TestUnjoinedCopyIsDetected(t *testing.T) {
-	a, _ := recordedPair(t)
+	a := startWithRecordOfB(t)
 	old := startWithDisk(t, Identity{Member: 2, Incarnation: 1, RunID: 11, Name: "b"}, DiskState{})
 	old.join = func(raft.ClusterID) error {
 		t.Error("Join was called, but an older copy must not join the cluster")
@@ -320,7 +320,7 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 
 // The number of records is limited, and the records of current peers are not evicted.
 func TestNumberOfRecordsIsBounded(t *testing.T) {
-	a, _ := recordedPair(t)
+	a := startWithRecordOfB(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})
 	for id := range raft.MemberID(2 * maxRecords) {
 		a.handshaker.records.update(Identity{Member: 100 + id, Incarnation: 1}, ReportedState{})

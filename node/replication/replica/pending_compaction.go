@@ -1,11 +1,6 @@
 package replica
 
-import (
-	"fmt"
-
-	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
-)
+import "raftsman.dev/node/raft"
 
 // pendingCompaction is a log compaction that waits for the Writer.
 //
@@ -30,12 +25,4 @@ func (r *Replica) startPendingCompaction() {
 		r.pendingCompaction, r.compacting = nil, true
 		r.env.CompactLog(k.start)
 	}
-}
-
-// StoreBehindLog returns the error for a store that ends before its log begins, which means that the entries in between
-// are lost. The error matches kv.ErrCorrupt.
-func StoreBehindLog(start raft.LogStart, applied kv.Applied) error {
-	return fmt.Errorf(
-		"the log begins after %v, but the store ends at %d@%d: it is damaged or belongs to another member: %w",
-		start.Position, applied.Index, applied.Term, kv.ErrCorrupt)
 }
