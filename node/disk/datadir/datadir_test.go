@@ -90,10 +90,12 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 func TestOpenErrors(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
+
 	// The directory is still open.
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("a second Open: got %v, want ErrLocked", err)
 	}
+
 	// Joining the same cluster twice is allowed, but joining another cluster is not.
 	if err := errors.Join(d.Join(7), d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
@@ -367,8 +369,8 @@ func TestConcurrentStartsShareIdentity(t *testing.T) {
 	}
 }
 
-// lifeCycle takes a directory through a member's life cycle, and records how far it got. That determines what must be on
-// disk after a power loss.
+// lifeCycle takes a directory through a member's life cycle, and records how far it got. That determines what must be
+// on disk after a power loss.
 type lifeCycle struct {
 	member      raft.MemberID    // the first member ID
 	joined      bool             // Join has returned

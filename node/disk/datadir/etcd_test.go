@@ -119,6 +119,7 @@ func checkInterruptedConversion(t *testing.T, disk vfs.FS) error {
 	if err != nil {
 		return err
 	}
+
 	// Unless the conversion had already finished, etcd's files must be complete, and repeating it must succeed.
 	if files != (EtcdFiles{}) {
 		_, databaseErr := disk.Open(files.Database())

@@ -91,6 +91,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	if _, err := disk.List(d.Store()); err == nil {
 		t.Fatal("the partly rebuilt store still exists, want it deleted")
 	}
+
 	// Without a store, there is nothing to do.
 	if err := d.QuarantineStore(); err != nil {
 		t.Fatalf("QuarantineStore without a store: error = %v, want nil", err)

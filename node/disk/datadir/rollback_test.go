@@ -17,6 +17,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	reason := "member b has seen incarnation 9, and this is incarnation 4"
+
 	// The padding makes the reason too long. It must be truncated, not rejected.
 	err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close())
 	if err != nil {
@@ -25,6 +26,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 
 	for seed := range uint64(20) {
 		after := disk.Crash(rand.New(rand.NewPCG(seed, 1)))
+
 		// The first Open must not clear the marker.
 		for range 2 {
 			_, err := Open(after, "data", "a", 0, seededRandom(1))

@@ -244,6 +244,7 @@ func TestCorruptionErrorRefersToDamagedSegment(t *testing.T) {
 func TestPowerLossInRepair(t *testing.T) {
 	r := recordLog(t, 7, 40)
 	interruptions := 0
+
 	// Every third part is enough, and keeps the test fast.
 	for at, part := range r.parts() {
 		if at%3 != 0 {
@@ -256,6 +257,7 @@ func TestPowerLossInRepair(t *testing.T) {
 			corrupt(x, part, rng)
 			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng), Salt: testSalt}
 			want := x.expected(opts.Covered)
+
 			// Skip the cases in which Open must fail, and those with unreadable ranges, which this disk does not
 			// simulate.
 			if len(x.holes) > 0 || want.damaged {

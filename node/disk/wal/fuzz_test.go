@@ -102,6 +102,7 @@ func fixChecksums(b []byte, number uint64) {
 	if len(b) < segmentHeaderSize {
 		return
 	}
+
 	// Take the first write's number from the low byte of its field in the input, so that the fuzzer can vary it.
 	h := header{number: number, firstWrite: uint64(b[16]), size: uint64(len(b)), salt: testSalt}
 	copy(b, appendSegmentHeader(nil, h))

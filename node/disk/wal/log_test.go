@@ -63,6 +63,7 @@ func TestModelWithCorruption(t *testing.T) {
 	for seed := range uint64(30) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
+
 		// ever holds the checksum of every entry that the log has had.
 		ever := map[raft.Position]uint32{}
 		for range 10 {
@@ -78,6 +79,7 @@ func TestModelWithCorruption(t *testing.T) {
 
 			filled += l.Stats().Repaired
 			must(t, l.Seal(), l.Close())
+
 			// Flip a bit, and restart.
 			intact := imageOf(t, disk)
 			disk = o.corruptWrite(intact).disk(t)
@@ -153,6 +155,7 @@ func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (l
 		}
 		o.model.start, o.model.entries = got.LogStart, append(slices.Clone(got.Entries[:n]), o.model.entries...)
 	}
+
 	// An entry may have become lost, provided that it has kept its position and checksum.
 	for _, e := range got.Entries {
 		i := int(e.Index) - int(o.model.start.Position.Index) - 1

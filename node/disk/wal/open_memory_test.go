@@ -217,6 +217,7 @@ func TestRunEndsAtDamage(t *testing.T) {
 
 	l, _, err := Open(disk, "log", Options{Salt: testSalt})
 	must(t, err)
+
 	// Write a vote between entries 1 and 2, and corrupt the first record of that write.
 	voteAt := l.offset
 	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 2}}}))

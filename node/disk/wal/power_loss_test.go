@@ -150,9 +150,11 @@ func TestPowerLoss(t *testing.T) {
 func (o *workload) checkRecovery(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
+
 	// If nothing was acknowledged yet, the power may have failed before the log was created.
 	isNew := o.model.last().Index == 0 && o.model.hard == raft.HardState{}
 	opts := Options{SegmentBytes: 4096, Create: isNew, Salt: testSalt}
+
 	// In six of eight cases, the power fails again after the first n disk operations of Open.
 	if n := rng.IntN(8); n < 6 {
 		l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
@@ -213,6 +215,7 @@ func TestFailedSyncErrorContainsFileName(t *testing.T) {
 		l, _, err := Open(faulty, "log", Options{SegmentBytes: 2 * zerosAheadBytes, Create: true, Salt: testSalt})
 		must(t, err)
 		faulty.Set(rule)
+
 		// The log writes zeros ahead of its records (zeros.go). This entry reaches past them, so its Append makes a
 		// second write for more zeros.
 		beyondZeros := entry(1, 1, string(make([]byte, zerosAheadBytes+pageBytes)))

@@ -248,6 +248,7 @@ func (x *corruptedLog) expected(covered raft.LogStart) expectation {
 		w := &x.recording.writes[i]
 		described := i+1 < len(x.recording.writes) && x.headIsIntact(&x.recording.writes[i+1])
 		state := x.recording.states[w.head.number]
+
 		// If a compaction has removed earlier segments, the first head still describes the last removed write.
 		if i == 0 && w.head.number > 1 && x.headIsIntact(w) {
 			known.applySummary(w.head.summary)

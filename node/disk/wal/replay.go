@@ -179,6 +179,7 @@ func (r *replay) step() (done bool, err error) {
 		if err := r.applyWrite(h, records); err != nil {
 			return true, err
 		}
+
 		// This head proves all earlier writes, so only its own write remains unproven.
 		if h.durable == h.number-1 {
 			r.unproven = r.offset

@@ -83,6 +83,7 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 		for _, guess := range []uint64{0, testSalt ^ 1, testSalt ^ 1<<55} {
 			for name, record := range imitations(guess) {
 				files, headAt, valueAt := logWithImitation(t, record, sealed)
+
 				// Erase the bytes before or after the imitation, which itself stays intact.
 				for part, lost := range map[string]byteRange{
 					"head": {from: headAt, to: valueAt},

@@ -111,6 +111,7 @@ func TestLogRecoversFromFullDisk(t *testing.T) {
 
 	o.model.apply(b)
 	checkRead(t, l, o)
+
 	// Compacting the whole log frees the first two segments.
 	before, _, _ := disk.Free(".")
 	if err := l.Compact(raft.LogStart{Position: o.model.last()}); err != nil {
@@ -135,6 +136,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	}
 
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
+
 	// The disk has no room for a second segment.
 	disk.SetSize(4096 + 1000)
 	faulty.Set(vfstest.Rule{Ops: vfstest.OpRemove, Err: syscall.EIO})
@@ -164,6 +166,7 @@ func TestFailedRenameOfSpare(t *testing.T) {
 	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
+
 	// Only one such entry fits into a segment, so the second entry needs the spare.
 	large := string(make([]byte, 2500))
 	must(t, l.Reserve(), l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, large)}}}))
@@ -174,7 +177,8 @@ func TestFailedRenameOfSpare(t *testing.T) {
 	}
 }
 
-// checkAppendSurvivesCrash appends an entry to a newly opened log, and checks that the entry survives another power loss.
+// checkAppendSurvivesCrash appends an entry to a newly opened log, and checks that the entry survives another power
+// loss.
 func checkAppendSurvivesCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
 	t.Helper()
 	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}

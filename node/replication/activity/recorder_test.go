@@ -73,6 +73,7 @@ func checkEvents(t *testing.T, r *Recorder, want ...admin.Event) {
 // The recorder lists each step of an election once: the timeout, the campaign, the votes, the win and the step-down.
 func TestElectionAfterTimeout(t *testing.T) {
 	r := newFollower()
+
 	// The leader b sends its last heartbeat, and is then silent for 12 ticks. Its pre-vote does not count as contact.
 	tickTimes(r, 5)
 	receive(r, 2, 1, raft.Heartbeat{})

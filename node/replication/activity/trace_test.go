@@ -63,9 +63,11 @@ func TestTraceRecordsEachStep(t *testing.T) {
 		// After 1 ms, entry 10 is durable on a. An ack for an earlier entry and a rejection do not count.
 		l.status.Durable = 10
 		l.iterate(ack(2, 9), raft.Message{From: 3, Term: 2, Body: raft.AppendReply{Match: 10, Rejected: true}})
+
 		// After 2 ms, c acknowledges the entry, which commits it.
 		l.status.Commit = 10
 		l.iterate(ack(3, 10))
+
 		// After 3 ms it is applied, and c's second ack changes nothing. After 4 ms, b's ack for a later entry covers
 		// it.
 		l.applied = 10

@@ -29,6 +29,7 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	origin := b.lineage()
 	for _, listed := range b.InitialCluster {
 		a := seen.answers[listed.Address]
+
 		// The listed member serves a second cluster that was meant to be the same one.
 		isListed := a.InitialCluster == b.InitialCluster.String() || b.isEarlierCopy(a)
 		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1

@@ -139,12 +139,14 @@ func (s *Service) awaitTurn(ctx context.Context) {
 
 		others := s.poll(ctx)
 		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
+
 		// The source for a new store is either another member, or this member's own complete log if both stores fit.
 		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 		s.replaceable.Store(replaceable && !others.Denied) // a member that has to wait must not block the other member
 
 		confirmations++
 		waited++
+
 		// Wait for the other member's turn to end. If the own log is the only source, wait only for maxWaitingPolls.
 		mustWait := others.Denied && (others.Supported || waited < maxWaitingPolls)
 		if !replaceable || mustWait {

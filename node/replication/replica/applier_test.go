@@ -154,6 +154,7 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 
 	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
 	a.queue(run)
+
 	// The index 0 means that nothing is left.
 	for _, want := range []raft.Index{1, 2, 3, 0} {
 		if result, err := a.Run(); err != nil || result.Index != want {

@@ -47,6 +47,7 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	w := newCluster(t, 24, 3, Tuning{})
 	l := w.leader()
+
 	// Start with an idle Writer.
 	w.putWithoutTicks(l, "a")
 	for l.writing {
@@ -54,6 +55,7 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	}
 
 	l.checkDelays(1, false, "with nothing in flight")
+
 	// Two proposals enter the log, and their batches wait in the Writer.
 	for _, key := range []string{"b", "c"} {
 		l.replica.batcher.ticked = true // so that the batcher releases the proposal
@@ -63,6 +65,7 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	}
 
 	l.checkDelays(9, true, "with a batch in the Writer")
+
 	// Pretend that the followers have unfinished batches too.
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {

@@ -50,9 +50,9 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 		return 0
 	}
 
-	// Keep the entries that some member still lacks (Replicated is the index that all members have). That member would
-	// otherwise need a snapshot, and on a full disk it would have to delete its store first. Followers keep them too,
-	// because any of them may become the leader.
+	// Keep the entries that some member still lacks (Replicated is the index that all responsive members have). That
+	// member would otherwise need a snapshot, and on a full disk it would have to delete its store first. Followers
+	// keep them too, because any of them may become the leader.
 	limit := r.compactionLimit()
 	if replicated := r.core.Replicated(); !r.lagsBeyondReserve(replicated) {
 		limit = min(limit, replicated)
@@ -61,7 +61,7 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 }
 
 // reserveSegments is how far a member may lag and still have the log kept for it while space is short. With the default
-// sizes, a log grows by fewer segments than this between becoming low on space and filling the disk.
+// sizes, the log gains fewer segments than this while the disk is low on space.
 const reserveSegments = 10
 
 // lagsBeyondReserve reports whether a member whose log ends at match is more than reserveSegments behind. Such a member

@@ -86,6 +86,7 @@ func TestNoSpaceIsReported(t *testing.T) {
 // out of space, the log keeps one segment.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
+
 	// Fill more than two segments, with too few entries for an ordinary compaction.
 	for i := range 300 {
 		p, err := h.put("k", fmt.Sprint(i))
@@ -119,6 +120,7 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.
 func TestWriterRetriesAfterNoSpace(t *testing.T) {
 	w, h := singleMember(t, 7, Tuning{})
+
 	// Make the disk full, and write until the current segment is full too. The test runs the Writer by hand.
 	h.log.SetSize(1)
 	var last *Proposal

@@ -94,7 +94,6 @@ func TestForwardedCommandIsAppliedOnce(t *testing.T) {
 
 		// Replay it to the next leader. Meanwhile the first leader misses entries that the others compact, so that it
 		// needs a snapshot, which the step after this one relies on.
-
 		w.partitioned[first.id] = true
 		second := w.waitForLeader(first.id)
 		w.writeMany(second)

@@ -73,6 +73,7 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 	w.until("an entry is applied", func() bool { return h.store.Applied().Index > 0 })
 	at := h.store.Applied()
 	voted := raft.HardState{Term: raft.Term(at.Term), Vote: 7}
+
 	// Reconcile the store with an empty log, borrowed from a new member, as after a crash during an installation.
 	restored, err := reconcile(w.add(9).wal, raft.Restored{Hard: voted}, at)
 	h.must(err)
@@ -88,6 +89,7 @@ func TestRestartedLogKeepsVote(t *testing.T) {
 func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 	_, h := singleMember(t, 24, Tuning{})
 	r := h.replica
+
 	// The compaction must wait for the next batch.
 	r.pendingCompaction = &pendingCompaction{after: r.written + 1}
 	r.startPendingCompaction()
@@ -118,6 +120,7 @@ func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
 	w.outcome(p)
 
 	h.start()
+
 	// Pass it that entry by hand, without calling Pump.
 	missed, err := leader.replica.log.Read(h.replica.BasicStatus().Last+1, 1<<20)
 	leader.must(err)

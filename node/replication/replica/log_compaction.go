@@ -129,6 +129,7 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // must not make the whole cluster reject writes. That follower gets a snapshot instead.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
+
 	// Keep the log for each follower, unless a snapshot is on its way to it. Forget a snapshot once it is acknowledged.
 	for _, p := range r.core.Status().Progress {
 		peer := r.snapshotPeers[p.ID]

@@ -79,6 +79,7 @@ func TestLogIsCompacted(t *testing.T) {
 func TestLogOfLargeEntriesIsCompacted(t *testing.T) {
 	w := newCluster(t, 21, 3, Tuning{KeepEntries: 10_000})
 	l := w.leader()
+
 	// The store is reported as huge, and 2000 writes are far fewer than KeepEntries. Only the number of segments can
 	// therefore trigger a compaction.
 	for _, h := range w.hosts {

@@ -126,6 +126,7 @@ func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
 		}
 
 		endRetention(l)
+
 		// Twice KeepEntries writes are enough for another compaction.
 		for range 20 {
 			w.putWithoutTicks(l, "k")

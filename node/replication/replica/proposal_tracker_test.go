@@ -89,6 +89,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	answer := func(seq uint64) {
 		w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
 	}
+
 	// Complete proposals 2 and 1, in that order, and register a new proposal after each.
 	answer(2)
 	if p := mustRegister(t, w, 100); floor(p) != 1 {

@@ -16,6 +16,7 @@ import (
 func TestAnswersMatchRequests(t *testing.T) {
 	_, l := singleMember(t, 27, Tuning{})
 	r := l.replica
+
 	// Start one request of each kind.
 	p, err := r.Register(put(), r.Now())
 	l.must(err)
@@ -43,6 +44,7 @@ func TestAnswersMatchRequests(t *testing.T) {
 
 	// A repeated answer is ignored, because the request no longer exists.
 	r.answer(nil, []raft.Refused{{Ref: change, Reason: raft.RefusedExists}})
+
 	// Refuse the proposal.
 	r.answer(nil, []raft.Refused{{Ref: p.seq, Reason: raft.RefusedNoSpace}})
 	if o := outcomeOf(p); o == nil || !errors.Is(o.Err, outcome.ErrNoSpace) {

@@ -125,6 +125,7 @@ func TestReadsOnSlowLink(t *testing.T) {
 // deadline.
 func TestReadsAreRetried(t *testing.T) {
 	r := newReadRounds()
+
 	// Two barriers, with deadlines at ticks 50 and 60, get separate rounds at tick 10.
 	refused := addBarrier(&r, 50)
 	first, _ := r.begin(10)

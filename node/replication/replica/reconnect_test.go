@@ -12,6 +12,7 @@ func TestReconnectRepeatsRequests(t *testing.T) {
 	for _, toLeader := range []bool{false, true} {
 		w := newCluster(t, 1, 3, Tuning{})
 		follower, other := w.followers()[0], w.followers()[1]
+
 		// The follower sends a read and a write to the leader, and the network loses both.
 		follower.replica.Barrier([]*Barrier{NewBarrier()})
 		_, err := follower.put("k", "v")
@@ -23,6 +24,7 @@ func TestReconnectRepeatsRequests(t *testing.T) {
 			peer, want = w.leader().id, 2
 		}
 		follower.replica.Connected(peer, 0)
+
 		// Requests are resent two ticks after a reconnect. An ordinary retry of the read would take 20 ticks.
 		for range 4 {
 			follower.replica.Tick()

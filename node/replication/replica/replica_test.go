@@ -23,6 +23,7 @@ func TestWriteAndReadEverywhere(t *testing.T) {
 		h := w.hosts[id]
 		p, err := h.put("k", fmt.Sprint(id))
 		h.must(err)
+
 		// An empty store is at revision 1, so the first put creates revision 2.
 		if o := w.outcome(p); o.Err != nil || o.Result.Revision != kv.Revision(i+2) {
 			t.Fatalf("put on member %d: outcome = %+v, want success at revision %d", id, o, i+2)

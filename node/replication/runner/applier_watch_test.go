@@ -18,6 +18,7 @@ func TestStuckApplierIsReported(t *testing.T) {
 
 	hang, release := context.WithCancel(ctx)
 	defer release()
+
 	// The applier hangs while it applies the first put, which creates revision 2.
 	r := newRunnerWith(t, func(c kv.Changes) {
 		if c.Revision == 2 {

@@ -66,6 +66,7 @@ func (r *Runner) runReclaimer() {
 		r.reclaiming.Store(true)
 		err := store.Reclaim(r.running)
 		r.reclaiming.Store(false)
+
 		// On a disk that is out of space, the applier does not purge during a rewrite. Let it continue.
 		signal(r.wakeApplier)
 

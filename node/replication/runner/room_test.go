@@ -106,6 +106,7 @@ func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
 func TestSnapshotFillsTheVolume(t *testing.T) {
 	env := &unconfirmed{alone: alone{t}}
 	r, meta := failSnapshot(t, env)
+
 	// The sender offers the snapshot again. The member asks the others whether it may delete its store, and may not.
 	if err := r.checkRoom(meta); !errors.Is(err, errNoRoom) {
 		t.Fatalf("checkRoom after ENOSPC = %v, want errNoRoom", err)

@@ -193,6 +193,7 @@ func TestProposeThenOutlastsTheClient(t *testing.T) {
 	client, leave := context.WithCancel(ctx)
 	hang, release := context.WithCancel(ctx)
 	defer release()
+
 	// While the applier is applying the put (revision 2), the client gives up and the applier hangs.
 	r := newRunnerWith(t, func(c kv.Changes) {
 		if c.Revision == 2 {

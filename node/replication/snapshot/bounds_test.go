@@ -11,6 +11,7 @@ import (
 func FuzzReaderAllocates(f *testing.F) {
 	whole := sample(f)
 	f.Add(whole)
+
 	// Seed the corpus with streams that end in a huge length field: in each part of the header, and in the metadata.
 	for _, at := range []int{8, 12, 16, len(whole) / 2} {
 		f.Add(binary.LittleEndian.AppendUint32(whole[:at:at], 1<<32-1))

@@ -195,6 +195,7 @@ func TestManyInterruptions(t *testing.T) {
 			if streams > 200 {
 				t.Fatalf("seed %d: not complete after %d streams", seed, streams)
 			}
+
 			// Sometimes drop the oldest resume points. The one for the first chunk always stays.
 			if rng.IntN(4) == 0 {
 				dropped := rng.IntN(len(s.resumePoints))
@@ -223,6 +224,7 @@ func TestResumePointsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
+
 	// Keys of up to 31 KB reach the byte limit long before the count limit. About 270 resume points fit.
 	for i := range uint64(100_000) {
 		s.addResumePoint(resumePoint{before: HeldChunks{Chunks: i}, key: key[:1+i%32*1000]})
@@ -266,6 +268,7 @@ func TestResumePointsAreBounded(t *testing.T) {
 func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 3))
 	src, other := newState(50, rng), newState(50, rng)
+
 	// Interrupt snapshot 1, which has 50 chunks, after 1000 bytes. Each of the following cases continues from there. A
 	// limit of 1<<20 bytes lets a stream complete.
 	s, r := src.source(1), &receiver{}

@@ -179,6 +179,7 @@ func TestWriteErrorsAreReported(t *testing.T) {
 // A huge length field that is not followed by data does not cause a large allocation.
 func TestLengthsAllocateNothing(t *testing.T) {
 	whole := sample(t)
+
 	// Cut off the footer and the two chunks of three bytes each.
 	head := whole[:len(whole)-8-2*(8+3)]
 	hugeChunk := binary.LittleEndian.AppendUint64(bytes.Clone(head), MaxChunk)

@@ -20,6 +20,7 @@ func TestThrottle(t *testing.T) {
 		wait := throttle.Take(n)
 		now = now.Add(wait)
 		passed += n
+
 		// Take returns the wait for the earlier bytes, so the newest n bytes are not paid for yet. 16 allows for
 		// rounding.
 		most := rate*(now.Sub(start)+burst).Seconds() + float64(n) + 16

@@ -87,8 +87,8 @@ func (d *leasedDisk) fits(term uint64, room int64) bool {
 // A lease expiry may use as much disk space as a revocation by the root user.
 func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	d := newLeasedDisk(t, 100)
-	// With a room of 33 MiB the volume is low on space, and with 300 MiB it has enough. The smaller rooms are out of
-	// space.
+
+	// The last two rooms put the free space just above 64 MiB, and far above all bounds.
 	for _, room := range []int64{0, d.deletion - 1, d.deletion, 33 << 20, 300 << 20} {
 		want := room >= d.deletion
 		if got := d.fits(byClient, room); got != want {
@@ -116,6 +116,7 @@ func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 		if !d.fits(byClient, 0) {
 			t.Fatal("root's revocation was rejected after the expiries, want it accepted")
 		}
+
 		// Having space again resets the allowance for the second round.
 		if !d.fits(byExpiry, 300<<20) {
 			t.Fatal("an expiry on a disk with free space was rejected, want it accepted")
@@ -170,6 +171,7 @@ func TestRevocationByRootDoesNotWaitForExpiries(t *testing.T) {
 // is full.
 func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	d := newLeasedDisk(t, 1)
+
 	// Fill this member's disk.
 	if _, err := d.reserve(byClient, 0); err != nil {
 		t.Fatal(err)
@@ -213,6 +215,7 @@ func TestLargeDeletionsShareTheirRoom(t *testing.T) {
 // do not affect expiries, which are counted separately.
 func TestLargePutsDoNotBlockSmallPutsOrExpiries(t *testing.T) {
 	d := newLeasedDisk(t, 400)
+
 	// Puts get about 40 MiB of this. Each reserves twice its size, for the log and the store, so a large put takes 13
 	// MiB.
 	const room = 150 << 20

@@ -54,6 +54,7 @@ func TestScratchYieldsToWrites(t *testing.T) {
 	}
 
 	sorted := ""
+
 	// The sort has no memory, so it uses a scratch file. At its first result, the free space drops in two steps.
 	err := extsort.Sort(extsort.Resources{Scratch: space.Scratch()}, scan, t.Context().Err, func(key, _ []byte) error {
 		if sorted == "" {

@@ -138,6 +138,7 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 		return append(append(bytes.Clone(head), 0xdd, 0, n>>16, 0, 0), bytes.Repeat(element, n)...)
 	}
 	head := []byte{0x93, 0, 0, 0, 0x91} // the envelope, and an array of one field
+
 	// Build the two legitimate bodies: an append of 100,000 empty entries, and 100,000 forwarded proposals.
 	entry := raft.Entry{Index: 1, Term: 1, Kind: raft.EntryNoop}
 	entry.Seal()

@@ -125,6 +125,7 @@ func TestLargeAppendIsCopiedOnce(t *testing.T) {
 	if n := len(got.Body.(raft.Append).Entries); n != len(a.Entries) {
 		t.Errorf("%d entries decoded, want %d", n, len(a.Entries))
 	}
+
 	// Clearing the body shows whether the payloads alias it. Entry 1 was filled with ones.
 	clear(body)
 	if b := got.Body.(raft.Append).Entries[1].Payload[0]; b != 0 {

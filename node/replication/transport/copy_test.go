@@ -67,6 +67,7 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 
 		a.setKnownAddresses(2, c.addresses...)
 		dialer := dialer
+
 		// A refused member shuts down its transport, so use a separate instance of the dialer.
 		if c.refused {
 			dialer = startWithDisk(t, dialer.self(), DiskState{Incarnation: 5})

@@ -161,6 +161,7 @@ func TestMixedVersions(t *testing.T) {
 			}})
 
 			await(t, "an answer", a.received)
+
 			// Send one snapshot in each direction.
 			for from, to := range map[*testMember]*testMember{a: b, b: a} {
 				to.snapshot = func(c io.ReadWriter) error { _, err := io.ReadFull(c, make([]byte, 4)); return err }

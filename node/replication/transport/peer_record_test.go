@@ -207,6 +207,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 	} {
 		for _, dials := range []bool{true, false} {
 			a := startWithRecordOfB(t)
+
 			// b starts again on the case's volume.
 			again := startWithDisk(t, Identity{
 				Member:      2,

@@ -57,6 +57,7 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 	var dials atomic.Int32
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+
 		// The lanes are dialed in order, so dial number l opens lane l.
 		if err != nil || lane(dials.Add(1)-1) != l {
 			return c, err

@@ -180,6 +180,7 @@ func TestIncarnationJump(t *testing.T) {
 // reported for itself.
 func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
+
 	// The liar has a false record of b, by which b looks rolled back. b knows only the address that the liar reports.
 	liar.handshaker.records.update(Identity{Member: 2, Incarnation: 99}, ReportedState{})
 	b.setKnownAddresses(1)

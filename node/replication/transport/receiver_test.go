@@ -104,6 +104,7 @@ func TestDisconnect(t *testing.T) {
 	await(t, "a message", a.received)
 	a.Disconnect(2)
 	awaitClosed(t, "Disconnect", c)
+
 	// The handshake is made as incarnation 4.
 	c = dialMessages(t, a)
 	send(t, c, raft.Message{FromIncarnation: 5, Body: raft.Heartbeat{}})
@@ -115,6 +116,7 @@ func TestDisconnect(t *testing.T) {
 // in term 3.
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
 	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
+
 	// a records only messages from an incarnation that it has reached at a known address, so connect to b first.
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)

@@ -82,6 +82,7 @@ func TestContract(t *testing.T) {
 func contractNames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
 	must(t, create(t, f, at("b"), "1").Close(), create(t, f, at("a"), "2").Close())
+
 	// Creating an existing file fails, and so does using a missing file or directory.
 	_, err := f.Create(at("a"))
 	wantError(t, err, fs.ErrExist)
@@ -93,6 +94,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 	wantError(t, f.SyncDir(at("no")), fs.ErrNotExist)
 	_, err = f.List(at("no"))
 	wantError(t, err, fs.ErrNotExist)
+
 	// MkdirAll can be repeated, and List returns sorted names.
 	must(t, f.MkdirAll(at("d/e")), f.MkdirAll(at("d/e")), create(t, f, at("d/e/f"), "3").Close(), f.SyncDir(top),
 		f.SyncDir(at("d/e")))
@@ -135,6 +137,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	}
 
 	checkContent("a hole reads as zeros", "hello\x00\x00\x00\x00X")
+
 	// A read that reaches past the end returns io.EOF.
 	b := make([]byte, 4)
 	if n, err := file.ReadAt(b, 1); n != 4 || err != nil || string(b) != "ello" {
@@ -185,6 +188,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 // contractRenames checks renaming files and directories.
 func contractRenames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
+
 	// A rename replaces the target, and an open handle follows the file to its new name.
 	old, replaced := create(t, f, at("old"), "new content"), create(t, f, at("name"), "old content")
 	must(t, f.Rename(at("old"), at("name")))
@@ -201,9 +205,11 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 	}
 
 	must(t, old.Close(), replaced.Close())
+
 	// The source and the target's directory must exist.
 	wantError(t, f.Rename(at("old"), at("x")), fs.ErrNotExist)
 	wantError(t, f.Rename(at("name"), at("no/x")), fs.ErrNotExist)
+
 	// A directory moves with its content.
 	must(t, f.MkdirAll(at("d/sub")), create(t, f, at("d/sub/f"), "deep").Close(), f.MkdirAll(at("other")))
 	must(t, f.Rename(at("d"), at("other/moved")))
@@ -253,6 +259,7 @@ func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 
 	_, err := vfs.ReadFile(f, filepath.Join(top, "none"), 100)
 	wantError(t, err, fs.ErrNotExist)
+
 	// WriteFile replaces a temporary file that a crash has left behind.
 	left := create(t, f, filepath.Join(top, "file.tmp"), "left by a crash, and longer than the new content")
 	must(t, left.Close(), vfs.WriteFile(f, top, "file", []byte("x")))

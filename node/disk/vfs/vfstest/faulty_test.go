@@ -41,6 +41,7 @@ func TestEachOperationCanFail(t *testing.T) {
 		if got := content(t, m, "d/f"); got != "content" {
 			t.Errorf("file after the failed operation %b = %q, want it unchanged", op, got)
 		}
+
 		// The same operation succeeds if one rule is for other operations on another path, and the other rule lets the
 		// first two calls pass.
 		f.Set(Rule{Ops: OpAny &^ op, Path: "elsewhere", Err: broken}, Rule{Ops: op, After: 2, Err: broken})
@@ -107,6 +108,7 @@ func TestTornWriteAndFlippedBit(t *testing.T) {
 
 	_, err = file.WriteAt([]byte("12345678"), 0)
 	must(t, err)
+
 	// Only the second of three reads is affected.
 	f.Set(Rule{Ops: OpRead, After: 1, Times: 1, Flip: true})
 	for i, want := range []int{0, 1, 0} {

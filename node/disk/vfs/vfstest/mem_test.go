@@ -69,6 +69,7 @@ func TestCrashOutcomes(t *testing.T) {
 	must(t, err)
 	_, err = f.WriteAt([]byte("one"), 0)
 	must(t, err)
+
 	// The file may be empty (the first result is ""), missing or complete.
 	check("nothing synced", " - one", "d/f")
 	must(t, f.Sync())
@@ -80,6 +81,7 @@ func TestCrashOutcomes(t *testing.T) {
 	_, err = f.WriteAt([]byte("two"), 0)
 	must(t, err)
 	check("overwritten", "one two", "d/f")
+
 	// The overwrite and the truncation survive independently of each other.
 	must(t, f.Truncate(1))
 	check("overwritten and truncated", "o one t two", "d/f")

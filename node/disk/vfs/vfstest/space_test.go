@@ -82,6 +82,7 @@ func TestFullDisk(t *testing.T) {
 	m.SetSize(10)
 	a, b := create(t, m, "a", "123456"), create(t, m, "b", "")
 	must(t, b.Preallocate(2))
+
 	// File a takes 6 of the 10 bytes, so only 4 bytes of this write fit.
 	n, err := b.WriteAt([]byte("abcdefgh"), 0)
 	wantError(t, err, syscall.ENOSPC)
