@@ -51,8 +51,11 @@ demo-4  -          -           -         does not answer
 	if out.String() != want {
 		t.Errorf("describeMembers printed:\n%s\nwant:\n%s", &out, want)
 	}
+}
 
-	survivors := c.Survivors()
+// The survivor with the most up-to-date log comes first. As in an election, the term takes precedence over the index.
+func TestSurvivorsAreSortedByLog(t *testing.T) {
+	survivors := withoutQuorum(time.Now()).Survivors()
 	if len(survivors) != 2 {
 		t.Fatalf("Survivors = %+v, want 2", survivors)
 	}

@@ -166,7 +166,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		Started:   m.Started,
 		Finished:  m.Finished,
 		Verified:  m.Verified,
-		Warnings:  shorten(warnings, 3),
+		Warnings:  firstSentences(warnings, 3),
 	}
 
 	if o.keep != (catalog.Keep{}) {

@@ -61,6 +61,12 @@ func (e etcdToCheck) snapshot() string {
 	return path
 }
 
+// The outcomes that wantCheck can expect.
+const (
+	checkPasses = true
+	checkFails  = false
+)
+
 // wantCheck runs `raftsman check-conversion` on path. It checks that the command succeeds if and only if passes is set,
 // and that its output or error contains want.
 func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
@@ -79,29 +85,29 @@ func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
 
 func TestCheckConversionOfASnapshot(t *testing.T) {
 	e := startEtcdToCheck(t)
-	e.wantCheck(e.snapshot()+" --data-dir "+e.dataDir, true, "no problem found")
+	e.wantCheck(e.snapshot()+" --data-dir "+e.dataDir, checkPasses, "no problem found")
 
 	longKey := strings.Repeat("k", 9000)
 	e.put(longKey)
-	e.wantCheck(e.snapshot(), false, "exceeds fixed limits")
+	e.wantCheck(e.snapshot(), checkFails, "exceeds fixed limits")
 
 	// After its deletion, the long key remains only in the history, which causes just a warning.
 	nodetest.Expect(t, nil)(e.Delete(nodetest.Context(t), longKey))
-	e.wantCheck(e.snapshot(), true, "cannot be imported with its history")
+	e.wantCheck(e.snapshot(), checkPasses, "cannot be imported with its history")
 
 	nodetest.Expect(t, nil)(e.MemberAddAsLearner(nodetest.Context(t), []string{"http://127.0.0.1:1"}))
-	e.wantCheck(e.snapshot(), false, "is a learner")
+	e.wantCheck(e.snapshot(), checkFails, "is a learner")
 }
 
 func TestCheckConversionOfADataDirectory(t *testing.T) {
 	// A directory whose database has all writes passes once etcd has stopped, and is not modified.
 	flushed := startEtcdToCheck(t)
 	flushed.snapshot()
-	flushed.wantCheck(flushed.dataDir, false, "a running etcd")
+	flushed.wantCheck(flushed.dataDir, checkFails, "a running etcd")
 	flushed.kill()
 
 	before := nodetest.DescribeDir(t, flushed.dataDir)
-	flushed.wantCheck(flushed.dataDir, true, "no problem found")
+	flushed.wantCheck(flushed.dataDir, checkPasses, "no problem found")
 	if after := nodetest.DescribeDir(t, flushed.dataDir); after != before {
 		t.Errorf("the directory is now:\n%s\nwant it unchanged:\n%s", after, before)
 	}
@@ -111,5 +117,5 @@ func TestCheckConversionOfADataDirectory(t *testing.T) {
 	behind.snapshot()
 	behind.put("only in the log")
 	behind.kill()
-	behind.wantCheck(behind.dataDir, false, "only in its log")
+	behind.wantCheck(behind.dataDir, checkFails, "only in its log")
 }

@@ -58,7 +58,7 @@ func TestEtcdctlEndpointsAreNotIgnored(t *testing.T) {
 func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 	t.Setenv(endpointsVariable, "http://127.0.0.1:1")
 
-	for line, want := range map[string]bool{
+	for line, wantWarning := range map[string]bool{
 		"get a --cacert missing": true,
 		"status --cert missing":  true,
 		"usage --key missing":    true,
@@ -74,8 +74,8 @@ func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 		root.SetArgs(strings.Fields(line))
 		err := root.ExecuteContext(t.Context()) // expected: the file is missing or the port is closed
 
-		if got := strings.Contains(stderr.String(), "use https://127.0.0.1:1 for TLS"); got != want {
-			t.Errorf("%s prints %q with the error %v; want a warning: %v", line, &stderr, err, want)
+		if got := strings.Contains(stderr.String(), "use https://127.0.0.1:1 for TLS"); got != wantWarning {
+			t.Errorf("%s prints %q with the error %v; want a warning: %v", line, &stderr, err, wantWarning)
 		}
 	}
 }

@@ -216,9 +216,14 @@ func TestSeparateHTTPURLs(t *testing.T) {
 			t.Errorf("HTTP at %s: %v; want it served only at %s", address, err, forHTTP)
 		}
 	}
+}
+
+func TestInvalidHTTPURLsAreRejected(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const samePort = "--listen-client-urls=http://127.0.0.1:1 --listen-client-http-urls=http://127.0.0.1:1"
 
 	for settings, advice := range map[string]string{
-		fmt.Sprintf(flags, forGRPC, forGRPC):            "use different ports",
+		samePort: "use different ports",
 		"--listen-client-http-urls=https://localhost:1": "--listen-client-http-urls has https",
 		"--listen-client-http-urls=http://192.0.2.1:1":  "--listen-client-http-urls is not limited to loopback",
 	} {

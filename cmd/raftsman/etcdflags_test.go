@@ -176,7 +176,7 @@ func TestUsersOfEtcd(t *testing.T) {
 // If etcd's default data directory exists, a member must not start empty in Raftsman's default directory, unless the
 // user specifies that directory.
 func TestEtcdDataDirIsNotOverlooked(t *testing.T) {
-	converted := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
+	dirWithData := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
 	t.Chdir(t.TempDir())
 	nodetest.NoError(t, os.MkdirAll("a.etcd/member", 0o700))
 
@@ -189,7 +189,7 @@ func TestEtcdDataDirIsNotOverlooked(t *testing.T) {
 	nodetest.NoError(t, configure("--name=b").err)
 	nodetest.NoError(t, configure("--name=a --data-dir=a.raftsman").err)
 
-	nodetest.NoError(t, os.Symlink(converted, "a.raftsman"))
+	nodetest.NoError(t, os.Symlink(dirWithData, "a.raftsman"))
 	nodetest.NoError(t, configure("--name=a").err)
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,8 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/format"
@@ -19,7 +18,6 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/config"
-	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
 
@@ -227,6 +225,20 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 	return cfg, errors.Join(errs...)
 }
 
+// dial returns a client for all endpoints.
+func (c *clientFlags) dial() (*clientv3.Client, error) {
+	cfg, err := c.config()
+	if err != nil {
+		return nil, err
+	}
+
+	client, err := cfg.Dial(c.endpoints...)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", strings.Join(c.endpoints, ","), err)
+	}
+	return client, nil
+}
+
 // repositoryFlags holds the flags that specify a backup location and its encryption and signing keys.
 type repositoryFlags struct {
 	location string
@@ -310,55 +322,3 @@ func (f bumpFlag) String() string {
 }
 
 func (bumpFlag) Type() string { return "number" }
-
-// shorten returns at most the first count sentences, to limit the size of a Job's result.
-func shorten(sentences []string, count int) []string {
-	return sentences[:min(len(sentences), count)]
-}
-
-// printAll prints each sentence on its own line, prefixed with label.
-func printAll(cmd *cobra.Command, label string, sentences []string) {
-	for _, s := range sentences {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", label, s)
-	}
-}
-
-// asJob sets run as the action of a command that the operator may run in a Kubernetes Job. It adds the --result-file
-// flag, through which the operator receives the result or the error. A shutdown signal cancels run's context.
-func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
-	var file string
-	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")
-	cmd.Args = cobra.MatchAll(rejectEtcdFlags, noArguments)
-
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		keepPrivate()
-		ctx, stop := untilInterrupted(cmd)
-		defer stop()
-
-		result, err := run(ctx)
-		if err != nil && ctx.Err() != nil {
-			err = fmt.Errorf("%s was stopped by a signal before it had finished: run it again (%w)",
-				cmd.CommandPath(), err)
-		}
-		if err != nil {
-			result = admin.JobResult{
-				Unreachable: errors.Is(err, catalog.ErrUnreachable),
-				Permanent:   errors.As(err, &catalog.NoStateError{}),
-			}
-			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {
-				result.FullVolumeBytes = full.SizeBytes
-			}
-
-			err = outcome.OneLine(err)
-			result.Error = err.Error()
-		}
-		if file == "" {
-			return err
-		}
-
-		text, encodeErr := result.Encode()
-		return errors.Join(err, encodeErr, os.WriteFile(file, text, 0o600))
-	}
-
-	return cmd
-}

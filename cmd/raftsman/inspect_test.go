@@ -15,8 +15,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// inspect must accept a data directory as well as its log and store subdirectories. It must reject any other directory
-// without modifying it.
+// inspect must accept a data directory as well as its log and store subdirectories.
 func TestInspect(t *testing.T) {
 	// Create a log with one entry, and an empty store.
 	dir := t.TempDir()
@@ -57,7 +56,10 @@ func TestInspect(t *testing.T) {
 			t.Errorf("inspect %s: output = %s, want it to contain %s", args, out, wantText)
 		}
 	}
+}
 
+// inspect must reject a directory that is missing or empty, and must not create anything in it.
+func TestInspectRejectsOtherDirectories(t *testing.T) {
 	empty := t.TempDir()
 	for _, part := range []string{"log", "store"} {
 		for _, bad := range []string{filepath.Join(empty, "none"), empty} {

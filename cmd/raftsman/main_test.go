@@ -49,8 +49,8 @@ func wantError(t *testing.T, line string, parts ...string) {
 	}
 }
 
-// Every command's help must fit into help.Width, and every command with subcommands must reject an unknown one.
-func TestEveryCommand(t *testing.T) {
+// Every command's help must fit into help.Width.
+func TestHelpFits(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
 		path := cmd.CommandPath()
 		text, err := execute(t.Context(), path+" --help")
@@ -65,8 +65,12 @@ func TestEveryCommand(t *testing.T) {
 				t.Errorf("%s --help: line has %d columns, want at most %d: %s", path, len(line), help.Width, line)
 			}
 		}
+	}
+}
 
-		if cmd.HasSubCommands() {
+func TestUnknownSubcommandsAreRejected(t *testing.T) {
+	for _, cmd := range help.All(newRootCommand()) {
+		if path := cmd.CommandPath(); cmd.HasSubCommands() {
 			wantError(t, path+" nothing", `has no command "nothing"`)
 			wantError(t, path+" nothing --flag", `has no command "nothing"`)
 			wantError(t, path+" nothing --help", `has no command "nothing"`)
@@ -75,7 +79,7 @@ func TestEveryCommand(t *testing.T) {
 }
 
 // Errors for common mistakes must suggest the right command or flag.
-func TestAdvice(t *testing.T) {
+func TestErrorsGiveAdvice(t *testing.T) {
 	wantError(t, "raftsman snapshot save x", "`etcdctl snapshot save`")
 	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
 	wantError(t, "raftsman operator", "`raftsman-operator`")
@@ -153,5 +157,12 @@ func TestDefaultEndpointsHaveNoScheme(t *testing.T) {
 		if f := cmd.Flags().Lookup("endpoints"); f != nil && strings.Contains(f.Value.String(), "://") {
 			t.Errorf("%s: default of --endpoints = %s, want no scheme", cmd.CommandPath(), f.Value)
 		}
+	}
+}
+
+func wantOutput(t *testing.T, line, part string) {
+	t.Helper()
+	if out, err := execute(t.Context(), line); err != nil || !strings.Contains(out, part) {
+		t.Fatalf("%s: error = %v, output:\n%s\nwant success, and output that contains %q", line, err, out, part)
 	}
 }

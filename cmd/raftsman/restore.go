@@ -111,8 +111,8 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		NewRevision:        done.NewRevision,
 		SignaturesVerified: done.SignaturesVerified,
 		Salvage:            done.Salvage,
-		Unused:             shorten(done.Unused, 5),
-		Warnings:           shorten(done.Warnings, 3),
+		Unused:             firstSentences(done.Unused, 5),
+		Warnings:           firstSentences(done.Warnings, 3),
 	}, nil
 }
 

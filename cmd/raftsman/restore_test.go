@@ -16,15 +16,16 @@ func TestRestoreOrEmpty(t *testing.T) {
 	manifest := filepath.Join(damaged, "00000000000000ab", "backups", "first.json")
 	nodetest.NoError(t, os.MkdirAll(filepath.Dir(manifest), 0o700))
 	nodetest.WriteFile(t, manifest, []byte("damaged"))
+	belowFile := filepath.Join(manifest, "below")
 
 	for _, test := range []struct {
-		name, from, flag   string
-		empty, unreachable bool
+		name, from, flag           string
+		wantEmpty, wantUnreachable bool
 	}{
-		{"no backups", unused, "--or-empty", true, false},
-		{"no backups, without the flag", unused, "--or-empty=false", false, false},
-		{"a damaged backup", damaged, "--or-empty", false, false},
-		{"a location that cannot be listed", filepath.Join(manifest, "below"), "--or-empty", false, true},
+		{name: "no backups", from: unused, flag: "--or-empty", wantEmpty: true},
+		{name: "no backups, without the flag", from: unused, flag: "--or-empty=false"},
+		{name: "a damaged backup", from: damaged, flag: "--or-empty"},
+		{name: "a location that cannot be listed", from: belowFile, flag: "--or-empty", wantUnreachable: true},
 	} {
 		file := filepath.Join(t.TempDir(), "result")
 		_, restoreErr := runImport(t, "restore", "--from", test.from, test.flag, "--result-file", file)
@@ -34,14 +35,14 @@ func TestRestoreOrEmpty(t *testing.T) {
 		var result admin.JobResult
 		nodetest.NoError(t, json.Unmarshal(text, &result))
 
-		if succeeded := restoreErr == nil; succeeded != test.empty {
-			t.Errorf("%s: error = %v, want success = %t", test.name, restoreErr, test.empty)
+		if succeeded := restoreErr == nil; succeeded != test.wantEmpty {
+			t.Errorf("%s: error = %v, want success = %t", test.name, restoreErr, test.wantEmpty)
 		}
-		if result.Empty != test.empty {
-			t.Errorf("%s: Empty = %t, want %t", test.name, result.Empty, test.empty)
+		if result.Empty != test.wantEmpty {
+			t.Errorf("%s: Empty = %t, want %t", test.name, result.Empty, test.wantEmpty)
 		}
-		if result.Unreachable != test.unreachable {
-			t.Errorf("%s: Unreachable = %t, want %t", test.name, result.Unreachable, test.unreachable)
+		if result.Unreachable != test.wantUnreachable {
+			t.Errorf("%s: Unreachable = %t, want %t", test.name, result.Unreachable, test.wantUnreachable)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/revert"
@@ -81,18 +80,4 @@ func (o *revertOptions) run(cmd *cobra.Command) error {
 
 	from := revert.Cluster{Name: strings.Join(o.from.endpoints, ","), Conn: source.ActiveConnection()}
 	return o.revert.Run(cmd, target, &from)
-}
-
-// dial returns a client for all endpoints.
-func (c *clientFlags) dial() (*clientv3.Client, error) {
-	cfg, err := c.config()
-	if err != nil {
-		return nil, err
-	}
-
-	client, err := cfg.Dial(c.endpoints...)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", strings.Join(c.endpoints, ","), err)
-	}
-	return client, nil
 }

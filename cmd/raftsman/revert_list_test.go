@@ -38,10 +38,10 @@ func revertListOfRuns(s revertStore) {
 	s.fill("p/", 40, "secret")
 	want := s.contents()
 	first, last := s.deleteOneByOne("p/", 40, nil)
-	s.requireRevert("--prefix p/", 0, fmt.Sprintf(`The latest changes:
+	s.requireRevert("--prefix p/", exitOK, fmt.Sprintf(`The latest changes:
   revisions %d to %d deleted 40 keys one by one: "p/000000", ... (undo with --to-revision %d)
   revision %d created 40 keys`, first, last, first-1, first-1))
-	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", first-1), 0)
+	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", first-1), exitOK)
 	s.requireContents(want)
 
 	// A run with other writes in between is still one line, and stays listed after it drops out of the latest changes.
@@ -52,29 +52,29 @@ func revertListOfRuns(s revertStore) {
 		}
 	})
 	line := fmt.Sprintf("  revisions %d to %d deleted 40 keys one by one, among 8 other changes", first, last)
-	s.requireRevert("--prefix p/", 0, "The latest changes:\n"+line)
+	s.requireRevert("--prefix p/", exitOK, "The latest changes:\n"+line)
 	s.putRepeatedly("p/busy", 12)
-	s.requireRevert("--prefix p/", 0, "before them:\n"+line)
+	s.requireRevert("--prefix p/", exitOK, "before them:\n"+line)
 
 	// A run may be arbitrarily long.
 	s.fill("long/", 2000, "secret")
 	first, last = s.deleteOneByOne("long/", 2000, nil)
-	s.requireRevert("--prefix long/", 0, fmt.Sprintf("revisions %d to %d deleted 2000 keys", first, last))
+	s.requireRevert("--prefix long/", exitOK, fmt.Sprintf("revisions %d to %d deleted 2000 keys", first, last))
 }
 
 // revertListWithoutRuns checks that unrelated deletions are listed separately.
 func revertListWithoutRuns(s revertStore) {
 	// An earlier deletion is not part of a run if too many revisions or other changes lie in between.
-	for prefix, separate := range map[string]func(){
+	for prefix, writeInBetween := range map[string]func(){
 		"far/":  func() { s.putRepeatedly("outside", 1000) },
 		"busy/": func() { s.putRepeatedly("busy/counter", 11) },
 	} {
 		s.write(nodetest.OpPut(prefix+"early", ""))
 		s.fill(prefix, 10, "secret")
 		early := s.write(nodetest.OpDelete(prefix+"early", ""))
-		separate()
+		writeInBetween()
 		first, last := s.deleteOneByOne(prefix, 10, nil)
-		s.requireRevert("--prefix "+prefix, 0,
+		s.requireRevert("--prefix "+prefix, exitOK,
 			fmt.Sprintf("revision %d deleted 1 key", early),
 			fmt.Sprintf("revisions %d to %d deleted 10 keys", first, last))
 	}
@@ -82,7 +82,7 @@ func revertListWithoutRuns(s revertStore) {
 	// Nine deletions are too few for a run.
 	s.fill("few/", 9, "secret")
 	first, _ := s.deleteOneByOne("few/", 9, nil)
-	s.requireRevert("--prefix few/", 0, fmt.Sprintf("revision %d deleted 1 key", first))
+	s.requireRevert("--prefix few/", exitOK, fmt.Sprintf("revision %d deleted 1 key", first))
 
 	// A lock that is repeatedly acquired and released is not a run.
 	for range 50 {
@@ -90,10 +90,29 @@ func revertListWithoutRuns(s revertStore) {
 		s.write(nodetest.OpDelete("lock/a", ""))
 	}
 	var out strings.Builder
-	if code := s.revert(&out, "--prefix lock/ --limit 100"); code != 0 {
+	if code := s.revert(&out, "--prefix lock/ --limit 100"); code != exitOK {
 		s.Errorf("exit code = %d, want 0:\n%s", code, &out)
 	}
 	if got := strings.Count(out.String(), "deleted 1 key"); got != 50 {
 		s.Errorf("listed %d separate lock releases, want 50:\n%s", got, &out)
 	}
+}
+
+// revertList checks the list of changes that the command prints without --to-revision.
+func revertList(s revertStore) {
+	s.requireRevert("--prefix p/ --limit 3", exitOK, "are compacted", "--prefix p/ --from COPY_URL\n", "No changes")
+
+	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion spans several watch fragments
+	mistake := s.deleteAll()
+	for range 12 {
+		s.write(nodetest.OpPut("p/busy", "secret"))
+	}
+	s.write(nodetest.OpPut("q", "secret"))
+
+	s.requireRevert("--prefix p/", exitOK,
+		fmt.Sprintf("latest changes:\n  revision %d changed 1 key: \"p/busy\"\n", mistake+12),
+		fmt.Sprintf("before them:\n  revision %d deleted 600 keys", mistake))
+	s.requireRevert("--prefix p/busy --limit 12", exitOK, fmt.Sprint("revision ", mistake+1, " created 1 key"))
+	s.requireRevert(fmt.Sprint("--prefix p/ --since-revision ", mistake+13), exitOK, "not searched", "No changes")
+	s.requireRevert("--prefix quiet/", exitOK, "No changes")
 }

@@ -16,6 +16,9 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// maxTxnOps is the default limit for the number of operations in a transaction.
+const maxTxnOps = 128
+
 var errKilled = errors.New("killed")
 
 // revertModel is a randomized test of `raftsman revert` that predicts the result with in-memory maps. It creates a
@@ -33,9 +36,11 @@ type revertModel struct {
 	// written is the state that results from the test's own writes, as if there were no revert. old is a copy of it at
 	// the revision to revert to, and base is a copy from when the command made its plan.
 	written, old, base map[string]keyContent
-	// touched is the set of keys that the test has written since base. reached is the set of keys that have had their
+
+	// writtenSinceBase is the set of keys that the test has written since base. reached is the set of keys that have had their
 	// old content at some point since base.
-	touched, reached map[string]bool
+	writtenSinceBase map[string]bool
+	hadOldContent    map[string]bool
 
 	out       strings.Builder
 	steps     int          // the number of requests in the current run
@@ -51,15 +56,17 @@ func revertRandomHistories(s revertStore) {
 	for _, seed := range seeds.Of(s, 300) {
 		s.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &revertModel{
-				revertStore: revertStore{T: t, conn: s.conn},
-				random:      rand.New(rand.NewPCG(seed, 0)),
-				lease:       lease.ID,
-				written:     map[string]keyContent{},
-				touched:     map[string]bool{},
-				reached:     map[string]bool{},
+				revertStore:      revertStore{T: t, conn: s.conn},
+				random:           rand.New(rand.NewPCG(seed, 0)),
+				lease:            lease.ID,
+				written:          map[string]keyContent{},
+				writtenSinceBase: map[string]bool{},
+				hadOldContent:    map[string]bool{},
 			}
 			m.intercept = m.step
-			m.check(m.revertUntilDone(m.makeHistory()))
+			flags := m.makeHistory()
+			code := m.revertUntilDone(flags)
+			m.checkResult(code)
 		})
 	}
 }
@@ -78,11 +85,11 @@ func (m *revertModel) makeHistory() (flags string) {
 
 	var revision int64
 	for range 1 + m.random.IntN(8) {
-		revision = m.writeRandomKeys(128)
+		revision = m.writeRandomKeys(maxTxnOps)
 	}
 	m.old = maps.Clone(m.written)
 	for range 1 + m.random.IntN(8) {
-		m.writeRandomKeys(128)
+		m.writeRandomKeys(maxTxnOps)
 	}
 	return fmt.Sprintf("-y --prefix %s --to-revision %d --deleted-only=%v", m.prefix, revision, m.deletedOnly)
 }
@@ -110,8 +117,8 @@ func (m *revertModel) writeRandomKeys(most int) (revision int64) {
 
 		ops = append(ops, op)
 		m.written[key] = content
-		m.touched[key] = true
-		m.reached[key] = m.reached[key] || content == m.old[key]
+		m.writtenSinceBase[key] = true
+		m.hadOldContent[key] = m.hadOldContent[key] || content == m.old[key]
 	}
 	return m.write(ops...)
 }
@@ -123,8 +130,8 @@ func (m *revertModel) revertUntilDone(flags string) int {
 	for run := 1; ; run++ {
 		if resume == "" {
 			m.base = maps.Clone(m.written)
-			clear(m.touched)
-			clear(m.reached)
+			clear(m.writtenSinceBase)
+			clear(m.hadOldContent)
 		}
 
 		m.out.Reset()
@@ -144,16 +151,16 @@ func (m *revertModel) revertUntilDone(flags string) int {
 // step intercepts one request from the command. It may write other keys first, and may inject a fault.
 func (m *revertModel) step(request any, send func() error) error {
 	m.steps++
-	txn, writes := request.(*pb.TxnRequest)
-	if writes {
+	txn, isWrite := request.(*pb.TxnRequest)
+	if isWrite {
 		if !strings.Contains(m.out.String(), "the state before this revert") {
 			m.Fatal("the command wrote before it printed the revision that undoes the revert")
 		}
 		send = m.recordingWrites(txn, send)
 	}
 
-	isPlanned := m.steps > 1 // the first request determines the base revision
-	if isPlanned && (m.oneIn(12) || (writes && m.oneIn(3))) {
+	hasBase := m.steps > 1 // the first request determines the base revision
+	if hasBase && (m.oneIn(12) || (isWrite && m.oneIn(3))) {
 		m.writeRandomKeys(2)
 	}
 	if m.delayed != nil && m.oneIn(4) {
@@ -165,7 +172,9 @@ func (m *revertModel) step(request any, send func() error) error {
 	switch {
 	case m.steps >= m.killAfter:
 		fault = errKilled
-	case isPlanned && m.oneIn(100), writes && m.steps < 80 && m.oneIn(6):
+	case hasBase && m.oneIn(100): // any request
+		fault = rpctypes.ErrGRPCTimeout
+	case isWrite && m.steps < 80 && m.oneIn(6): // writes more often, but only early, because retries are slow
 		fault = rpctypes.ErrGRPCTimeout
 	default:
 		return send()
@@ -174,7 +183,7 @@ func (m *revertModel) step(request any, send func() error) error {
 	// The failed request is either executed anyway, or, if it is a write, may be executed later.
 	if m.oneIn(2) {
 		nodetest.NoError(m, send())
-	} else if writes {
+	} else if isWrite {
 		m.delayed = m.recordingWrites(txn, func() error {
 			_, err := pb.NewKVClient(m.conn).Txn(m.Context(), txn)
 			return err
@@ -189,19 +198,18 @@ func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) fun
 	var keys []string
 	for _, op := range txn.Success {
 		key := string(op.GetRequestPut().GetKey()) + string(op.GetRequestDeleteRange().GetKey())
-		if !m.planned(key) {
+		if !m.isPlanned(key) {
 			m.Fatalf("the command writes %q, want only keys in the plan", key)
 		}
 		keys = append(keys, key)
 	}
 
 	return func() error {
-		// An empty write returns the current revision.
-		before := m.write()
+		before := m.revision()
 		err := send()
-		if m.write() > before {
+		if m.revision() > before {
 			for _, key := range keys {
-				m.reached[key] = true
+				m.hadOldContent[key] = true
 			}
 		}
 		return err
@@ -214,30 +222,30 @@ func (m *revertModel) differs(key string) bool {
 	return strings.HasPrefix(key, m.prefix) && m.old[key] != m.base[key] && !excluded
 }
 
-// planned reports whether the command's plan must include a write to the key.
-func (m *revertModel) planned(key string) bool {
+// isPlanned reports whether the command's plan must include a write to the key.
+func (m *revertModel) isPlanned(key string) bool {
 	return m.differs(key) && m.old[key].lease == 0 && m.base[key].lease == 0
 }
 
-// check verifies that every write made after the plan has survived, and that every key that differs was either reverted
+// checkResult verifies that every write made after the plan has survived, and that every key that differs was either reverted
 // or reported as skipped.
-func (m *revertModel) check(code int) {
+func (m *revertModel) checkResult(code int) {
 	want := maps.Clone(m.written)
-	wantCode := 0
+	wantCode := exitOK
 
 	for _, key := range m.keys {
-		if m.planned(key) && !m.touched[key] {
+		if m.isPlanned(key) && !m.writtenSinceBase[key] {
 			want[key] = m.old[key]
 		}
 
-		named := strings.Contains(m.out.String(), fmt.Sprintf("skipped %q", key))
-		maySkip := m.touched[key] || !m.planned(key)
+		reportedAsSkipped := strings.Contains(m.out.String(), fmt.Sprintf("skipped %q", key))
+		maySkip := m.writtenSinceBase[key] || !m.isPlanned(key)
 		switch {
-		case named && m.differs(key) && maySkip:
-			wantCode = 2
-		case named:
+		case reportedAsSkipped && m.differs(key) && maySkip:
+			wantCode = exitSkipped
+		case reportedAsSkipped:
 			m.Errorf("%q was skipped, want a skip only for a differing key with a lease or a later write", key)
-		case m.differs(key) && !m.reached[key]:
+		case m.differs(key) && !m.hadOldContent[key]:
 			m.Errorf("%q differs, but was neither reverted nor reported as skipped", key)
 		}
 	}

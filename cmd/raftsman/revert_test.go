@@ -1,12 +1,8 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/cmd/internal/output"
-	"raftsman.dev/cmd/internal/revert"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
@@ -62,138 +56,6 @@ func runRevertCases(t *testing.T, conn *grpc.ClientConn) {
 	}
 }
 
-// revertStore is the test fixture for the revert command. It provides helpers that read and write a cluster, and also
-// acts as the command's gRPC connection and standard input, so that tests can intercept both.
-type revertStore struct {
-	*testing.T
-	conn *grpc.ClientConn
-	// intercept, if not nil, is called for each of the command's unary requests. Calling send executes the request.
-	intercept func(request any, send func() error) error
-	// input is the standard input of the command.
-	input string
-	// beforeAnswer, if not nil, is called when the command reads its input.
-	beforeAnswer func()
-}
-
-func (s revertStore) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
-	send := func() error { return s.conn.Invoke(ctx, method, request, reply, options...) }
-	if s.intercept == nil {
-		return send()
-	}
-	return s.intercept(request, send)
-}
-
-func (s revertStore) NewStream(
-	ctx context.Context,
-	desc *grpc.StreamDesc,
-	method string,
-	options ...grpc.CallOption,
-) (grpc.ClientStream, error) {
-	return s.conn.NewStream(ctx, desc, method, options...)
-}
-
-// Read implements the command's standard input.
-func (s revertStore) Read(p []byte) (int, error) {
-	if s.beforeAnswer != nil {
-		s.beforeAnswer()
-	}
-	return copy(p, s.input), io.EOF
-}
-
-// revert runs the command, and returns its exit code.
-func (s revertStore) revert(out *strings.Builder, flags string) int {
-	var o revert.Options
-	cmd := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-	cmd.RunE = func(*cobra.Command, []string) error { return o.Run(cmd, revert.Cluster{Name: "demo", Conn: s}, nil) }
-	o.Register(cmd)
-
-	cmd.SetIn(s)
-	cmd.SetOut(out)
-	cmd.SetErr(out)
-	cmd.SetArgs(strings.Fields(flags))
-	return output.Finish(out, "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
-}
-
-// requireRevert runs the command, and checks its exit code and that its output contains all the parts. It also checks
-// that the output contains no terminal escape sequence and no value. Tests use "secret" as the value for that purpose.
-func (s revertStore) requireRevert(flags string, code int, parts ...string) {
-	s.Helper()
-	var out strings.Builder
-	if got := s.revert(&out, flags); got != code {
-		s.Fatalf("%s: exit code %d, want %d:\n%s", flags, got, code, &out)
-	}
-
-	for _, part := range parts {
-		if !strings.Contains(out.String(), part) {
-			s.Fatalf("%s: output:\n%s\nwant it to contain %q", flags, &out, part)
-		}
-	}
-	if strings.Contains(out.String(), "secret") || strings.Contains(out.String(), "\x1b") {
-		s.Fatalf("%s: output = %q, want no values and no escape sequences", flags, &out)
-	}
-}
-
-// write executes the operations in one transaction, and returns the resulting revision. Without operations, it returns
-// the current revision.
-func (s revertStore) write(ops ...*pb.RequestOp) int64 {
-	s.Helper()
-	r, err := pb.NewKVClient(s.conn).Txn(s.Context(), &pb.TxnRequest{Success: ops})
-	nodetest.NoError(s, err)
-	return r.Header.Revision
-}
-
-// fill writes n numbered keys under the prefix, and returns the resulting revision.
-func (s revertStore) fill(prefix string, n int, value string) (revision int64) {
-	s.Helper()
-	step := min(128, max(1, (1<<20)/(len(prefix)+len(value))))
-	for first := 0; first < n; first += step {
-		revision = s.write(nodetest.Ops(min(step, n-first), func(i int) *pb.RequestOp {
-			return nodetest.OpPut(fmt.Sprintf("%s%06d", prefix, first+i), value)
-		})...)
-	}
-	return revision
-}
-
-func (s revertStore) deleteAll() int64 { return s.write(nodetest.OpDelete("\x00", "\x00")) }
-
-func (s revertStore) compact(revision int64) {
-	s.Helper()
-	nodetest.Expect(s, nil)(pb.NewKVClient(s.conn).Compact(s.Context(), &pb.CompactionRequest{Revision: revision}))
-}
-
-// keyContent is the part of a key's state that a revert restores. The zero value represents a missing key.
-type keyContent struct {
-	exists bool
-	value  string
-	lease  int64
-}
-
-func (s revertStore) contents() map[string]keyContent {
-	s.Helper()
-	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
-	r, err := pb.NewKVClient(s.conn).Range(s.Context(), all, grpc.MaxCallRecvMsgSize(math.MaxInt32))
-	nodetest.NoError(s, err)
-
-	contents := map[string]keyContent{}
-	for _, kv := range r.Kvs {
-		contents[string(kv.Key)] = keyContent{true, string(kv.Value), kv.Lease}
-	}
-	return contents
-}
-
-func (s revertStore) requireContents(want map[string]keyContent) {
-	s.Helper()
-	got := s.contents()
-	both := maps.Clone(got)
-	maps.Copy(both, want)
-
-	for key := range both {
-		if got[key] != want[key] {
-			s.Fatalf("%.40q is %.60q, want %.60q", key, fmt.Sprint(got[key]), fmt.Sprint(want[key]))
-		}
-	}
-}
-
 // revertPlanAndUndo checks the printed plan, the confirmation prompt, the revert itself, and the printed undo command.
 func revertPlanAndUndo(s revertStore) {
 	good := s.write(nodetest.OpPut("p/\x1b[2J\xff", "secret"), nodetest.OpPut("p/b", "secret"))
@@ -203,8 +65,9 @@ func revertPlanAndUndo(s revertStore) {
 	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
 
 	// Listing, a dry run, a declined prompt and invalid or pointless revisions change nothing.
-	s.requireRevert("--prefix p/", 0, fmt.Sprint("revision ", bad, " created 1 key, changed 1 key, deleted 1 key"))
-	s.requireRevert(flags+" --dry-run --yes", 0, `
+	s.requireRevert("--prefix p/", exitOK,
+		fmt.Sprint("revision ", bad, " created 1 key, changed 1 key, deleted 1 key"))
+	s.requireRevert(flags+" --dry-run --yes", exitOK, `
   create 1 key
     "p/\x1b[2J\xff"
   change 1 key
@@ -213,43 +76,24 @@ func revertPlanAndUndo(s revertStore) {
     "p/c"
 A revert is not atomic`)
 	for _, s.input = range []string{"", "\n", "no\n"} {
-		s.requireRevert(flags, 1, "nothing was changed: canceled at the confirmation prompt")
+		s.requireRevert(flags, exitError, "nothing was changed: canceled at the confirmation prompt")
 	}
-	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad+1), 1, "is in the future")
-	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad), 0, "nothing to revert")
+	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad+1), exitError, "is in the future")
+	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad), exitOK, "nothing to revert")
 	s.requireContents(after)
 
 	// A confirmed revert restores the old state, and is idempotent.
 	s.input = "y\n"
 	undo := fmt.Sprint("--to-revision ", bad, " --keep-after ", bad+1)
-	s.requireRevert(flags, 0, undo+"\n", "Reverted 3 keys, skipped 0.")
+	s.requireRevert(flags, exitOK, undo+"\n", "Reverted 3 keys, skipped 0.")
 	s.requireContents(before)
-	s.requireRevert(flags, 0, "nothing to revert")
+	s.requireRevert(flags, exitOK, "nothing to revert")
 
 	// The printed undo command reverses the revert, but keeps a later write.
 	s.write(nodetest.OpPut("p/later", ""))
 	after["p/later"] = keyContent{exists: true}
-	s.requireRevert("--prefix p/ "+undo, 0)
+	s.requireRevert("--prefix p/ "+undo, exitOK)
 	s.requireContents(after)
-}
-
-// revertList checks the list of changes that the command prints without --to-revision.
-func revertList(s revertStore) {
-	s.requireRevert("--prefix p/ --limit 3", 0, "are compacted", "--prefix p/ --from COPY_URL\n", "No changes")
-
-	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion spans several watch fragments
-	mistake := s.deleteAll()
-	for range 12 {
-		s.write(nodetest.OpPut("p/busy", "secret"))
-	}
-	s.write(nodetest.OpPut("q", "secret"))
-
-	s.requireRevert("--prefix p/", 0,
-		fmt.Sprintf("latest changes:\n  revision %d changed 1 key: \"p/busy\"\n", mistake+12),
-		fmt.Sprintf("before them:\n  revision %d deleted 600 keys", mistake))
-	s.requireRevert("--prefix p/busy --limit 12", 0, fmt.Sprint("revision ", mistake+1, " created 1 key"))
-	s.requireRevert(fmt.Sprint("--prefix p/ --since-revision ", mistake+13), 0, "not searched", "No changes")
-	s.requireRevert("--prefix quiet/", 0, "No changes")
 }
 
 func revertAllKeys(s revertStore) {
@@ -257,7 +101,7 @@ func revertAllKeys(s revertStore) {
 	want := s.contents()
 	s.deleteAll()
 
-	s.requireRevert(fmt.Sprint("--all-keys -y --to-revision ", good), 0)
+	s.requireRevert(fmt.Sprint("--all-keys -y --to-revision ", good), exitOK)
 	s.requireContents(want)
 }
 
@@ -271,9 +115,9 @@ func revertKubernetesObjects(s revertStore) {
 	empty := s.deleteAll()
 
 	for _, revision := range []int64{full, empty} {
-		before := s.write()
-		s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", revision), 0, "Reverted 40 keys")
-		if used := s.write() - before; used != 31 {
+		before := s.revision()
+		s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", revision), exitOK, "Reverted 40 keys")
+		if used := s.revision() - before; used != 31 {
 			s.Errorf("the revert has used %d revisions, want 31", used)
 		}
 	}
@@ -282,7 +126,7 @@ func revertKubernetesObjects(s revertStore) {
 // revertLargeValues reverts many small values, which make the read pages grow, followed by values near the request size
 // limit. One value fits into a put but not into a transaction with a compare, and must be skipped.
 func revertLargeValues(s revertStore) {
-	const limit = 3 << 19
+	const limit = 1536 << 10 // the default of --max-request-bytes
 	longKey := "p/c" + strings.Repeat("k", 500)
 	s.fill("p/a", 300, "secret")
 	s.fill("p/b", 3, strings.Repeat("v", limit-100))
@@ -291,7 +135,7 @@ func revertLargeValues(s revertStore) {
 	want := s.contents()
 	s.deleteAll()
 
-	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", good), 2,
+	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", good), exitSkipped,
 		longKey+`": etcdserver: request is too large`, "Reverted 306 keys, skipped 1.")
 	delete(want, longKey)
 	s.requireContents(want)
@@ -310,10 +154,10 @@ func revertDuringCompaction(s revertStore) {
 	s.input = "y\n"
 	s.beforeAnswer = func() { s.compact(s.write(nodetest.OpPut("p/000250", "later"))) }
 	want["p/000250"] = keyContent{exists: true, value: "later"}
-	s.requireRevert(flags, 2, `skipped "p/000250": it has changed after`, "Reverted 309 keys, skipped 1.")
+	s.requireRevert(flags, exitSkipped, `skipped "p/000250": it has changed after`, "Reverted 309 keys, skipped 1.")
 	s.requireContents(want)
 
-	s.requireRevert(flags, 1, "nothing was changed", "is compacted", "--from")
+	s.requireRevert(flags, exitError, "nothing was changed", "is compacted", "--from")
 	s.requireContents(want)
 }
 
@@ -362,14 +206,14 @@ func revertLeasedKeys(s revertStore) {
 	}
 	for _, mode := range []string{"--dry-run", "--yes"} {
 		flags := fmt.Sprint(mode, " --to-revision ", good)
-		s.requireRevert(flags+" --prefix p/missing", 2, missing, "Nothing can be reverted")
-		s.requireRevert(flags+" --prefix p/same", 0, "There is nothing to revert.")
-		s.requireRevert(flags+" --prefix p/new --deleted-only", 0, "There is nothing to revert.")
-		s.requireRevert(flags+" --prefix p/ --deleted-only", 2, missing, "skip 1 key with a lease")
-		s.requireRevert(flags+" --prefix p/", 2, all...)
+		s.requireRevert(flags+" --prefix p/missing", exitSkipped, missing, "Nothing can be reverted")
+		s.requireRevert(flags+" --prefix p/same", exitOK, "There is nothing to revert.")
+		s.requireRevert(flags+" --prefix p/new --deleted-only", exitOK, "There is nothing to revert.")
+		s.requireRevert(flags+" --prefix p/ --deleted-only", exitSkipped, missing, "skip 1 key with a lease")
+		s.requireRevert(flags+" --prefix p/", exitSkipped, all...)
 
 		s.write(nodetest.OpDelete("p/plain", ""))
-		s.requireRevert(flags+" --prefix p/", 2, append(all, "create 1 key")...)
+		s.requireRevert(flags+" --prefix p/", exitSkipped, append(all, "create 1 key")...)
 	}
 	s.requireContents(want)
 }
@@ -378,11 +222,11 @@ func revertLeasedKeys(s revertStore) {
 func revertWithoutTemporaryDirectory(s revertStore) {
 	s.Setenv("TMPDIR", filepath.Join(s.TempDir(), "missing"))
 	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
-	s.requireRevert(flags, 0, "nothing to revert")
+	s.requireRevert(flags, exitOK, "nothing to revert")
 
 	s.deleteAll()
-	s.requireRevert(flags+" --dry-run", 0, "create 3 keys")
-	s.requireRevert(flags, 1, "nothing was changed", "no such file or directory", "set TMPDIR")
+	s.requireRevert(flags+" --dry-run", exitOK, "create 3 keys")
+	s.requireRevert(flags, exitError, "nothing was changed", "no such file or directory", "set TMPDIR")
 	s.requireContents(nil)
 }
 
@@ -423,7 +267,7 @@ func revertWithFullTemporaryFile(s revertStore) {
 	for _, keys := range []int{3, 1000} {
 		flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", keys, "secret"))
 		s.deleteAll()
-		s.requireRevert(flags, 1, "nothing was changed", "no space left on device", "set TMPDIR")
+		s.requireRevert(flags, exitError, "nothing was changed", "no space left on device", "set TMPDIR")
 		s.requireContents(nil)
 	}
 }
@@ -438,9 +282,9 @@ func revertWithoutSpace(s revertStore) {
 	}
 
 	alarm(pb.AlarmRequest_ACTIVATE)
-	s.requireRevert(flags, 1, "database space exceeded", "do not compact")
+	s.requireRevert(flags, exitError, "database space exceeded", "do not compact")
 	alarm(pb.AlarmRequest_DEACTIVATE)
-	s.requireRevert(flags, 0, "Reverted 3 keys")
+	s.requireRevert(flags, exitOK, "Reverted 3 keys")
 }
 
 // revertWithRejectedWrites checks that an error that affects all keys aborts the run, instead of skipping keys.
@@ -459,7 +303,7 @@ func revertWithRejectedWrites(s revertStore) {
 			}
 			return send()
 		}
-		s.requireRevert(flags, 1, "the revert is incomplete", want)
+		s.requireRevert(flags, exitError, "the revert is incomplete", want)
 	}
 }
 
@@ -509,13 +353,6 @@ func TestRevertAsTenant(t *testing.T) {
 	wantError(t, line+" --prefix b --to-revision 22 -y", "permission denied")
 }
 
-func wantOutput(t *testing.T, line, part string) {
-	t.Helper()
-	if out, err := execute(t.Context(), line); err != nil || !strings.Contains(out, part) {
-		t.Fatalf("%s: error = %v, output:\n%s\nwant success, and output that contains %q", line, err, out, part)
-	}
-}
-
 // TestRevertFromACopy reverts with --from, using a second cluster that was restored from a backup and has its own
 // certificates.
 func TestRevertFromACopy(t *testing.T) {
@@ -556,7 +393,7 @@ func TestRevertFromACopy(t *testing.T) {
 	wantError(t, line+address, "the same cluster ID")
 	wantError(t, line+cfg.ListenClient, "--from", "the certificates")
 	out, err := execute(t.Context(), fromCopy)
-	if !errors.Is(err, output.ExitCode(2)) {
+	if !errors.Is(err, output.ExitCode(exitSkipped)) {
 		t.Fatalf("revert from the copy: error = %v, want exit code 2; output:\n%s", err, out)
 	}
 	if want := `skipped "p/lock"`; !strings.Contains(out, want) {

@@ -113,10 +113,10 @@ func TestStatusFallsBackToClientPorts(t *testing.T) {
 	closed := withScheme(nil, nodetest.FreeAddress(t))
 
 	for _, test := range []struct {
-		name    string
-		metrics []string
-		clients []string
-		silent  int
+		name       string
+		metrics    []string
+		clients    []string
+		wantSilent int // members that must not respond
 	}{
 		{"no metrics port", closed, clientURLs(cluster), 0},
 		{"one metrics port", metricsOfA, clientURLs(cluster), 0},
@@ -130,8 +130,8 @@ func TestStatusFallsBackToClientPorts(t *testing.T) {
 		if got := len(found.Members); got != 3 {
 			t.Errorf("%s: found %d members, want 3", test.name, got)
 		}
-		if got := len(found.Silent()); got != test.silent {
-			t.Errorf("%s: %d members did not respond, want %d", test.name, got, test.silent)
+		if got := len(found.Silent()); got != test.wantSilent {
+			t.Errorf("%s: %d members did not respond, want %d", test.name, got, test.wantSilent)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules readResult[[]api.Raft
 	recorded := cmp.Or(c.Status.Archive, &api.ArchiveStatus{})
 	archiving := c.condition(api.ConditionArchiving)
 	switch {
-	case s.Has(topic):
+	case s.Has(topic): // the leader has already reported a problem
 	case archiving.Status == metav1.ConditionFalse:
 		c.warn(s, topic, archiving)
 	case recorded.PruneProblem != "":
@@ -169,7 +169,7 @@ func (c Cluster) checkRestore(s *status.Cluster) {
 	}
 
 	switch {
-	case r == nil || r.Phase != api.PhaseComplete || r.StartedEmpty:
+	case r == nil || r.Phase != api.PhaseComplete || r.StartedEmpty: // no data was restored
 	case r.SignaturesVerified == nil:
 		s.Add(topicRestore, status.Note, "", "the restore has not reported whether it has verified signatures")
 	case !*r.SignaturesVerified:
@@ -213,7 +213,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 // checkOperator checks that an operator is running for this cluster, and that it keeps the status up to date.
 func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.Pod]) {
 	recorded, actual := s.Recorded.State, s.Verdict.State
-	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
+	isRunning := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
 		return isReady(&p) && !c.HasOtherOperator(p.Namespace)
 	})
 	admitsUnknown := c.condition(api.ConditionAvailable).Status == metav1.ConditionUnknown
@@ -231,14 +231,14 @@ func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.
 	}
 
 	switch {
-	case operators.err == nil && !runs:
+	case operators.err == nil && !isRunning:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"no operator Pod is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
 			where)
 	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still reports %s: if this does not change within a minute, check the operator", recorded)
-	case runs:
+	case isRunning:
 		s.Pass(topicOperator, "its Pod is ready%s", where)
 	default:
 		s.Undetermined(topicOperator, "its Pods cannot be listed: %v", operators.err)
@@ -258,20 +258,20 @@ func (c Cluster) describeBackups(
 
 	// Ignore backups that are older than this RaftCluster. They belong to an earlier cluster with the same name.
 	last := ""
-	offer := func(name string, at *metav1.Time) {
+	keepIfNewest := func(name string, at *metav1.Time) {
 		if at != nil && !at.Before(&c.CreationTimestamp) && at.After(s.LastBackupTime) {
 			last, s.LastBackupTime = name, at.Time
 		}
 	}
 	for _, b := range backups.value {
 		if meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
-			offer(b.Name, b.Status.StartTime)
+			keepIfNewest(b.Name, b.Status.StartTime)
 		}
 	}
 
 	var next []time.Time
 	for _, schedule := range schedules.value {
-		offer(schedule.Status.LastSuccessfulBackup, schedule.Status.LastSuccessfulTime)
+		keepIfNewest(schedule.Status.LastSuccessfulBackup, schedule.Status.LastSuccessfulTime)
 		if at := schedule.Status.NextScheduleTime; at != nil && !schedule.Spec.Suspend {
 			next = append(next, at.Time)
 		}
@@ -331,8 +331,8 @@ func (c Cluster) checkBackups(
 	// Failures of scheduled backups were reported above. Report a failed manual backup until a later backup succeeds.
 	for _, b := range backups.value {
 		failed := meta.FindStatusCondition(b.Status.Conditions, api.BackupFailed)
-		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupTime)
-		if matters && failed != nil && failed.Status == metav1.ConditionTrue {
+		isRecentManual := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupTime)
+		if isRecentManual && failed != nil && failed.Status == metav1.ConditionTrue {
 			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
 				"RaftBackup %s: %s", b.Name, failed.Message)
 		}

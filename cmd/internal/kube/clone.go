@@ -12,10 +12,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
@@ -204,20 +201,17 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 	}
 
 	for _, claim := range claims.Items {
-		ordinal, _ := strings.CutPrefix(claim.Name, resource.ClaimName(c.Name+"-"))
+		ordinal, hasPrefix := strings.CutPrefix(claim.Name, resource.ClaimName(c.Name+"-"))
 		_, err := strconv.ParseUint(ordinal, 10, 16)
+		wouldBeAdopted := hasPrefix && err == nil // the name is data-NAME-N
+
 		isKept := claim.DeletionTimestamp == nil && len(claim.OwnerReferences) == 0 && !isUnusedByClone(&claim)
-		if err == nil && ordinal != claim.Name && isKept {
+		if wouldBeAdopted && isKept {
 			return fmt.Errorf("claim %s may hold the data of an earlier cluster %s: delete it, or use another name",
 				claim.Name, c.Name)
 		}
 	}
 	return nil
-}
-
-// stalledMessage returns the full message of the Stalled condition, which must be present.
-func (c Cluster) stalledMessage() string {
-	return c.Status.FullMessage(c.condition(api.ConditionStalled))
 }
 
 // isUnusedByClone reports whether the claim was created for a clone that never served clients.
@@ -243,51 +237,4 @@ func (c Cluster) DeleteClone(ctx context.Context) error {
 		return fmt.Errorf("delete the claim of RaftCluster %s: %w", c.Name, err)
 	}
 	return nil
-}
-
-// is reports whether the condition of the given type is True for the current generation of the spec.
-func (c Cluster) is(kind string) bool {
-	condition := meta.FindStatusCondition(c.Status.Conditions, kind)
-	return condition != nil && condition.Status == metav1.ConditionTrue && condition.ObservedGeneration == c.Generation
-}
-
-// await polls the RaftCluster into c until check reports done or fails. It calls check only once the operator has
-// observed the current spec, and calls progress whenever the message of the Progressing condition changes. It keeps
-// polling while the API server is unreachable.
-func (c Cluster) await(ctx context.Context, progress func(string), check func() (done bool, _ error)) error {
-	const interval = 500 * time.Millisecond
-	const operatorDelay = 3 * time.Second // do not report shorter waits for the operator
-
-	last := ""
-	began := time.Now()
-	return wait.PollUntilContextCancel(context.WithoutCancel(ctx), interval, true, func(context.Context) (bool, error) {
-		state, read := "waiting for the operator", &api.RaftCluster{}
-		err := c.client.Objects.Get(ctx, c.key(c.Name), read)
-		refused := apierrors.IsNotFound(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err)
-
-		switch {
-		case ctx.Err() != nil:
-			return false, errors.New("the command was interrupted")
-		case refused:
-			return false, fmt.Errorf("read RaftCluster %s: %w", c.Name, err)
-		case err != nil:
-			state = err.Error()
-		case read.Status.ObservedGeneration == read.Generation:
-			*c.RaftCluster = *read
-			if done, err := check(); done || err != nil {
-				return done, err
-			}
-			if now := meta.FindStatusCondition(c.Status.Conditions, api.ConditionProgressing); now != nil {
-				state = c.Status.FullMessage(*now)
-			}
-		case time.Since(began) < operatorDelay:
-			return false, nil
-		}
-
-		if state != last {
-			last = state
-			progress(state)
-		}
-		return false, nil
-	})
 }

@@ -163,10 +163,11 @@ func (c Cluster) condition(kind string) metav1.Condition {
 func (c Cluster) recordedVerdict() status.Verdict {
 	v := status.Verdict{Source: status.SourceOperator}
 	available := c.condition(api.ConditionAvailable)
-	forms := c.condition(api.ConditionInitialized).Status == metav1.ConditionFalse && c.Status.ReadyReplicas == 0
+	isBootstrapping := c.condition(api.ConditionInitialized).Status == metav1.ConditionFalse &&
+		c.Status.ReadyReplicas == 0
 
 	switch {
-	case available.Status == metav1.ConditionTrue && forms: // has a quorum, but does not serve clients yet
+	case available.Status == metav1.ConditionTrue && isBootstrapping: // has a quorum, but does not serve clients yet
 		v.State, v.Why = status.Unavailable, api.ReasonForming
 	case available.Status == metav1.ConditionTrue:
 		v.State = status.Available

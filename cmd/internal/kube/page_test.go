@@ -63,7 +63,7 @@ func TestPageHasBackupsAndCertificates(t *testing.T) {
 	}
 
 	// A late schedule causes a warning only after scheduleTolerance.
-	for late, warns := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
+	for late, warns := range map[time.Duration]bool{scheduleTolerance / 5: false, scheduleTolerance * 12: true} {
 		schedule.Status.NextScheduleTime = &metav1.Time{Time: time.Now().Add(-late)}
 		s := describe()
 		if want := "was due"; !strings.Contains(s.Backups, want) {

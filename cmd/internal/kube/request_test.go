@@ -51,7 +51,8 @@ func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
 	spec := api.RaftClusterSpec{Recovery: &api.RecoverySpec{Survivor: "demo-1"}}
 	c := withStatus(t, spec, func() api.RaftClusterStatus { return api.RaftClusterStatus{} })
 
-	if _, err := c.PlanRecovery(t.Context(), false, ignoreProgress); err == nil {
+	const acceptDataLoss = false
+	if _, err := c.PlanRecovery(t.Context(), acceptDataLoss, ignoreProgress); err == nil {
 		t.Fatal("PlanRecovery without a survivor succeeded, want an error")
 	}
 	if err := c.RemoveRecoveryRequest(t.Context()); err != nil {
@@ -107,7 +108,10 @@ func TestRestoreDoesNotWaitForResumedOperations(t *testing.T) {
 // CreateClone must fail if a quota keeps rejecting the clone's Pod, but tolerate a short rejection, which occurs while
 // the quota still counts a deleted clone.
 func TestRejectedClone(t *testing.T) {
-	for rejectedFor, want := range map[time.Duration]error{10 * time.Second: nil, time.Minute: ErrCloneBlocked} {
+	for rejectedFor, want := range map[time.Duration]error{
+		rejectionTolerance / 2: nil,
+		rejectionTolerance * 3: ErrCloneBlocked,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			c := withStatus(t, api.RaftClusterSpec{}, func() api.RaftClusterStatus {

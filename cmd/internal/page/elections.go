@@ -273,7 +273,7 @@ func transferCause(o *observation, leader string, term uint64) string {
 
 // currentElection returns the election to display. While there is no leader, that is the attempt that started first.
 // Otherwise it is the last election that was won. It returns nil if no election is known.
-func currentElection(o *observation, p *presentState, won []election) *election {
+func currentElection(o *observation, p *currentState, won []election) *election {
 	var current *election
 	for _, m := range p.members {
 		if p.leaderID != "" || !m.answers {

@@ -19,7 +19,7 @@ type topic struct {
 }
 
 // newProtection returns the topics that apply to the cluster.
-func newProtection(o *observation, p *presentState) []topic {
+func newProtection(o *observation, p *currentState) []topic {
 	described := o.cluster.Status
 	current := described
 	if o.sourceError != nil { // otherwise "the newest is 5m old" would stay on the page for hours
@@ -41,7 +41,7 @@ func newProtection(o *observation, p *presentState) []topic {
 
 // archive returns the archive topic. It uses only a recent response from the leader, because the archive lag may have
 // grown since an older response.
-func (p *presentState) archive() topic {
+func (p *currentState) archive() topic {
 	var s status.Cluster
 	if p.leader == nil {
 		s.Undetermined(status.TopicArchive, "no leader answers this page")

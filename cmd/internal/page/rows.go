@@ -38,7 +38,7 @@ type row struct {
 	Lag *uint64 `json:"lag"`
 }
 
-func (p *presentState) rows() []row {
+func (p *currentState) rows() []row {
 	rows := []row{}
 	for i := range p.members {
 		rows = append(rows, p.row(&p.members[i]))
@@ -46,7 +46,7 @@ func (p *presentState) rows() []row {
 	return rows
 }
 
-func (p *presentState) row(m *memberState) row {
+func (p *currentState) row(m *memberState) row {
 	status := m.status()
 	r := row{
 		Name:      m.Name,
@@ -100,7 +100,7 @@ func (p *presentState) row(m *memberState) row {
 
 // idOf returns the member's ID, or "" if neither the member nor the membership has provided it. During a replacement,
 // the membership has two IDs for one name. In that case, the ID that is up belongs to the running process.
-func (p *presentState) idOf(m *memberState) string {
+func (p *currentState) idOf(m *memberState) string {
 	id := m.status().MemberID
 	for _, member := range p.membership.Members {
 		if p.find(member.ID) == m && (id == "" || p.isUp(member.ID)) {
@@ -111,7 +111,7 @@ func (p *presentState) idOf(m *memberState) string {
 }
 
 // describeAnswering returns the level and the note for a member that responds to the page.
-func (p *presentState) describeAnswering(m *memberState) (level, string) {
+func (p *currentState) describeAnswering(m *memberState) (level, string) {
 	status := m.status()
 	impairment := p.impairment(status.MemberID)
 
@@ -137,7 +137,7 @@ func (p *presentState) describeAnswering(m *memberState) (level, string) {
 }
 
 // describeSilent returns the level and the note for a member that does not respond to the page.
-func (p *presentState) describeSilent(m *memberState, id string) (level, string) {
+func (p *currentState) describeSilent(m *memberState, id string) (level, string) {
 	switch {
 	case m.isHalted():
 		return levelCritical, m.Problem

@@ -27,7 +27,7 @@ type summary struct {
 	Survives *int `json:"survives"`
 }
 
-func (p *presentState) summary(operator string) summary {
+func (p *currentState) summary(operator string) summary {
 	s := summary{Term: p.term, Voters: len(p.voters()), Quorum: admin.Majority(len(p.voters()))}
 	if p.verdict.Quorum != admin.QuorumLost { // a leader without a quorum steps down within seconds
 		s.Leader = p.name(p.leaderID)
@@ -56,7 +56,7 @@ func (p *presentState) summary(operator string) summary {
 
 // outage returns the headline for a cluster that is not serving, or whose state is unknown. It returns empty values if
 // the cluster is serving.
-func (p *presentState) outage(s summary) (level, string) {
+func (p *currentState) outage(s summary) (level, string) {
 	answers := func(m memberState) bool { return m.answers }
 	mayBeReady := func(m memberState) bool { return !m.answers && m.Probe.MayServe() }
 	isReady := func(m memberState) bool {
@@ -81,7 +81,7 @@ func (p *presentState) outage(s summary) (level, string) {
 	return levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page."
 }
 
-func (p *presentState) describeLostQuorum(s summary) string {
+func (p *currentState) describeLostQuorum(s summary) string {
 	mayRun := func(m memberState) bool { return m.Probe != admin.ProbeStopped }
 
 	switch {
@@ -99,7 +99,7 @@ func (p *presentState) describeLostQuorum(s summary) string {
 }
 
 // service returns the headline for a cluster that is serving.
-func (p *presentState) service(hasProblems bool) (level, string) {
+func (p *currentState) service(hasProblems bool) (level, string) {
 	serves := "The cluster is serving"
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace }) {
 		serves = "The cluster is serving only reads and deletes"
@@ -121,7 +121,7 @@ func (p *presentState) service(hasProblems bool) (level, string) {
 }
 
 // problems returns one sentence for each problem with the voters or the data.
-func (p *presentState) problems() []string {
+func (p *currentState) problems() []string {
 	var down, sentences []string
 	for _, voter := range p.voters() {
 		if p.isDown(voter.ID) {
@@ -155,7 +155,7 @@ func (p *presentState) problems() []string {
 
 // singlePointOfFailure returns a node or zone whose loss would stop the cluster, even though the cluster survives the
 // failure of any single member. Zones are considered only if there are several. It returns "" if there is none.
-func (p *presentState) singlePointOfFailure() string {
+func (p *currentState) singlePointOfFailure() string {
 	if n := p.verdict.Survives; n == nil || *n == 0 {
 		return ""
 	}
@@ -182,6 +182,6 @@ func (p *presentState) singlePointOfFailure() string {
 }
 
 // anyReports reports whether the status of any responding member satisfies condition.
-func (p *presentState) anyReports(condition func(*admin.Status) bool) bool {
+func (p *currentState) anyReports(condition func(*admin.Status) bool) bool {
 	return slices.ContainsFunc(p.members, func(m memberState) bool { return m.answers && condition(m.status()) })
 }

@@ -38,7 +38,7 @@ const (
 )
 
 func newView(o *observation, controls bool, now time.Time) *view {
-	state := newPresentState(o, now)
+	state := newCurrentState(o, now)
 	elections := findElections(o)
 
 	v := &view{

@@ -77,6 +77,12 @@ func (w *fakeCluster) cutOff(name string) {
 	}
 }
 
+// The values for the ready argument of slowDisks.
+const (
+	stillReady = true
+	notReady   = false
+)
+
 // slowDisks makes the members report a slow disk, and sets their readiness.
 func (w *fakeCluster) slowDisks(ready bool, names ...string) {
 	for _, name := range names {
@@ -129,9 +135,9 @@ func TestSummary(t *testing.T) {
 			func(w *fakeCluster) { w.cluster.Operator = "The operator restarts c." },
 			levelOK, survivesOne + " The operator restarts c.",
 		},
-		{"only the page misses a follower", func(w *fakeCluster) { w.hideFromPage("c") }, levelOK, survivesOne},
+		{"the page cannot reach c", func(w *fakeCluster) { w.hideFromPage("c") }, levelOK, survivesOne},
 		{
-			"only the page misses the leader",
+			"the page cannot reach the leader",
 			func(w *fakeCluster) { w.hideFromPage("a") },
 			levelWarning, survivesUnknown,
 		},
@@ -155,17 +161,17 @@ func TestSummary(t *testing.T) {
 		},
 		{
 			"a follower is unhealthy",
-			func(w *fakeCluster) { w.slowDisks(false, "c") },
+			func(w *fakeCluster) { w.slowDisks(notReady, "c") },
 			levelWarning, survivesNone + " c is unhealthy: its disk is slow.",
 		},
 		{
 			"both followers are unhealthy, but ready",
-			func(w *fakeCluster) { w.slowDisks(true, "b", "c") },
+			func(w *fakeCluster) { w.slowDisks(stillReady, "b", "c") },
 			levelWarning, survivesNone + " b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
 		{
 			"both followers are unhealthy, and not ready",
-			func(w *fakeCluster) { w.slowDisks(false, "b", "c") },
+			func(w *fakeCluster) { w.slowDisks(notReady, "b", "c") },
 			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
 				"b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},

@@ -38,7 +38,12 @@ type sources struct {
 
 // gaps selects the information that is unavailable.
 type gaps struct {
-	staleStatus, noPods, noBackups, noOperator, noForwarding bool
+	// staleStatus simulates an operator that has stopped: its Pod is not ready, and the status is the previous one.
+	staleStatus bool
+	// noPods, noBackups and noOperator make it fail to list the member Pods, the backup objects and the operator Pods.
+	noPods, noBackups, noOperator bool
+	// noForwarding denies port-forwarding, so that the plugin and the page reach no member.
+	noForwarding bool
 	// late lists the members that do not respond in time.
 	late []string
 }
@@ -81,11 +86,18 @@ func (s *sources) List(_ context.Context, into client.ObjectList, options ...cli
 	pods, isPods := into.(*corev1.PodList)
 	isOperator := (&client.ListOptions{}).ApplyOptions(options).Namespace == ""
 
+	isHidden := s.noBackups
+	if isOperator {
+		isHidden = s.noOperator
+	} else if isPods {
+		isHidden = s.noPods
+	}
+
 	switch {
-	case isOperator && !s.noOperator:
-		pods.Items = []corev1.Pod{podOf(worlds.Pod{Ready: !s.staleStatus})}
-	case isOperator, isPods && s.noPods, !isPods && s.noBackups:
+	case isHidden:
 		return errMissing
+	case isOperator:
+		pods.Items = []corev1.Pod{podOf(worlds.Pod{Ready: !s.staleStatus})}
 	case isPods:
 		for _, p := range s.moment.Pods {
 			pods.Items = append(pods.Items, podOf(p))

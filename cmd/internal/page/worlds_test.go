@@ -27,8 +27,11 @@ var (
 	worldCount = flag.Int("plan.worlds", seeds.Count(1000), "how many random worlds to run")
 	firstSeed  = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 draws one")
 
-	downMembers = regexp.MustCompile(`^[^.]* down or cut off\.`)
-	memberName  = regexp.MustCompile(`db-\d+`)
+	// downSentence matches a sentence such as "db-0 and db-2 are down or cut off."
+	downSentence = regexp.MustCompile(`^[^.]* down or cut off\.`)
+	memberName   = regexp.MustCompile(`db-\d+`)
+	// commonVersionLine matches the statement that all members run one version, and captures that version.
+	commonVersionLine = regexp.MustCompile(`  the members run (\d\S*)`)
 )
 
 // TestStatementsAreTrue checks that no status output ever contradicts the true state of the cluster. It replays the
@@ -68,13 +71,15 @@ func TestStatementsAreTrue(t *testing.T) {
 	}
 }
 
-// audit compares the statements in status output with the true state of the current moment, and counts them by kind.
+// audit compares the statements in status output with the true state of the current moment.
 type audit struct {
 	t *testing.T
+	// sources holds the current moment, and the choice of information that is hidden from the code under test.
 	*sources
-	// component is the name of the program whose output is being checked.
-	component    string
-	output       any
+	// component is the program that is being checked, and output is what it has produced. Both appear in failures.
+	component string
+	output    any
+	// made and untrue count, for each kind of statement, how often it was made and how often it was false.
 	made, untrue map[string]int
 }
 
@@ -100,55 +105,73 @@ func (a *audit) check(statement string, isMade, isTrue bool) {
 	}
 }
 
+// checkSurvives checks the number of further failures that the output promises to survive. n is nil if the output makes
+// no promise. A slow member may or may not be counted as failed, so the truth is a range.
 func (a *audit) checkSurvives(n *int) {
 	if n != nil {
-		a.check("survives n failures", true, a.moment.SurvivesAtLeast <= *n && *n <= a.moment.SurvivesAtMost)
+		inRange := a.moment.SurvivesAtLeast <= *n && *n <= a.moment.SurvivesAtMost
+		a.check("the cluster survives n more failures", true, inRange)
 	}
 }
 
 // lacksSources reports whether any information is missing that the plugin or the page may need for a verdict.
 func (a *audit) lacksSources() bool { return a.noPods || a.noForwarding || len(a.late) > 0 }
 
+// checkOperator checks the status that the operator writes to the RaftCluster.
 func (a *audit) checkOperator() {
 	m := a.moment
 	a.component, a.output = "operator", m.Status.Conditions
-	available := meta.FindStatusCondition(m.Status.Conditions, api.ConditionAvailable)
-	degraded := meta.FindStatusCondition(m.Status.Conditions, api.ConditionDegraded)
-	misses := func(s api.MemberStatus) bool { return s.Role == api.RoleUnknown && a.pod(s.Name).Report != nil }
-	lacksSources := m.Status.ClusterID == "" || slices.ContainsFunc(m.Status.Members, misses)
 
-	a.check("available", available.Status == "True", m.Leader != "")
-	a.check("unavailable", available.Status == "False", !m.Serves)
-	a.check("cannot know", available.Status == "Unknown", lacksSources)
-	a.check("the leader", m.Status.Leader != "", m.Status.Leader == m.Leader)
+	// The Available condition is about the quorum: True needs only a leader. Reporting an outage is wrong as long as
+	// any member serves clients.
+	available := meta.FindStatusCondition(m.Status.Conditions, api.ConditionAvailable)
+	a.check("the cluster is available", available.Status == "True", m.Leader != "")
+	a.check("the cluster is unavailable", available.Status == "False", !m.Serves)
+	a.check("the quorum is lost", strings.Contains(m.Status.Reason, api.ReasonQuorumLost), !m.Serves)
+	a.check("this member is the leader", m.Status.Leader != "", m.Status.Leader == m.Leader)
+
+	// Unknown is allowed only before the cluster has an ID, or if the operator got no report from a running member.
+	runsUnseen := func(s api.MemberStatus) bool { return s.Role == api.RoleUnknown && a.pod(s.Name).Report != nil }
+	mayBeUnknown := m.Status.ClusterID == "" || slices.ContainsFunc(m.Status.Members, runsUnseen)
+	a.check("the availability is unknown", available.Status == "Unknown", mayBeUnknown)
+
+	// The operator also uses the reason MemberUnhealthy to warn that a healthy member's PersistentVolumeClaim is being
+	// deleted. That warning does not state that a voter is unhealthy now.
+	degraded := meta.FindStatusCondition(m.Status.Conditions, api.ConditionDegraded)
+	warnsOfClaimDeletion := strings.Contains(degraded.Message, "claim")
+	blamesVoter := degraded.Reason == api.ReasonMemberUnhealthy && !warnsOfClaimDeletion
+	a.check("a voter is unhealthy", blamesVoter, len(m.Unhealthy) > 0)
 	a.check("all voters are healthy", degraded.Reason == api.ReasonQuorumHealthy, len(m.Unhealthy) == 0)
 
-	losesClaim := strings.Contains(degraded.Message, "claim")
-	a.check("a voter is unhealthy", degraded.Reason == api.ReasonMemberUnhealthy && !losesClaim, len(m.Unhealthy) > 0)
-	a.check("the quorum is lost", strings.Contains(m.Status.Reason, api.ReasonQuorumLost), !m.Serves)
-
-	removes := strings.Contains(m.Status.Reason, api.ReasonRemovingMember)
+	// A scale-out and the deletion of the whole cluster must not be described as the removal of a member.
+	reportsRemoval := strings.Contains(m.Status.Reason, api.ReasonRemovingMember)
 	scalesOut := m.Status.Operation.Name() == api.OperationScaleOut
-	a.check("removing a member", removes, !m.Deleting && !scalesOut)
+	a.check("a member is being removed", reportsRemoval, !m.Deleting && !scalesOut)
 }
 
+// checkPlugin checks the output of `kubectl raft status` and `kubectl raft check`.
 func (a *audit) checkPlugin(c kube.Cluster) {
 	s := c.Inspect(a.t.Context(), nil)
 	a.component = "plugin"
 	a.checkScreen(s)
 
 	hasNoStatus := len(a.recorded.Conditions) == 0
-	a.check("cannot know", s.Verdict.State == status.Unknown, a.lacksSources() || hasNoStatus)
+	a.check("the availability is unknown", s.Verdict.State == status.Unknown, a.lacksSources() || hasNoStatus)
+
+	// A topic that cannot be checked must be listed as unknown. If it were omitted, the list would look like a pass.
 	for _, topic := range []string{"operator", "backups", "certificates"} {
-		a.check("these are all checks", true, s.Has(topic))
+		a.check("the list of checks is complete", true, s.Has(topic))
 	}
 
+	// The plugin's first line quotes a verdict from the RaftCluster. It must be true if the operator is running.
 	if !a.staleStatus {
 		a.component = "plugin, from the RaftCluster"
 		a.checkVerdict(*s.Recorded)
 
-		forms := meta.IsStatusConditionFalse(a.recorded.Conditions, api.ConditionInitialized)
-		a.check("available while it forms", forms && s.Recorded.State == status.Available, a.moment.Serves)
+		// A new cluster has a leader before it opens to clients, so a leader is not enough during the bootstrap.
+		isBootstrapping := meta.IsStatusConditionFalse(a.recorded.Conditions, api.ConditionInitialized)
+		saysAvailable := s.Recorded.State == status.Available
+		a.check("the new cluster is available", isBootstrapping && saysAvailable, a.moment.Serves)
 	}
 }
 
@@ -170,13 +193,17 @@ func (a *audit) checkStandalone() {
 	a.checkScreen(s)
 }
 
+// checkVerdict checks a verdict of the status commands. Available needs a leader. Unavailable is also the verdict if
+// too few disks work, so it is wrong only if writes would succeed.
 func (a *audit) checkVerdict(v status.Verdict) {
-	a.check("available", v.State == status.Available, a.moment.Leader != "")
-	a.check("unavailable", v.State == status.Unavailable || v.State == status.Hibernated, !a.moment.Writes)
+	saysUnavailable := v.State == status.Unavailable || v.State == status.Hibernated
+	a.check("the cluster is available", v.State == status.Available, a.moment.Leader != "")
+	a.check("the cluster is unavailable", saysUnavailable, !a.moment.Writes)
 	a.checkSurvives(v.Survives)
 }
 
-// checkScreen checks the text that the status and check commands print for s.
+// checkScreen checks the text that the status and check commands print for s. It recognizes each statement by its
+// wording.
 func (a *audit) checkScreen(s *status.Cluster) {
 	var screen strings.Builder
 	s.Write(&screen)
@@ -189,28 +216,38 @@ func (a *audit) checkScreen(s *status.Cluster) {
 		a.checkVerdict(s.Verdict)
 	}
 
-	allReady := says(fmt.Sprintf(" %d of %[1]d are ready", len(s.Members)))
+	// A statement about all members must hold for each of them, including those that did not respond.
+	saysAllReady := says(fmt.Sprintf(" %d of %[1]d are ready", len(s.Members))) // such as "3 of 3"
+	commonVersion := commonVersionLine.FindStringSubmatch(screen.String())
 	for _, m := range s.Members {
 		p := a.pod(m.Name)
-		a.check("all are ready", allReady, p.Ready)
-		a.check("a member is not ready", says(m.Name+": it is not ready"), !p.Ready)
-		a.check("a member is frozen", strings.Contains(m.NoAnswerReason, "frozen"), !p.Ready)
+		a.check("all members are ready", saysAllReady, p.Ready)
+		a.check("this member is not ready", says(m.Name+": it is not ready"), !p.Ready)
+		a.check("this member is frozen", strings.Contains(m.NoAnswerReason, "frozen"), !p.Ready)
+		if p.Report == nil {
+			continue // the member is not running, so its disk space and version are undefined
+		}
 
-		if r := p.Report; r != nil {
-			a.check("no disk fills", says("no disk is filling up\n"), r.Disk.FreeBytes >= 2*r.Disk.LowBytes)
-			a.check("all run one version", says("  the members run 1."), says("  the members run "+r.Version))
+		isFilling := p.Report.Disk.FreeBytes < 2*p.Report.Disk.LowBytes // the threshold of status.diskState
+		a.check("no disk is filling up", says("no disk is filling up\n"), !isFilling)
+		if commonVersion != nil {
+			a.check("all members run this version", true, commonVersion[1] == p.Report.Version)
 		}
 	}
 
-	a.check("full access", says("have full access"), !a.moment.HasPasswords)
-	a.check("passwords", says("their passwords"), a.moment.HasPasswords)
-	a.check("no operator runs", says("no operator Pod"), a.staleStatus)
+	// Every simulated cluster accepts plain-text clients. The risk depends on whether it has users with passwords.
+	a.check("plain-text clients have full access", says("have full access"), !a.moment.HasPasswords)
+	a.check("plain-text clients expose their passwords", says("their passwords"), a.moment.HasPasswords)
 
+	a.check("no operator is running", says("no operator Pod"), a.staleStatus)
+
+	// The screen may quote the last status of a stopped operator, as long as it gives that source.
 	isOldQuotation := a.staleStatus && says("in the desired state (according to the operator)")
-	a.check("in the desired state", says("in the desired state") && !isOldQuotation,
-		meta.IsStatusConditionTrue(a.moment.Status.Conditions, api.ConditionReady))
+	isReady := meta.IsStatusConditionTrue(a.moment.Status.Conditions, api.ConditionReady)
+	a.check("the cluster is in the desired state", says("in the desired state") && !isOldQuotation, isReady)
 }
 
+// checkPage checks the headline and the member table of the live page (`kubectl raft ui`).
 func (a *audit) checkPage(c kube.Cluster) {
 	source, err := c.PageSource(a.t.Context())
 	if err != nil {
@@ -222,17 +259,20 @@ func (a *audit) checkPage(c kube.Cluster) {
 	s := v.Summary
 	a.component, a.output = "page", s
 
-	a.check("available", strings.HasPrefix(s.Text, "The cluster is serving"), m.Serves)
-	a.check("unavailable", strings.HasPrefix(s.Text, "The cluster is not serving"), !m.Writes)
-	a.check("cannot know", strings.HasPrefix(s.Text, "It is unknown"), a.lacksSources())
-	a.check("the leader", memberName.MatchString(s.Leader), s.Leader == m.Leader)
+	// The page says "serving" rather than "available", so a leader is not enough. Its "not serving" includes "not
+	// serving writes", and so is wrong only if writes would succeed.
+	a.check("the cluster is serving", strings.HasPrefix(s.Text, "The cluster is serving"), m.Serves)
+	a.check("the cluster is not serving", strings.HasPrefix(s.Text, "The cluster is not serving"), !m.Writes)
+	a.check("the availability is unknown", strings.HasPrefix(s.Text, "It is unknown"), a.lacksSources())
+	a.check("this member is the leader", memberName.MatchString(s.Leader), s.Leader == m.Leader)
 	a.checkSurvives(s.Survives)
 
-	works := func(name string) bool { return a.pod(name).Ready && !slices.Contains(m.Down, name) }
-	for _, name := range memberName.FindAllString(downMembers.FindString(s.Detail), -1) {
-		a.check("a voter is down", true, !works(name))
+	// The page must not blame a working member just because the page itself cannot reach it.
+	isWorking := func(name string) bool { return a.pod(name).Ready && !slices.Contains(m.Down, name) }
+	for _, name := range memberName.FindAllString(downSentence.FindString(s.Detail), -1) {
+		a.check("this voter is down", true, !isWorking(name))
 	}
 	for _, row := range v.Members {
-		a.check("a member has failed", row.Level == "critical", !works(row.Name))
+		a.check("this member has failed", row.Level == "critical", !isWorking(row.Name))
 	}
 }

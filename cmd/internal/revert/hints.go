@@ -30,7 +30,7 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		words := flagWords(f)
 		switch {
-		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit":
+		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit": // never repeated
 		case f.Name == "namespace": // already in cluster.Args
 		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"):
 			resume = append(resume, words...)
@@ -40,7 +40,7 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 		case f.Name == "prefix", f.Name == "all-keys":
 			resume = append(resume, words...)
 			base = append(base, words...)
-		default:
+		default: // a connection flag
 			resume = append(resume, words...)
 			base = append(base, words...)
 			clone = append(clone, words...)

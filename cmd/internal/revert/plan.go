@@ -162,7 +162,7 @@ func leaseReason(r row) string {
 // unrelated source whose keys are all older than the target's.
 func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
-	oldestLacking := p.baseRevision + 1
+	oldestOnlyInTarget := p.baseRevision + 1
 
 	for r, err := range p.rows(ctx) {
 		if err != nil {
@@ -175,7 +175,7 @@ func (p *plan) compare(ctx context.Context) error {
 
 		newestInSource = max(newestInSource, r.old.GetModRevision())
 		if r.base != nil && r.base.Lease == 0 && !sameContent(r.old, r.base) {
-			oldestLacking = min(oldestLacking, r.base.ModRevision)
+			oldestOnlyInTarget = min(oldestOnlyInTarget, r.base.ModRevision)
 		}
 
 		compared++
@@ -185,7 +185,7 @@ func (p *plan) compare(ctx context.Context) error {
 	if err := p.spool.rewind(); err != nil {
 		return err
 	}
-	if newestInSource < oldestLacking {
+	if newestInSource < oldestOnlyInTarget {
 		return nil
 	}
 
@@ -219,7 +219,8 @@ func (p *plan) print() {
 		skipLeased:  "  skip %s with a lease, listed above\n",
 	}
 	for a := range noAction {
-		if a > deleteKey && p.counts[a] == 0 {
+		isWrite := a <= deleteKey
+		if !isWrite && p.counts[a] == 0 {
 			continue
 		}
 
@@ -227,7 +228,7 @@ func (p *plan) print() {
 		for _, key := range p.examples[a] {
 			fmt.Fprintf(p.out, "    %q\n", key)
 		}
-		if a <= deleteKey && p.counts[a] > maxExamples {
+		if isWrite && p.counts[a] > maxExamples {
 			fmt.Fprintln(p.out, "    ...")
 		}
 	}

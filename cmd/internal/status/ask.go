@@ -192,7 +192,7 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:
 			m.Report, m.NoAnswerReason = asked.Report, ""
 			return m
-		case asked.Name == base && asked.converts():
+		case asked.Name == base && asked.isConverting():
 			m.NoAnswerReason = fmt.Sprintf("%s: %s", base, asked.Report.Conversion)
 		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
 			m.NoAnswerReason = fmt.Sprintf(

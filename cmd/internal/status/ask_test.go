@@ -39,8 +39,8 @@ func statusOutput(t *testing.T, endpoints Endpoints) string {
 func TestDiscoverWithRefusedConnections(t *testing.T) {
 	loseQuorum := func(r *admin.Status) { r.Quorate = false }
 	tests := []struct {
-		want      string
-		isDefault bool
+		want      string // a part of the output
+		isDefault bool   // the endpoints are the defaults, not the user's choice
 		change    func(*admin.Status)
 	}{
 		{"Available\n", false, func(*admin.Status) {}},

@@ -101,11 +101,11 @@ func (c *Cluster) countReady() (n int) {
 // isUnknown reports whether there is no evidence of whether the member currently serves clients.
 func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.ProbeUnknown }
 
-// migrates reports whether the member is copying data from another cluster in a live migration.
-func (m Member) migrates() bool { return m.Report != nil && m.Report.Migration != nil }
+// isMigrating reports whether the member is copying data from another cluster in a live migration.
+func (m Member) isMigrating() bool { return m.Report != nil && m.Report.Migration != nil }
 
-// converts reports whether the member is converting an etcd data directory.
-func (m Member) converts() bool { return m.Report != nil && m.Report.Conversion != "" }
+// isConverting reports whether the member is converting an etcd data directory.
+func (m Member) isConverting() bool { return m.Report != nil && m.Report.Conversion != "" }
 
 // update fills in m from its own report, the membership and the leader's report. Each of them may be nil.
 func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
@@ -143,7 +143,8 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 // the ID too.
 func (m *Member) updateRole(membership *admin.Membership) {
 	for _, e := range membership.Members {
-		if e.ID != m.ID && (m.ID != "" || e.Name != m.Name) {
+		matchesByName := m.ID == "" && e.Name == m.Name
+		if e.ID != m.ID && !matchesByName {
 			continue
 		}
 
@@ -197,7 +198,7 @@ func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	}
 
 	switch {
-	case proven.Quorum != admin.QuorumPresent && slices.ContainsFunc(c.Members, Member.converts):
+	case proven.Quorum != admin.QuorumPresent && slices.ContainsFunc(c.Members, Member.isConverting):
 		v.Why = "the conversion of etcd's data has not finished" // the members that still run etcd may have a quorum
 	case len(joined) == 0:
 		v.Why = "none of the reachable members belongs to a cluster"
@@ -356,7 +357,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return r.Problem
 	case r.Conversion != "":
 		return r.Conversion
-	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.migrates):
+	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.isMigrating):
 		return "" // there is no cluster to join until the migration cuts over
 	case r.State != admin.StateJoined && obstacleTo(leader, m.ID) != "":
 		return "it has not joined the cluster: the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"

@@ -37,8 +37,8 @@ func healthy() (*Cluster, *admin.Status) {
 	return c, leader
 }
 
-// freeze makes the member report a frozen disk.
-func freeze(m Member) {
+// freezeDisk makes the member report a frozen disk.
+func freezeDisk(m Member) {
 	m.Report.Ready = false
 	m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "frozen"}
 }
@@ -63,7 +63,7 @@ func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 // Each case changes the reports of a healthy cluster, and checks the printed status and the exit code.
 func TestAssess(t *testing.T) {
 	tests := []struct {
-		want   string
+		want   string // a part of the output
 		exit   error
 		change func(c *Cluster, leader *admin.Status)
 	}{
@@ -81,11 +81,11 @@ func TestAssess(t *testing.T) {
 		{"cluster has taken over", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 		{"NOSPACE: clear it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
-		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
-		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
+		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
+		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
 		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
-			freeze(c.Members[1])
-			freeze(c.Members[2])
+			freezeDisk(c.Members[1])
+			freezeDisk(c.Members[2])
 		}},
 		{"a: it is unhealthy (Lagging): slow", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			for _, m := range c.Members {

@@ -7,10 +7,10 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// presentState is the current state of the cluster, as far as the members' recent responses reveal it. Members can
+// currentState is the current state of the cluster, as far as the members' recent responses reveal it. Members can
 // disagree, and the page may be unable to reach a healthy member. The leader's report therefore takes precedence over
 // the followers' reports.
-type presentState struct {
+type currentState struct {
 	members    []memberState
 	membership admin.Membership // from the leader, or else the newest that any member has reported
 
@@ -34,8 +34,8 @@ type memberState struct {
 
 func (m *memberState) status() *admin.Status { return &m.activity.Status }
 
-func newPresentState(o *observation, now time.Time) *presentState {
-	p := &presentState{complete: o.cluster.Complete && o.sourceError == nil}
+func newCurrentState(o *observation, now time.Time) *currentState {
+	p := &currentState{complete: o.cluster.Complete && o.sourceError == nil}
 	for _, member := range o.cluster.Members {
 		switch {
 		case member.isHalted():
@@ -64,7 +64,7 @@ func newPresentState(o *observation, now time.Time) *presentState {
 
 // observedMembers returns the input for the quorum verdict. The page sends no linearizable reads that would prove a
 // quorum, so the verdict relies on heartbeats.
-func (p *presentState) observedMembers() admin.Observation {
+func (p *currentState) observedMembers() admin.Observation {
 	seen := admin.Observation{
 		Complete: p.complete,
 		Active:   func(id string) bool { return p.leaderID != "" && p.isUp(id) },
@@ -81,7 +81,7 @@ func (p *presentState) observedMembers() admin.Observation {
 
 // findLeader determines the leader with the highest term. A member counts as a leader if it reports that role itself,
 // or if the page cannot reach it but a follower is in contact with it.
-func (p *presentState) findLeader() {
+func (p *currentState) findLeader() {
 	var highestTerm, leaderTerm uint64
 	for i := range p.members {
 		m := &p.members[i]
@@ -109,13 +109,13 @@ func (p *presentState) findLeader() {
 }
 
 // mayBeRunningUnseen reports whether the member does not respond to the page, but may still be running.
-func (p *presentState) mayBeRunningUnseen(id string) bool {
+func (p *currentState) mayBeRunningUnseen(id string) bool {
 	m := p.find(id)
 	return m == nil || (!m.answers && !m.isHalted())
 }
 
 // find returns the member with the given ID, or nil. A member that has never responded is matched by name.
-func (p *presentState) find(id string) *memberState {
+func (p *currentState) find(id string) *memberState {
 	if id == "" { // an empty ID would match every member that has never responded
 		return nil
 	}
@@ -130,7 +130,7 @@ func (p *presentState) find(id string) *memberState {
 }
 
 // name returns the member's name from the membership, or the ID if it is not in the membership.
-func (p *presentState) name(id string) string {
+func (p *currentState) name(id string) string {
 	for _, member := range p.membership.Members {
 		if member.ID == id {
 			return member.Name
@@ -140,7 +140,7 @@ func (p *presentState) name(id string) string {
 }
 
 // progress returns the leader's replication progress for the member, if the leader responds.
-func (p *presentState) progress(id string) (admin.Progress, bool) {
+func (p *currentState) progress(id string) (admin.Progress, bool) {
 	if p.leader == nil {
 		return admin.Progress{}, false
 	}
@@ -149,7 +149,7 @@ func (p *presentState) progress(id string) (admin.Progress, bool) {
 
 // isUp reports whether the member is in contact with the leader. If there is no leader, it reports whether the member
 // responds to the page.
-func (p *presentState) isUp(id string) bool {
+func (p *currentState) isUp(id string) bool {
 	m := p.find(id)
 	answers := m != nil && m.answers
 
@@ -169,14 +169,14 @@ func (p *presentState) isUp(id string) bool {
 
 // isDown reports whether the member is known not to be up. A member can be neither up nor down: if it may be running
 // but does not respond to the page, only the leader's report can decide.
-func (p *presentState) isDown(id string) bool {
+func (p *currentState) isDown(id string) bool {
 	m := p.find(id)
 	isKnown := p.leader != nil || (m != nil && (m.answers || m.Probe == admin.ProbeStopped))
 	return isKnown && !p.isUp(id)
 }
 
 // impairment explains why a member that is up does not add to the cluster's failure tolerance, or returns "".
-func (p *presentState) impairment(id string) string {
+func (p *currentState) impairment(id string) string {
 	progress, _ := p.progress(id)
 	status := &admin.Status{}
 	if m := p.find(id); m != nil && m.answers {
@@ -194,7 +194,7 @@ func (p *presentState) impairment(id string) string {
 }
 
 // voters returns the voting members. In a joint configuration, it includes both the old and the new voters.
-func (p *presentState) voters() []admin.Member { return votersOf(p.membership.Members) }
+func (p *currentState) voters() []admin.Member { return votersOf(p.membership.Members) }
 
 func votersOf(members []admin.Member) []admin.Member {
 	isLearner := func(m admin.Member) bool { return m.Suffrage == admin.SuffrageLearner }
