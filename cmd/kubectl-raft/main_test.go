@@ -64,6 +64,8 @@ func run(t *testing.T, line, input string) (text string, code int) {
 	return out.String(), code
 }
 
+// Each case runs a command line with the given standard input, and checks the exit code and a part of the output. The
+// exit code is 3 if a cluster is unavailable, and 1 for any other error.
 func TestCommandLines(t *testing.T) {
 	tests := []struct {
 		line, input string
@@ -97,6 +99,8 @@ func TestCommandLines(t *testing.T) {
 		{"kubectl-raft replace demo demo-0", "", 1, "nothing was changed"},
 		{"kubectl-raft replace demo demo-0", "yes\n", 0, "The operator replaces demo-0."},
 		{"kubectl-raft replace demo shop-0 -y", "", 1, "specify one of [demo-0]"},
+
+		// Under this name, the program completes commands, clusters and members for the shell.
 		{"/bin/kubectl_complete-raft rest", "", 0, "restart\t"},
 		{"/bin/kubectl_complete-raft logs ", "", 0, "demo\nshop\n"},
 		{"/bin/kubectl_complete-raft replace shop ", "", 0, "shop-0\n"},

@@ -16,6 +16,7 @@ import (
 // withoutQuorum returns a cluster after quorum loss. Only demo-0 and demo-2 still respond and have their data, which
 // makes them the survivors. demo-1 is listed twice, because its Pod has a new, empty volume.
 func withoutQuorum(now time.Time) kube.Cluster {
+	// state returns a fully committed log that ends at the given term and index. The revision equals the index.
 	state := func(term, index int64) *api.LastKnownState {
 		return &api.LastKnownState{LastTerm: term, LastIndex: index, CommitIndex: index, Revision: index}
 	}
@@ -96,7 +97,8 @@ func TestRestoreProtectsSurvivors(t *testing.T) {
 	}
 }
 
-// A survivor may have stored a write without having learned that it is committed. That write counts as newer too.
+// A survivor may have stored a write without having learned that it is committed. That write counts as newer too: at
+// revision 80 with one uncommitted entry, demo-0 may really be at revision 81.
 func TestRestoreProtectsUncommittedEntries(t *testing.T) {
 	c := withoutQuorum(time.Now())
 	c.Status.Members[0].LastKnownState.LastIndex++

@@ -16,8 +16,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// This file defines two commands that restore backups. `kubectl raft clone` restores into a new single-member cluster,
-// called a clone. `kubectl raft restore` replaces the data of an existing cluster, in these steps:
+// This file defines `kubectl raft restore`, which replaces the data of an existing cluster with a state from its
+// backups. A clone is a separate single-member cluster that is restored from the same backups. The steps are:
 //  1. Ask the operator whether it would accept the restore.
 //  2. Run a trial, which restores the same state into a temporary clone, and show the result.
 //  3. Ask the user for confirmation.

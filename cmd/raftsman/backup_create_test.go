@@ -19,6 +19,8 @@ import (
 // shows the backup must mention the loss.
 func TestSalvage(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
+
+	// The value of "bad" is large enough to be stored apart from its key, and its text "flipped" can be found on disk.
 	nodetest.Put(t, cluster.KV("a"), "bad", "flipped"+string(nodetest.Incompressible(5000)))
 	cluster.PutLeased("a", "good", 7)
 	cluster.Stop("a")
@@ -29,6 +31,8 @@ func TestSalvage(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.FlipText(t, cfg.DataDir, nodetest.TableFiles, "flipped")
 
+	// Only a backup with --salvage succeeds. It is stored under a new cluster ID, because it is not a true state of the
+	// old cluster.
 	location := t.TempDir()
 	create := "raftsman backup create --to " + location + " --data-dir " + cfg.DataDir
 	wantError(t, create, "--salvage")
@@ -43,6 +47,7 @@ func TestSalvage(t *testing.T) {
 		t.Fatalf("backup with --salvage: output:\n%s\nwant a path without the old cluster ID %v", out, old.Cluster)
 	}
 
+	// The commands that read the backup must all print this warning.
 	loss := "of cluster " + old.Cluster.String() +
 		", and has a state that may never have existed; it lacks the keys whose values are lost (1)"
 	wantOutput := func(command string, texts ...string) {

@@ -83,6 +83,8 @@ func (e etcdToCheck) wantCheck(path string, passes bool, want string) {
 	}
 }
 
+// `raftsman check-conversion` reports whether Raftsman could take over etcd's data. It must reject a key that exceeds
+// Raftsman's limit of 8 KiB, and a cluster with a learner.
 func TestCheckConversionOfASnapshot(t *testing.T) {
 	e := startEtcdToCheck(t)
 	e.wantCheck(e.snapshot()+" --data-dir "+e.dataDir, checkPasses, "no problem found")

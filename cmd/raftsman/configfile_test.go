@@ -9,6 +9,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// fileWithTLS has every form of value that etcd's file allows: empty values, milliseconds, nanoseconds, durations,
+// lists, sections, and a key in mixed case.
 const fileWithTLS = `
 name: a
 data-dir: d
@@ -50,13 +52,23 @@ func TestConfigFile(t *testing.T) {
 				--cert-file=c --key-file=k --trusted-ca-file=ca --client-cert-auth
 				--peer-cert-file=pc --peer-key-file=pk --peer-trusted-ca-file=pca --peer-cert-allowed-cn=a,b`,
 		},
+
+		// A variable can specify the file. The flag overrides the variable.
 		{"name: a", "ETCD_CONFIG_FILE=f", "--name=a", ""},
 		{"name: a", "ETCD_CONFIG_FILE=missing --config-file=f", "--name=a", ""},
+
+		// The file replaces etcd's flags and variables, with a warning.
 		{"name: a", "--config-file=f --name=b --data-dir=d --auto-tls", "--name=a", "--data-dir"},
 		{"name: a", "--config-file=f ETCD_NAME=b ETCD_ELECTION_TIMEOUT=soon", "--name=a", "ETCD_NAME"},
+
+		// Raftsman's own variables and flags still apply to what the file does not set.
 		{"name: a", "--config-file=f RAFTSMAN_NAME=b RAFTSMAN_DATA_DIR=d", "--name=a --data-dir=d", ""},
 		{"name: a", "--config-file=f " + ownFlags, "--name=a " + ownFlags, ""},
+
+		// Under the operator, etcd's variables are ignored.
 		{"name: a", "ETCD_CONFIG_FILE=f --managed", "--managed", "ETCD_CONFIG_FILE"},
+
+		// Keys without an effect: a Raftsman flag, a TLS key outside its section, a default, and disabled features.
 		{"insecure: true", "--config-file=f", "", "insecure in f"},
 		{"peer-skip-client-san-verification: true", "--config-file=f", "", "its section"},
 		{"watch-progress-notify-interval: 0", "--config-file=f", "", ""},

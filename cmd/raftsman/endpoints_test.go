@@ -7,6 +7,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// Every client command except migrate must use RAFTSMAN_ENDPOINTS, even if etcdctl's variable points elsewhere.
 func TestEndpointsVariable(t *testing.T) {
 	endpoint := nodetest.StartCluster(t, nil, "a").Member("a").ClientAddress()
 	t.Setenv(endpointsVariable, endpoint)
@@ -20,6 +21,8 @@ func TestEndpointsVariable(t *testing.T) {
 		{"backup create --to " + t.TempDir(), "at revision 2"},
 		{"put a two", "OK"},
 		{
+			// The two puts have the revisions 2 and 3, and the revert has 4. The undo command that it prints must
+			// include the endpoint, so that it also works without the variable.
 			"revert -y --prefix a --to-revision 2",
 			"  raftsman revert --endpoints " + endpoint + " --prefix a --to-revision 3 --keep-after 4\n",
 		},
@@ -39,6 +42,7 @@ func TestEndpointsVariable(t *testing.T) {
 	wantOutput(t, "raftsman get a --endpoints "+endpoint, "one")
 }
 
+// If only etcdctl's variable is set, a command must fail instead of silently using the default endpoint.
 func TestEtcdctlEndpointsAreNotIgnored(t *testing.T) {
 	t.Setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
 
@@ -55,6 +59,7 @@ func TestEtcdctlEndpointsAreNotIgnored(t *testing.T) {
 	}
 }
 
+// A command must warn if it has TLS flags but an http:// endpoint, because the connection is then not encrypted.
 func TestWarningAboutPlainTextEndpoint(t *testing.T) {
 	t.Setenv(endpointsVariable, "http://127.0.0.1:1")
 

@@ -19,6 +19,10 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 )
 
+// Raftsman can be installed under the name etcd, as a drop-in replacement. These tests check what tools that start etcd
+// rely on. configure and configureAs only parse settings, whereas startEtcd runs a real member.
+
+// readyLine is the log message for which tools that start etcd wait.
 const readyLine = "ready to serve client requests"
 
 // etcdProcess returns a command that runs this test binary under the name etcd, which makes TestMain call main.
@@ -66,6 +70,8 @@ func (e *runningEtcd) await(t *testing.T, text string) {
 
 func TestCommandLinesUnderEtcdsName(t *testing.T) {
 	t.Chdir(t.TempDir())
+
+	// A member named old has data from a run under the name raftsman. It must not start empty in old.etcd.
 	nodetest.NoError(t, os.MkdirAll("old.raftsman/member", 0o700))
 
 	for _, test := range []struct {

@@ -31,6 +31,7 @@ func loopbackOf(host string) string {
 
 // startAndPut starts all members of the initial cluster that settings describes, and writes a key through each one.
 func startAndPut(t *testing.T, settings string) {
+	// Parse the settings once for each machine in the initial cluster.
 	hosts := []string{"a", "b", "c"}[:len(configure(settings).cfg.InitialCluster)]
 	configs := map[string]node.Config{}
 	for _, host := range hosts {
@@ -44,6 +45,7 @@ func startAndPut(t *testing.T, settings string) {
 	ca := nodetest.NewAuthority(t, "etcd-ca")
 	peerPort := nodetest.FreePort(t)
 
+	// Start the members, with real directories, addresses and certificates in place of those in the settings.
 	for host, cfg := range configs {
 		ip := loopbackOf(host)
 		cfg.DataDir = filepath.Join(cluster.Dir(), host)
@@ -66,6 +68,7 @@ func startAndPut(t *testing.T, settings string) {
 		cluster.Start(cfg)
 	}
 
+	// A member with --initial-cluster-state=existing (JoinOnly) must be added before it can serve.
 	for name := range cluster.Members() {
 		if cluster.Config(name).JoinOnly {
 			cluster.Join(pb.NewClusterClient(cluster.Dial("a")), name)
@@ -79,6 +82,7 @@ func startAndPut(t *testing.T, settings string) {
 func forHost(settings, host string) string {
 	words := strings.Fields(settings)
 	for i, word := range words {
+		// Only the initial cluster list contains ",b=". In all other words, replace a's name and address.
 		if !strings.Contains(word, ",b=") {
 			word = regexp.MustCompile(`\ba\b`).ReplaceAllString(word, host)
 			words[i] = strings.ReplaceAll(word, machines["a"], machines[host])

@@ -10,11 +10,15 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// These tests check that `raftsman node` understands settings that were written for etcd. configure parses a string of
+// flags and NAME=value environment variables, without starting a member.
+
 // correction is an expected startup error, together with the change to the settings that fixes it.
 type correction struct{ wantText, remove, add string }
 
 var allowPlainText = correction{wantText: "allow plain text with --insecure", add: "--insecure"}
 
+// kubeadm holds the flags that all kubeadm cases share.
 const kubeadm = `--name=a --data-dir=d --snapshot-count=10000 --listen-metrics-urls=http://127.0.0.1:2381
 	--listen-client-urls=https://127.0.0.1:2379,https://192.0.2.1:2379 --advertise-client-urls=https://192.0.2.1:2379
 	--listen-peer-urls=https://192.0.2.1:2380 --initial-advertise-peer-urls=https://192.0.2.1:2380
@@ -186,9 +190,11 @@ func TestEtcdDataDirIsNotOverlooked(t *testing.T) {
 		}
 	}
 
+	// Another member is not affected, and an explicit --data-dir is accepted.
 	nodetest.NoError(t, configure("--name=b").err)
 	nodetest.NoError(t, configure("--name=a --data-dir=a.raftsman").err)
 
+	// Once Raftsman's own directory has data, etcd's directory no longer matters.
 	nodetest.NoError(t, os.Symlink(dirWithData, "a.raftsman"))
 	nodetest.NoError(t, configure("--name=a").err)
 }
@@ -243,6 +249,8 @@ func TestExistingMemberKeepsItsList(t *testing.T) {
 	}
 }
 
+// If only the program name is replaced in etcd's systemd unit, raftsman gets a member's settings but no subcommand.
+// That must be an error, because printing the help would look like a successful start.
 func TestSettingsWithoutCommand(t *testing.T) {
 	t.Setenv("ETCD_NAME", "a")
 	for args, rejected := range map[string]bool{

@@ -9,6 +9,8 @@ import (
 	clusterversion "raftsman.dev/node/version"
 )
 
+// `raftsman finalize-upgrade` raises the cluster version, but only once all members run the new release. The option
+// upgrade makes a member act as that release. The user u does not have the root role.
 func TestFinalizeUpgrade(t *testing.T) {
 	const next = clusterversion.Highest + 1
 	upgrade := nodetest.Release(next)

@@ -42,6 +42,7 @@ func TestInspect(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The log must show the record with entry 1. The store has applied nothing, and is at the initial revision.
 	for args, wantText := range map[string]string{
 		"log " + filepath.Join(dir, "member", "log"):     `"kind":"entries","write":2,"first":1,"last":1}`,
 		"store " + filepath.Join(dir, "member", "store"): `{"durable":0,"revision":1}`,
@@ -79,6 +80,7 @@ func TestInspectRejectsOtherDirectories(t *testing.T) {
 
 // inspect must reject a data directory in format version 1, and its subdirectories, with advice on how to migrate it.
 func TestInspectOldDirectory(t *testing.T) {
+	// An identity file in format version 1. It starts with the magic "RAFTIDN" and the version byte.
 	identity, err := hex.DecodeString(
 		"5241465449444e0107000000000000000900000000000000030000000000000000010061a4b08422")
 	if err != nil {

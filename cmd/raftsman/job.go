@@ -14,6 +14,9 @@ import (
 	"raftsman.dev/node/outcome"
 )
 
+// The operator runs commands such as `raftsman backup create` and `raftsman restore` in Kubernetes Jobs. This file has
+// the helpers with which those commands report their results, both to the operator and to a user.
+
 // asJob sets run as the action of a command that the operator may run in a Kubernetes Job. It adds the --result-file
 // flag, through which the operator receives the result or the error. A shutdown signal cancels run's context.
 func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {

@@ -70,6 +70,7 @@ func TestCommandsReportFailedOutput(t *testing.T) {
 		}
 	}
 
+	// The watch prints nothing until the put below, so start it first.
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	watch.Go(func() { run("watch a") })
@@ -108,6 +109,7 @@ func startWatch(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, me
 	return bufio.NewReader(reader)
 }
 
+// `raftsman watch` must report that its member is down, resume after the restart, and exit silently when interrupted.
 func TestWatchAcrossRestart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -148,6 +150,8 @@ func TestWatchAcrossRestart(t *testing.T) {
 	}
 }
 
+// With one of two members down, a loses its leader. The watch must fail, because silence would suggest that nothing has
+// changed.
 func TestWatchEndsWithoutLeader(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")

@@ -121,7 +121,12 @@ func TestStartAsUnit(t *testing.T) {
 
 	t.Setenv("NOTIFY_SOCKET", "notify")
 	t.Setenv("RAFTSMAN_DATA_DIR", "from-variable")
+
+	// A managed member waits for the operator, and so never has a quorum here.
 	t.Setenv("RAFTSMAN_MANAGED", "true")
+
+	// None of these may prevent the start: an invalid value that a flag overrides, an empty value, and a variable that
+	// Kubernetes sets for a Service.
 	t.Setenv("RAFTSMAN_LOG_LEVEL", "overridden")
 	t.Setenv("RAFTSMAN_ELECTION_TIMEOUT", "")
 	t.Setenv("RAFTSMAN_PORT", "tcp://10.0.0.1:2379")

@@ -36,13 +36,16 @@ func TestDataIsPrivate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Guard against a walk that passes because the member has written almost nothing.
 	if files < 8 {
 		t.Errorf("found %d files and directories, want at least 8", files)
 	}
 }
 
-// hasOpenedData reports whether a starting member has opened its log and store. The member then persists its new
-// incarnation number, so its identity file differs from before, the file's content before the start.
+// hasOpenedData reports whether a starting member has opened its log and store. At that point the member has created
+// the file "home", and has rewritten its identity file with a new incarnation number. before is the content of the
+// identity file before the start.
 func hasOpenedData(dir string, before []byte) bool {
 	_, err := os.Stat(filepath.Join(dir, "member", "home"))
 	now, _ := os.ReadFile(filepath.Join(dir, "member", "identity"))

@@ -44,7 +44,8 @@ func revertListOfRuns(s revertStore) {
 	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", first-1), exitOK)
 	s.requireContents(want)
 
-	// A run with other writes in between is still one line, and stays listed after it drops out of the latest changes.
+	// A run with other writes in between is still one line. Only writes under the prefix count as other changes: two
+	// each after the deletions 0, 10, 20 and 30, which makes 8.
 	first, last = s.deleteOneByOne("p/", 40, func(i int) {
 		s.putRepeatedly("outside", 15)
 		if i%10 == 0 {
@@ -53,6 +54,8 @@ func revertListOfRuns(s revertStore) {
 	})
 	line := fmt.Sprintf("  revisions %d to %d deleted 40 keys one by one, among 8 other changes", first, last)
 	s.requireRevert("--prefix p/", exitOK, "The latest changes:\n"+line)
+
+	// The latest changes are limited to 10, so 12 puts displace the run. It must then be listed among the largest.
 	s.putRepeatedly("p/busy", 12)
 	s.requireRevert("--prefix p/", exitOK, "before them:\n"+line)
 
@@ -64,7 +67,8 @@ func revertListOfRuns(s revertStore) {
 
 // revertListWithoutRuns checks that unrelated deletions are listed separately.
 func revertListWithoutRuns(s revertStore) {
-	// An earlier deletion is not part of a run if too many revisions or other changes lie in between.
+	// An earlier deletion is not part of a run if it is more than 1,000 revisions away, or if more than 10 other
+	// changes under the prefix lie in between.
 	for prefix, writeInBetween := range map[string]func(){
 		"far/":  func() { s.putRepeatedly("outside", 1000) },
 		"busy/": func() { s.putRepeatedly("busy/counter", 11) },
@@ -79,7 +83,7 @@ func revertListWithoutRuns(s revertStore) {
 			fmt.Sprintf("revisions %d to %d deleted 10 keys", first, last))
 	}
 
-	// Nine deletions are too few for a run.
+	// A run needs at least ten deletions.
 	s.fill("few/", 9, "secret")
 	first, _ := s.deleteOneByOne("few/", 9, nil)
 	s.requireRevert("--prefix few/", exitOK, fmt.Sprintf("revision %d deleted 1 key", first))
@@ -100,8 +104,10 @@ func revertListWithoutRuns(s revertStore) {
 
 // revertList checks the list of changes that the command prints without --to-revision.
 func revertList(s revertStore) {
+	// Each case starts with a compacted history, so the list is empty and explains how to undo older changes.
 	s.requireRevert("--prefix p/ --limit 3", exitOK, "are compacted", "--prefix p/ --from COPY_URL\n", "No changes")
 
+	// A mistake deletes 600 keys. The next 12 revisions write one key, and the 13th is outside the prefix.
 	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion spans several watch fragments
 	mistake := s.deleteAll()
 	for range 12 {
@@ -109,9 +115,12 @@ func revertList(s revertStore) {
 	}
 	s.write(nodetest.OpPut("q", "secret"))
 
+	// Only the 10 latest changes are shown by default, but the mistake must still appear as a large earlier change.
 	s.requireRevert("--prefix p/", exitOK,
 		fmt.Sprintf("latest changes:\n  revision %d changed 1 key: \"p/busy\"\n", mistake+12),
 		fmt.Sprintf("before them:\n  revision %d deleted 600 keys", mistake))
+
+	// --limit, --since-revision and --prefix each change the selection.
 	s.requireRevert("--prefix p/busy --limit 12", exitOK, fmt.Sprint("revision ", mistake+1, " created 1 key"))
 	s.requireRevert(fmt.Sprint("--prefix p/ --since-revision ", mistake+13), exitOK, "not searched", "No changes")
 	s.requireRevert("--prefix quiet/", exitOK, "No changes")

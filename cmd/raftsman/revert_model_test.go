@@ -21,13 +21,17 @@ const maxTxnOps = 128
 
 var errKilled = errors.New("killed")
 
-// revertModel is a randomized test of `raftsman revert` that predicts the result with in-memory maps. It creates a
-// random history, and runs the command while injecting concurrent writes, timeouts and kills. Each request is atomic,
-// so writing between the command's requests covers everything that concurrent clients can do, and is reproducible from
-// the seed.
+// revertModel is a randomized test of `raftsman revert`. The command must return the keys under a prefix to an old
+// state, without undoing any write that was made after its plan, even if it is killed and resumed.
+//
+// The test writes a random history to a real cluster, and mirrors it in maps. It then runs the command, and injects
+// concurrent writes, timeouts and kills between the command's requests. Each request is atomic, so this covers
+// everything that other clients can do, and is reproducible from the seed. Finally, checkResult compares the cluster
+// and the output with what the maps predict.
 type revertModel struct {
 	revertStore
-	random      *rand.Rand
+	random *rand.Rand
+	// lease is attached to some of the keys. The command must skip those keys.
 	lease       int64
 	prefix      string
 	keys        []string // includes keys just outside the prefix
@@ -37,8 +41,7 @@ type revertModel struct {
 	// the revision to revert to, and base is a copy from when the command made its plan.
 	written, old, base map[string]keyContent
 
-	// writtenSinceBase is the set of keys that the test has written since base. reached is the set of keys that have had their
-	// old content at some point since base.
+	// writtenSinceBase is the set of keys that the test has written after the plan. These writes must survive.
 	writtenSinceBase map[string]bool
 	hadOldContent    map[string]bool
 
@@ -77,6 +80,9 @@ func (m *revertModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
 func (m *revertModel) makeHistory() (flags string) {
 	m.deleteAll()
 	m.deletedOnly = m.oneIn(4)
+
+	// Include prefixes that end in 0xff, whose range end is a special case, and keys at both edges of the range. With
+	// 400 keys, the command needs several pages and transactions.
 	m.prefix = []string{"p/", "p\xff", "\xff\xff"}[m.random.IntN(3)]
 	m.keys = []string{"p", "p0", "q", "\xff", m.prefix, m.prefix + "\x00", m.prefix + "\xff"}
 	for i := range []int{3, 10, 40, 400}[m.random.IntN(4)] {
@@ -128,6 +134,7 @@ func (m *revertModel) writeRandomKeys(most int) (revision int64) {
 func (m *revertModel) revertUntilDone(flags string) int {
 	resume := ""
 	for run := 1; ; run++ {
+		// Without --keep-after, the command makes a new plan from the current state.
 		if resume == "" {
 			m.base = maps.Clone(m.written)
 			clear(m.writtenSinceBase)
@@ -136,6 +143,8 @@ func (m *revertModel) revertUntilDone(flags string) int {
 
 		m.out.Reset()
 		m.steps = 0
+
+		// Allow more requests in each run, so that some run eventually finishes.
 		m.killAfter = 1 + m.random.IntN(50*run)
 		code := m.revert(&m.out, flags+" "+resume)
 		if m.steps < m.killAfter {
@@ -159,15 +168,19 @@ func (m *revertModel) step(request any, send func() error) error {
 		send = m.recordingWrites(txn, send)
 	}
 
+	// Act as another client. Do that most often just before a write, whose compare must then fail.
 	hasBase := m.steps > 1 // the first request determines the base revision
 	if hasBase && (m.oneIn(12) || (isWrite && m.oneIn(3))) {
 		m.writeRandomKeys(2)
 	}
+
+	// A transaction that timed out earlier may take effect now.
 	if m.delayed != nil && m.oneIn(4) {
 		nodetest.NoError(m, m.delayed())
 		m.delayed = nil
 	}
 
+	// A kill is simulated by failing this request and all later ones. A timeout makes the command retry.
 	var fault error
 	switch {
 	case m.steps >= m.killAfter:
@@ -192,8 +205,8 @@ func (m *revertModel) step(request any, send func() error) error {
 	return fault
 }
 
-// recordingWrites checks that txn writes only planned keys. It returns a wrapper around send that marks those keys as
-// reached if the transaction takes effect.
+// recordingWrites checks that txn writes only planned keys. It returns a wrapper around send that adds those keys to
+// hadOldContent if the transaction takes effect.
 func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) func() error {
 	var keys []string
 	for _, op := range txn.Success {
@@ -234,10 +247,13 @@ func (m *revertModel) checkResult(code int) {
 	wantCode := exitOK
 
 	for _, key := range m.keys {
+		// A planned key has its old content, unless the test has written it since. All other keys are as the test left
+		// them.
 		if m.isPlanned(key) && !m.writtenSinceBase[key] {
 			want[key] = m.old[key]
 		}
 
+		// A key that differs may be skipped for two reasons: a later write, or a lease, which keeps it out of the plan.
 		reportedAsSkipped := strings.Contains(m.out.String(), fmt.Sprintf("skipped %q", key))
 		maySkip := m.writtenSinceBase[key] || !m.isPlanned(key)
 		switch {

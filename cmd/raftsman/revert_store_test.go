@@ -38,6 +38,7 @@ type revertStore struct {
 	beforeAnswer func()
 }
 
+// Invoke and NewStream implement grpc.ClientConnInterface.
 func (s revertStore) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
 	send := func() error { return s.conn.Invoke(ctx, method, request, reply, options...) }
 	if s.intercept == nil {
@@ -107,9 +108,11 @@ func (s revertStore) write(ops ...*pb.RequestOp) int64 {
 // revision returns the current revision.
 func (s revertStore) revision() int64 { return s.write() }
 
-// fill writes n numbered keys under the prefix, and returns the resulting revision.
+// fill writes n keys, from PREFIX000000 upwards, and returns the resulting revision.
 func (s revertStore) fill(prefix string, n int, value string) (revision int64) {
 	s.Helper()
+
+	// Stay within the limits of a transaction: 128 operations, and about 1 MiB.
 	step := min(128, max(1, (1<<20)/(len(prefix)+len(value))))
 	for first := 0; first < n; first += step {
 		revision = s.write(nodetest.Ops(min(step, n-first), func(i int) *pb.RequestOp {
@@ -119,6 +122,7 @@ func (s revertStore) fill(prefix string, n int, value string) (revision int64) {
 	return revision
 }
 
+// deleteAll deletes all keys in one revision, and returns that revision.
 func (s revertStore) deleteAll() int64 { return s.write(nodetest.OpDelete("\x00", "\x00")) }
 
 func (s revertStore) compact(revision int64) {

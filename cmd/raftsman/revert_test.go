@@ -21,6 +21,13 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// `raftsman revert` returns the keys under a prefix to their state at an earlier revision. It makes a plan, asks for
+// confirmation, and skips keys that have a lease or were written after the plan.
+//
+// The tests use the fixture revertStore. Its write and fill methods return the new revision. requireRevert(flags, code,
+// parts...) runs the command, and checks the exit code and that the output has all the parts. It also checks that the
+// value "secret" is never printed.
+
 // revertCases are run against both Raftsman and etcd. They share one cluster, which is emptied before each case.
 var revertCases = []struct {
 	name string
@@ -58,6 +65,8 @@ func runRevertCases(t *testing.T, conn *grpc.ClientConn) {
 
 // revertPlanAndUndo checks the printed plan, the confirmation prompt, the revert itself, and the printed undo command.
 func revertPlanAndUndo(s revertStore) {
+	// The mistake deletes, changes and creates one key each. The deleted key contains a terminal escape sequence, which
+	// the output must quote.
 	good := s.write(nodetest.OpPut("p/\x1b[2J\xff", "secret"), nodetest.OpPut("p/b", "secret"))
 	before := s.contents()
 	bad := s.write(nodetest.OpDelete("p/", "p/a"), nodetest.OpPut("p/b", ""), nodetest.OpPut("p/c", "secret"))
@@ -96,6 +105,7 @@ A revert is not atomic`)
 	s.requireContents(after)
 }
 
+// revertAllKeys checks that --all-keys covers both ends of the key space.
 func revertAllKeys(s revertStore) {
 	good := s.write(nodetest.OpPut("\x00", ""), nodetest.OpPut("\xff\xff", "secret"))
 	want := s.contents()
@@ -108,12 +118,14 @@ func revertAllKeys(s revertStore) {
 // revertKubernetesObjects checks that each Kubernetes object is created or deleted in its own revision, whereas all
 // other keys share one revision.
 func revertKubernetesObjects(s revertStore) {
+	// The first three groups of values look like Kubernetes objects: protobuf, encrypted and JSON.
 	s.fill("p/pods/", 10, "k8s\x00pod")
 	s.fill("p/tokens/", 10, "k8s:enc:aescbc:v1:")
 	s.fill("p/widgets/", 10, `{"apiVersion":"example.com/v1"}`)
 	full := s.fill("p/other/", 10, `{"name":"k8s"}`)
 	empty := s.deleteAll()
 
+	// Recreate the keys, and then delete them again. Each direction needs 30 revisions for the objects, plus one.
 	for _, revision := range []int64{full, empty} {
 		before := s.revision()
 		s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", revision), exitOK, "Reverted 40 keys")
@@ -127,6 +139,8 @@ func revertKubernetesObjects(s revertStore) {
 // limit. One value fits into a put but not into a transaction with a compare, and must be skipped.
 func revertLargeValues(s revertStore) {
 	const limit = 1536 << 10 // the default of --max-request-bytes
+
+	// A compare repeats the key, so the long key with its value exceeds the limit only in the revert's transaction.
 	longKey := "p/c" + strings.Repeat("k", 500)
 	s.fill("p/a", 300, "secret")
 	s.fill("p/b", 3, strings.Repeat("v", limit-100))
@@ -144,6 +158,7 @@ func revertLargeValues(s revertStore) {
 // revertDuringCompaction checks that a compaction after planning does not affect the result, even for a key whose
 // compare fails. If the old state is compacted before planning, the command must fail instead of treating it as empty.
 func revertDuringCompaction(s revertStore) {
+	// The mistake changes or deletes all 300 keys, and creates 10 more, so that 310 keys differ.
 	good := s.fill("p/", 300, "good")
 	want := s.contents()
 	s.fill("p/", 310, "bad")
@@ -151,12 +166,14 @@ func revertDuringCompaction(s revertStore) {
 	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
 	s.compact(good) // the old state is still readable
 
+	// While the prompt is open, another client writes one key and compacts the history. Only that key is skipped.
 	s.input = "y\n"
 	s.beforeAnswer = func() { s.compact(s.write(nodetest.OpPut("p/000250", "later"))) }
 	want["p/000250"] = keyContent{exists: true, value: "later"}
 	s.requireRevert(flags, exitSkipped, `skipped "p/000250": it has changed after`, "Reverted 309 keys, skipped 1.")
 	s.requireContents(want)
 
+	// A new run needs the old state again, which is now compacted.
 	s.requireRevert(flags, exitError, "nothing was changed", "is compacted", "--from")
 	s.requireContents(want)
 }
@@ -174,6 +191,7 @@ func revertLeasedKeys(s revertStore) {
 		nodetest.Expect(s, nil)(pb.NewLeaseClient(s.conn).LeaseGrant(s.Context(), grant))
 	}
 
+	// Each key is named after what differs between these two revisions. p/same and p/plain do not differ.
 	good := s.write(
 		putLeased("p/same", "secret", 1),
 		putLeased("p/missing", "secret", 1),
@@ -212,6 +230,7 @@ func revertLeasedKeys(s revertStore) {
 		s.requireRevert(flags+" --prefix p/ --deleted-only", exitSkipped, missing, "skip 1 key with a lease")
 		s.requireRevert(flags+" --prefix p/", exitSkipped, all...)
 
+		// A key that can be reverted must not hide the skipped keys. The --yes round recreates it.
 		s.write(nodetest.OpDelete("p/plain", ""))
 		s.requireRevert(flags+" --prefix p/", exitSkipped, append(all, "create 1 key")...)
 	}
@@ -331,6 +350,9 @@ func TestRevertAsTenant(t *testing.T) {
 		cfg.Limits.TxnOps = 5
 		cfg.Limits.RequestBytes = 4000
 	}, "a")
+
+	// The user u may write the keys from "a" up to "c". The puts take the revisions 2 to 21, and the deletion 22.
+	// Recreating the keys exceeds both limits, so the command has to split its transaction.
 	kv, ok := cluster.KV("a"), nodetest.Expect(t, nil)
 	for i := range 20 {
 		ok(kv.Put(cluster.User, &pb.PutRequest{Key: fmt.Append(nil, "b", i), Value: make([]byte, 100*i)}))
@@ -405,7 +427,11 @@ func TestRevertFromACopy(t *testing.T) {
 	// An unrelated cluster is rejected as the source, unless --deleted-only is set.
 	unrelated := nodetest.StartCluster(t, nil, "c")
 	fromUnrelated := line + unrelated.Member("c").ClientAddress()
+
+	// An empty source would delete all keys, and is always rejected.
 	wantError(t, fromUnrelated, "has no key below")
+
+	// Give the source a key whose revision is too high for an earlier state of the original.
 	for range 10 {
 		nodetest.Put(t, unrelated.KV("c"), "p/other", "v")
 	}

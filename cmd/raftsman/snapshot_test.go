@@ -59,6 +59,8 @@ func runImport(t *testing.T, args ...string) (string, error) {
 func TestImportsShareNoRevision(t *testing.T) {
 	commands := importCommands(t, savedSnapshot(t))
 
+	// The snapshot is at revision 2. An import starts at a revision that is derived from the clock, one per
+	// microsecond, so even consecutive imports are far more than 100 revisions apart.
 	previous := int64(2)
 	for _, args := range append(commands, commands...) {
 		out, err := runImport(t, args...)
@@ -79,6 +81,8 @@ func TestImportCompressedFileWithoutChecksum(t *testing.T) {
 	snapshot := savedSnapshot(t)
 	var packed bytes.Buffer
 	packer := gzip.NewWriter(&packed)
+
+	// A snapshot ends with its SHA-256 checksum. Cut that off.
 	nodetest.Expect(t, nil)(packer.Write(snapshot[:len(snapshot)-sha256.Size]))
 	nodetest.NoError(t, packer.Close())
 

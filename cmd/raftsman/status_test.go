@@ -52,14 +52,18 @@ func TestStatusWhileMembersFail(t *testing.T) {
 		})
 	}
 
+	// All three members are up. The columns are MEMBER, ROLE, READY, TERM, COMMIT, BEHIND and DISK. The leader has no
+	// value for BEHIND, and a follower must be 0 entries behind.
 	await(nil, `Available; survives 1 failure$`, `^[abc] +leader +yes +\d+ +\d+ +- +\d+ % free`,
 		`voter +yes +\d+ +\d+ +0 `)
 
+	// One failure causes a warning about that member.
 	first := cluster.Follower()
 	cluster.Crash(first)
 	await(status.ExitWarning, `another failure would stop it`, `^`+first+` +voter +no +- `,
 		`^warning +`+first+`: .*runbook: MemberUnhealthy`)
 
+	// A second failure stops the cluster.
 	cluster.Crash(cluster.Leader())
 	await(status.ExitFailed, `^status +Unavailable`, `runbook: QuorumLost`)
 }
@@ -94,6 +98,8 @@ func TestStatusWithoutAnswer(t *testing.T) {
 	}
 }
 
+// Without --endpoints, the command tries the default metrics ports first. It must switch to the client ports if more
+// members of the same cluster respond there.
 func TestStatusFallsBackToClientPorts(t *testing.T) {
 	metricsOnlyOnA := func(cfg *node.Config) {
 		if cfg.Name != "a" {

@@ -18,13 +18,15 @@ func usageRequest(prefix string) api.Request {
 	return api.Request{Prefix: []byte(prefix), Separator: "/", Depth: 2, Top: 2}
 }
 
+// `raftsman usage` shows, for each prefix, the live keys (KEYS, SIZE) and the old versions that a compaction would
+// remove (VERSIONS, HISTORY). Sizes include the key. A deletion adds two old versions: the value and the tombstone.
 func TestUsageOfKeysAndHistory(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx, kv := nodetest.Context(t), cluster.KV("a")
 	ok := nodetest.Expect(t, nil)
 	large := strings.Repeat("v", 4092) // large enough to be stored separately from its key
 
-	// Write five keys, and compact their history.
+	// Write five keys at the revisions 2 to 7, and compact their history.
 	nodetest.Put(t, kv, "a/1", "compacted")
 	nodetest.Put(t, kv, "a/1", "1")
 	nodetest.Put(t, kv, "a/2", "2")
@@ -51,6 +53,7 @@ func TestUsageOfKeysAndHistory(t *testing.T) {
 	var got strings.Builder
 	usage.Write(&got, "a", result)
 
+	// The request shows the two largest prefixes per level, so a/ appears as "(others)".
 	const want = `a at revision 12, history since revision 7; the store takes 1.5 MiB on disk
 
 PREFIX            KEYS        SIZE   VERSIONS     HISTORY  SHARE
@@ -65,6 +68,7 @@ PREFIX            KEYS        SIZE   VERSIONS     HISTORY  SHARE
 		t.Errorf("usage output:\n%s\nwant:\n%s", &got, want)
 	}
 
+	// With the prefix a/, the total is that row: live keys of 6, 4 and 4 bytes, and old versions of 4 and 5 bytes.
 	result, err = usage.Ask(ctx, cluster.Dial("a"), usageRequest("a/"), func(int64) {})
 	nodetest.NoError(t, err)
 	if want := (api.Size{Keys: 3, Bytes: 14, Versions: 2, HistoryBytes: 9}); result.Root.Size != want {

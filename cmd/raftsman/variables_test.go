@@ -75,6 +75,7 @@ func etcdVariableOf(flag string) string {
 // For every etcd flag, with both valid and invalid values, the ETCD_* variable must produce the same configuration,
 // warning or error as the flag. An unsupported flag must never be ignored silently.
 func TestVariableEqualsFlag(t *testing.T) {
+	// Cover the etcd flags that Raftsman supports, those that it does not, and two with an old prefix.
 	names := strings.Fields(sharedFlags)
 	for _, row := range etcdFlags {
 		names = append(names, strings.Fields(row.names)...)
@@ -82,6 +83,8 @@ func TestVariableEqualsFlag(t *testing.T) {
 	names = append(names, "experimental-watch-progress-notify-interval", "experimental-max-learners")
 
 	flags := newNodeCommand().Flags()
+
+	// The list has a valid value for each type of flag.
 	values := []string{"true", "false", "5000", "2s", "existing", "http://[::1]:1", "default=http://[::1]:1"}
 
 	for _, name := range names {
@@ -91,6 +94,8 @@ func TestVariableEqualsFlag(t *testing.T) {
 			byFlag := configure("--" + name + "=" + value)
 			byVariable := configure(variable + "=" + value)
 
+			// The variable's error may add the variable's name, and has no pointer to the help. Its warning mentions
+			// the variable instead of the flag.
 			flagError := strings.TrimSuffix(fmt.Sprint(byFlag.err), ": see node --help")
 			if !strings.Contains(fmt.Sprint(byVariable.err), flagError) {
 				t.Errorf("%s=%s: error = %v, want the flag's error %q", variable, value, byVariable.err, flagError)
@@ -101,6 +106,8 @@ func TestVariableEqualsFlag(t *testing.T) {
 			if !reflect.DeepEqual(byFlag.cfg, byVariable.cfg) {
 				t.Errorf("%s=%s: configuration\ngot  %+v\nwant %+v", variable, value, byVariable.cfg, byFlag.cfg)
 			}
+
+			// The unsupported flags are the hidden ones.
 			if f.Hidden && byFlag.err == nil && byFlag.warnings == "" {
 				t.Errorf("--%s=%s was ignored silently, want a warning or an error", name, value)
 			}
@@ -136,6 +143,7 @@ func TestUnsafeSettingsAreRejected(t *testing.T) {
 		"--peer-cert-allowed-cn=",
 		"--listen-metrics-urls=http://[::1]:1,https://[::1]:2 --cert-file=c --key-file=k --trusted-ca-file=ca",
 
+		// Variables that only the start script of Bitnami's image would handle.
 		"ETCD_ROOT_PASSWORD=secret",
 		"ETCD_ROOT_PASSWORD_FILE=secret",
 		"ETCD_START_FROM_SNAPSHOT=yes",
@@ -144,6 +152,7 @@ func TestUnsafeSettingsAreRejected(t *testing.T) {
 		"ETCD_CFG_CLIENT_CERT_AUTH=true",
 		"ETCD_CONF_FILE=secret",
 
+		// Variables that conflict with another setting.
 		"ETCD_DATA_DIR=secret --data-dir=other",
 		"ETCD_DATA_DIR=secret RAFTSMAN_DATA_DIR=other",
 		"ETCD_AUTO_TLS=true --auto-tls=false",
@@ -174,7 +183,8 @@ func TestForceNewClusterSetting(t *testing.T) {
 	}
 }
 
-// Harmless settings must not change the configuration. The warning must mention them, but not their values.
+// Adding harmless settings to the base settings must not change the configuration. The warning must mention them, but
+// not their values. If warning is empty, there must be none.
 func TestIgnoredSettings(t *testing.T) {
 	for _, test := range []struct{ base, added, warning string }{
 		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
@@ -189,6 +199,8 @@ func TestIgnoredSettings(t *testing.T) {
 		{"", "RAFTSMAN_DATADIR=secret", "RAFTSMAN_DATADIR"},
 		{"--managed --name=a", "ETCD_NAME=b ETCD_CERT_FILE=secret ETCD_ROOT_PASSWORD=secret", "ETCD_CERT_FILE"},
 
+		// No warning is needed for empty values, for variables that are meant for something else (Kubernetes Services,
+		// clients), and for variables that agree with the flags.
 		{"", "ETCD_NAME= ETCD_ROOT_PASSWORD= ETCD_WAL_DIR= --discovery=", ""},
 		{"", "ETCD_SERVICE_HOST=x ETCD_PORT=x ETCD_PORT_2379_TCP=x ETCD_METRICS_SERVICE_PORT_HTTP=1", ""},
 		{"", "RAFTSMAN_PORT=x RAFTSMAN_SERVICE_HOST=x RAFTSMAN_XYZ_PORT_2379_TCP_ADDR=x", ""},

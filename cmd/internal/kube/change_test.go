@@ -28,6 +28,9 @@ func TestReplaceAnnotatesMemberID(t *testing.T) {
 	}
 }
 
+// An on-demand backup goes to the claim or the schedule that the options specify, or else to the target of the
+// cluster's only schedule, or else to spec.backup. The schedule "a" writes to the claim "of-a". Schedules of other
+// clusters must be ignored.
 func TestBackupTarget(t *testing.T) {
 	tests := []struct {
 		schedules []string

@@ -200,10 +200,12 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		return
 	}
 
-	// The operator renews a certificate when a third of its lifetime is left. Check the expiry here too, because an
-	// operator that is not running cannot report an overdue renewal.
+	// The operator renews a certificate when a third of its lifetime is left, but an operator that is not running
+	// cannot report that it has missed the renewal. Consider the renewal overdue once only a sixth is left.
 	overdue := s.CertificateExpirationTime.Sub(now) < authority.Lifetime(c.RaftCluster)/6
 	expiry := describeExpiry(s.CertificateExpirationTime, now)
+
+	// If the operator has reported a problem, the warning above already covers it.
 	if overdue && c.Status.TLS.Problem == "" {
 		s.Add(topic, status.Warning, api.EventCertificateProblem, "a certificate %s, and has not been renewed", expiry)
 	}
@@ -235,6 +237,8 @@ func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"no operator Pod is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
 			where)
+	// The members contradict the recorded verdict, so the operator may be stuck. An unknown verdict on either side is
+	// not a contradiction.
 	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still reports %s: if this does not change within a minute, check the operator", recorded)

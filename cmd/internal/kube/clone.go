@@ -148,6 +148,7 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 		return clone, fmt.Errorf("create RaftCluster %s: %w", object.Name, err)
 	}
 
+	// Wait until the clone is ready or stalled, or has been rejected continuously for rejectionTolerance.
 	lastAdmitted := time.Now()
 	err := clone.await(ctx, progress, func() (done bool, _ error) {
 		if !clone.isRejected() {
@@ -205,6 +206,8 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 		_, err := strconv.ParseUint(ordinal, 10, 16)
 		wouldBeAdopted := hasPrefix && err == nil // the name is data-NAME-N
 
+		// A claim is harmless if it is being deleted, if the garbage collector will delete it with its owner, or if it
+		// never held data.
 		isKept := claim.DeletionTimestamp == nil && len(claim.OwnerReferences) == 0 && !isUnusedByClone(&claim)
 		if wouldBeAdopted && isKept {
 			return fmt.Errorf("claim %s may hold the data of an earlier cluster %s: delete it, or use another name",

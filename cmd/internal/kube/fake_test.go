@@ -79,6 +79,7 @@ func (w *fakeKube) addPod(name string, labels map[string]string) {
 // loseNode marks the Pod with the given index as not ready, as the node controller does when a node is lost.
 func (w *fakeKube) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = corev1.ConditionFalse }
 
+// addSchedule adds a RaftBackupSchedule that backs up demo to the named claim.
 func (w *fakeKube) addSchedule(name, claim string) *api.RaftBackupSchedule {
 	schedule := &api.RaftBackupSchedule{ObjectMeta: object(name)}
 	schedule.Spec.Backup.ClusterName = "demo"

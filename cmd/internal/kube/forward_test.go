@@ -17,6 +17,7 @@ import (
 // that attempt fails, the next dial must start a new one.
 func TestForwardingToUnresponsiveNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// An attempt to open the tunnel hangs until the test sends its error on this channel.
 		failures := make(chan error)
 		f := &forwarder{
 			open:    func(client.ObjectKey) (httpstream.Connection, error) { return nil, <-failures },
@@ -29,12 +30,13 @@ func TestForwardingToUnresponsiveNode(t *testing.T) {
 			return err
 		}
 
+		// Both dials time out while the attempt hangs.
 		for range 2 {
 			if err := dial(); !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatalf("dial while the node does not respond: error = %v, want DeadlineExceeded", err)
 			}
 		}
-		// Fail the shared attempt.
+		// Fail the shared attempt. If the dials had started two attempts, the second would receive the next error.
 		failures <- io.EOF
 		synctest.Wait()
 

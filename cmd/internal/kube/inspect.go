@@ -21,6 +21,10 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// This file collects the status for `kubectl raft status` from three sources: the status that the operator has recorded
+// in the RaftCluster, the Pods, and the members themselves. Any of them may be unavailable or out of date. Where they
+// disagree, a member's own report takes precedence over its Pod, and the Pod over the RaftCluster.
+
 // The names of the containers whose state and logs the plugin reads. Admission webhooks may inject other containers.
 const (
 	memberContainer   = "member"

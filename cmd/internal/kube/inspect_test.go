@@ -21,12 +21,16 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
+// These tests cover Inspect, which collects the output of `kubectl raft status`. newFakeKube returns a healthy
+// RaftCluster named demo, with three members that never respond.
+
 // The first lines of the status must be available immediately, even if no member responds.
 func TestHeaderDoesNotWaitForUnresponsiveMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeKube().open(t)
 		began := time.Now()
 
+		// The clock is virtual, so no time has passed if the header arrives before Inspect waits for anything.
 		var head strings.Builder
 		s := c.Inspect(t.Context(), func(s *status.Cluster) {
 			if time.Since(began) == 0 {
@@ -90,6 +94,9 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 		change func(*fakeKube)
 	}{
 		{`note +the members were not queried: .* get the Secret demo-metrics`, nil, func(*fakeKube) {}},
+
+		// As nodes fail, the verdict follows the readiness of the Pods, even though the operator still reports
+		// Available.
 		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
 			status.ExitWarning, func(w *fakeKube) { w.loseNode(1) }},
 		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *fakeKube) {
@@ -105,6 +112,8 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
 			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
 		}},
+
+		// During an upgrade, the output explains until when a rollback is possible.
 		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *fakeKube) {
 			w.addUpgrade().FinalizationTime = metav1.Unix(24*3600, 0)
 		}},
@@ -118,6 +127,9 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 			w.addUpgrade()
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},
+
+		// The archive and its pruning. A case that wants only "Available" checks, by its exit code, that there is no
+		// warning.
 		{`Available`, nil, func(w *fakeKube) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
 		{`could not prune the archive: denied`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Spec.Backup = &api.BackupSpec{}
@@ -129,6 +141,9 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 			w.addPrunedArchive()
 			w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
 		}},
+
+		// A schedule does not prune the archive if it is deleted, is suspended, keeps everything, or writes elsewhere.
+		// Different credentials for the same location make no difference.
 		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
 			w.addPrunedArchive()
 			w.others = nil // the schedule is deleted
@@ -143,12 +158,16 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 		}},
 		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchiveInAzure().CredentialsSecretName = "other" }},
 		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
+
+		// Doubts about restored data are only notes.
 		{`note +.*restored without verifying signatures`, nil, func(w *fakeKube) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
 		}},
 		{`note +.*the restored backup b was salvaged`, nil, func(w *fakeKube) {
 			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, Salvage: "backup b was salvaged"}
 		}},
+
+		// Problems with Pods, the operator, certificates and schedules.
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *fakeKube) { w.pods = w.pods[1:] }},
 		{`no operator Pod is ready`, status.ExitWarning, func(w *fakeKube) { w.loseNode(operatorPod) }},
 		{`no operator in namespace mistyped`, status.ExitWarning, func(w *fakeKube) {
@@ -168,6 +187,8 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 			failed := metav1.Condition{Type: api.ScheduleBackingUp, Status: metav1.ConditionFalse, Message: "denied"}
 			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
 		}},
+
+		// If a condition's message is truncated, the full text comes from status.details.
 		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Status.Details = []api.ConditionDetails{
 				{Types: []string{api.ConditionStalled}, Message: "the whole text"},

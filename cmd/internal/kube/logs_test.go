@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// Logs must merge the members' and the operator's lines by time, omit the operator's lines about other clusters, and
+// report a log that cannot be read (demo-2) without giving up. The operator's Pod is named raftsman.
 func TestLogsAreMergedByTime(t *testing.T) {
 	w := newFakeKube()
 	w.logs = map[string]string{

@@ -12,7 +12,10 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
-// The live page shows a topic as unknown if the topic has a check but no description.
+// This test checks what the live page learns about backups and certificates, as the cluster gains an archive and a
+// schedule. For each of these two topics, the page receives checks and a description (Backups or Certificates):
+//   - Without a check, the page omits the topic.
+//   - With a check but an empty description, the page shows the topic as unknown.
 func TestPageHasBackupsAndCertificates(t *testing.T) {
 	w := newFakeKube()
 	describe := func() status.Cluster {

@@ -15,8 +15,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The test plants "secret" wherever a report must redact, and "visible-..." wherever it must not.
+// The zip file from `kubectl raft report` must not reveal key names or the values of environment variables. The test
+// plants "secret" wherever a report must redact, and "visible-..." wherever it must not.
 func TestReportHasNothingConfidential(t *testing.T) {
+	// The backslash, the quote and the NUL byte must not end the redaction early.
 	const key = "secret\\\"\x00secret"
 	line, err := json.Marshal(map[string]string{
 		"error":   fmt.Sprintf("read key %q: row %x: visible-cause", key, "secret"),
@@ -46,6 +48,8 @@ func TestReportHasNothingConfidential(t *testing.T) {
 			t.Errorf("the report does not contain %q, want it included", text)
 		}
 	}
+
+	// Errors print store rows in hex, so search for that form too.
 	if leak := regexp.MustCompile(fmt.Sprintf(".*(secret|%x).*", "secret")).FindString(all); leak != "" {
 		t.Errorf("the report contains the line %q, want the secret redacted", leak)
 	}

@@ -115,6 +115,8 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 
 	last := ""
 	began := time.Now()
+
+	// The callback checks ctx itself, to return a clearer error than "context canceled".
 	return wait.PollUntilContextCancel(context.WithoutCancel(ctx), interval, true, func(context.Context) (bool, error) {
 		state, read := "waiting for the operator", &api.RaftCluster{}
 		err := c.client.Objects.Get(ctx, c.key(c.Name), read)
@@ -125,6 +127,7 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 			return false, errors.New("the command was interrupted")
 		case refused:
 			return false, fmt.Errorf("read RaftCluster %s: %w", c.Name, err)
+		// Any other error may be temporary. Show it as progress, and keep polling.
 		case err != nil:
 			state = err.Error()
 		case read.Status.ObservedGeneration == read.Generation:

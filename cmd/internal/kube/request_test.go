@@ -16,6 +16,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// These tests cover the commands that ask the operator for a recovery, a restore or a clone, and then wait for its
+// status. No operator runs, so each test supplies the status itself.
+
 func ignoreProgress(string) {}
 
 // withStatus returns a cluster whose fake API server calls status to fill in the status on every RaftCluster read.
@@ -47,6 +50,8 @@ func statusWith(kind, reason string) api.RaftClusterStatus {
 	return api.RaftClusterStatus{Conditions: []metav1.Condition{condition}}
 }
 
+// Another client has set spec.recovery. This client's attempt fails before it writes anything, so its cleanup must not
+// remove that field.
 func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
 	spec := api.RaftClusterSpec{Recovery: &api.RecoverySpec{Survivor: "demo-1"}}
 	c := withStatus(t, spec, func() api.RaftClusterStatus { return api.RaftClusterStatus{} })
@@ -68,6 +73,8 @@ func TestFailedRecoveryKeepsAnotherRequest(t *testing.T) {
 	}
 }
 
+// The recovery is complete, but its only member is then lost. AwaitRecovery must report that instead of waiting
+// forever.
 func TestSurvivorLostAfterRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		status := statusWith(api.ConditionStalled, api.ReasonAllMembersLost)
@@ -84,6 +91,8 @@ func TestSurvivorLostAfterRecovery(t *testing.T) {
 	})
 }
 
+// After a restore, the operator resumes operations that may never finish. AwaitMembers must then return as soon as the
+// cluster is available, and report that it is not ready yet.
 func TestRestoreDoesNotWaitForResumedOperations(t *testing.T) {
 	for _, operation := range []api.OperationType{api.OperationRollingUpdate, api.OperationModifyVolumes} {
 		synctest.Test(t, func(t *testing.T) {

@@ -71,6 +71,9 @@ func findElections(o *observation) []election {
 }
 
 // addWitnessed adds the elections that are known only from a follower's events, because the winner's events are lost.
+//
+// A member has witnessed an election if it had a leader in one term, and then follows a leader in a later term. The
+// first leader after a start does not count, because that leader may have been elected long before.
 func addWitnessed(o *observation, byTerm map[uint64]election, events []admin.Event) {
 	var lastTerm uint64 // the last term in which the member had a leader since it started
 	for _, event := range events {

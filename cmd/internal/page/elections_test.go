@@ -8,6 +8,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// The live page reconstructs elections from the Raft events that each member reports. These tests add events to a
+// fakeCluster of a, b and c, in which a is the leader in term 5, and check what the page then shows.
+
 // addEvents adds events to the named member's response, dated secondsAgo by that member's clock.
 func (w *fakeCluster) addEvents(name string, secondsAgo int, events ...admin.Event) {
 	answer := w.answers[name]
@@ -27,10 +30,12 @@ func (w *fakeCluster) addElectionOfA(secondsAgo int, transferredBy string) {
 	)
 }
 
+// following returns the event that a member has learned of the leader of a term.
 func following(leader string, term uint64) admin.Event {
 	return admin.Event{Kind: admin.EventFollowing, Term: term, Peer: leader}
 }
 
+// timeout returns the event that a member has heard nothing from its leader for 1.2 s. leader is "" if it had none.
 func timeout(leader string, term uint64) admin.Event {
 	return admin.Event{Kind: admin.EventTimeout, Term: term, Peer: leader, Silence: 1200 * time.Millisecond}
 }
@@ -92,8 +97,11 @@ func TestCauseOfAnElection(t *testing.T) {
 	}
 }
 
+// The failover time runs from the old leader's last message until the new leader has won.
 func TestFailoverTime(t *testing.T) {
 	w := newFakeCluster("a", "b", "c")
+
+	// The first timeout belongs to an earlier outage, and must be ignored. The second occurs 2 s before a wins.
 	w.addEvents("a", 30, timeout("c", 3))
 	w.addEvents("a", 12, following("b", 4), timeout("b", 4))
 	w.addElectionOfA(10, "")
@@ -101,6 +109,7 @@ func TestFailoverTime(t *testing.T) {
 		t.Errorf("FailoverSeconds = %v, want 3.2 (1.2 s without a heartbeat and 2 s for the election)", got)
 	}
 
+	// A leadership transfer is not a failover.
 	w = newFakeCluster("a", "b", "c")
 	w.addElectionOfA(10, "b")
 	if got := w.view().Election.FailoverSeconds; got != 0 {
@@ -108,6 +117,7 @@ func TestFailoverTime(t *testing.T) {
 	}
 }
 
+// The ballots include the candidate's own vote, and only the votes from the term that it won.
 func TestBallots(t *testing.T) {
 	w := newFakeCluster("a", "b", "c")
 	// A vote in an earlier, lost campaign.
@@ -151,6 +161,8 @@ func TestUndecidedElection(t *testing.T) {
 	}
 }
 
+// The timeline lists operations, elections and membership changes, newest first. It corrects clock skew, shows each
+// incident only once, and omits what is older than the history window.
 func TestTimeline(t *testing.T) {
 	w := newFakeCluster("a", "b", "c")
 	w.answers["c"].Time = w.now.Add(-time.Hour) // c's clock is an hour behind
@@ -159,6 +171,7 @@ func TestTimeline(t *testing.T) {
 		{Time: w.now.Add(-time.Second), Text: "A backup was taken."},
 	}
 
+	// change returns the event that the log entry at index has changed d's suffrage. "" means that d is not a member.
 	change := func(index uint64, from, to admin.Suffrage) admin.Event {
 		event := admin.Event{Kind: admin.EventMembership, Index: index}
 		if from != "" {

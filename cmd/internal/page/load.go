@@ -54,6 +54,7 @@ func (l load) dropBefore(t time.Time) {
 
 // quantile returns the q-quantile of the latencies, interpolated within its bucket. It returns nil if h is empty.
 func (h histogram) quantile(q float64) *float64 {
+	// rank is the position of the wanted request among all requests, sorted by latency.
 	var rank float64
 	for _, n := range h {
 		rank += q * float64(n)
@@ -99,6 +100,8 @@ func (l load) zoom(now time.Time) zoom {
 	return zoom{int64(window.Seconds()), 5}
 }
 
+// curves returns the chart data up to now. The intervals are aligned to multiples of their length, so that their values
+// do not change from one view to the next.
 func (l load) curves(now time.Time) curves {
 	z := l.zoom(now)
 	end := (now.Unix() - 1) / z.step * z.step // the members may not have reported the last second yet

@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// The monitor polls the cluster's description (the Source) and every member, and sends the result (a view) to each
+// subscribed browser. These tests run it in virtual time, and subscribe in place of a browser.
+
 // network is an http.RoundTripper that serves a fakeCluster's responses and counts the requests. A request to a member
 // without a response hangs.
 type network struct {
@@ -52,8 +55,11 @@ func startMonitor(t *testing.T, w *fakeCluster, sourceFails *atomic.Bool) (*moni
 func TestMembersAreAskedOnlyWhileAPageIsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, n := startMonitor(t, newFakeCluster("a", "b", "c"), new(atomic.Bool))
+
+		// Let a minute pass without a subscriber. End between two ticks, so that subscribing does not race with a poll.
 		<-time.After(time.Minute + pollInterval/2)
 
+		// Receive two views, and then let another minute pass without a subscriber.
 		views, unsubscribe := m.subscribe()
 		<-views
 		<-views

@@ -10,6 +10,8 @@ import (
 	"raftsman.dev/cmd/internal/status"
 )
 
+// The protection section of the live page has up to three topics: backups, archive and certificates. This test enables
+// them step by step in a cluster whose leader is a, and finally lets all information expire.
 func TestProtection(t *testing.T) {
 	w := newFakeCluster("a", "b", "c")
 	// Each wanted topic is written as "{name level text [findings]}".

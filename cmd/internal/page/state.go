@@ -79,8 +79,9 @@ func (p *currentState) observedMembers() admin.Observation {
 	return seen
 }
 
-// findLeader determines the leader with the highest term. A member counts as a leader if it reports that role itself,
-// or if the page cannot reach it but a follower is in contact with it.
+// findLeader sets leaderID, leader and term. There are two kinds of evidence for a leader: a member reports that role
+// itself, or a follower is in contact with a leader that the page cannot reach. The evidence with the highest term
+// wins, and within a term the leader's own report wins.
 func (p *currentState) findLeader() {
 	var highestTerm, leaderTerm uint64
 	for i := range p.members {
@@ -147,8 +148,10 @@ func (p *currentState) progress(id string) (admin.Progress, bool) {
 	return p.leader.status().ProgressOf(id)
 }
 
-// isUp reports whether the member is in contact with the leader. If there is no leader, it reports whether the member
-// responds to the page.
+// isUp reports whether the member is known to take part in the cluster. It uses the best evidence available:
+//   - If there is no leader, the member must respond to the page.
+//   - If the leader responds to the page, the leader must report the member as active.
+//   - If the page cannot reach the leader, the member must report that it is in contact with the leader.
 func (p *currentState) isUp(id string) bool {
 	m := p.find(id)
 	answers := m != nil && m.answers
@@ -187,6 +190,7 @@ func (p *currentState) impairment(id string) string {
 	switch {
 	case progress.Diverged != nil:
 		return "has a state that differs from the majority's"
+	// If the snapshot cannot fit, the lack of disk space is the better explanation.
 	case progress.Mode == "snapshot" && !lacksRoom:
 		return "receives a snapshot"
 	}

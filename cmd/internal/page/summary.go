@@ -8,6 +8,10 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// This file writes the headline of the live page. It distinguishes what is known from what the page merely cannot see:
+// a member that does not respond to the page may still be serving. The headline reports an outage only if the members'
+// responses or their Pods' probes prove it, and otherwise says that the state is unknown.
+
 // summary is the headline at the top of the page, with the key figures.
 type summary struct {
 	Level level `json:"level"`
@@ -27,6 +31,7 @@ type summary struct {
 	Survives *int `json:"survives"`
 }
 
+// summary builds the headline. operator is a sentence about the operator's current activity, and may be empty.
 func (p *currentState) summary(operator string) summary {
 	s := summary{Term: p.term, Voters: len(p.voters()), Quorum: admin.Majority(len(p.voters()))}
 	if p.verdict.Quorum != admin.QuorumLost { // a leader without a quorum steps down within seconds
@@ -46,6 +51,7 @@ func (p *currentState) summary(operator string) summary {
 	case "":
 		s.Survives = p.verdict.Survives
 		s.Level, s.Text = p.service(len(problems) > 0)
+	// With so few responses, the list would only repeat that members do not answer.
 	case levelUnknown:
 		problems = nil
 	}
@@ -81,6 +87,7 @@ func (p *currentState) outage(s summary) (level, string) {
 	return levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page."
 }
 
+// describeLostQuorum returns the headline for a cluster without a quorum, with the most specific cause that is known.
 func (p *currentState) describeLostQuorum(s summary) string {
 	mayRun := func(m memberState) bool { return m.Probe != admin.ProbeStopped }
 
@@ -89,6 +96,7 @@ func (p *currentState) describeLostQuorum(s summary) string {
 		return "The cluster is not serving: no member runs."
 	case s.Voters == 0:
 		return "The cluster is not serving: no member is ready for clients."
+	// A majority of the voters is up, so an election can succeed.
 	case p.membership.QuorumMargin(func(e admin.Member) bool { return p.isUp(e.ID) }) >= 0:
 		return "The cluster is not serving at the moment: it has to elect a leader."
 	case s.Unknown > 0:

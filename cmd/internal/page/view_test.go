@@ -10,6 +10,9 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// A view is everything that the live page displays. It is computed from two inputs: the Source's description of the
+// cluster (for example from Kubernetes), and each member's response to the page. These tests fake both inputs.
+
 // fakeCluster holds what the Source and the members report about a cluster. A member's ID is its name in upper case.
 type fakeCluster struct {
 	now     time.Time
@@ -116,6 +119,7 @@ func (w *fakeCluster) observe() *observation {
 
 func (w *fakeCluster) view() *view { return newView(w.observe(), false, w.now) }
 
+// Each case changes a healthy cluster of a (the leader), b and c, and checks the page's headline and its severity.
 func TestSummary(t *testing.T) {
 	const (
 		survivesOne     = "The cluster is serving, and can survive the failure of 1 member."
@@ -292,6 +296,8 @@ func TestDeposedLeader(t *testing.T) {
 	}
 }
 
+// The member table must cap a follower's indexes at the leader's, and must fall back to the leader's replication
+// progress for a member that does not respond. Held is the last index in a member's log.
 func TestRows(t *testing.T) {
 	w := newFakeCluster("a", "b", "c")
 	setLog := func(name string, applied, commit, last uint64) {
@@ -304,6 +310,7 @@ func TestRows(t *testing.T) {
 	w.status("a").Progress[0].Match = 101
 	w.status("a").Progress[1].Match = 40
 
+	// The page cannot reach c, so it knows only that the leader has replicated 40 entries to c.
 	w.cutOff("c")
 	w.hideFromPage("c")
 	w.cluster.Members[2].Problem = "its node is not ready"
@@ -318,6 +325,8 @@ func TestRows(t *testing.T) {
 	if c.Held != 40 {
 		t.Errorf("c: Held = %d, want 40", c.Held)
 	}
+
+	// c lacks 60 of the leader's 100 committed entries.
 	if *c.Lag != 60 {
 		t.Errorf("c: Lag = %d, want 60", *c.Lag)
 	}

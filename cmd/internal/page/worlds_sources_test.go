@@ -32,7 +32,8 @@ var errMissing = errors.New("this source is missing")
 type sources struct {
 	client.Client // only Get and List are used
 	moment        worlds.Moment
-	recorded      api.RaftClusterStatus
+	// recorded is the status that the RaftCluster has: the moment's own, or a stale one.
+	recorded api.RaftClusterStatus
 	gaps
 }
 
@@ -57,6 +58,7 @@ func randomSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
 		*gap = rng.IntN(5) == 0
 	}
 
+	// Each member is late with the same probability, which is 0, 1/3, 2/3 or 1.
 	lateThirds := rng.IntN(4)
 	for _, p := range m.Pods {
 		if rng.IntN(3) < lateThirds {
@@ -70,6 +72,7 @@ func randomSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
 	return s
 }
 
+// Get serves the RaftCluster. Secrets and nodes cannot be read, so the members are queried in plain text.
 func (s *sources) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
 	c, ok := into.(*api.RaftCluster)
 	if !ok {
@@ -82,6 +85,8 @@ func (s *sources) Get(_ context.Context, key client.ObjectKey, into client.Objec
 	return nil
 }
 
+// List serves the operator Pod, the member Pods, and empty lists of all other kinds, such as backups. Only the request
+// for operator Pods covers all namespaces.
 func (s *sources) List(_ context.Context, into client.ObjectList, options ...client.ListOption) error {
 	pods, isPods := into.(*corev1.PodList)
 	isOperator := (&client.ListOptions{}).ApplyOptions(options).Namespace == ""
@@ -136,6 +141,8 @@ func (s *sources) forward(ctx context.Context, pod client.ObjectKey, _ int) (net
 	return s.dial(ctx, "tcp", pod.Name+":2381")
 }
 
+// dial connects to a member. It times out if the member is late or its node is lost, and is refused if the member is
+// not running.
 func (s *sources) dial(_ context.Context, _, address string) (net.Conn, error) {
 	name, _, _ := net.SplitHostPort(address)
 	p := s.pod(name)

@@ -34,10 +34,22 @@ var (
 	commonVersionLine = regexp.MustCompile(`  the members run (\d\S*)`)
 )
 
-// TestStatementsAreTrue checks that no status output ever contradicts the true state of the cluster. It replays the
-// random simulations ("worlds") of the operator's planner. At each step ("moment") it checks the RaftCluster status,
-// the kubectl plugin, `raftsman status` and the live page, with random sources of information missing. To rule out
-// output that always says "unknown", the verdict must be known whenever no source is missing.
+// TestStatementsAreTrue checks that no status output ever contradicts the true state of the cluster. It covers the
+// RaftCluster status, the kubectl plugin, `raftsman status` and the live page.
+//
+// The input comes from the random simulations ("worlds") of the operator's planner. A "moment" is a snapshot of one
+// world, whose cluster is named db. The test serves each moment through a fake API server and network, hides random
+// sources of information, and compares every statement in the output with the moment's true state.
+//
+// The true state has three degrees of availability:
+//   - Leader is set if a quorum has elected a leader.
+//   - Serves is set if a member also serves clients.
+//   - Writes is set if, in addition, a majority can write to its disks.
+//
+// Between Leader and Writes, a cluster is only partly available, and either answer can be right. A positive statement
+// is therefore compared with a weaker degree than its negation. The check functions give the reason for each choice.
+//
+// Output that always says "unknown" would never be wrong, so "unknown" counts as false if no source is missing.
 func TestStatementsAreTrue(t *testing.T) {
 	seed := cmp.Or(*firstSeed, rand.Uint64N(1_000_000_000))
 	a := &audit{t: t, made: map[string]int{}, untrue: map[string]int{}}
@@ -45,6 +57,7 @@ func TestStatementsAreTrue(t *testing.T) {
 	var last worlds.Moment
 	moments := 0
 	for m := range worlds.Moments(t, "../../..", seed, *worldCount) {
+		// The previous status is served as a stale status, but only if it belongs to the same world and cluster.
 		if m.Seed != last.Seed || m.Status.ClusterID != last.Status.ClusterID {
 			last = worlds.Moment{}
 		}

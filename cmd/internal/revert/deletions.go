@@ -30,8 +30,9 @@ type deletionRun struct {
 
 	// gapChanges counts the other changes since the last deletion.
 	gapChanges int
-	// churn increases by 2 for each created key and decreases by 1 for each deletion. It keeps growing unless deletions
-	// clearly outnumber creations.
+	// churn distinguishes a cleanup from a lock or a queue, which creates a key for each key that it deletes. Each
+	// creation adds 2 and each deletion subtracts 1, so churn grows unless there are at least two deletions per
+	// creation. For a lock, it grows by 1 per cycle.
 	churn int
 }
 
@@ -40,6 +41,7 @@ func (r *deletionRun) endsBefore(revision int64) bool {
 	return revision-r.total.lastRevision > maxGapRevisions || r.gapChanges > maxGapChanges || r.churn > maxChurn
 }
 
+// addDeletion adds a single-key deletion. The first deletion starts the run, and discards the counts from before it.
 func (r *deletionRun) addDeletion(c change) {
 	if len(r.first) < minRunKeys {
 		r.first = append(r.first, c)

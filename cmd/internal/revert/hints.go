@@ -22,6 +22,8 @@ type hints struct {
 
 // newHints builds the hints from the flags that the user set on cmd.
 func newHints(cmd *cobra.Command, cluster Cluster) hints {
+	// Each flag is copied to the commands for which it makes sense. clone creates a restored copy of the cluster, and
+	// copyFlags are added to base for the revert from that copy.
 	resume := append([]string{cmd.CommandPath()}, cluster.Args...)
 	base := slices.Clone(resume)
 	clone := slices.Concat([]string{cmd.Root().CommandPath(), "clone"}, cluster.Args, []string{"COPY"})

@@ -24,6 +24,8 @@ func TestHints(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// resume repeats the whole revert. base has only the connection flags and the prefix. fromCopy is the advice for a
+	// revision that has been compacted.
 	want := hints{
 		resume: `raft revert -n shop db --context prod --deleted-only --from copy --prefix 'it'\''s' --token TOKEN`,
 		base:   `raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN`,

@@ -80,8 +80,10 @@ func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	}
 }
 
+// decide returns the action for one key. The first matching case applies.
 func (p *plan) decide(r row) action {
 	switch {
+	// The mistake did not affect the key, or the key already has its old content again.
 	case sameContent(r.old, r.base), sameContent(r.old, r.live):
 		return noAction
 	case p.deletedOnly && r.base != nil:
@@ -90,6 +92,7 @@ func (p *plan) decide(r row) action {
 		// A key with a lease signals that its owner is alive. Recreating or deleting the key could give a lock two
 		// holders.
 		return skipLeased
+	// Another client has written the key since the plan's revision.
 	case r.live.GetModRevision() != r.base.GetModRevision():
 		return skipChanged
 	case r.base == nil:
@@ -153,13 +156,15 @@ func leaseReason(r row) string {
 	return "it has changed, but has a lease"
 }
 
-// compare reads the three states and builds the plan. It rejects a source that cannot be an earlier state of the
-// target, or only warns about it with --deleted-only.
+// compare reads the three states and builds the plan.
 //
-// That check relies on restores preserving key revisions. If a genuine copy has a key at revision 70, it contains all
-// writes up to 70. The target must then have reached revision 70, and every version in the target that the copy lacks
-// must be newer than 70. Keys with a lease are ignored, because they expire in the copy. The check does not detect an
-// unrelated source whose keys are all older than the target's.
+// It also guards against a wrong --from cluster, such as an unrelated cluster or a newer one. A restore preserves the
+// revisions of keys. If a genuine copy has a key at revision 70, it therefore contains all writes up to 70, and every
+// version that only the target has must be newer than 70. The target must also have reached revision 70. If either
+// condition fails, compare returns an error, or only warns with --deleted-only.
+//
+// Keys with a lease are ignored in this check, because they expire in the copy. The check cannot detect an unrelated
+// source whose keys are all older than the target's.
 func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
 	oldestOnlyInTarget := p.baseRevision + 1

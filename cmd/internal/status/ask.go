@@ -17,6 +17,10 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// This file queries the members. The kubectl plugin knows their addresses, and calls Ask directly. `raftsman status`
+// has only a list of endpoints, which may be incomplete or wrong, and calls Discover. A "row" is an element of
+// Cluster.Members.
+
 // Ask requests a status report from all members concurrently, and waits until they have responded or ctx is done.
 // baseURL returns the URL of a member's metrics port, or "" to skip the member. If a request fails and the caller has
 // already set NoAnswerReason, Ask keeps that reason, because it is the root cause of the failure.

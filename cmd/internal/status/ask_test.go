@@ -43,9 +43,16 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 		isDefault bool   // the endpoints are the defaults, not the user's choice
 		change    func(*admin.Status)
 	}{
+		// The leader a is in contact with b and c, so the refusals must not count as failures.
 		{"Available\n", false, func(*admin.Status) {}},
+
+		// A follower cannot tell whether b is up.
 		{"b       voter  unknown", false, func(r *admin.Status) { r.Role = admin.RoleFollower }},
+
+		// The leader confirms that b has failed.
 		{"another failure would stop it", false, func(r *admin.Status) { r.Progress[0].Active = false }},
+
+		// Without a quorum at a, refusals prove an outage only at endpoints that the user has specified.
 		{"Unavailable", false, loseQuorum},
 		{"Unknown", true, loseQuorum},
 	}
@@ -92,6 +99,7 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 // The first response determines the cluster. Whichever cluster that is, the status must report an endpoint that does
 // not belong to it.
 func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
+	// serveAlone starts the leader of a single-member cluster, and returns its URL.
 	serveAlone := func(clusterID string) string {
 		_, report := healthy()
 		report.ClusterID = clusterID
@@ -114,6 +122,9 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 		{[]string{one, other}, true, `warning .* belongs to another cluster.*`},
 		{[]string{one, empty}, false, `warning .* is not a member of this cluster.*`},
 		{[]string{one, stopped.URL}, false, `warning .* connection refused.*`},
+
+		// An unused default endpoint is not a problem: the output ends with the member table. If the first default
+		// endpoint is the unused one, a note says where the cluster was found.
 		{[]string{one, stopped.URL}, true, `a +leader .*`},
 		{[]string{stopped.URL, one}, true, `note .* was found at ` + one + `.*`},
 	} {
@@ -124,6 +135,8 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 	}
 }
 
+// While an etcd cluster is converted in place, some endpoints are still etcd, which responds with 404. The status must
+// explain that instead of reporting a lost quorum.
 func TestDiscoverDuringAConversion(t *testing.T) {
 	const waiting = "waiting for all members of the etcd cluster to run Raftsman"
 	a := serveReport(t, &admin.Status{Name: "a", MemberID: "1", State: admin.StateUnjoined, Conversion: waiting})

@@ -11,6 +11,13 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
+// This file turns the members' status reports into a verdict (is the cluster available?) and a list of checks. Under
+// the operator there are two more sources, which matter when members do not respond: the readiness of the Pods
+// (Member.Probe), and the verdict that the operator last stored in the RaftCluster (Cluster.Recorded).
+//
+// Pass and Undetermined add a check only if its topic has none yet. Each check function therefore adds the problems
+// first, and then calls them as a fallback.
+
 // The topics of the checks that Assess adds.
 const (
 	TopicQuorum       = "quorum"
@@ -249,14 +256,17 @@ func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	explainsOutage := recorded.State == Unavailable || recorded.State == Hibernated || len(c.Members) == 0
 
 	switch {
+	// The Pods prove an outage that the operator has not recorded.
 	case quorum == admin.QuorumLost && !explainsOutage:
 		return Verdict{State: Unavailable, Source: SourcePods, Why: ready}
+	// The recorded verdict explains the outage, or no Pod has changed since it was written.
 	case quorum == admin.QuorumLost || !c.Outdated:
 		return recorded
 	case c.countReady() >= admin.Majority(len(c.Members)):
 		return Verdict{State: Available, Source: SourcePods}
 	}
-	// The ready Pods prove nothing, because a Pod stays ready for a while after quorum loss or a node failure.
+	// Only a minority of the Pods is ready. That proves neither service nor an outage, because a Pod's readiness lags
+	// behind a quorum loss or a node failure.
 	return Verdict{State: Unknown, Source: SourcePods, Why: ready}
 }
 

@@ -60,7 +60,8 @@ func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 	}
 }
 
-// Each case changes the reports of a healthy cluster, and checks the printed status and the exit code.
+// Each case changes the reports of a healthy cluster, and checks the printed status and the exit code. l is the report
+// of the leader, a. l.Progress[1] is the leader's view of c, and c.Members[2] holds c's own report.
 func TestAssess(t *testing.T) {
 	tests := []struct {
 		want   string // a part of the output
@@ -72,6 +73,8 @@ func TestAssess(t *testing.T) {
 		{"c: the leader gets no replies", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Progress[1].Active = false
 		}},
+
+		// Low disk space and alarms block writes for all clients.
 		{"puts are rejected", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"for deletes by root", ExitFailed, func(_ *Cluster, l *admin.Status) {
@@ -81,6 +84,8 @@ func TestAssess(t *testing.T) {
 		{"cluster has taken over", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 		{"NOSPACE: clear it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
+
+		// Unhealthy members cause a warning as long as the cluster serves clients.
 		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
 		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
 		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
@@ -101,6 +106,8 @@ func TestAssess(t *testing.T) {
 				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "DNS"}
 			}
 		}},
+
+		// Obstacle is the reason why the leader cannot connect to a member.
 		{"joined the cluster: the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
 			c.Members[2].Report.State = admin.StateUnjoined
 			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
@@ -113,7 +120,11 @@ func TestAssess(t *testing.T) {
 			l.Membership.Members[2].Suffrage = admin.SuffrageLearner
 			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
 		}},
+
+		// The members' checksums differ at index 7.
 		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
+
+		// A disk is "filling" below twice LowBytes. Once it is low, it must reach RecoveryBytes again.
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
 		}},
@@ -124,6 +135,8 @@ func TestAssess(t *testing.T) {
 		{"90 B are free, and the disk recovers at 125 B", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			c.Members[2].Report.Disk = &admin.Disk{FreeBytes: 90, LowBytes: 100, RecoveryBytes: 125, Low: true}
 		}},
+
+		// Problems with the archive and with certificates.
 		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{Problem: "denied"}
 		}},
@@ -139,6 +152,8 @@ func TestAssess(t *testing.T) {
 			// Joint consensus: the new configuration has two voters.
 			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing
 		}},
+
+		// Members that do not respond to the command may still be working.
 		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
 		}},
@@ -147,6 +162,8 @@ func TestAssess(t *testing.T) {
 			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
 			c.Members[2].Report.Quorate = false
 		}},
+
+		// An unfinalized upgrade is only a note, which ends with the caller's text about the rollback.
 		{"is 0.2, and it is too late", nil, func(c *Cluster, l *admin.Status) {
 			l.ClusterVersion = "0.2"
 			c.Rollback = "it is too late"
@@ -172,6 +189,7 @@ func TestAssess(t *testing.T) {
 			t.Errorf("case %q: Exit = %v, want %v; output:\n%s", test.want, got, test.exit, &text)
 		}
 
+		// Every warning and failure must refer to an existing runbook.
 		for _, check := range c.Checks {
 			if check.Result.rank() >= Warning.rank() && !slices.Contains(api.Runbooks(), check.Runbook) {
 				t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
@@ -213,6 +231,7 @@ func TestBehindIsUnknownUntilMemberReplies(t *testing.T) {
 	}
 }
 
+// Member a responded at its peer port plus 1, so b is expected at its own peer port plus 1.
 func TestGuessURLs(t *testing.T) {
 	members := []admin.Member{{ID: "a", PeerAddress: "one:2380"}, {ID: "b", PeerAddress: "[::1]:2390"}}
 	report := admin.Status{MemberID: "a", Membership: &admin.Membership{Members: members}}
