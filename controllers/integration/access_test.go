@@ -15,7 +15,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
@@ -39,9 +38,7 @@ func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
 // message.
 func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 	t.Helper()
-	if err := c.apply(t.Context(), spec); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, spec)
 	c.waitFor(t, "AccessControlled has the reason "+reason, func(r *api.RaftCluster) bool {
 		is := condition(r, api.ConditionAccessControlled)
 		return is.ObservedGeneration == r.Generation && is.Reason == reason && strings.Contains(is.Message, message)
@@ -52,16 +49,6 @@ func (c *cluster) applyAccess(t *testing.T, spec, reason, message string) {
 func (c *cluster) groupAccess() (access admin.Access) {
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { access = g.access })
 	return access
-}
-
-// exists reads an object into o, and reports whether it exists. The namespace is ignored for cluster-scoped kinds.
-func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
-	t.Helper()
-	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, o)
-	if client.IgnoreNotFound(err) != nil {
-		t.Fatal(err)
-	}
-	return err == nil
 }
 
 // checkClientCertificate checks that the members would accept the PEM certificate as the ServiceAccount's, and returns
@@ -94,8 +81,9 @@ func TestAccessWithSecrets(t *testing.T) {
 	c := newCluster(t, "")
 	first := c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: ["+reports+", "+shop+"]}", api.ReasonSecrets, "signer is disabled")
-	want := "{true [{system:serviceaccount:finance:reports  [{ true false}]} {system:serviceaccount:" + c.namespace +
-		":shop  [{shop/ true true}]}]}"
+	want := "{true [" +
+		"{system:serviceaccount:finance:reports  [{ true false}]} " +
+		"{system:serviceaccount:" + c.namespace + ":shop  [{shop/ true true}]}]}"
 	if got := fmt.Sprint(c.groupAccess()); got != want {
 		t.Fatalf("access at the members = %s, want %s", got, want)
 	}
@@ -123,7 +111,6 @@ func TestAccessWithSecrets(t *testing.T) {
 	if err := first.crash(); err != nil {
 		t.Fatal(err)
 	}
-	first.done <- nil
 	c.runOperator(t, asSigner)
 	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}",
 		c.suite.signerReason(), c.suite.noSigner)
@@ -220,7 +207,8 @@ func TestLargestAccessListFitsIntoRequest(t *testing.T) {
 	}
 
 	c := newCluster(t, "{replicas: 1}")
-	for _, size := range [][3]int{{65, 1, 1}, {1, 17, 1}, {1, 1, 129}} {
+	const maxEntries, maxPrefixes, maxLength = 64, 16, 128
+	for _, size := range [][3]int{{maxEntries + 1, 1, 1}, {1, maxPrefixes + 1, 1}, {1, 1, maxLength + 1}} {
 		if err := c.apply(t.Context(), spec(size[0], size[1], size[2])); !apierrors.IsInvalid(err) {
 			t.Errorf("entries, prefixes and prefix length %v: error = %v, want Invalid", size, err)
 		}
@@ -228,5 +216,5 @@ func TestLargestAccessListFitsIntoRequest(t *testing.T) {
 
 	c.runOperator(t, asSigner)
 	c.waitReady(t)
-	c.applyAccess(t, spec(64, 16, 128), c.suite.signerReason(), "")
+	c.applyAccess(t, spec(maxEntries, maxPrefixes, maxLength), c.suite.signerReason(), "")
 }

@@ -162,9 +162,7 @@ func TestMutatingAdmissionIsTolerated(t *testing.T) {
 				o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String() == "123m"
 		}, trialStatefulSet(t))
 
-	if err := c.apply(t.Context(), "{replicas: 3, resources: {requests: {cpu: 50m}}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, resources: {requests: {cpu: 50m}}}")
 
 	c.runOperator(t)
 	r := c.waitReady(t)
@@ -172,16 +170,16 @@ func TestMutatingAdmissionIsTolerated(t *testing.T) {
 	checkContains(t, "Ready message", message, "admission webhook or policy", "StatefulSet demo")
 
 	// The operator does not fight the policy.
-	r = c.waitUnchanged(t)
+	r = c.waitQuiet(t)
 	set, pods := c.statefulSet(t), c.podUIDs(t)
-	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
+	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
 	checkEqual(t, "resource version of the StatefulSet", c.statefulSet(t).ResourceVersion, set.ResourceVersion)
 	checkEqual(t, "CPU request", set.Spec.Template.Spec.Containers[0].Resources.Requests.Cpu().String(), "123m")
 
 	// Scaling and replacing a member still work, and restart no other Pod.
 	c.scale(t, 5)
 	c.waitReady(t)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 	for name, uid := range pods {
 		if c.pod(t, name).UID != uid {
 			t.Errorf("Pod %s was replaced, want it kept", name)
@@ -194,7 +192,7 @@ func TestMutatingAdmissionIsTolerated(t *testing.T) {
 	}
 
 	c.waitReplaced(t, "demo-0", old)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 }
 
 // A policy rejects PodDisruptionBudgets. The cluster is still bootstrapped, lost members are still replaced, and the
@@ -209,9 +207,7 @@ func TestRejectedBudgetDoesNotBlockCluster(t *testing.T) {
 			return err != nil && strings.Contains(err.Error(), "no budgets here")
 		}, &one)
 
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	c.runOperator(t)
 	served := func(r *api.RaftCluster) bool {
@@ -231,7 +227,7 @@ func TestRejectedBudgetDoesNotBlockCluster(t *testing.T) {
 	})
 	allow()
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // Edits to the operator's objects are reverted, and never reach a Pod. Labels and annotations that users add are kept.
@@ -276,13 +272,13 @@ func TestEditsAreReverted(t *testing.T) {
 	}
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	if now := c.podUIDs(t); !maps.Equal(now, pods) {
 		t.Errorf("Pod UIDs = %v, want the unchanged %v", now, pods)
 	}
 	checkEqual(t, "the user's annotation", c.statefulSet(t).Annotations["note"], "mine")
 
-	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
 }
 
 // Another controller changes the StatefulSet whenever the operator has corrected it. The operator backs off, rolls out
@@ -349,7 +345,7 @@ func TestConflictingControllerCausesBackoff(t *testing.T) {
 	}
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // runOtherController simulates another controller until the test ends. It polls the named object, calls change, and
@@ -417,7 +413,7 @@ func TestFieldsOfOtherControllersAreKept(t *testing.T) {
 	c.waitFor(t, "both controllers have written", func(*api.RaftCluster) bool {
 		return secrets.Load() > 0 && addresses.Load() > 0
 	})
-	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 4*time.Second, c.waitQuiet(t).ResourceVersion)
 	if s, a := secrets.Load(), addresses.Load(); s > 2 || a > 2 {
 		t.Errorf("the other controllers wrote the pull secret %d and the address %d times, want at most 2 each", s, a)
 	}
@@ -445,9 +441,7 @@ func TestInjectedSidecarDoesNotBreakRollout(t *testing.T) {
 			return err == nil && o.(*appsv1.StatefulSet).Spec.Template.Spec.Containers[0].Name == "proxy"
 		}, trialStatefulSet(t))
 
-	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3}")
 
 	c.runOperator(t)
 	c.waitReady(t)

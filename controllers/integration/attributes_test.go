@@ -97,7 +97,7 @@ func TestVolumeAttributesClass(t *testing.T) {
 	c.checkAttributes(t, "gold", "gold")
 
 	c.setSpec(t, attributesSpec(missingAttributes))
-	c.waitReason(t, api.ReasonModifyingVolumes, "modifyVolumeStatus is Pending")
+	c.waitNotReady(t, api.ReasonModifyingVolumes, "modifyVolumeStatus is Pending")
 	c.setSpec(t, attributesSpec(infeasibleAttributes))
 	c.waitInvalidSpec(t, "too many IOPS for this size")
 	c.checkAttributes(t, "gold", "gold")
@@ -141,7 +141,7 @@ func TestDroppedVolumeAttributesClass(t *testing.T) {
 
 	c.setSpec(t, attributesSpec("gold"))
 	c.runOperator(t)
-	r := c.waitReason(t, api.ReasonModifyingVolumes, "the API server did not store the class")
+	r := c.waitNotReady(t, api.ReasonModifyingVolumes, "the API server did not store the class")
 	if r.Status.VotingMembers != 3 {
 		t.Errorf("VotingMembers = %d, want 3", r.Status.VotingMembers)
 	}

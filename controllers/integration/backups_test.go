@@ -33,14 +33,6 @@ func (c *cluster) directory(bucket string) string {
 	return "s3://" + path.Join(bucket, c.namespace, c.name)
 }
 
-// setKind applies an object of the given kind, and fails the test on an error.
-func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
-	t.Helper()
-	if err := c.applyKind(t.Context(), kind, name, spec); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // waitCondition reads the named object into o until its condition kind, for the current generation, has the reason and
 // a message that contains quote. list must point to the conditions inside o.
 func (c *cluster) waitCondition(
@@ -132,10 +124,10 @@ func TestBackupCanBeRestoredByName(t *testing.T) {
 	clone := *c
 	clone.name = "clone"
 	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
-	clone.waitReason(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
+	clone.waitNotReady(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
+	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo does not exist")
-	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
+	clone.waitNotReady(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 
 	// Once the cluster exists, the backup Job runs, and its result appears in the status.
 	c.setSpec(t, "replicas: 1")
@@ -191,7 +183,7 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	}
 	c.waitReady(t)
 
-	c.setKind(t, api.KindBackup, "first",
+	c.mustApplyKind(t, api.KindBackup, "first",
 		"{clusterName: demo, verify: true, verifyStorage: {storageClassName: fast, size: 2Gi}, bytesPerSecond: 1Mi}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo has no spec.backup")
 	setBackup("one", "")
@@ -223,8 +215,8 @@ func TestBackupReportsFailureAndTimeout(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
-	c.setKind(t, api.KindBackup, "slow", "{"+backupSpec+", timeout: 10s}")
-	c.setKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
+	c.mustApplyKind(t, api.KindBackup, "slow", "{"+backupSpec+", timeout: 10s}")
+	c.mustApplyKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
 	c.endJob(t, c.waitJob(t, "denied-backup"), admin.JobResult{Error: "access denied"})
 
 	for name, quote := range map[string]string{"denied": "access denied", "slow": "not complete after 10s"} {
@@ -243,7 +235,7 @@ func TestBackupReportsFailureAndTimeout(t *testing.T) {
 // The API server validates RaftBackups and RaftBackupSchedules.
 func TestInvalidBackupsAreRejected(t *testing.T) {
 	c := newCluster(t, "")
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	encrypted := "{" + backupSpec + ", verify: true, encryption: {" + recipients + "}}"
 	for _, r := range []struct{ kind, name, spec, message string }{
 		{api.KindBackup, "first", "{" + backupSpec + ", verify: true}", "the spec of a RaftBackup is immutable"},
@@ -287,21 +279,21 @@ func (c *cluster) setLastScheduleTime(t *testing.T, last time.Time) {
 func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
-	set := func(fields string) {
-		c.setKind(t, api.KindBackupSchedule, "yearly", "{"+fields+", keep: {count: 1}, backup: {"+backupSpec+"}}")
+	applySchedule := func(fields string) {
+		c.mustApplyKind(t, api.KindBackupSchedule, "yearly", "{"+fields+", keep: {count: 1}, backup: {"+backupSpec+"}}")
 	}
-	set("schedule: sometimes")
+	applySchedule("schedule: sometimes")
 	c.waitSchedule(t, api.ScheduleReasonInvalid, `schedule "sometimes" is invalid`)
 
 	// The latest run was due half a year ago, so no further run becomes due during the test.
 	now := time.Now().UTC()
 	latest := time.Date(now.Year(), now.Month()-6, 1, 0, 0, 0, 0, time.UTC)
 	schedule := fmt.Sprintf("schedule: '0 9 1 %d *', timeZone: Asia/Tokyo", latest.Month())
-	set(schedule + ", suspend: true")
+	applySchedule(schedule + ", suspend: true")
 	c.waitSchedule(t, api.ScheduleReasonSuspended, "")
 	c.setLastScheduleTime(t, latest.AddDate(-3, 0, 0))
 	// Change the spec, so that the test can wait for a status that was written after the runs were missed.
-	set(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
+	applySchedule(strings.Replace(schedule, "Tokyo", "Seoul", 1) + ", suspend: true")
 	suspended := c.waitSchedule(t, api.ScheduleReasonSuspended, "").Status
 	checkEqual(t, "NextScheduleTime while suspended", suspended.NextScheduleTime, nil)
 	if suspended.LastScheduleTime.Time.Equal(latest) {
@@ -310,7 +302,7 @@ func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 
 	// When the schedule is resumed, the three missed runs result in one backup.
 	c.waitReady(t)
-	set(schedule)
+	applySchedule(schedule)
 	s := c.waitSchedule(t, api.ScheduleReasonScheduled, "is not finished")
 	name := "yearly-" + latest.Format("20060102150405")
 	if got := c.waitBackups(t, 1)[0].Name; got != name {
@@ -330,14 +322,14 @@ func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 	}
 
 	// Moving the schedule to the next day makes another backup due. That backup fails.
-	set(fmt.Sprintf("schedule: '0 0 2 %d *'", latest.Month())) // due since the day after
+	applySchedule(fmt.Sprintf("schedule: '0 0 2 %d *'", latest.Month())) // due since the day after
 	second := c.waitBackups(t, 2)[1].Name
 	c.endJob(t, c.waitJob(t, second+"-backup"), admin.JobResult{Error: "access denied"})
 	s = c.waitSchedule(t, api.BackupReasonFailed, "access denied")
 	checkEqual(t, "LastSuccessfulBackup after a failure", s.Status.LastSuccessfulBackup, name)
 
 	// When a Job prunes a backup from the bucket, the operator deletes its RaftBackup.
-	set(fmt.Sprintf("schedule: '0 0 3 %d *'", latest.Month()))
+	applySchedule(fmt.Sprintf("schedule: '0 0 3 %d *'", latest.Month()))
 	third := c.waitBackups(t, 3)[2].Name
 	c.endJob(t, c.waitJob(t, third+"-backup"), admin.JobResult{Location: "s3://one/b.db", Pruned: []string{name}})
 	if left := c.waitBackups(t, 2); left[0].Name != second || left[1].Name != third {
@@ -351,7 +343,7 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 	t.Helper()
 	now := time.Now().UTC()
 	at := time.Date(now.Year(), now.Month()-6, day, 0, 0, 0, 0, time.UTC)
-	c.setKind(t, api.KindBackupSchedule, "yearly",
+	c.mustApplyKind(t, api.KindBackupSchedule, "yearly",
 		fmt.Sprintf("{schedule: '0 0 %d %d *', backup: {%s%s}}", day, at.Month(), backupSpec, fields))
 	return "yearly-" + at.Format("20060102150405")
 }
@@ -366,7 +358,7 @@ func TestScheduleReportsUnavailableCluster(t *testing.T) {
 	c.setSpec(t, "replicas: 1")
 	c.waitSchedule(t, api.ScheduleReasonScheduled, "")
 
-	c.suite.sim.disconnect(c.namespace, "demo-0", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0")
 	c.waitSchedule(t, api.ScheduleReasonClusterUnavailable, "RaftCluster demo is not available")
 
 	c.setSpec(t, "replicas: 0")
@@ -443,24 +435,24 @@ func TestArchiveStateIsReported(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	// report sets the archive state of the simulated leader, and waits for the resulting condition.
-	report := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
+	// reportAndWait sets the archive state of the simulated leader, and waits for the resulting condition.
+	reportAndWait := func(a *admin.Archive, reason, quote string) *api.RaftCluster {
 		c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.archive = a })
 		r := &api.RaftCluster{}
 		c.waitCondition(t, c.name, r, &r.Status.Conditions, api.ConditionArchiving, reason, quote)
 		return r
 	}
 
-	report(nil, api.ReasonWaitingForArchive, "")
-	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
+	reportAndWait(nil, api.ReasonWaitingForArchive, "")
+	reportAndWait(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
 		"demo-0 cannot archive changes: access denied")
-	report(&admin.Archive{Problem: "access denied"}, api.ReasonArchiveFailing, "the Secret ca does not exist")
+	reportAndWait(&admin.Archive{Problem: "access denied"}, api.ReasonArchiveFailing, "the Secret ca does not exist")
 	c.waitEventMessage(t, api.EventArchiveFailing, "access denied; runbook: ArchiveFailing")
 	checkContains(t, "kubectl get raft", c.kubectl(t, "get", "raft"), api.ReasonArchiveFailing)
-	report(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the base backup")
+	reportAndWait(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the base backup")
 
 	complete := &admin.Archive{Revision: 7, Until: time.Now(), RestorableTime: time.Now().Add(-time.Minute)}
-	r := report(complete, api.ReasonChangesArchived, "")
+	r := reportAndWait(complete, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
 	checkEqual(t, "status.archive.revision", a.Revision, 7)
 	if time.Since(a.LatestRestorableTime.Time) < time.Minute {
@@ -469,7 +461,8 @@ func TestArchiveStateIsReported(t *testing.T) {
 	checkCondition(t, r, api.ConditionArchiving, metav1.ConditionTrue)
 
 	const notice = "began a new branch"
-	r = report(&admin.Archive{Branch: "b-2", Notice: notice}, api.ReasonWaitingForArchive, "a restorable state yet")
+	r = reportAndWait(&admin.Archive{Branch: "b-2", Notice: notice},
+		api.ReasonWaitingForArchive, "a restorable state yet")
 	checkEqual(t, "status.archive", *r.Status.Archive, api.ArchiveStatus{Branch: "b-2", Notice: notice})
 	c.waitEventMessage(t, api.EventArchiveNotice, notice)
 

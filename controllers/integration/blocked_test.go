@@ -21,30 +21,11 @@ import (
 	build "raftsman.dev/controllers/resource"
 )
 
-// waitReason waits until the cluster is not Ready, the Progressing condition has the reason, and the Ready message
-// contains quote.
-func (c *cluster) waitReason(t *testing.T, reason, quote string) *api.RaftCluster {
-	t.Helper()
-	return c.waitFor(t, reason+": "+quote, func(r *api.RaftCluster) bool {
-		ready, progressing := condition(r, api.ConditionReady), condition(r, api.ConditionProgressing)
-		return ready.Status == metav1.ConditionFalse && strings.Contains(ready.Message, quote) &&
-			progressing.Reason == reason
-	})
-}
-
-// create creates an object.
-func (c *cluster) create(t *testing.T, o client.Object) {
-	t.Helper()
-	if err := c.suite.api.Create(t.Context(), o); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // Admission rejects every Pod until the PriorityClass exists, and the status quotes that error.
 func TestMissingPriorityClassIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {priorityClassName: comes-later}}}")
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonPodBlocked, "no PriorityClass with name comes-later was found")
+	c.waitNotReady(t, api.ReasonPodBlocked, "no PriorityClass with name comes-later was found")
 	class := &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: "comes-later"}, Value: 1}
 	c.create(t, class)
 	t.Cleanup(func() {
@@ -76,7 +57,7 @@ func TestQuotaThatBlocksAPodIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	r := c.waitReason(t, api.ReasonPodBlocked, "exceeded quota: small")
+	r := c.waitNotReady(t, api.ReasonPodBlocked, "exceeded quota: small")
 	checkCondition(t, r, api.ConditionDegraded, metav1.ConditionTrue)
 
 	c.waitFor(t, "another attempt", func(*api.RaftCluster) bool {
@@ -110,11 +91,11 @@ func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 	c.create(t, other)
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
-	r := c.waitReason(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
+	r := c.waitNotReady(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
 	checkContains(t, "Ready message", condition(r, api.ConditionReady).Message,
 		"delete everything, change its selector, or set spec.disruptionBudget.enabled to false")
 
-	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
+	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
 	if err := c.suite.api.Delete(t.Context(), other); err != nil {
 		t.Fatal(err)
 	}
@@ -185,12 +166,10 @@ func TestRejectedUserIDIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3}")
 
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
+	c.waitNotReady(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
 	err = c.apply(t.Context(),
 		"{replicas: 3, podTemplate: {spec: "+
 			"{securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
@@ -213,5 +192,5 @@ func TestPodStuckTerminating(t *testing.T) {
 	})
 	c.kubectl(t, "patch", "pod/demo-1", "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

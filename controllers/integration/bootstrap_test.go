@@ -33,40 +33,8 @@ func TestBootstrapReachesReady(t *testing.T) {
 	t.Run("scale subresource", func(t *testing.T) { c.checkScale(t, got) })
 	t.Run("a status that has not changed is not written", func(t *testing.T) {
 		// The members' commit index increases all the time, and the operator requests their status every second.
-		c.checkUnchanged(t, 4*time.Second, got.ResourceVersion)
+		c.checkNotWrittenFor(t, 4*time.Second, got.ResourceVersion)
 	})
-}
-
-// checkStatusHistory checks every status that the operator has written. The first status must have the Reconciling
-// condition, and no status may be Ready while an operation is in progress.
-func (c *cluster) checkStatusHistory(t *testing.T) {
-	t.Helper()
-	all := c.suite.seen.statusesOf(c)
-	first := slices.IndexFunc(all, func(r api.RaftCluster) bool { return len(r.Status.Conditions) > 0 })
-	if first < 0 {
-		t.Fatal("no status was ever seen")
-	}
-	checkCondition(t, &all[first], api.ConditionReconciling, metav1.ConditionTrue)
-
-	for i := range all[first:] {
-		r := &all[first+i]
-		ready := condition(r, api.ConditionReady).Status == metav1.ConditionTrue
-		if ready && (condition(r, api.ConditionInitialized).Status != metav1.ConditionTrue ||
-			r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "") {
-			t.Errorf("Ready is True, want that only when initialized and without an operation: %s", describe(r))
-		}
-
-		for _, cond := range r.Status.Conditions {
-			if cond.ObservedGeneration != r.Status.ObservedGeneration {
-				t.Errorf("observedGeneration of %s = %d, want %d as in the status",
-					cond.Type, cond.ObservedGeneration, r.Status.ObservedGeneration)
-			}
-			if cond.Status != metav1.ConditionTrue &&
-				(cond.Type == api.ConditionReconciling || cond.Type == api.ConditionStalled) {
-				t.Errorf("%s is %s, want it True or absent: %s", cond.Type, cond.Status, describe(r))
-			}
-		}
-	}
 }
 
 func checkStatus(t *testing.T, got *api.RaftCluster) {
@@ -143,15 +111,6 @@ func (c *cluster) checkObjects(t *testing.T, got *api.RaftCluster) {
 	}
 }
 
-func (c *cluster) claims(t *testing.T) []corev1.PersistentVolumeClaim {
-	t.Helper()
-	list := &corev1.PersistentVolumeClaimList{}
-	if err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
-		t.Fatal(err)
-	}
-	return list.Items
-}
-
 func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	lines := strings.Split(strings.TrimSpace(c.kubectl(t, "get", "raft", "demo", "-o", "wide")), "\n")
 	if len(lines) != 2 {
@@ -201,31 +160,5 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 	}
 	if len(pods.Items) != 3 {
 		t.Errorf("the selector %s matches %d Pods, want 3", scale.Status.Selector, len(pods.Items))
-	}
-}
-
-// checkUnchanged checks that the RaftCluster keeps the resource version for the given duration.
-func (c *cluster) checkUnchanged(t *testing.T, duration time.Duration, version string) {
-	t.Helper()
-	over := time.After(duration)
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-
-	for {
-		if now := c.get(t); now.ResourceVersion != version {
-			before := ""
-			for _, r := range c.suite.seen.statusesOf(c) {
-				if r.ResourceVersion == version {
-					before = describe(&r)
-				}
-			}
-			t.Fatalf("the RaftCluster changed from resource version %s to %s, want no write; before: %s; after: %s",
-				version, now.ResourceVersion, before, describe(now))
-		}
-		select {
-		case <-over:
-			return
-		case <-tick.C:
-		}
 	}
 }

@@ -58,13 +58,6 @@ func (c *cluster) waitCAsDeleted(t *testing.T) {
 	}
 }
 
-func (c *cluster) setSpec(t *testing.T, spec string) {
-	t.Helper()
-	if err := c.apply(t.Context(), spec); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // This test moves a running cluster through all client TLS modes. No Pod is replaced for that.
 func TestClientTLSModesNeedNoRestart(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, tls: {clients: Allow}}")
@@ -114,7 +107,7 @@ func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 	}
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = true })
 	c.setSpec(t, allow)
-	c.waitPolicySourceCounts(t)
+	c.waitNoPolicy(t)
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}}", api.ReasonUpdatingAccess, "cannot be changed now")
 	wantMode(pki.ModeRequire, "while authentication is enabled")
 
@@ -141,7 +134,9 @@ func TestRotationWithCrashes(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	op := c.runOperator(t)
 	c.waitReady(t)
-	op.done <- op.stop()
+	if err := op.stop(); err != nil {
+		t.Fatal(err)
+	}
 	old := c.caSecret(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"=1")
 
@@ -195,9 +190,9 @@ func TestSecretProblemsDoNotBlockReplacement(t *testing.T) {
 	}
 	c.create(t, foreign)
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
+	c.waitNotReady(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
 	c.setSpec(t, "{replicas: 3, tls: {serverSecretName: own, trustDelay: 0s}}")
-	c.waitReason(t, api.ReasonInvalidSpec, "cannot use Secret own")
+	c.waitNotReady(t, api.ReasonInvalidSpec, "cannot use Secret own")
 	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
@@ -235,7 +230,7 @@ func TestRenewalWhilePausedAndUnreachable(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.Poll = time.Hour })
 	c.waitReady(t)
-	c.suite.sim.disconnect(c.namespace, "demo-0", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0")
 	c.setSpec(t, "{replicas: 1, paused: true, tls: {certificateLifetime: 1m}}")
 	first := c.waitFor(t, "short certificates", func(r *api.RaftCluster) bool {
 		return time.Until(r.Status.TLS.CertificateExpirationTime.Time) <= time.Minute

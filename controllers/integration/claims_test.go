@@ -18,6 +18,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The values for the owned argument of checkClaimOwner and waitProtectedClaims.
+const (
+	ownedByCluster = true
+	withoutOwner   = false
+)
+
 // checkClaimOwner returns an error if something could delete the claim by mistake. Argo CD prunes objects that carry
 // its application's instance label and have no owner, and the garbage collector deletes objects that have lost all
 // their owners. owned specifies whether the RaftCluster must own the claim.
@@ -25,16 +31,18 @@ func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	if _, ok := claim.Labels[api.LabelInstance]; ok {
 		return fmt.Errorf("labels of %s = %v, want no %s", claim.Name, claim.Labels, api.LabelInstance)
 	}
-	if len(claim.OwnerReferences) > 1 || (len(claim.OwnerReferences) == 1) != owned ||
-		(owned && claim.OwnerReferences[0].Kind != api.Kind) {
+
+	owners := claim.OwnerReferences
+	isOwnedByCluster := len(owners) == 1 && owners[0].Kind == api.Kind
+	if (owned && !isOwnedByCluster) || (!owned && len(owners) > 0) {
 		return fmt.Errorf("owners of %s = %v, want the RaftCluster: %t, and no other",
 			claim.Name, claim.OwnerReferences, owned)
 	}
 	return nil
 }
 
-// protectedClaims waits until the cluster has n claims that all pass checkClaimOwner. It returns their UIDs by name.
-func (c *cluster) protectedClaims(t *testing.T, n int, owned bool) map[string]types.UID {
+// waitProtectedClaims waits until the cluster has n claims that all pass checkClaimOwner. It returns their UIDs by name.
+func (c *cluster) waitProtectedClaims(t *testing.T, n int, owned bool) map[string]types.UID {
 	t.Helper()
 	uids := map[string]types.UID{}
 
@@ -63,7 +71,7 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
-	claims, originalIDs := c.protectedClaims(t, 3, true), c.suite.sim.memberIDs(c.namespace)
+	claims, originalIDs := c.waitProtectedClaims(t, 3, ownedByCluster), c.suite.sim.memberIDs(c.namespace)
 	set := c.statefulSet(t).UID
 	c.kubectl(t, "delete", "statefulset/demo")
 	c.waitFor(t, "another StatefulSet", func(*api.RaftCluster) bool {
@@ -73,15 +81,13 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 		return r.Status.ReadyReplicas == 3 && r.Status.ClusterID == id &&
 			maps.Equal(c.suite.sim.memberIDs(c.namespace), originalIDs)
 	})
-	if now := c.protectedClaims(t, 3, true); !maps.Equal(now, claims) {
+	if now := c.waitProtectedClaims(t, 3, ownedByCluster); !maps.Equal(now, claims) {
 		t.Errorf("claim UIDs = %v, want the unchanged %v", now, claims)
 	}
 
-	if err := c.apply(t.Context(), "{replicas: 3, storage: {retention: {whenDeleted: Retain}}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, storage: {retention: {whenDeleted: Retain}}}")
 
-	c.protectedClaims(t, 3, false)
+	c.waitProtectedClaims(t, 3, withoutOwner)
 }
 
 // The members use claims that were created in advance, for example from snapshots, and a claim that has lost its label.
@@ -95,21 +101,16 @@ func TestExistingClaimsAreAdopted(t *testing.T) {
 		c.create(t, claim)
 	}
 
-	if err := c.apply(t.Context(), "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}")
 
 	c.runOperator(t)
 	c.waitReady(t)
-	c.protectedClaims(t, 3, true)
+	c.waitProtectedClaims(t, 3, ownedByCluster)
 	c.kubectl(t, "label", "pvc/data-demo-1", "raftsman.dev/cluster-")
-	err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
-	if err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
 
 	c.waitReady(t)
-	c.protectedClaims(t, 3, true)
+	c.waitProtectedClaims(t, 3, ownedByCluster)
 	for _, claim := range c.claims(t) {
 		if size := claim.Spec.Resources.Requests.Storage().String(); size != "2Gi" {
 			t.Errorf("%s has %s, want 2Gi", claim.Name, size)
@@ -144,13 +145,11 @@ func TestPolicyLabelsClaims(t *testing.T) {
 		},
 		&corev1.PersistentVolumeClaim{Spec: claimSpec()})
 
-	if err := c.apply(t.Context(), "{replicas: 1}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 1}")
 
 	c.runOperator(t)
 	message := condition(c.waitReady(t), api.ConditionReady).Message
 	checkContains(t, "Ready message", message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0")
 
-	c.checkUnchanged(t, 4*time.Second, c.waitUnchanged(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 4*time.Second, c.waitQuiet(t).ResourceVersion)
 }

@@ -48,7 +48,7 @@ func TestCopiedNamespaceIsReported(t *testing.T) {
 	command := fmt.Sprintf("kubectl -n %[1]s exec demo-1 -c member -- /raftsman new-cluster "+
 		"--data-dir /var/lib/raftsman --initial-advertise-peer-urls https://demo-1.demo-peer.%[1]s.svc:2380",
 		c.namespace)
-	c.waitReason(t, api.ReasonVolumesCopied, command)
+	c.waitNotReady(t, api.ReasonVolumesCopied, command)
 
 	key := func(namespace string) []byte { return readSecret(t, namespace, "demo-client").Data["tls.key"] }
 	if bytes.Equal(key(c.namespace), key(original.namespace)) {

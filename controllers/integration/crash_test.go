@@ -64,8 +64,7 @@ func (c *cluster) runCrashingOperators(
 		tick := time.NewTicker(pollInterval)
 		for alive := true; alive; {
 			select {
-			case err := <-op.done:
-				op.done <- err
+			case <-op.done:
 				alive = false
 			case <-over:
 				tick.Stop()
@@ -77,12 +76,12 @@ func (c *cluster) runCrashingOperators(
 		}
 
 		tick.Stop()
-		died := f.lastRequest
+		crashedAt := f.lastRequest
 		if err := op.crash(); err != nil {
 			t.Fatal(err)
 		}
-		if died != "" {
-			c.logs.add(fmt.Sprintf("==== the operator crashed, late=%v, at %s", f.afterRequest, died))
+		if crashedAt != "" {
+			c.logs.add(fmt.Sprintf("==== the operator crashed, late=%v, at %s", f.afterRequest, crashedAt))
 		}
 	}
 }
@@ -129,7 +128,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 
 	c.runCrashingOperators(t, rng, d.next, "bootstrap", readyWith(3))
 	id := c.get(t).Status.ClusterID
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 
 	// Scale out and in. Before the scale-in, make a member the leader that will be removed.
 	for _, size := range []int{5, 3} {
@@ -142,7 +141,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		c.scale(t, size)
 		before := len(c.membershipChanges())
 		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), readyWith(size))
-		c.checkMembers(t, size)
+		c.checkSettledMembers(t, size)
 		// In the recorded changes, + adds a learner, ^ promotes a member and - removes a member.
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
 			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
@@ -164,7 +163,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	c.runCrashingOperators(t, rng, d.next, "rolled", readyWith(3))
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	before := c.podUIDs(t)
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}, storage: {size: 2Gi}}")
 
@@ -172,7 +171,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		return readyWith(3)() && c.templateVolumeSize(t) == "2Gi"
 	})
 	c.checkExpansion(t, 3, "2Gi", before)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkOnlyCluster(t, id)
 
 	c.checkStatusHistory(t)
@@ -193,7 +192,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 	frozen := make(chan struct{})
 	thaw := make(chan struct{})
 	once := sync.Once{}
-	old := &crashPlan{remaining: -1}
+	old := &crashPlan{remaining: noCrash}
 
 	old.block = func(label string) {
 		// The bootstrap member is persisted by the first status write after all Pods have reported empty volumes.
@@ -220,9 +219,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 		}
 	})
 
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	select {
 	case <-frozen:
@@ -239,10 +236,10 @@ func testSuspendedOperator(t *testing.T, at string) {
 
 	c.waitReplaced(t, "demo-0", before)
 	close(thaw)
-	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
 	c.checkOnlyCluster(t, id)
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestOneOperatorWorksAtATime runs two operators with leader election: the second does nothing until the first has
@@ -251,13 +248,11 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 	c := newCluster(t, "")
 	elect := func(o *controllers.Options) { o.LeaderElect, o.LeaseName = true, "election-test" }
 	first := c.runOperator(t, elect)
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	c.waitReady(t)
 	idle := &logTail{}
-	second, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, idle, elect)
+	second, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: noCrash}, idle, elect)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,8 +272,7 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	first.done <- nil
 	c.scale(t, 3)
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

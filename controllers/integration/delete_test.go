@@ -21,7 +21,7 @@ import (
 // When a RaftCluster is deleted, its objects are deleted with it. Its volumes are kept or deleted, as the spec
 // specifies.
 func TestDeletionFollowsRetentionPolicy(t *testing.T) {
-	for policy, left := range map[string]int{"Retain": 3, "Delete": 0} {
+	for policy, wantClaims := range map[string]int{"Retain": 3, "Delete": 0} {
 		t.Run(policy, func(t *testing.T) {
 			c := newCluster(t, "{replicas: 3, storage: {retention: {whenDeleted: "+policy+"}}}")
 			c.runOperator(t)
@@ -36,8 +36,8 @@ func TestDeletionFollowsRetentionPolicy(t *testing.T) {
 			c.waitCAsDeleted(t)
 
 			err = wait(t.Context(), waitLimit, "the claims", func() error {
-				if n := len(c.claims(t)); n != left {
-					return fmt.Errorf("%d claims, want %d", n, left)
+				if n := len(c.claims(t)); n != wantClaims {
+					return fmt.Errorf("%d claims, want %d", n, wantClaims)
 				}
 				return nil
 			})
@@ -45,21 +45,20 @@ func TestDeletionFollowsRetentionPolicy(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			c.recreate(t, left > 0, id, originalIDs)
+			volumesKept := wantClaims > 0
+			c.recreateAndCheckIDs(t, volumesKept, id, originalIDs)
 		})
 	}
 }
 
-// recreate applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and member IDs as
+// recreateAndCheckIDs applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and member IDs as
 // before, and otherwise new IDs.
-func (c *cluster) recreate(t *testing.T, kept bool, id string, originalIDs map[string]string) {
+func (c *cluster) recreateAndCheckIDs(t *testing.T, kept bool, id string, originalIDs map[string]string) {
 	t.Helper()
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	now := c.waitReady(t).Status.ClusterID
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	if (now == id) != kept {
 		t.Errorf("cluster ID = %s after %s, want the same ID: %t", now, id, kept)
 	}
@@ -67,20 +66,6 @@ func (c *cluster) recreate(t *testing.T, kept bool, id string, originalIDs map[s
 	for name, is := range c.suite.sim.memberIDs(c.namespace) {
 		if (originalIDs[name] == is) != kept {
 			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, is, originalIDs[name], kept)
-		}
-	}
-}
-
-// checkNoEvent checks that no event with this reason was recorded.
-func (c *cluster) checkNoEvent(t *testing.T, reason string) {
-	t.Helper()
-	list := &corev1.EventList{}
-	if err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range list.Items {
-		if e.Reason == reason {
-			t.Errorf("got the event %s: %s; want no such event", e.Reason, e.Message)
 		}
 	}
 }
@@ -107,9 +92,7 @@ func TestOrphansAreAdopted(t *testing.T) {
 	old, pods := c.waitReady(t), c.podUIDs(t)
 	ca := string(c.caSecret(t).Data["member-ca.crt"])
 	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	r := c.waitReady(t)
 	if r.UID == old.UID {
@@ -123,7 +106,7 @@ func TestOrphansAreAdopted(t *testing.T) {
 		t.Error("the member CA was replaced, want it kept")
 	}
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestObjectsAreRestored checks that edits of the operator's fields are reverted and deleted objects are
@@ -160,7 +143,7 @@ func TestObjectsAreRestored(t *testing.T) {
 	}
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestStatefulSetScaledByOthers checks that another client that scales the StatefulSet neither removes nor adds a
@@ -176,7 +159,7 @@ func TestStatefulSetScaledByOthers(t *testing.T) {
 		c.kubectl(t, "scale", "statefulset/demo", "--replicas="+n)
 		c.waitFor(t, "a reaction", func(r *api.RaftCluster) bool { return r.ResourceVersion != version })
 		c.waitReady(t)
-		c.checkMembers(t, 3)
+		c.checkSettledMembers(t, 3)
 		c.checkSameMemberIDs(t, originalIDs)
 	}
 }
@@ -193,14 +176,12 @@ func TestImmediateRecreationWaitsForDeletion(t *testing.T) {
 			for range 2 {
 				old := c.waitReady(t)
 				c.kubectl(t, "delete", "raftcluster", "demo")
-				if err := c.apply(t.Context(), spec); err != nil {
-					t.Fatal(err)
-				}
+				c.setSpec(t, spec)
 
 				r := c.waitFor(t, "Ready again", func(r *api.RaftCluster) bool {
 					return r.UID != old.UID && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 				})
-				c.checkMembers(t, 3)
+				c.checkSettledMembers(t, 3)
 				if kept := policy == "Retain"; (r.Status.ClusterID == old.Status.ClusterID) != kept {
 					t.Errorf("cluster ID = %s after %s, want the same ID: %t",
 						r.Status.ClusterID, old.Status.ClusterID, kept)

@@ -42,10 +42,8 @@ func TestDrainOfOneMember(t *testing.T) {
 // TestDrainBeforeTheClusterForms checks that Pods do not block a drain before the cluster is bootstrapped.
 func TestDrainBeforeTheClusterForms(t *testing.T) {
 	c := newCluster(t, "")
-	c.suite.sim.disconnect(c.namespace, "demo-0", true) // so that the cluster cannot be bootstrapped
-	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
-		t.Fatal(err)
-	}
+	c.suite.sim.disconnect(c.namespace, "demo-0") // so that the cluster cannot be bootstrapped
+	c.setSpec(t, "{replicas: 3}")
 
 	c.runOperator(t)
 	c.waitFor(t, "waiting for demo-0 alone", func(r *api.RaftCluster) bool {
@@ -54,7 +52,7 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 	})
 	c.evict(t, "demo-1")
 	c.evict(t, "demo-2")
-	c.suite.sim.disconnect(c.namespace, "demo-0", false)
+	c.suite.sim.reconnect(c.namespace, "demo-0")
 	c.waitReady(t)
 }
 
@@ -85,9 +83,7 @@ func TestOwnDisruptionBudget(t *testing.T) {
 			"PreferDualStack}}}",
 		"{replicas: 3, disruptionBudget: {enabled: false}}",
 	} {
-		if err := c.apply(t.Context(), spec); err != nil {
-			t.Fatal(err)
-		}
+		c.setSpec(t, spec)
 		c.waitFor(t, fmt.Sprintf("edit %d has taken effect", i), func(r *api.RaftCluster) bool {
 			return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 &&
 				r.Status.ObservedGeneration == r.Generation

@@ -16,7 +16,7 @@ import (
 	"raftsman.dev/controllers"
 )
 
-func withClusterRole(o *controllers.Options) { o.ReadNodes = true }
+func withNodeAccess(o *controllers.Options) { o.ReadNodes = true }
 
 // One disk fills up. All volumes grow, up to storage.maxSize, and no Pod is restarted.
 func TestFullVolumeGrowsAllVolumes(t *testing.T) {
@@ -40,7 +40,7 @@ func TestFullVolumeGrowsAllVolumes(t *testing.T) {
 func TestStorageClassChangeReplacesVolumes(t *testing.T) {
 	const spec = "{replicas: 3, storage: {storageClassName: %s, size: %s}}"
 	c := newCluster(t, fmt.Sprintf(spec, "fixed-size", "1Gi"))
-	c.runOperator(t, withClusterRole)
+	c.runOperator(t, withNodeAccess)
 	c.waitReady(t)
 	pods, set := c.podUIDs(t), c.statefulSet(t).UID
 
@@ -54,7 +54,7 @@ func TestStorageClassChangeReplacesVolumes(t *testing.T) {
 
 	c.setSpec(t, fmt.Sprintf(spec, "elastic", "2Gi"))
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkExpansion(t, 3, "2Gi", c.podUIDs(t))
 	for _, claim := range c.claims(t) {
 		checkEqual(t, "StorageClass of "+claim.Name, *claim.Spec.StorageClassName, "elastic")
@@ -77,7 +77,7 @@ func TestMemberOnDeletedNodeIsReplaced(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north")
 	c.setSpec(t, "{replaceAfterNodeLoss: 30s, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
-	c.runOperator(t, withClusterRole)
+	c.runOperator(t, withNodeAccess)
 	c.waitReady(t)
 	before := c.suite.sim.memberIDs(c.namespace)
 
@@ -96,5 +96,5 @@ func TestMemberOnDeletedNodeIsReplaced(t *testing.T) {
 
 	c.waitEventMessage(t, api.EventMemberRemoved, "replacing demo-1 after the loss of its node")
 	c.waitReplaced(t, "demo-1", before["demo-1"])
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

@@ -58,7 +58,7 @@ func TestInstallManifestIsValid(t *testing.T) {
 		t.Errorf("the manifest holds %v, want %v", kinds, want)
 	}
 
-	dryRun(t, text)
+	checkDryRunApply(t, text)
 }
 
 // `make deploy` does not install a second operator next to an operator that Helm manages.
@@ -124,7 +124,7 @@ func TestChartOnTheAPIServer(t *testing.T) {
 			t.Fatalf("helm template: %v\n%s", err, problems.String())
 		}
 		checkInstall(t, text.String(), "localhost/raftsman:v9")
-		dryRun(t, text.Bytes())
+		checkDryRunApply(t, text.Bytes())
 	}
 }
 
@@ -190,8 +190,8 @@ func checkRestricted(t *testing.T, d *appsv1.Deployment) {
 	}
 }
 
-// dryRun applies objects with a server-side dry run: the API server validates them without storing them.
-func dryRun(t *testing.T, text []byte) {
+// checkDryRunApply applies objects with a server-side dry run: the API server validates them without storing them.
+func checkDryRunApply(t *testing.T, text []byte) {
 	t.Helper()
 	path, err := programs.Path(t.Context(), "kubectl")
 	if err != nil {
@@ -220,7 +220,7 @@ func TestSamplesAreValid(t *testing.T) {
 		}
 		// This API server lacks the kinds of the Prometheus operator, as do many others. No other sample may need them.
 		if name := filepath.Base(file); name != "kustomization.yaml" && name != "podmonitor.yaml" {
-			dryRun(t, text)
+			checkDryRunApply(t, text)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestDocumentedExamples(t *testing.T) {
 				}
 				manifests = append(manifests, manifest)
 			}
-			dryRun(t, []byte(strings.Join(manifests, "---\n"))) // kubectl also fails if there is no object
+			checkDryRunApply(t, []byte(strings.Join(manifests, "---\n"))) // kubectl also fails if there is no object
 		})
 	}
 }
@@ -258,5 +258,5 @@ func TestRecipeManifests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dryRun(t, bytes.Join(slices.Collect(maps.Values(all)), []byte("---\n")))
+	checkDryRunApply(t, bytes.Join(slices.Collect(maps.Values(all)), []byte("---\n")))
 }

@@ -62,14 +62,16 @@ func TestSecondInstallationWaitsForHandover(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)
 	c.waitReady(t)
-	first.done <- first.stop()
+	if err := first.stop(); err != nil {
+		t.Fatal(err)
+	}
 	server := c.memberFile(t, pki.FileServerCert)
 	clientCA := c.memberFile(t, pki.FileClientCA)
 
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
-	c.setKind(t, api.KindBackupSchedule, "yearly", "{schedule: '@yearly', backup: {"+backupSpec+"}}")
+	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.mustApplyKind(t, api.KindBackupSchedule, "yearly", "{schedule: '@yearly', backup: {"+backupSpec+"}}")
 	noWrites := &crashPlan{
-		remaining: -1,
+		remaining: noCrash,
 		block:     func(request string) { t.Errorf("the second installation has sent: %s", request) },
 	}
 	second, err := c.suite.startOperator(c.namespace, noWrites, c.logs, c.asSecondInstallation,
@@ -80,7 +82,7 @@ func TestSecondInstallationWaitsForHandover(t *testing.T) {
 	defer second.cancel()
 
 	c.waitEventMessage(t, api.EventOtherOperator, "by the operator in namespace raftsman-system")
-	c.checkUnchanged(t, 2*time.Second, c.get(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 2*time.Second, c.get(t).ResourceVersion)
 	c.checkNoEvent(t, monitor.EventFailed)
 	if err := second.stop(); err != nil {
 		t.Fatal(err)
@@ -127,7 +129,7 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	pods := c.podUIDs(t)
 	secretVersions := []string{"get", "secret", "demo-member", "demo-client", "-o=jsonpath={.items..resourceVersion}"}
 	before := c.kubectl(t, secretVersions...)
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	job := c.waitJob(t, "first-backup")
 
 	c.copyCAs(t)
@@ -163,13 +165,15 @@ func TestInstallationWithCAsGoesFirst(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	first := c.runOperator(t)
 	c.waitReady(t)
-	first.done <- first.stop()
+	if err := first.stop(); err != nil {
+		t.Fatal(err)
+	}
 
 	c.runOperator(t, c.asSecondInstallation, func(o *controllers.Options) { o.Poll = time.Minute })
 	c.waitEventMessage(t, api.EventOtherOperator, "")
 	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
 	c.setSpec(t, "replicas: 1")
-	c.checkUnchanged(t, time.Second, c.get(t).ResourceVersion)
+	c.checkNotWrittenFor(t, time.Second, c.get(t).ResourceVersion)
 
 	c.runOperator(t)
 	r := c.waitReady(t)

@@ -8,23 +8,12 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 )
-
-// waitReplaced waits until the Pod's member has an ID other than old, and the cluster is Ready.
-func (c *cluster) waitReplaced(t *testing.T, pod, old string) {
-	t.Helper()
-	c.waitFor(t, pod+" under a new ID", func(r *api.RaftCluster) bool {
-		i := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == pod })
-		return i >= 0 && r.Status.Members[i].ID != old && r.Status.Members[i].Role != api.RoleUnjoined &&
-			condition(r, api.ConditionReady).Status == metav1.ConditionTrue
-	})
-}
 
 // clusterIDs returns the IDs of all clusters that have a member in this namespace.
 func (c *cluster) clusterIDs() []string {
@@ -51,7 +40,7 @@ func TestMembersWithLostDisksAreReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.waitReplaced(t, pod, old)
-		c.checkMembers(t, 3)
+		c.checkSettledMembers(t, 3)
 		now := c.membershipChanges()[changes:]
 		if len(now) != 2 || !strings.Contains(now[1], "^"+pod) || !strings.Contains(now[1], "-"+pod) {
 			t.Errorf("replacing %s took the changes %q: want one that adds, and one that promotes and removes",
@@ -96,21 +85,13 @@ func TestDeletedPodsReturnWithTheirData(t *testing.T) {
 		})
 
 		// The Ready status may still be from before the deletion, so wait for the members themselves.
-		err := wait(t.Context(), waitLimit, "all members", func() error { return c.compareMembers(t, 3) })
+		err := wait(t.Context(), waitLimit, "all members", func() error { return c.settledMembersError(t, 3) })
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		c.checkSameMemberIDs(t, originalIDs)
 	}
-}
-
-// pod returns the named Pod, or an empty Pod if it does not exist.
-func (c *cluster) pod(t *testing.T, name string) *corev1.Pod {
-	t.Helper()
-	p := &corev1.Pod{}
-	_ = c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: name}, p)
-	return p
 }
 
 func TestMemberWithDamagedDiskIsReplaced(t *testing.T) {
@@ -122,7 +103,7 @@ func TestMemberWithDamagedDiskIsReplaced(t *testing.T) {
 		members["demo-1"].member.disk.corrupt = true
 	})
 	c.waitReplaced(t, "demo-1", old)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestQuorumLostAndBack makes two of three members unreachable. The operator reports the lost quorum and changes
@@ -133,18 +114,19 @@ func TestQuorumLostAndBack(t *testing.T) {
 	c.waitReady(t)
 	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
-	set := func(lost bool) {
-		for _, pod := range []string{"demo-1", "demo-2"} {
-			c.suite.sim.disconnect(c.namespace, pod, lost)
-		}
+	majority := []string{"demo-1", "demo-2"}
+	setOutOfQuorum := func(out bool) {
 		c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
-			for _, pod := range []string{"demo-1", "demo-2"} {
-				members[pod].member.disk.removed = lost // the leader cannot reach it either
+			for _, pod := range majority {
+				members[pod].member.disk.removed = out
 			}
 		})
 	}
 
-	set(true)
+	for _, pod := range majority {
+		c.suite.sim.disconnect(c.namespace, pod)
+	}
+	setOutOfQuorum(true)
 	lost := c.waitFor(t, "QuorumLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionAvailable).Reason == api.ReasonQuorumLost &&
 			condition(r, api.ConditionAvailable).Status == metav1.ConditionFalse
@@ -162,16 +144,20 @@ func TestQuorumLostAndBack(t *testing.T) {
 			}
 		}
 
-		left := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == "demo-0" })
-		return reported == 3 && strings.Contains(message, "demo-2 does not answer") && left >= 0 &&
-			r.Status.Members[left].LastKnownState != nil &&
-			r.Status.Members[left].LastKnownState.Incarnation > 0 && r.Status.Members[left].LastKnownState.Term > 0 &&
-			r.Status.Members[left].LastKnownState.LastIndex > 1
+		survivor := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == "demo-0" })
+		if reported != 3 || !strings.Contains(message, "demo-2 does not answer") || survivor < 0 {
+			return false
+		}
+		state := r.Status.Members[survivor].LastKnownState
+		return state != nil && state.Incarnation > 0 && state.Term > 0 && state.LastIndex > 1
 	})
 
-	set(false)
+	for _, pod := range majority {
+		c.suite.sim.reconnect(c.namespace, pod)
+	}
+	setOutOfQuorum(false)
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkSameMemberIDs(t, originalIDs)
 }
 
@@ -181,9 +167,9 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.sim.cutOffOperator(c.namespace, true)
+	c.suite.sim.cutOffOperator(c.namespace)
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
-	r := c.waitReason(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
+	r := c.waitNotReady(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
 	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionUnknown)
 	checkEqual(t, "FailureTolerance", r.Status.FailureTolerance, nil)
 
@@ -221,7 +207,7 @@ func TestNoBootstrapAfterAllDisksAreLost(t *testing.T) {
 	r := c.waitFor(t, "AllMembersLost", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonAllMembersLost
 	})
-	c.checkUnchanged(t, 3*time.Second, r.ResourceVersion)
+	c.checkNotWrittenFor(t, 3*time.Second, r.ResourceVersion)
 	checkEqual(t, "status.clusterID", r.Status.ClusterID, id)
 	if got := c.clusterIDs(); len(got) != 0 {
 		t.Errorf("cluster IDs of the running members = %v, want none", got)
@@ -234,19 +220,19 @@ func TestMemberOfAnotherClusterStalls(t *testing.T) {
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 
-	stray := func(cluster string) {
+	setClusterID := func(cluster string) {
 		c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 			members["demo-1"].member.disk.cluster = cluster
 		})
 	}
 
-	stray("00000000deadbeef")
+	setClusterID("00000000deadbeef")
 	c.waitFor(t, "ClusterIDMismatch", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonClusterIDMismatch
 	})
-	stray(id)
+	setClusterID(id)
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // A failed member is reported while the others serve clients.
@@ -282,14 +268,14 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 		old := c.suite.sim.memberIDs(c.namespace)[pod]
 		c.kubectl(t, "delete", "pvc", "data-"+pod, "--wait=false")
 		c.waitReplaced(t, pod, old)
-		c.checkMembers(t, 3)
+		c.checkSettledMembers(t, 3)
 	}
 
 	c.checkOnlyCluster(t, id)
 
 	c.scale(t, 1)
 	c.waitReady(t)
-	c.checkMembers(t, 1)
+	c.checkSettledMembers(t, 1)
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
 	before := c.suite.sim.memberIDs(c.namespace)
 	c.setSpec(t, "{replicas: 1, podTemplate: {metadata: {annotations: {note: new}}}}")

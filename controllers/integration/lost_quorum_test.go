@@ -69,7 +69,7 @@ func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 			"', survivor: demo-1, abandon: [demo-2]}}",
 	} {
 		c.setSpec(t, spec)
-		c.waitReason(t, api.ReasonRecoveryRefused, quote)
+		c.waitNotReady(t, api.ReasonRecoveryRefused, quote)
 	}
 
 	c.setSpec(t, recoverySpec(id, ""))
@@ -83,7 +83,7 @@ func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.commit++ })
 	c.setSpec(t, recoverySpec(id, first))
 	c.waitPlan(t, first)
-	c.waitReason(t, api.ReasonRecoveryPlanned, "is not the current plan")
+	c.waitNotReady(t, api.ReasonRecoveryPlanned, "is not the current plan")
 	repair()
 	r := c.waitReady(t)
 	checkEqual(t, "status.recovery after the quorum returned", r.Status.Recovery, nil)
@@ -97,25 +97,25 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "silent-a", "silent-b", "silent-c") // the nodes of other tests must not reach its volumes
 	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
-	c.runOperator(t, withClusterRole)
+	c.runOperator(t, withNodeAccess)
 	id := c.waitReady(t).Status.ClusterID
 
 	// New nodes are not ready, because no kubelet reports for them.
 	c.kubectl(t, "patch", "node", c.namespace+"-1", "--subresource=status",
 		"-p", "status: {conditions: [{type: Ready, status: 'True'}]}")
 	c.breakMajority()
-	c.suite.sim.disconnect(c.namespace, "demo-0", true)
-	c.suite.sim.disconnect(c.namespace, "demo-2", true)
+	c.suite.sim.disconnect(c.namespace, "demo-0")
+	c.suite.sim.disconnect(c.namespace, "demo-2")
 	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", "spec: "+recoverySpec(id, ""))
-	c.waitReason(t, api.ReasonRecoveryRefused, "(demo-0, demo-2) may still have their data")
+	c.waitNotReady(t, api.ReasonRecoveryRefused, "(demo-0, demo-2) may still have their data")
 
 	// The volumes have no node affinity, so their Pods could start on the remaining node.
 	c.kubectl(t, "taint", "node", c.namespace+"-0", c.namespace+"-2", corev1.TaintNodeOutOfService+":NoSchedule")
-	c.waitReason(t, api.ReasonRecoveryRefused, "members that do not answer (demo-0, demo-2)")
+	c.waitNotReady(t, api.ReasonRecoveryRefused, "members that do not answer (demo-0, demo-2)")
 
 	c.bindToZone(t, "data-demo-0", "silent-a")
 	c.bindToZone(t, "data-demo-2", "silent-c")
-	c.waitReason(t, api.ReasonRecoveryPlanned, "members on out-of-service nodes (demo-0, demo-2)")
+	c.waitNotReady(t, api.ReasonRecoveryPlanned, "members on out-of-service nodes (demo-0, demo-2)")
 }
 
 // After a failed recovery Job, the Pods stay stopped, even if spec.recovery is removed, until the user deletes the Job
@@ -128,7 +128,7 @@ func TestFailedRecoveryKeepsPodsStopped(t *testing.T) {
 	c.setSpec(t, recoverySpec(id, ""))
 	c.setSpec(t, recoverySpec(id, c.waitPlan(t, "")))
 	c.endJob(t, c.waitJob(t, "demo-recovery"), admin.JobResult{Error: "the store is damaged"})
-	r := c.waitReason(t, api.ReasonRecovering, "has failed: the store is damaged")
+	r := c.waitNotReady(t, api.ReasonRecovering, "has failed: the store is damaged")
 	checkEqual(t, "Replicas after a failed Job", r.Status.Replicas, 0)
 	checkCondition(t, r, api.ConditionStalled, metav1.ConditionTrue)
 
@@ -172,7 +172,6 @@ func TestRecoveryWithCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	op.done <- nil
 	c.setSpec(t, recoverySpec(old, confirm))
 	var created []string
 
@@ -210,7 +209,7 @@ func TestRecoveryWithCrashes(t *testing.T) {
 		t.Error("the recovery Job still exists, want it deleted")
 	}
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkStatusHistory(t)
 }
 
@@ -234,5 +233,5 @@ func TestRecoveryOfLostDisks(t *testing.T) {
 	checkEqual(t, "Recovery.Phase", s.Recovery.Phase, api.PhaseComplete)
 	checkEqual(t, "Recovery.NewClusterID", s.Recovery.NewClusterID, s.ClusterID)
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

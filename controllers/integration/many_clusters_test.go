@@ -92,16 +92,16 @@ func TestManyClusters(t *testing.T) {
 	})
 
 	t.Log(heading)
-	w.phase(t, "start", func() {})
-	w.phase(t, "bootstrap", func() { w.create(t) })
-	busy := w.phase(t, "edits", func() { w.edit(t) })
+	w.measurePhase(t, "start", func() {})
+	w.measurePhase(t, "bootstrap", func() { w.create(t) })
+	busy := w.measurePhase(t, "edits", func() { w.edit(t) })
 	if len(busy.writes) == 0 || len(busy.clusterReads) == 0 {
 		t.Fatal("the audit log shows no write or no read while RaftClusters were edited, " +
 			"so it cannot prove that an idle operator sends none")
 	}
 
-	w.phase(t, "settling", func() { w.waitIdle(t) })
-	idle := w.phase(t, "idle", func() { w.idle(t) })
+	w.measurePhase(t, "settling", func() { w.waitIdle(t) })
+	idle := w.measurePhase(t, "idle", func() { w.idle(t) })
 	if n := len(idle.writes); n > 0 {
 		t.Errorf("%d writes in %s without any change: find out what differs in status or objects. "+
 			"A write by this test took up to %.1f s: "+
@@ -158,8 +158,8 @@ func memoryLimitMiB(t *testing.T) float64 {
 	return values.Resources.Limits.Memory().AsApproximateFloat64() / (1 << 20)
 }
 
-// phase runs one phase, logs its cost and checks the duration of its reconciles.
-func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
+// measurePhase runs one phase, logs its cost and checks the duration of its reconciles.
+func (w *manyClusters) measurePhase(t *testing.T, name string, run func()) cost {
 	t.Helper()
 	before, err := w.operator.measure(t.Context())
 	if err != nil {
@@ -189,7 +189,7 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 		t.Errorf("%s: the 99th percentile of the reconcile duration is between %.2f s and %.2f s, the limit is %s; "+
 			"for writes by this test it is %.3f s: "+
 			"if that is high, stop other processes on this machine and measure again",
-			name, c.reconcileTimes.below(0.99), p99, *scaleP99, exactQuantile(c.ownWrites, 0.99))
+			name, c.reconcileTimes.quantileLowerBound(0.99), p99, *scaleP99, exactQuantile(c.ownWrites, 0.99))
 	}
 
 	return c
@@ -230,7 +230,7 @@ func (c *cluster) createWithUserAndSchedule(t *testing.T) {
 		"password: {secretName: %[1]s-login}, certificate: {secretName: %[1]s-shop}}]}", c.name))
 
 	month := time.Now().AddDate(0, 6, 0).Month()
-	c.setKind(t, api.KindBackupSchedule, c.name,
+	c.mustApplyKind(t, api.KindBackupSchedule, c.name,
 		fmt.Sprintf("{schedule: '0 0 1 %d *', backup: {clusterName: %s, target: %s}}", month, c.name, bucketOne))
 }
 
@@ -249,9 +249,7 @@ func (w *manyClusters) edit(t *testing.T) {
 			default:
 				continue
 			}
-			if err := c.apply(t.Context(), spec); err != nil {
-				t.Fatal(err)
-			}
+			c.setSpec(t, spec)
 		}
 		w.waitReady(t)
 	}
@@ -268,15 +266,15 @@ func (w *manyClusters) waitReady(t *testing.T) {
 			return err
 		}
 
-		late := ""
+		firstNotReady := ""
 		for i := range list.Items {
 			r := &list.Items[i]
 			is := condition(r, api.ConditionReady)
 			if is.Status == metav1.ConditionTrue && is.ObservedGeneration == r.Generation &&
 				r.Status.ReadyReplicas == r.DesiredReplicas() {
 				n++
-			} else if late == "" {
-				late = fmt.Sprintf("; %s/%s is %s", r.Namespace, r.Name, describe(r))
+			} else if firstNotReady == "" {
+				firstNotReady = fmt.Sprintf("; %s/%s is %s", r.Namespace, r.Name, describe(r))
 			}
 		}
 
@@ -286,7 +284,7 @@ func (w *manyClusters) waitReady(t *testing.T) {
 		}
 		if n != len(w.clusters) || w.operator.process.ended() {
 			return fmt.Errorf("%d of %d are Ready, the operator's process has ended: %v%s",
-				n, len(w.clusters), w.operator.process.ended(), late)
+				n, len(w.clusters), w.operator.process.ended(), firstNotReady)
 		}
 
 		return nil

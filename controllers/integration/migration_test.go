@@ -24,12 +24,12 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
 	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
+	c.waitNotReady(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
 	c.create(t, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "etcd"},
 		StringData: map[string]string{"username": "root", "ca.crt": "roots"},
 	})
-	id := c.waitReason(t, api.ReasonMigrating, "checking the source").Status.ClusterID
+	id := c.waitNotReady(t, api.ReasonMigrating, "checking the source").Status.ClusterID
 	c.withFirstMember(func(m *member) {
 		r := m.migrate
 		checkEqual(t, "ClusterID of the request", r.ClusterID, id)
@@ -42,7 +42,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 		}
 		m.migration.Problem = "etcd has no leader"
 	})
-	c.waitReason(t, api.ReasonMigrationFailing, "etcd has no leader")
+	c.waitNotReady(t, api.ReasonMigrationFailing, "etcd has no leader")
 
 	// The copy has caught up, and waits for the user to request the cut-over.
 	c.withFirstMember(func(m *member) {
@@ -51,7 +51,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 		m.migration.Revision = 40
 		m.migration.SourceRevision = 42
 	})
-	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.bootstrap.migration.cutOver")
+	r := c.waitNotReady(t, api.ReasonReadyForCutOver, "set spec.bootstrap.migration.cutOver")
 	s := r.Status.Migration
 	checkEqual(t, "Migration.Phase", s.Phase, "Following")
 	checkEqual(t, "Migration.Revision", s.Revision, 40)
@@ -75,7 +75,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	r = c.waitReady(t)
 	checkEqual(t, "Migration.Phase after the cut-over", r.Status.Migration.Phase, "Complete")
 	checkEqual(t, "ClusterID after the cut-over", r.Status.ClusterID, id)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkStatusHistory(t)
 
 	// The migration can now be removed from the spec, and a rollback of the manifest can bring back its first version.

@@ -14,32 +14,38 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// The tests recognize a NetworkPolicy by the number of sources in each of its ingress rules, where 0 admits everyone.
+// The comments list the rules in order.
+var (
+	openToAll    = []int{1, 1, 0, 0}    // peers, operator, all clients, all metrics scrapers
+	onlyInternal = []int{1, 1, 1}       // peers, operator, Jobs
+	restricted   = []int{1, 1, 1, 1, 1} // peers, operator, listed clients, Jobs, listed metrics scrapers
+)
+
 // The operator creates its NetworkPolicy and reverts edits to it. It deletes the policy if the spec or the operator's
 // option disables it, or if it would open an unauthenticated port. It leaves a user's policy with the same name alone.
 func TestNetworkPolicy(t *testing.T) {
-	const named = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
+	const withSources = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
 	c := newCluster(t, "{replicas: 1}")
 	change := func(spec string) {
 		t.Helper()
-		if err := c.apply(t.Context(), spec); err != nil {
-			t.Fatal(err)
-		}
+		c.setSpec(t, spec)
 		c.waitReady(t)
 	}
 
 	// By default, the rules for clients and metrics admit all sources, which is safe only while TLS is required.
 	first := c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
 	c.waitReady(t)
-	c.waitPolicySourceCounts(t, 1, 1, 0, 0)
+	c.waitPolicySourceCounts(t, openToAll...)
 	change("{replicas: 1, tls: {clients: Allow}}")
-	c.waitPolicySourceCounts(t)
+	c.waitNoPolicy(t)
 
 	// Under a default-deny policy, the members need a policy that admits each other, the operator and Jobs. It opens no
 	// client port.
 	c.create(t, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "deny"}})
-	c.waitPolicySourceCounts(t, 1, 1, 1)
+	c.waitPolicySourceCounts(t, onlyInternal...)
 	c.kubectl(t, "delete", "networkpolicy", "deny")
-	c.waitPolicySourceCounts(t)
+	c.waitNoPolicy(t)
 
 	change("{replicas: 1, tls: {clients: Require}}")
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
@@ -49,19 +55,19 @@ func TestNetworkPolicy(t *testing.T) {
 	}
 
 	// With the sources listed in the spec, every rule is restricted.
-	change(named)
-	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
+	change(withSources)
+	c.waitPolicySourceCounts(t, restricted...)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
-	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
+	c.waitPolicySourceCounts(t, restricted...)
 	change("{replicas: 1, networkPolicy: {enabled: false}}")
-	c.waitPolicySourceCounts(t)
-	change(named)
-	c.waitPolicySourceCounts(t, 1, 1, 1, 1, 1)
+	c.waitNoPolicy(t)
+	change(withSources)
+	c.waitPolicySourceCounts(t, restricted...)
 
 	// An operator without the option deletes the policy.
 	first.cancel()
 	c.runOperator(t)
-	c.waitPolicySourceCounts(t)
+	c.waitNoPolicy(t)
 
 	// A user's policy with the same name is kept.
 	c.create(t, &networkingv1.NetworkPolicy{
@@ -74,6 +80,12 @@ func TestNetworkPolicy(t *testing.T) {
 	})
 	change("{replicas: 1, serviceTemplate: {metadata: {annotations: {a: b}}}}")
 	c.waitPolicySourceCounts(t, 0)
+}
+
+// waitNoPolicy waits until the members have no NetworkPolicy.
+func (c *cluster) waitNoPolicy(t *testing.T) {
+	t.Helper()
+	c.waitPolicySourceCounts(t)
 }
 
 // waitPolicySourceCounts waits until the members' NetworkPolicy has one ingress rule for each number in want, with that

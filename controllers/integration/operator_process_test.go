@@ -200,7 +200,7 @@ func (v *operatorProcess) measure(ctx context.Context) (m measurement, err error
 	}
 
 	for line := range strings.Lines(text) {
-		name, value, ok := sample(line)
+		name, value, ok := parseSample(line)
 		if ok && strings.HasPrefix(name, "controller_runtime_reconcile_errors_total{") {
 			m.failed += value
 		}

@@ -25,11 +25,14 @@ const account = "system:serviceaccount:raftsman-system:raftsman-operator"
 // image is the members' image that the operator sets.
 const image = "localhost/raftsman:0.2.0"
 
+// noCrash is the value of crashPlan.remaining for an operator that never crashes.
+const noCrash = -1
+
 // crashPlan simulates an operator crash after a number of write requests: either just before the next request, or just
 // after it with the response lost. All requests after the crash have no effect.
 type crashPlan struct {
 	mu           sync.Mutex
-	remaining    int // write requests until the crash, or negative for no crash
+	remaining    int // write requests until the crash, or noCrash
 	afterRequest bool
 	crashed      bool
 	// lastRequest is the request at which the operator crashed.
@@ -177,7 +180,7 @@ func (u *usage) add(c apiRequest) {
 type operator struct {
 	plan   *crashPlan
 	cancel context.CancelFunc
-	done   chan error
+	done   chan struct{} // closed when the operator has stopped
 }
 
 // logTail keeps the latest log lines.
@@ -240,11 +243,14 @@ func (s *suite) startOperator(
 	f.mu.Lock()
 	f.stop = cancel
 	f.mu.Unlock()
-	op := &operator{plan: f, cancel: cancel, done: make(chan error, 1)}
+	op := &operator{plan: f, cancel: cancel, done: make(chan struct{})}
 	s.sim.mu.Lock()
 	s.sim.crashPlans[namespace] = f
 	s.sim.mu.Unlock()
-	go func() { op.done <- m.Start(ctx) }()
+	go func() {
+		defer close(op.done)
+		_ = m.Start(ctx) // a simulated crash makes it fail
+	}()
 	return op, nil
 }
 
@@ -267,11 +273,10 @@ func (o *operator) stop() error {
 	}
 }
 
-// runOperator runs an operator for the cluster's namespace until the test ends. A test that stops it earlier must send
-// to op.done, because the cleanup receives from that channel again.
+// runOperator runs an operator for the cluster's namespace until the test ends. A test may also stop it earlier.
 func (c *cluster) runOperator(t *testing.T, change ...func(*controllers.Options)) *operator {
 	t.Helper()
-	op, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: -1}, c.logs, change...)
+	op, err := c.suite.startOperator(c.namespace, &crashPlan{remaining: noCrash}, c.logs, change...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func TestRestoreInPlaceCordoned(t *testing.T) {
 	}
 
 	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
-	c.runOperator(t, withClusterRole)
+	c.runOperator(t, withNodeAccess)
 	c.waitReady(t)
 	c.bindToZone(t, "data-demo-0", "north")
 
@@ -94,7 +94,7 @@ func TestRestoreInPlaceBadImage(t *testing.T) {
 	c.setSpec(t, "{replicas: 3, image: 'raftsman:bad'}")
 	c.requestRestore(t, bucketOne)
 	for _, cancel := range []bool{true, false} {
-		c.waitReason(t, api.ReasonPodBlocked, "ImagePullBackOff")
+		c.waitNotReady(t, api.ReasonPodBlocked, "ImagePullBackOff")
 		c.waitRestorePhase(t, api.PhaseRefused, "no member is ready with image raftsman:bad")
 		if err := c.suite.sim.deletePods(t.Context(), c.namespace, "demo-0", "demo-1", "demo-2"); err != nil {
 			t.Fatal(err)

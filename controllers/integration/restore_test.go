@@ -33,7 +33,7 @@ func TestRestoreSucceedsAfterFailedAttempt(t *testing.T) {
 	id := c.get(t).Status.ClusterID
 	checkArguments(t, p, "--from=s3://one/", "--revision=7", "--name=demo-0", "--cluster-id="+id)
 	c.endJob(t, p, admin.JobResult{Error: "no space left on device"})
-	r := c.waitReason(t, api.ReasonRestoreFailed, "no space left on device")
+	r := c.waitNotReady(t, api.ReasonRestoreFailed, "no space left on device")
 	checkEqual(t, "reason of Stalled", condition(r, api.ConditionStalled).Reason, api.ReasonRestoreFailed)
 	checkEqual(t, "Replicas after a failed restore", r.Status.Replicas, 0)
 	checkContains(t, "Restore.Message", r.Status.Restore.Message, "no space left")
@@ -70,7 +70,7 @@ func TestRestoreSucceedsAfterFailedAttempt(t *testing.T) {
 		t.Errorf("status.restore = %+v, want %+v", r.Status.Restore, want)
 	}
 	c.waitEventMessage(t, api.EventRestored, "restored revision 7 of 2026-12-24T14:05:00Z")
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkStatusHistory(t)
 
 	// A recreated RaftCluster finds its volumes, and skips the restore.
@@ -142,7 +142,7 @@ func TestRestoreRepeatsAfterDiskLoss(t *testing.T) {
 	w.groups[first].slow = true
 	w.mu.Unlock()
 	c.waitFor(t, "two learners", func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
-	c.waitReason(t, api.ReasonWaitingForLearnerCatchUp, "the restored cluster will then open to clients")
+	c.waitNotReady(t, api.ReasonWaitingForLearnerCatchUp, "the restored cluster will then open to clients")
 	if err := w.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestRestoreRepeatsAfterDiskLoss(t *testing.T) {
 	}
 	checkEqual(t, "Restore.Revision", restored.Restore.Revision, 8)
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	for _, r := range c.suite.seen.statusesOf(c) {
 		if s := r.Status; s.ClusterID != first && s.Restore != nil && s.Restore.Revision == 7 {
 			t.Fatalf("the status reports the restore of the lost cluster: %s", describe(&r))
@@ -212,7 +212,7 @@ func TestDefaultBootstrapCorrected(t *testing.T) {
 	c := newCluster(t, "{"+backup+"}")
 	c.runOperator(t)
 	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Error: "set the cluster ID"})
-	c.waitReason(t, api.ReasonRestoreFailed, "set the cluster ID")
+	c.waitNotReady(t, api.ReasonRestoreFailed, "set the cluster ID")
 
 	c.setSpec(t, "{"+backup+", bootstrap: {restore: {sourceClusterID: 00000000000000ab}}}")
 	p := c.waitJob(t, "demo-restore")
@@ -255,10 +255,10 @@ func TestRestoreUnschedulable(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", timeout: 2s}}}")
 	c.createBackupVolume(t)
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonRestoreFailed, "not complete after 2s (timeout)")
+	c.waitNotReady(t, api.ReasonRestoreFailed, "not complete after 2s (timeout)")
 
 	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+backupVolume+"}}}")
-	r := c.waitReason(t, api.ReasonPodBlocked, "Job demo-restore cannot run: Unschedulable")
+	r := c.waitNotReady(t, api.ReasonPodBlocked, "Job demo-restore cannot run: Unschedulable")
 	checkContains(t, "Restore.Message", r.Status.Restore.Message, "delete the claim data-demo-0")
 
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")

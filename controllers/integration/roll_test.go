@@ -3,14 +3,11 @@
 package integration
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers"
@@ -46,36 +43,9 @@ func TestRollingUpdateReplacesLeaderLast(t *testing.T) {
 		checkEqual(t, "number of leadership transfers", g.transfers, 1)
 	})
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkStatusHistory(t)
 	c.waitEvent(t, api.EventPodRolled, podNames(3)...)
-}
-
-// waitEvent waits until there is an event with this reason about each of the Pods.
-func (c *cluster) waitEvent(t *testing.T, reason string, pods ...string) {
-	t.Helper()
-	err := wait(t.Context(), waitLimit, "events "+reason, func() error {
-		list, about := &corev1.EventList{}, []string{}
-		if err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
-			return err
-		}
-
-		for _, e := range list.Items {
-			if e.Reason == reason && e.InvolvedObject.Name == c.name && e.Related != nil &&
-				!slices.Contains(about, e.Related.Name) {
-				about = append(about, e.Related.Name)
-			}
-		}
-
-		slices.Sort(about)
-		if !slices.Equal(about, pods) {
-			return fmt.Errorf("the events are about %v, want %v", about, pods)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Error(err)
-	}
 }
 
 // TestBadTemplateIsReverted rolls out an image that cannot be pulled. Only one Pod is affected, and reverting the image
@@ -85,9 +55,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	originalIDs := c.suite.sim.memberIDs(c.namespace)
-	if err := c.apply(t.Context(), "{replicas: 3, image: 'localhost/raftsman:bad'}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, image: 'localhost/raftsman:bad'}")
 
 	stuck := c.waitFor(t, "one Pod down", func(r *api.RaftCluster) bool {
 		return r.Status.ReadyReplicas == 2 && r.Status.UpdatedReplicas == 1 &&
@@ -99,28 +67,12 @@ func TestBadTemplateIsReverted(t *testing.T) {
 		t.Errorf("Operation = %+v, want a rolling update", op)
 	}
 
-	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
-	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
-		t.Fatal(err)
-	}
+	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
+	c.setSpec(t, "{replicas: 3}")
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkSameMemberIDs(t, originalIDs)
-}
-
-// waitUnchanged waits until the status describes the current spec, and no client has written the RaftCluster for a
-// second. A quiet second alone is not enough, because on a busy machine the operator may not have reacted to a change
-// yet.
-func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
-	t.Helper()
-	version, since := "", time.Now()
-	return c.waitFor(t, "an idle second", func(r *api.RaftCluster) bool {
-		if r.ResourceVersion != version {
-			version, since = r.ResourceVersion, time.Now()
-		}
-		return r.Status.ObservedGeneration == r.Generation && time.Since(since) > time.Second
-	})
 }
 
 // A scale-out exceeds its progress deadline. The status reports that, the operator keeps trying, and the scale-out
@@ -129,13 +81,11 @@ func TestExceededProgressDeadlineIsReported(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	slow := func(is bool) {
-		c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.slow = is })
+	blockCatchUp := func(blocked bool) {
+		c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.slow = blocked })
 	}
-	slow(true)
-	if err := c.apply(t.Context(), "{replicas: 5, progressDeadline: 1800s}"); err != nil {
-		t.Fatal(err)
-	}
+	blockCatchUp(true)
+	c.setSpec(t, "{replicas: 5, progressDeadline: 1800s}")
 
 	c.waitFor(t, "waiting for learners", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionProgressing).Reason == api.ReasonWaitingForLearnerCatchUp
@@ -157,9 +107,9 @@ func TestExceededProgressDeadlineIsReported(t *testing.T) {
 	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionTrue)
 	checkNoCondition(t, r, api.ConditionReconciling)
 
-	slow(false)
+	blockCatchUp(false)
 	c.waitReady(t)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 }
 
 // An upgrade that skips a minor version is rejected before any Pod is replaced, while the rest of the spec takes
@@ -169,9 +119,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'localhost/raftsman:0.4.0'}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 5, image: 'localhost/raftsman:0.4.0'}")
 
 	r := c.waitFor(t, "UnsupportedUpgradePath, and five voters", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonUnsupportedUpgradePath &&
@@ -182,16 +130,14 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	checkEqual(t, "UID of demo-0", c.pod(t, "demo-0").UID, before)
 	checkNoCondition(t, r, api.ConditionReconciling)
 
-	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'localhost/raftsman:0.3.0'}"); err != nil {
-		t.Fatal(err)
-	}
+	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
+	c.setSpec(t, "{replicas: 5, image: 'localhost/raftsman:0.3.0'}")
 	checkEqual(t, "Version after the upgrade", c.waitReady(t).Status.Version, "0.3.0")
 	if c.pod(t, "demo-0").UID == before {
 		t.Error("demo-0 has its old UID after the upgrade, want a new Pod")
 	}
 
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 }
 
 // An annotation on the RaftCluster triggers a rolling restart, like kubectl rollout restart for a Deployment.
@@ -210,5 +156,5 @@ func TestAnnotationTriggersRollingRestart(t *testing.T) {
 		return r.Status.UpdatedReplicas == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

@@ -3,16 +3,13 @@
 package integration
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -50,59 +47,6 @@ func podNames(n int) []string {
 	return names
 }
 
-// checkMembers checks the invariants of a Ready cluster with n members.
-func (c *cluster) checkMembers(t *testing.T, n int) {
-	t.Helper()
-	if err := c.compareMembers(t, n); err != nil {
-		t.Error(err)
-	}
-}
-
-// compareMembers returns what checkMembers would report.
-func (c *cluster) compareMembers(t *testing.T, n int) error {
-	t.Helper()
-	var problems []error
-	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
-
-	if got := c.voters(); !slices.Equal(got, podNames(n)) {
-		report("voters = %v, want %v", got, podNames(n))
-	}
-
-	budget := &policyv1.PodDisruptionBudget{}
-	err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, budget)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	// With one or two members one may always be evicted.
-	if got, want := budget.Spec.MinAvailable.IntValue(), min(n/2+1, n-1); got != want {
-		report("minAvailable = %d, want %d", got, want)
-	}
-
-	ids := c.suite.sim.memberIDs(c.namespace)
-	if len(ids) != n {
-		report("running members = %v, want %d", ids, n)
-	}
-
-	claims := c.claims(t)
-	if len(claims) != n {
-		report("got %d claims, want %d", len(claims), n)
-	}
-
-	for _, claim := range claims {
-		if pod := strings.TrimPrefix(claim.Name, "data-"); claim.Annotations[api.AnnotationMember] != ids[pod] {
-			report("member annotation of %s = %s, want %s",
-				claim.Name, claim.Annotations[api.AnnotationMember], ids[pod])
-		}
-	}
-
-	if r := c.get(t); r.Status.Operation != nil || condition(r, api.ConditionReconciling).Type != "" {
-		report("an operation is still in progress: %s", describe(r))
-	}
-
-	return errors.Join(problems...)
-}
-
 // This test scales from three members to five and back with kubectl scale.
 func TestScaleOutAndInUseJointChanges(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
@@ -112,7 +56,7 @@ func TestScaleOutAndInUseJointChanges(t *testing.T) {
 
 	c.scale(t, 5)
 	c.waitReady(t)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 	grown := c.membershipChanges()
 	if joint := promotions(grown[before:]); len(joint) != 1 || strings.Count(joint[0], "^") != 2 {
 		t.Errorf("growing took the changes %q, want one that promotes two", grown[before:])
@@ -123,7 +67,7 @@ func TestScaleOutAndInUseJointChanges(t *testing.T) {
 	})
 	c.scale(t, 3)
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	if shrunk := c.membershipChanges()[len(grown):]; len(shrunk) != 1 || strings.Count(shrunk[0], "-demo-") != 2 {
 		t.Errorf("shrinking took the changes %q, want one that removes two", shrunk)
 	}
@@ -142,13 +86,13 @@ func TestElevenShrinkToFiveAndThree(t *testing.T) {
 	c := newCluster(t, "replicas: 11")
 	c.runOperator(t)
 	c.waitReady(t)
-	c.checkMembers(t, 11)
+	c.checkSettledMembers(t, 11)
 	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
 	for _, n := range []int{5, 3} {
 		c.scale(t, n)
 		c.waitReady(t)
-		c.checkMembers(t, n)
+		c.checkSettledMembers(t, n)
 		c.checkSameMemberIDs(t, originalIDs)
 	}
 }
@@ -167,14 +111,14 @@ func TestPausedClusterIsNotChanged(t *testing.T) {
 	checkConditionNotTrue(t, paused, api.ConditionReady)
 	checkCondition(t, paused, api.ConditionAvailable, metav1.ConditionTrue)
 
-	c.checkUnchanged(t, 3*time.Second, paused.ResourceVersion)
+	c.checkNotWrittenFor(t, 3*time.Second, paused.ResourceVersion)
 	if got := c.voters(); len(got) != 3 {
 		t.Errorf("voters while paused = %v, want the original three", got)
 	}
 	c.setSpec(t, "{replicas: 5, podTemplate: {metadata: {annotations: {note: new}}}}")
 
 	c.waitReady(t)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 }
 
 // TestHibernateAndResume stops all Pods and starts the same members again.
@@ -198,7 +142,7 @@ func TestHibernateAndResume(t *testing.T) {
 		return r.Status.HibernatedReplicas == 0 && r.Status.ReadyReplicas == 3
 	})
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 
 	c.checkSameMemberIDs(t, originalIDs)
 }
@@ -208,5 +152,5 @@ func TestEvenReplicas(t *testing.T) {
 	c := newCluster(t, "{replicas: 4, allowEvenReplicas: true}")
 	c.runOperator(t)
 	c.waitReady(t)
-	c.checkMembers(t, 4)
+	c.checkSettledMembers(t, 4)
 }

@@ -221,7 +221,6 @@ func TestTwoSigners(t *testing.T) {
 	if err := first.crash(); err != nil {
 		t.Fatal(err)
 	}
-	first.done <- nil
 	if log := c.logs.tail(4000); strings.Contains(log, "remote") {
 		t.Error("the first operator has handled the request for a RaftCluster that it does not watch")
 	}

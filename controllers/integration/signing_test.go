@@ -86,7 +86,7 @@ func TestOwnSigningKey(t *testing.T) {
 	c.create(t, secret)
 	c.runOperator(t)
 	checkContains(t, "Signing.Problem", c.waitReady(t).Status.Signing.Problem, "cannot use signing.key")
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "has no signing key: cannot use signing.key")
 
 	private, public, err := pki.NewSigningKey()
@@ -111,7 +111,7 @@ func TestRestoreWaitsForSigningKey(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {}}, backup: {target: "+bucketOne+", "+
 		"signing: {secretName: own, previousPublicKeys: ["+previous+"]}}}")
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonRestoreFailed, "the Secret own does not exist")
+	c.waitNotReady(t, api.ReasonRestoreFailed, "the Secret own does not exist")
 
 	private, _, err := pki.NewSigningKey()
 	if err != nil {

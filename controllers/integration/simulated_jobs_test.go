@@ -104,12 +104,6 @@ func (c *cluster) waitJob(t *testing.T, job string) (p *corev1.Pod) {
 	return p
 }
 
-// waitGone waits until an object does not exist.
-func (c *cluster) waitGone(t *testing.T, name string, o client.Object) {
-	t.Helper()
-	c.waitFor(t, fmt.Sprintf("%T %s is gone", o, name), func(*api.RaftCluster) bool { return !c.exists(t, name, o) })
-}
-
 // endJob ends a Job's Pod with the result. If the result has an error, the Job fails without retries, which would take
 // 70 s. Otherwise, a Job that mounts a member's volume first creates its cluster there.
 func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {

@@ -114,18 +114,18 @@ func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 	}
 
 	g.commit++
-	if leads := g.find(g.leader); leads == nil || !up[g.leader] || !isVoter(*leads) {
-		var can []string
+	if leader := g.find(g.leader); leader == nil || !up[g.leader] || !isVoter(*leader) {
+		var candidates []string
 		for _, m := range g.members {
 			if isVoter(m) && up[m.ID] {
-				can = append(can, m.ID)
+				candidates = append(candidates, m.ID)
 			}
 		}
-		if len(can) == 0 {
+		if len(candidates) == 0 {
 			g.leader = ""
 			return
 		}
-		g.leader, g.term = can[rng.IntN(len(can))], g.term+1
+		g.leader, g.term = candidates[rng.IntN(len(candidates))], g.term+1
 	}
 
 	switch {
@@ -378,12 +378,12 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 		return &admin.Error{Reason: admin.ReasonInFlight, Message: "a change is in flight"}
 	}
 
-	next, words := slices.Clone(g.members), ""
+	next, summary := slices.Clone(g.members), ""
 	for _, a := range r.AddLearners {
 		if g.find(a.ID) != nil {
 			return &admin.Error{Reason: admin.ReasonExists, Message: a.ID}
 		}
-		a.Suffrage, words = admin.SuffrageLearner, words+" +"+a.Name
+		a.Suffrage, summary = admin.SuffrageLearner, summary+" +"+a.Name
 		next = append(next, a)
 	}
 
@@ -396,9 +396,9 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 			}
 			next[i].Suffrage = admin.SuffrageIncoming
 			joint = true
-			words += " ^" + next[i].Name
+			summary += " ^" + next[i].Name
 		case slices.Contains(r.Remove, next[i].ID):
-			words += " -" + next[i].Name
+			summary += " -" + next[i].Name
 			if next[i].Suffrage == admin.SuffrageVoter {
 				next[i].Suffrage, joint = admin.SuffrageOutgoing, true
 			} else {
@@ -411,10 +411,10 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 	g.index = g.index + 1
 	g.joint = joint
 	g.committed = false
-	g.changes = append(g.changes, words)
+	g.changes = append(g.changes, summary)
 	if !g.hasQuorum(m.w.reachableMembers(g)) {
 		m.w.violations = append(m.w.violations,
-			fmt.Sprintf("the change%s causes the loss of the quorum of %s", words, g.id))
+			fmt.Sprintf("the change%s causes the loss of the quorum of %s", summary, g.id))
 	}
 
 	return nil

@@ -5,7 +5,6 @@ package integration
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -118,10 +117,10 @@ func (w *simulation) iterate(ctx context.Context) {
 	}
 
 	w.checkJobsExcludeMembers(pods.Items)
-	there := map[types.UID]bool{}
+	podExists := map[types.UID]bool{}
 	for i := range pods.Items {
 		p := &pods.Items[i]
-		there[p.UID] = true
+		podExists[p.UID] = true
 		w.schedule(ctx, p, byName)
 		w.runKubelet(ctx, p, byName[types.NamespacedName{Namespace: p.Namespace, Name: resource.ClaimName(p.Name)}])
 	}
@@ -130,7 +129,7 @@ func (w *simulation) iterate(ctx context.Context) {
 	defer w.mu.Unlock()
 
 	for uid := range w.running {
-		if !there[uid] {
+		if !podExists[uid] {
 			w.stopMember(uid)
 		}
 	}
@@ -198,7 +197,7 @@ func (w *simulation) schedule(
 	}
 
 	switch {
-	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil:
+	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil: // nothing to schedule
 	case !slices.Contains(nodes, deletedNode) && len(slices.Compact(nodes)) <= 1:
 		node := cmp.Or(append(nodes, nodeOf(p))...)
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: node}}
@@ -230,7 +229,7 @@ func (w *simulation) runKubelet(ctx context.Context, p *corev1.Pod, claim corev1
 			GracePeriodSeconds: &now,
 			Preconditions:      metav1.NewUIDPreconditions(string(p.UID)),
 		})
-	case p.Spec.NodeName == "":
+	case p.Spec.NodeName == "": // not scheduled yet
 	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(
@@ -472,18 +471,26 @@ func (w *simulation) memberIDs(namespace string) map[string]string {
 	return ids
 }
 
-// disconnect makes the member of a Pod unreachable, or reachable again.
-func (w *simulation) disconnect(namespace, pod string, cut bool) {
+// disconnect makes a member ignore the operator, and makes its Pod not ready. The member still counts towards the
+// quorum of its group.
+func (w *simulation) disconnect(namespace, pod string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unreachable[namespace+"/"+pod] = cut
+	w.unreachable[namespace+"/"+pod] = true
 }
 
-// cutOffOperator cuts only the operator off from the members of a namespace, or connects it again.
-func (w *simulation) cutOffOperator(namespace string, cut bool) {
+// reconnect undoes disconnect.
+func (w *simulation) reconnect(namespace, pod string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.operatorCutOff[namespace] = cut
+	delete(w.unreachable, namespace+"/"+pod)
+}
+
+// cutOffOperator cuts only the operator off from the members of a namespace.
+func (w *simulation) cutOffOperator(namespace string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.operatorCutOff[namespace] = true
 }
 
 // loseDisks deletes Pods and their claims, as an administrator does after the loss of a disk.
@@ -508,25 +515,4 @@ func (w *simulation) deletePods(ctx context.Context, namespace string, pods ...s
 		}
 	}
 	return nil
-}
-
-// describe formats the status of a RaftCluster for error messages.
-func describe(c *api.RaftCluster) string {
-	text, err := json.MarshalIndent(c.Status, "", " ")
-	if err != nil {
-		return err.Error()
-	}
-	return string(text)
-}
-
-// trueConditions returns the sorted types of the conditions that are True.
-func trueConditions(c *api.RaftCluster) []string {
-	var is []string
-	for _, cond := range c.Status.Conditions {
-		if cond.Status == metav1.ConditionTrue {
-			is = append(is, cond.Type)
-		}
-	}
-	slices.Sort(is)
-	return is
 }

@@ -28,10 +28,9 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	if err := op.stop(); err != nil {
 		t.Fatal(err)
 	}
-	op.done <- nil
 	defaults := resource.Defaults{Image: image}
 	store := &secrets.Store{Objects: c.suite.api, Live: c.suite.api, Namespace: "raftsman-system"}
-	look := func() *observe.Observation {
+	observeNow := func() *observe.Observation {
 		s, err := observe.Observer{Objects: c.suite.api, Secrets: store, Defaults: defaults}.Observe(t.Context(),
 			types.NamespacedName{Namespace: c.namespace, Name: c.name})
 		if err != nil {
@@ -42,11 +41,11 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	actor := act.Actor{
 		Objects:      c.suite.api,
 		Live:         c.suite.api,
-		HTTP:         look().Secrets.HTTP,
+		HTTP:         observeNow().Secrets.HTTP,
 		Defaults:     defaults,
 		NewClusterID: func() string { return "0000000000000bad" },
 	}
-	refused := func(what string, s *observe.Observation, action plan.Action) {
+	wantRejected := func(what string, s *observe.Observation, action plan.Action) {
 		t.Helper()
 		if err := actor.Perform(t.Context(), s.Cluster, plan.Step{Action: action}); !errors.Is(err, act.ErrChanged) {
 			t.Errorf("%s: error = %v, want %v", what, err, act.ErrChanged)
@@ -54,48 +53,53 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	}
 
 	// Every action is stale after the spec has changed.
-	old := look()
+	old := observeNow()
 	c.scale(t, 5)
 	for _, action := range everyAction(old.Seen) {
-		refused("after an edit of the spec: "+plan.Step{Action: action}.Kind(), old, action)
+		wantRejected("after an edit of the spec: "+plan.Step{Action: action}.Kind(), old, action)
 	}
 	c.scale(t, 3)
 
 	// With a current spec, an action is stale if any object that it refers to differs from the live object.
-	now := look()
+	now := observeNow()
 	pod, claim := now.Seen.Pods[2], now.Seen.Claims[2]
-	other := pod
-	moved := pod
-	copied := claim
-	other.UID = "another"
-	moved.IP = "10.9.9.9"
-	copied.UID = "another"
 	set := now.Seen.StatefulSet
+
+	otherPod := pod
+	otherPod.UID = "another"
+	movedPod := pod
+	movedPod.IP = "10.9.9.9"
+	otherClaim := claim
+	otherClaim.UID = "another"
 	recreated := *set
-	scaled := *set
-	larger := *set
 	recreated.UID = "another"
+	scaled := *set
 	scaled.Replicas = 5
+	larger := *set
 	larger.Storage = quantity.MustParse("7Gi")
-	refused("another Pod", now, plan.DeletePod{Pod: other, StatefulSet: set})
-	refused("another Pod", now, plan.EvictPod{Pod: other, StatefulSet: set})
-	refused("a Pod that would be recreated from another StatefulSet",
+
+	wantRejected("the deletion of another Pod", now, plan.DeletePod{Pod: otherPod, StatefulSet: set})
+	wantRejected("the eviction of another Pod", now, plan.EvictPod{Pod: otherPod, StatefulSet: set})
+	wantRejected("a Pod that would be recreated from another StatefulSet",
 		now, plan.DeletePod{Pod: pod, StatefulSet: &recreated})
-	refused("a Pod with another address", now, plan.DeletePod{Pod: moved, StatefulSet: set})
-	refused("another claim", now, plan.DeleteClaim{Claim: copied, Pod: &pod})
-	refused("a claim in use", now, plan.DeleteClaim{Claim: claim})
-	refused("the claim of another Pod", now, plan.DeleteClaim{Claim: claim, Pod: &moved})
-	refused("the annotation of another claim", now, plan.AnnotateClaim{Claim: copied, MemberID: pod.Report.MemberID})
-	refused("a size planned on another", now, plan.ScaleStatefulSet{StatefulSet: &scaled, Replicas: 4})
-	refused("a claim that is large enough", now, plan.ExpandClaim{Claim: claim, Size: claim.Size})
-	refused("a claim that has a volume", now, plan.DeleteEmptyClaim{Claim: claim})
-	refused("another StatefulSet", now, plan.RecreateStatefulSet{StatefulSet: &recreated})
-	refused("a StatefulSet with another volume size", now, plan.ScaleStatefulSet{StatefulSet: &larger, Replicas: 5})
-	refused("objects for a StatefulSet that was not observed", now, plan.ApplyObjects{Replicas: 1, MinAvailable: 1})
-	refused("a second bootstrap", now, plan.PatchStatus{BootstrapMember: pod.Report.MemberID})
-	refused("a Job on a volume in use", now, plan.RunJob{Member: pod.Name})
-	refused("a Job while other members run", now, plan.RunJob{Member: "demo-3"})
-	c.checkUntouched(t, now)
+	wantRejected("a Pod with another address", now, plan.DeletePod{Pod: movedPod, StatefulSet: set})
+	wantRejected("another claim", now, plan.DeleteClaim{Claim: otherClaim, Pod: &pod})
+	wantRejected("a claim in use", now, plan.DeleteClaim{Claim: claim})
+	wantRejected("the claim of another Pod", now, plan.DeleteClaim{Claim: claim, Pod: &movedPod})
+	wantRejected("the annotation of another claim",
+		now, plan.AnnotateClaim{Claim: otherClaim, MemberID: pod.Report.MemberID})
+	wantRejected("a scale-out from another replica count", now, plan.ScaleStatefulSet{StatefulSet: &scaled, Replicas: 4})
+	wantRejected("a claim that is large enough", now, plan.ExpandClaim{Claim: claim, Size: claim.Size})
+	wantRejected("a claim that has a volume", now, plan.DeleteEmptyClaim{Claim: claim})
+	wantRejected("another StatefulSet", now, plan.RecreateStatefulSet{StatefulSet: &recreated})
+	wantRejected("a StatefulSet with another volume size",
+		now, plan.ScaleStatefulSet{StatefulSet: &larger, Replicas: 5})
+	wantRejected("objects for a StatefulSet that was not observed",
+		now, plan.ApplyObjects{Replicas: 1, MinAvailable: 1})
+	wantRejected("a second bootstrap", now, plan.PatchStatus{BootstrapMember: pod.Report.MemberID})
+	wantRejected("a Job on a volume in use", now, plan.RunJob{Member: pod.Name})
+	wantRejected("a Job while other members run", now, plan.RunJob{Member: "demo-3"})
+	c.checkNothingChangedSince(t, now)
 }
 
 // everyAction returns one action of each type that changes something, each as destructive as possible.
@@ -125,8 +129,8 @@ func everyAction(seen plan.Observation) []plan.Action {
 	}
 }
 
-// checkUntouched checks that the cluster has not changed since the observation was.
-func (c *cluster) checkUntouched(t *testing.T, was *observe.Observation) {
+// checkNothingChangedSince checks that the cluster has not changed since the observation.
+func (c *cluster) checkNothingChangedSince(t *testing.T, before *observe.Observation) {
 	t.Helper()
 	pods := &corev1.PodList{}
 	if err := c.suite.api.List(t.Context(), pods, client.InNamespace(c.namespace)); err != nil {
@@ -134,14 +138,14 @@ func (c *cluster) checkUntouched(t *testing.T, was *observe.Observation) {
 	}
 
 	for _, p := range pods.Items {
-		if !slices.ContainsFunc(was.Seen.Pods, func(o plan.Pod) bool { return o.UID == string(p.UID) }) ||
+		if !slices.ContainsFunc(before.Seen.Pods, func(o plan.Pod) bool { return o.UID == string(p.UID) }) ||
 			p.DeletionTimestamp != nil {
 			t.Errorf("Pod %s was recreated or is being deleted", p.Name)
 		}
 	}
 
 	checkEqual(t, "number of Pods", len(pods.Items), 3)
-	checkEqual(t, "ClusterID", c.get(t).Status.ClusterID, was.Cluster.Status.ClusterID)
+	checkEqual(t, "ClusterID", c.get(t).Status.ClusterID, before.Cluster.Status.ClusterID)
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }

@@ -3,35 +3,15 @@
 package integration
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 )
-
-// waitEventMessage waits for an event with the reason and a message that contains text.
-func (c *cluster) waitEventMessage(t *testing.T, reason, text string) {
-	t.Helper()
-	err := wait(t.Context(), waitLimit, "the event "+reason+" with "+text, func() error {
-		list := &corev1.EventList{}
-		err := c.suite.api.List(t.Context(), list, client.InNamespace(c.namespace))
-		for _, e := range list.Items {
-			if e.Reason == reason && strings.Contains(e.Message, text) {
-				return nil
-			}
-		}
-		return errors.Join(err, errors.New("there is none"))
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // waitDegraded waits until the Degraded condition is True, with the reason and a message that contains text.
 func (c *cluster) waitDegraded(t *testing.T, reason, text string) *api.RaftCluster {
@@ -70,13 +50,13 @@ func TestZoneAndNodeProblemsAreReported(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north", "south")
 	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
-	c.runOperator(t, withClusterRole)
+	c.runOperator(t, withNodeAccess)
 	c.waitReady(t)
 
 	r := c.waitDegraded(t, api.ReasonMajorityInOneZone, "run in zone north")
 	checkEqual(t, "Zone of demo-2", r.Status.Members[2].Zone, "north")
 
-	c.suite.sim.disconnect(c.namespace, "demo-2", true)
+	c.suite.sim.disconnect(c.namespace, "demo-2")
 	r = c.waitFor(t, "the node is named as the cause", func(r *api.RaftCluster) bool {
 		ready := condition(r, api.ConditionReady)
 		return ready.Reason == api.ReasonNodeNotReady &&

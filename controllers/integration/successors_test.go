@@ -83,7 +83,7 @@ func TestRestartWaitsForQuota(t *testing.T) {
 	})
 
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	r := c.waitReason(t, api.ReasonRequestRefused, "raise the quota")
+	r := c.waitNotReady(t, api.ReasonRequestRefused, "raise the quota")
 	checkEqual(t, "status.reason", r.Status.Reason, api.ReasonRequestRefused) // not InvalidSpec: the spec is fine
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
@@ -107,7 +107,7 @@ func TestPolicyKeepsStatefulSet(t *testing.T) {
   validations: [{expression: "request.operation != 'CREATE'", message: "needs an owner"}]`,
 		rejectedWith("needs an owner"), trialStatefulSet(t))
 	c.setSpec(t, "{replicas: 1, storage: {size: 2Gi}}")
-	c.waitReason(t, api.ReasonRequestRefused, "needs an owner")
+	c.waitNotReady(t, api.ReasonRequestRefused, "needs an owner")
 	if set := c.statefulSet(t); set.UID != before || set.DeletionTimestamp != nil {
 		t.Fatal("the StatefulSet was deleted although a new one is refused")
 	}
@@ -133,7 +133,7 @@ func TestLimitRangeKeepsMember(t *testing.T) {
 	c.create(t, limits)
 
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationReplaceMember+"="+old)
-	r := c.waitReason(t, api.ReasonRequestRefused, "maximum storage usage per PersistentVolumeClaim is 1Gi")
+	r := c.waitNotReady(t, api.ReasonRequestRefused, "maximum storage usage per PersistentVolumeClaim is 1Gi")
 	if r.Status.VotingMembers != 3 {
 		t.Fatalf("the member was removed although its new claim is refused: %s", describe(r))
 	}
@@ -156,7 +156,7 @@ func TestExpansionNeedsQuotaForAllVolumes(t *testing.T) {
 
 	c.fillQuota(t, "{requests.storage: 5Gi}", used)
 	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi}}")
-	r := c.waitReason(t, api.ReasonVolumeExpansionRefused, "raise the quota")
+	r := c.waitNotReady(t, api.ReasonVolumeExpansionRefused, "raise the quota")
 	if size := r.Status.VolumeSize.String(); size != "1Gi" {
 		t.Fatalf("a volume was expanded to %s, although the others cannot follow", size)
 	}

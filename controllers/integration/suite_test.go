@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -33,10 +32,8 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/yaml"
 
-	"raftsman.dev/controllers/signer"
-
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/programs"
+	"raftsman.dev/controllers/signer"
 )
 
 var seed = flag.Uint64("seed", 0, "seed of the simulated nodes; 0 chooses a random one")
@@ -292,147 +289,6 @@ func (s *history) statusesOf(c *cluster) []api.RaftCluster {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.statuses[c.namespace+"/"+c.name]
-}
-
-// cluster is a RaftCluster under test in its own namespace.
-type cluster struct {
-	suite           *suite
-	namespace, name string
-	logs            *logTail
-}
-
-// newCluster marks the test as parallel, and creates a namespace that is named after the test. If spec is not empty, it
-// also creates the RaftCluster "demo" with that YAML spec.
-func newCluster(t *testing.T, spec string) *cluster {
-	t.Helper()
-	t.Parallel()
-	s := shared.suite
-	c := &cluster{suite: s, name: "demo", logs: &logTail{}}
-	c.namespace = strings.ToLower(strings.NewReplacer("/", "-", "_", "-").Replace(strings.TrimPrefix(t.Name(), "Test")))
-	c.namespace = c.namespace[:min(len(c.namespace), 60)]
-
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("seed=%d\n%s\n%s", s.seed, c.logs.tail(150), describe(c.get(t)))
-		}
-		c.delete(t)
-	})
-
-	if err := s.createNamespace(t.Context(), c.namespace); err != nil {
-		t.Fatal(err)
-	}
-	if spec != "" {
-		if err := c.apply(t.Context(), spec); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	return c
-}
-
-// delete deletes the test's RaftClusters, so that their Pods do not run during later tests.
-func (c *cluster) delete(t *testing.T) {
-	ctx := context.Background()
-	if err := c.suite.api.DeleteAllOf(ctx, &api.RaftCluster{}, client.InNamespace(c.namespace)); err != nil {
-		t.Error(err)
-	}
-}
-
-// apply applies a RaftCluster with this spec, like kubectl apply.
-func (c *cluster) apply(ctx context.Context, spec string) error {
-	return c.applyKind(ctx, api.Kind, c.name, spec)
-}
-
-// applyKind applies an object of the operator's API in the cluster's namespace.
-func (c *cluster) applyKind(ctx context.Context, kind, name, spec string) error {
-	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": api.GroupVersion().String(), "kind": kind}}
-	o.SetNamespace(c.namespace)
-	o.SetName(name)
-	var fields map[string]any
-	if err := yaml.Unmarshal([]byte(spec), &fields); err != nil {
-		return err
-	}
-	o.Object["spec"] = fields
-	return c.suite.api.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("tests"),
-		client.ForceOwnership)
-}
-
-// get returns the current RaftCluster.
-func (c *cluster) get(t *testing.T) *api.RaftCluster {
-	t.Helper()
-	live := &api.RaftCluster{}
-	err := c.suite.api.Get(context.Background(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, live)
-	if err != nil {
-		t.Logf("read the RaftCluster: %v", err)
-	}
-	return live
-}
-
-// waitFor waits until the RaftCluster is in the expected state.
-func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) bool) *api.RaftCluster {
-	t.Helper()
-	live := &api.RaftCluster{}
-	writes := 0
-	var readAt time.Time
-
-	err := wait(t.Context(), waitLimit, what, func() error {
-		// Reading in every iteration would load the API server more than the operators do. The history cannot replace
-		// the read, because it lacks deletions, but a new entry in it triggers an early read.
-		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
-			writes = n
-			readAt = time.Now()
-			live = c.get(t)
-		}
-
-		if is(live) {
-			return nil
-		}
-		return fmt.Errorf("status = %s", describe(live))
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	return live
-}
-
-// waitReady waits until the condition Ready is True for the current spec, like `kubectl wait --for=condition=Ready`.
-func (c *cluster) waitReady(t *testing.T) *api.RaftCluster {
-	t.Helper()
-	return c.waitFor(t, "Ready", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue &&
-			condition(r, api.ConditionReady).ObservedGeneration == r.Generation
-	})
-}
-
-// condition returns the condition of the given type with its full message, or an empty condition if it is absent.
-func condition(c *api.RaftCluster, kind string) metav1.Condition {
-	for _, cond := range c.Status.Conditions {
-		if cond.Type == kind {
-			cond.Message = c.Status.FullMessage(cond)
-			return cond
-		}
-	}
-	return metav1.Condition{}
-}
-
-// kubectl runs kubectl against the tests' API server.
-func (c *cluster) kubectl(t *testing.T, args ...string) string {
-	t.Helper()
-	path, err := programs.Path(t.Context(), "kubectl")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	cmd := exec.CommandContext(t.Context(), path, append([]string{
-		"--kubeconfig=" + c.suite.plane.kubeconfig, "--namespace=" + c.namespace,
-	}, args...)...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("kubectl %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-
-	return string(out)
 }
 
 // clientConfig returns a client configuration for requests without a specific codec.

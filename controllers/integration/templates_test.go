@@ -65,7 +65,7 @@ func TestTemplatesReachAllObjects(t *testing.T) {
 			t.Errorf("%s has %q, want %q", x.object, got, x.want)
 		}
 	}
-	c.checkUnchanged(t, 3*time.Second, r.ResourceVersion)
+	c.checkNotWrittenFor(t, 3*time.Second, r.ResourceVersion)
 }
 
 // This test replaces the common metadata of a running cluster. The new metadata reaches all objects. It also reaches
@@ -81,10 +81,10 @@ func TestCommonMetadata(t *testing.T) {
 		&corev1.PersistentVolumeClaim{Spec: claimSpec()})
 	c.setSpec(t, "{replicas: 3, commonMetadata: {labels: {team: shop}, annotations: {contact: b}}}")
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 
 	longest := strings.Repeat("a", 63)
-	c.setKind(t, api.KindBackupSchedule, longest, "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
+	c.mustApplyKind(t, api.KindBackupSchedule, longest, "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
 	c.waitJob(t, resource.BackupJobName(&c.waitBackups(t, 1)[0]))
 
 	const fields = `jsonpath={range .items[*]}{.metadata.name} ` +

@@ -28,7 +28,6 @@ func TestRolloutQueue(t *testing.T) {
 			if err := op.crash(); err != nil {
 				t.Fatal(err)
 			}
-			op.done <- nil // the cleanup stops it again
 		}
 		op = paused.runOperator(t, func(o *controllers.Options) {
 			o.MemberImage = image
@@ -57,8 +56,8 @@ func TestRolloutQueue(t *testing.T) {
 	second.setSpec(t, "replicas: 5")
 	second.waitFor(t, "scaled, and stopped by the failure", func(r *api.RaftCluster) bool {
 		message := condition(r, api.ConditionReady).Message
-		says := strings.Contains(message, first.namespace+"/demo, whose rollout has stalled")
-		return says && r.Status.Reason == api.ReasonUpgradeQueued && r.Status.ReadyReplicas == 5
+		namesBlocker := strings.Contains(message, first.namespace+"/demo, whose rollout has stalled")
+		return namesBlocker && r.Status.Reason == api.ReasonUpgradeQueued && r.Status.ReadyReplicas == 5
 	})
 	started := func(r api.RaftCluster) bool { return r.Status.Rollout != nil }
 	if slices.ContainsFunc(second.suite.seen.statusesOf(second), started) {
@@ -127,7 +126,7 @@ func TestAutoFinalize(t *testing.T) {
 		r.Status.Upgrade.HealthyStartTime = metav1.NewTime(time.Now().Add(-25 * time.Hour))
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
-	c.checkUnchanged(t, 2*time.Second, c.waitUnchanged(t).ResourceVersion)
+	c.checkNotWrittenFor(t, 2*time.Second, c.waitQuiet(t).ResourceVersion)
 	if got := c.get(t).Status.ClusterVersion; got != "0.2" {
 		t.Fatalf("ClusterVersion with autoFinalize disabled = %s, want 0.2", got)
 	}
@@ -179,8 +178,8 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
 	c.waitFor(t, "waiting for the other cluster", func(r *api.RaftCluster) bool {
-		says := strings.Contains(condition(r, api.ConditionReady).Message, other.namespace+"/demo")
-		return says && r.Status.ClusterVersion == "0.2"
+		namesBlocker := strings.Contains(condition(r, api.ConditionReady).Message, other.namespace+"/demo")
+		return namesBlocker && r.Status.ClusterVersion == "0.2"
 	})
 
 	other.setSpec(t, "{replicas: 3, paused: true}") // none of its Pods has failed with the image

@@ -451,13 +451,11 @@ func TestSpecThatKubernetesRefuses(t *testing.T) {
 	checkConditionNotTrue(t, r, api.ConditionReady)
 	checkContains(t, "Stalled message", condition(r, api.ConditionStalled).Message, "memory")
 
-	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
-	if err := c.apply(t.Context(), "{replicas: 3}"); err != nil {
-		t.Fatal(err)
-	}
+	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
+	c.setSpec(t, "{replicas: 3}")
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestInvalidSidecarStopsNoMember checks that a template from which no Pod can be created never reaches the
@@ -490,9 +488,7 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	const invalid = "resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}"
-	if err := c.apply(t.Context(), "{replicas: 3, "+invalid+"}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, "+invalid+"}")
 
 	c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
@@ -500,24 +496,18 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c.kubectl(t, "scale", "statefulset/demo", "--replicas=1")
 	c.waitFor(t, "one Pod", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas < 3 })
 	c.waitFor(t, "three members again", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 3 })
-	if err := c.apply(t.Context(), "{replicas: 0, "+invalid+"}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 0, "+invalid+"}")
 
 	c.waitFor(t, "hibernated", func(r *api.RaftCluster) bool {
 		return r.Status.Replicas == 0 && r.Status.HibernatedReplicas == 3
 	})
-	if err := c.apply(t.Context(), "{replicas: 3, "+invalid+"}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, "+invalid+"}")
 
 	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 3 })
-	if err := c.apply(t.Context(), "{replicas: 3, resources: {requests: {memory: 1Gi}}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, resources: {requests: {memory: 1Gi}}}")
 
 	c.waitReady(t)
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // The operator does not change a Service or a StatefulSet that has its name but another owner, and reports them.
@@ -535,9 +525,7 @@ func TestObjectsOfOtherOwnersAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := c.apply(t.Context(), "{}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{}")
 
 	c.runOperator(t)
 	r := c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {

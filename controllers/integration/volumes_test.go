@@ -11,10 +11,8 @@ import (
 	"testing"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -47,9 +45,9 @@ func (w *simulation) provisionVolume(ctx context.Context, c *corev1.PersistentVo
 	size := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	has := c.Status.Capacity[corev1.ResourceStorage]
 	w.mu.Lock()
-	now := c.Status.Phase != corev1.ClaimBound || w.rng.IntN(4) == 0
+	isDue := c.Status.Phase != corev1.ClaimBound || w.rng.IntN(4) == 0
 	w.mu.Unlock()
-	if c.DeletionTimestamp != nil || has.Cmp(size) >= 0 || !now {
+	if c.DeletionTimestamp != nil || has.Cmp(size) >= 0 || !isDue {
 		return
 	}
 
@@ -61,27 +59,6 @@ func (w *simulation) provisionVolume(ctx context.Context, c *corev1.PersistentVo
 	}
 
 	_ = w.api.Status().Update(ctx, next) // the next iteration retries
-}
-
-// podUIDs returns the UIDs of the Pods by name.
-func (c *cluster) podUIDs(t *testing.T) map[string]types.UID {
-	t.Helper()
-	all := map[string]types.UID{}
-	for name := range c.suite.sim.memberIDs(c.namespace) {
-		all[name] = c.pod(t, name).UID
-	}
-	return all
-}
-
-// statefulSet returns the current StatefulSet, or an empty StatefulSet if it does not exist.
-func (c *cluster) statefulSet(t *testing.T) *appsv1.StatefulSet {
-	t.Helper()
-	set := &appsv1.StatefulSet{}
-	err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, set)
-	if err != nil && !apierrors.IsNotFound(err) {
-		t.Error(err)
-	}
-	return set
 }
 
 // templateVolumeSize returns the volume size in the StatefulSet's template.
@@ -137,10 +114,7 @@ func TestVolumeExpansion(t *testing.T) {
 	before := c.podUIDs(t)
 	set := c.statefulSet(t).UID
 	changes := len(c.membershipChanges())
-	err := c.apply(t.Context(), "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
-	if err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
 
 	r := c.waitReady(t)
 	c.checkExpansion(t, 3, "2Gi", before)
@@ -150,7 +124,7 @@ func TestVolumeExpansion(t *testing.T) {
 		}
 	}
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	checkEqual(t, "volume size in the claim template", c.templateVolumeSize(t), "2Gi")
 	if c.statefulSet(t).UID == set {
 		t.Error("the StatefulSet has its old UID, want it recreated with the new claim template")
@@ -163,7 +137,7 @@ func TestVolumeExpansion(t *testing.T) {
 	c.setSpec(t, "{replicas: 5, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.waitReady(t)
 	c.checkExpansion(t, 5, "2Gi", c.podUIDs(t))
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 	c.checkStatusHistory(t)
 }
 
@@ -177,9 +151,7 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	before, set := c.podUIDs(t), c.statefulSet(t).UID
-	if err := c.apply(t.Context(), spec(3, "2Gi")); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, spec(3, "2Gi"))
 
 	refused := func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonVolumeExpansionRefused &&
@@ -191,14 +163,12 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	checkCondition(t, r, api.ConditionAvailable, metav1.ConditionTrue)
 	checkConditionNotTrue(t, r, api.ConditionReady)
 
-	c.checkUnchanged(t, 4*time.Second, r.ResourceVersion)
+	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
 	c.checkExpansion(t, 3, "1Gi", before)
 	if c.statefulSet(t).UID != set {
 		t.Error("the StatefulSet was recreated, want it kept")
 	}
-	if err := c.apply(t.Context(), spec(5, "2Gi")); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, spec(5, "2Gi"))
 
 	c.waitFor(t, "five voters, and still refused", func(r *api.RaftCluster) bool {
 		return refused(r) && r.Status.VotingMembers == 5 && r.Status.ReadyReplicas == 5
@@ -208,7 +178,7 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	}
 
 	c.waitReady(t)
-	c.checkMembers(t, 5)
+	c.checkSettledMembers(t, 5)
 }
 
 // The status reports a member's filling disk before writes are rejected, without being rewritten for every change in
@@ -218,9 +188,11 @@ func TestLowDiskSpaceIsReported(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	leave := func(free int64, low bool) {
+	const lowBytes = 100
+	setFreeBytes := func(free int64) {
+		space := &admin.Disk{FreeBytes: free, SizeBytes: 1000, LowBytes: lowBytes, Low: free < lowBytes}
 		c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
-			members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: free, SizeBytes: 1000, LowBytes: 100, Low: low}
+			members["demo-1"].member.disk.space = space
 		})
 	}
 
@@ -232,16 +204,16 @@ func TestLowDiskSpaceIsReported(t *testing.T) {
 		}
 	}
 
-	leave(150, false)
+	setFreeBytes(150)
 	r := c.waitFor(t, "the disk fills up", degraded("demo-1 is filling"))
 	checkCondition(t, r, api.ConditionReady, metav1.ConditionTrue)
 
-	version := c.waitUnchanged(t).ResourceVersion
-	leave(140, false)
-	c.checkUnchanged(t, 3*time.Second, version)
-	leave(50, true)
+	version := c.waitQuiet(t).ResourceVersion
+	setFreeBytes(140)
+	c.checkNotWrittenFor(t, 3*time.Second, version)
+	setFreeBytes(50)
 	c.waitFor(t, "the disk is low", degraded("demo-1 is low"))
-	leave(900, false)
+	setFreeBytes(900)
 	c.waitFor(t, "the disk has space", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionDegraded).Status == metav1.ConditionFalse
 	})
@@ -259,19 +231,19 @@ func TestAnnotationReplacesOneMember(t *testing.T) {
 
 	c.kubectl(t, "annotate", "raftcluster/"+c.name, api.AnnotationReplaceMember+"="+originalIDs[leader])
 	c.waitReplaced(t, leader, originalIDs[leader])
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	for name, id := range c.suite.sim.memberIDs(c.namespace) {
-		if (id == originalIDs[name]) == (name == leader) {
+		if isNew, wantNew := id != originalIDs[name], name == leader; isNew != wantNew {
 			t.Errorf("member ID of %s = %s after %s, want a new ID only for %s", name, id, originalIDs[name], leader)
 		}
 	}
 
 	for _, claim := range c.claims(t) {
-		if (claim.UID == claims[claim.Name]) == (claim.Name == "data-"+leader) {
+		if isNew, wantNew := claim.UID != claims[claim.Name], claim.Name == "data-"+leader; isNew != wantNew {
 			t.Errorf("UID of %s = %s after %s, want a new claim only for %s",
 				claim.Name, claim.UID, claims[claim.Name], leader)
 		}
 	}
 
-	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion) // the annotation is ignored now
+	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion) // the annotation is ignored now
 }

@@ -23,7 +23,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 
 	// Pause the operator just before it adds the other members.
 	f := &crashPlan{
-		remaining: -1,
+		remaining: noCrash,
 		block: func(label string) {
 			if label == "POST /v1/change" {
 				once.Do(func() {
@@ -45,9 +45,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 		}
 	})
 
-	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "replicas: 3")
 
 	select {
 	case <-bootstrapped:
@@ -69,7 +67,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 		t.Errorf("ClusterID = %s as before, want a new ID", second.ClusterID)
 	}
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 	c.checkOnlyCluster(t, second.ClusterID)
 }
 
@@ -82,7 +80,6 @@ func TestLostStatusIsRebuiltFromMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	op.done <- nil
 	r := c.get(t)
 	r.Status = api.RaftClusterStatus{}
 	if err := c.suite.api.Status().Update(t.Context(), r); err != nil {
@@ -93,7 +90,7 @@ func TestLostStatusIsRebuiltFromMembers(t *testing.T) {
 	c.waitReady(t)
 	c.checkOnlyCluster(t, id)
 
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
 
 // TestSizeChangedBeforeBootstrap changes the number of members before any of them has started.
@@ -105,14 +102,12 @@ func TestSizeChangedBeforeBootstrap(t *testing.T) {
 	})
 
 	for _, spec := range []string{"{replicas: 5}", "{replicas: 3}"} {
-		if err := c.apply(t.Context(), spec); err != nil {
-			t.Fatal(err)
-		}
+		c.setSpec(t, spec)
 	}
 
 	c.waitReady(t)
 	c.waitFor(t, "three members", func(r *api.RaftCluster) bool {
 		return r.Status.VotingMembers == 3 && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
 	})
-	c.checkMembers(t, 3)
+	c.checkSettledMembers(t, 3)
 }
