@@ -21,6 +21,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// spec.access lists the users of a cluster and their key prefixes. The operator stores these users in the members, and
+// gives each a client certificate: in a Secret, or directly to the Pod if the operator runs as a certificate signer.
+// The members are simulated, and c.suite.sim.withGroup gives access to their shared state.
+
 // SetAccess sets the users of the simulated Raft group. Like a real member, it accepts the request whenever the group
 // has a leader.
 func (m *member) SetAccess(_ context.Context, r admin.AccessRequest) error {
@@ -81,6 +85,8 @@ func TestAccessWithSecrets(t *testing.T) {
 	c := newCluster(t, "")
 	first := c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: ["+reports+", "+shop+"]}", api.ReasonSecrets, "signer is disabled")
+
+	// The format is {enabled [{user passwordHash [{prefix mayRead mayWrite}]}]}.
 	want := "{true [" +
 		"{system:serviceaccount:finance:reports  [{ true false}]} " +
 		"{system:serviceaccount:" + c.namespace + ":shop  [{shop/ true true}]}]}"
@@ -133,6 +139,8 @@ func TestAccessOfNamedUsers(t *testing.T) {
 		"prefixes: [shop/], password: {secretName: login}, certificate: {secretName: shop-tls, caKey: roots.pem}}]}"
 	c := newCluster(t, "")
 	c.runOperator(t)
+
+	// The password's Secret does not exist yet, and the status must say so.
 	c.applyAccess(t, spec, api.ReasonUpdatingAccess, "cannot use Secret login")
 	checkContains(t, "Stalled message", condition(c.get(t), api.ConditionStalled).Message, "Secret login")
 
@@ -143,6 +151,8 @@ func TestAccessOfNamedUsers(t *testing.T) {
 				bcrypt.CompareHashAndPassword([]byte(got.Users[0].PasswordHash), []byte(password)) == nil
 		})
 	}
+
+	// Creating the Secret sets the password, and changing the Secret changes it.
 	login := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "login"}}
 	login.StringData = map[string]string{"password": "first"}
 	if err := c.suite.api.Create(t.Context(), login); err != nil {
@@ -157,6 +167,7 @@ func TestAccessOfNamedUsers(t *testing.T) {
 	}
 	awaitPassword("second")
 
+	// The user's Secret has the CA under the chosen key. The shared CA's Secret also has the CA's private key.
 	for name, want := range map[string][]string{
 		"shop-tls": {"roots.pem", "tls.crt", "tls.key"},
 		"shared":   {"ca.crt", "ca.key", "tls.crt", "tls.key"},
@@ -168,6 +179,8 @@ func TestAccessOfNamedUsers(t *testing.T) {
 		}
 	}
 
+	// Removing the user deletes both Secrets. Authentication must stay enabled, or plaintext clients would gain full
+	// access.
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonSecrets, "")
 	if got := c.groupAccess(); !got.Enabled || len(got.Users) > 0 {
 		t.Errorf("access after the last password was removed = %v, want authentication enabled and no users", got)
@@ -182,10 +195,14 @@ func TestAccessAndMembershipAreIndependent(t *testing.T) {
 	c := newCluster(t, "")
 	c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: [{serviceAccount: shop, prefixes: [a]}]}", api.ReasonSecrets, "")
+
+	// Block both kinds of change: the members reject new users, and learners never catch up. Then request both.
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess, g.slow = true, true })
 	c.applyAccess(t, "{replicas: 3}", api.ReasonUpdatingAccess, "the users cannot be changed now")
 	c.waitFor(t, "learners are added although SetAccess fails",
 		func(r *api.RaftCluster) bool { return r.Status.Learners == 2 })
+
+	// Unblock only the access change.
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = false })
 	c.waitFor(t, "access is revoked although the learners lag", func(*api.RaftCluster) bool {
 		return len(c.groupAccess().Users) == 0
@@ -194,6 +211,7 @@ func TestAccessAndMembershipAreIndependent(t *testing.T) {
 
 // The largest valid spec.access fits into a request to a member, and any larger list is rejected.
 func TestLargestAccessListFitsIntoRequest(t *testing.T) {
+	// spec returns a list with the longest ServiceAccount names and namespaces that are allowed.
 	spec := func(entries, prefixes, length int) string {
 		var list, all []string
 		for i := range prefixes {

@@ -31,6 +31,9 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// In a real Kubernetes cluster, admission policies and other controllers change or reject the operator's objects. These
+// tests check that the operator neither fights them endlessly nor stops repairing the cluster.
+
 // needKubernetes134 skips a test if the API server is too old for features that it needs.
 func (c *cluster) needKubernetes134(t *testing.T, features string) {
 	t.Helper()
@@ -218,6 +221,8 @@ func TestRejectedBudgetDoesNotBlockCluster(t *testing.T) {
 
 	c.waitFor(t, "three voters serve clients, and the status names the rejection", served)
 	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+
+	// A lost member is replaced although the budget is still rejected.
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
@@ -225,6 +230,8 @@ func TestRejectedBudgetDoesNotBlockCluster(t *testing.T) {
 	c.waitFor(t, "demo-1 replaced", func(r *api.RaftCluster) bool {
 		return served(r) && c.suite.sim.memberIDs(c.namespace)["demo-1"] != old
 	})
+
+	// Remove the policy.
 	allow()
 	c.waitReady(t)
 	c.checkSettledMembers(t, 3)
@@ -236,6 +243,8 @@ func TestEditsAreReverted(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	pods := c.podUIDs(t)
+
+	// Add an annotation, which must stay, and edit the Pod template, the budget and the Service.
 	c.kubectl(t, "annotate", "statefulset/demo", "note=mine")
 	c.kubectl(t, "patch", "statefulset/demo", "--type=strategic", "-p",
 		`{"spec":{"template":{"spec":{"nodeSelector":{"disk":"fast"},"containers":[{"name":"member",`+
@@ -252,6 +261,7 @@ func TestEditsAreReverted(t *testing.T) {
 			return err
 		}
 
+		// The operator's template has one container, with the two variables POD_NAME and POD_NAMESPACE.
 		pod := set.Spec.Template.Spec
 		if len(pod.NodeSelector) > 0 || len(pod.Containers) != 1 || len(pod.Containers[0].Env) != 2 ||
 			pod.ServiceAccountName != "demo-member" {
@@ -288,6 +298,8 @@ func TestConflictingControllerCausesBackoff(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	pods := c.podUIDs(t)
+
+	// The other controller adds an annotation to the Pod template whenever the annotation is missing.
 	var edits int
 	ctx, end := context.WithCancel(t.Context())
 	var meddler sync.WaitGroup
@@ -314,6 +326,7 @@ func TestConflictingControllerCausesBackoff(t *testing.T) {
 		}
 	})
 
+	// Let the conflict last at least ten seconds, so that an operator without a backoff would cause many edits.
 	began := time.Now()
 	c.waitFor(t, "the status names the other controller", func(r *api.RaftCluster) bool {
 		ready := condition(r, api.ConditionReady)
@@ -327,6 +340,7 @@ func TestConflictingControllerCausesBackoff(t *testing.T) {
 		}
 	}
 
+	// The conflict must not prevent the replacement of a lost member.
 	old := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
@@ -339,7 +353,8 @@ func TestConflictingControllerCausesBackoff(t *testing.T) {
 	end()
 	meddler.Wait()
 
-	// The delays between the attempts are 1, 2, 4, 8 and so on seconds.
+	// The operator waits 1, 2, 4, 8 and so on seconds between corrections. That allows four edits in the first ten
+	// seconds, and at most one in every further ten.
 	if most := 4 + int(time.Since(began)/(10*time.Second)); edits > most {
 		t.Errorf("the StatefulSet was corrected %d times within %s, want %d at most", edits, time.Since(began), most)
 	}
@@ -413,6 +428,8 @@ func TestFieldsOfOtherControllersAreKept(t *testing.T) {
 	c.waitFor(t, "both controllers have written", func(*api.RaftCluster) bool {
 		return secrets.Load() > 0 && addresses.Load() > 0
 	})
+
+	// If the operator reverted a field, its controller would write it again and again during these four seconds.
 	c.checkNotWrittenFor(t, 4*time.Second, c.waitQuiet(t).ResourceVersion)
 	if s, a := secrets.Load(), addresses.Load(); s > 2 || a > 2 {
 		t.Errorf("the other controllers wrote the pull secret %d and the address %d times, want at most 2 each", s, a)

@@ -25,6 +25,8 @@ const (
 // modifyVolume simulates the resizer for the VolumeAttributesClass of one bound claim.
 func (w *simulation) modifyVolume(ctx context.Context, c *corev1.PersistentVolumeClaim) {
 	class := ptr.Deref(c.Spec.VolumeAttributesClassName, "")
+
+	// handled is the class that the driver has last applied or tried to apply.
 	handled := ptr.Deref(c.Status.CurrentVolumeAttributesClassName, "")
 	if status := c.Status.ModifyVolumeStatus; status != nil {
 		handled = status.TargetVolumeAttributesClassName
@@ -92,16 +94,19 @@ func TestVolumeAttributesClass(t *testing.T) {
 	c.waitReady(t)
 	pods := c.podUIDs(t)
 
+	// A valid class reaches all volumes and the claim template.
 	c.setSpec(t, attributesSpec("gold"))
 	c.waitReady(t)
 	c.checkAttributes(t, "gold", "gold")
 
+	// Classes that the driver cannot apply are reported, and change nothing.
 	c.setSpec(t, attributesSpec(missingAttributes))
 	c.waitNotReady(t, api.ReasonModifyingVolumes, "modifyVolumeStatus is Pending")
 	c.setSpec(t, attributesSpec(infeasibleAttributes))
 	c.waitInvalidSpec(t, "too many IOPS for this size")
 	c.checkAttributes(t, "gold", "gold")
 
+	// Another valid class clears the problem. No Pod has been restarted so far.
 	c.setSpec(t, attributesSpec("silver"))
 	c.waitReady(t)
 	c.checkAttributes(t, "silver", "silver")
@@ -109,6 +114,7 @@ func TestVolumeAttributesClass(t *testing.T) {
 		t.Errorf("the Pods are %v, want %v", now, pods)
 	}
 
+	// The new volume of a replaced member gets the class too.
 	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
@@ -116,6 +122,7 @@ func TestVolumeAttributesClass(t *testing.T) {
 	c.waitReplaced(t, "demo-1", lost)
 	c.checkAttributes(t, "silver", "silver")
 
+	// Removing the field changes only the template. Existing volumes keep their class.
 	c.setSpec(t, "replicas: 3")
 	c.waitReady(t)
 	c.checkAttributes(t, "silver", "")

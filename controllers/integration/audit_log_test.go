@@ -119,6 +119,8 @@ func TestAuditedRequests(t *testing.T) {
 			"\n", verb, uri, resource, sub)
 	}
 
+	// Only the section "within" is parsed. It has one renewal, two reads and four writes. Creating a Lease and a dry
+	// run both count as writes.
 	before := line("delete", "pods", "", "/before")
 	within := line("update", "leases", "", "/lease") +
 		line("get", "pods", "", "/pod") +
@@ -132,6 +134,8 @@ func TestAuditedRequests(t *testing.T) {
 	if seen, err := p.auditedRequests(0, p.auditLogSize()); err != nil || len(seen.writes) != 0 {
 		t.Errorf("requests without a log file = %v, %v; want no writes and no error", seen, err)
 	}
+
+	// The file ends in the middle of a line, as it does while the API server is writing.
 	if err := os.WriteFile(p.audit, []byte(before+within+before+before[:10]), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The operator takes a backup by running a Job for each RaftBackup, and a RaftBackupSchedule creates RaftBackups. The
+// Jobs run no program here: waitJob returns a Job's Pod, and endJob ends it with a result that the test chooses.
+
 // backupSpec holds the required fields of a RaftBackup's spec.
 const backupSpec = "clusterName: demo, target: " + bucketOne
 
@@ -161,6 +164,7 @@ func TestBackupCanBeRestoredByName(t *testing.T) {
 	c.recreateBackup(t, "first")
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db")
 
+	// The waiting restore now runs, with the location, branch and keys of the backup.
 	p = clone.waitJob(t, "clone-restore")
 	checkArguments(t, p, "--from="+c.directory("one"), "--backup=first", "--from-cluster="+id,
 		"--identity=/run/raftsman/identity-secret/identity", "--branch="+id+"-2")
@@ -183,6 +187,7 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	}
 	c.waitReady(t)
 
+	// A backup without a target needs spec.backup. To verify an encrypted backup, it also needs the private key.
 	c.mustApplyKind(t, api.KindBackup, "first",
 		"{clusterName: demo, verify: true, verifyStorage: {storageClassName: fast, size: 2Gi}, bytesPerSecond: 1Mi}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo has no spec.backup")
@@ -199,11 +204,13 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 		t.Error("status.dataSize is not set, want the size of the data")
 	}
 
+	// Change the cluster's bucket while the Job is running.
 	setBackup("two", "")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
 	checkNoCondition(t, c.waitReady(t), api.ConditionArchiving) // the archive is disabled
 
+	// The restore must still read from the bucket to which the backup was written.
 	clone := *c
 	clone.name = "clone"
 	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
@@ -215,6 +222,8 @@ func TestBackupReportsFailureAndTimeout(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
+
+	// The test never ends the Job of "slow", and fails the Job of "denied".
 	c.mustApplyKind(t, api.KindBackup, "slow", "{"+backupSpec+", timeout: 10s}")
 	c.mustApplyKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
 	c.endJob(t, c.waitJob(t, "denied-backup"), admin.JobResult{Error: "access denied"})
@@ -282,10 +291,13 @@ func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 	applySchedule := func(fields string) {
 		c.mustApplyKind(t, api.KindBackupSchedule, "yearly", "{"+fields+", keep: {count: 1}, backup: {"+backupSpec+"}}")
 	}
+
+	// An invalid schedule is reported.
 	applySchedule("schedule: sometimes")
 	c.waitSchedule(t, api.ScheduleReasonInvalid, `schedule "sometimes" is invalid`)
 
-	// The latest run was due half a year ago, so no further run becomes due during the test.
+	// The test cannot advance the clock, so it uses a yearly schedule whose latest run was due half a year ago. No
+	// further run becomes due by itself. 9:00 in Tokyo and Seoul is 0:00 UTC.
 	now := time.Now().UTC()
 	latest := time.Date(now.Year(), now.Month()-6, 1, 0, 0, 0, 0, time.UTC)
 	schedule := fmt.Sprintf("schedule: '0 9 1 %d *', timeZone: Asia/Tokyo", latest.Month())
@@ -374,21 +386,25 @@ func TestScheduleReplacesBlockedBackup(t *testing.T) {
 	c.waitReady(t)
 	c.setQuota(t, corev1.ResourceRequestsMemory, "1Gi")
 
+	// The first backup is due, but the quota rejects its Pod.
 	c.setSchedule(t, 1, tooLarge)
 	c.setLastScheduleTime(t, time.Now().AddDate(-1, 0, 0))
 	first := c.waitBackups(t, 1)[0].Name
 	c.waitSchedule(t, api.ScheduleReasonBlocked, "exceeded quota")
 
+	// The second backup replaces the first, and is blocked too.
 	second := c.setSchedule(t, 2, tooLarge)
 	c.waitBackup(t, first, api.BackupReasonFailed, "replaced by RaftBackup "+second)
 	c.waitGone(t, first+"-backup", &batchv1.Job{})
 	c.waitSchedule(t, api.ScheduleReasonBlocked, second+" is pending: Job "+second+"-backup cannot run")
 
+	// Correcting the spec replaces the second backup at once.
 	c.setSchedule(t, 2, "") // the default resources satisfy the quota
 	third := c.waitBackups(t, 3)[2].Name
 	p := c.waitJob(t, third+"-backup")
 	c.waitBackup(t, third, api.BackupReasonRunning, "")
 
+	// The fourth backup waits for the running third. In the end, only the two replaced backups count as failed.
 	fourth := c.setSchedule(t, 3, "")
 	c.waitSchedule(t, api.ScheduleReasonOverdue, "is waiting for RaftBackup "+third+" to finish")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
@@ -443,6 +459,8 @@ func TestArchiveStateIsReported(t *testing.T) {
 		return r
 	}
 
+	// The archive is not working yet. The Secret "ca" from the spec does not exist, and the operator adds that to the
+	// leader's problem.
 	reportAndWait(nil, api.ReasonWaitingForArchive, "")
 	reportAndWait(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
 		"demo-0 cannot archive changes: access denied")
@@ -451,6 +469,7 @@ func TestArchiveStateIsReported(t *testing.T) {
 	checkContains(t, "kubectl get raft", c.kubectl(t, "get", "raft"), api.ReasonArchiveFailing)
 	reportAndWait(&admin.Archive{NeedsBackup: true}, api.ReasonBackupNeeded, "demo-0 is taking the base backup")
 
+	// The archive works.
 	complete := &admin.Archive{Revision: 7, Until: time.Now(), RestorableTime: time.Now().Add(-time.Minute)}
 	r := reportAndWait(complete, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
@@ -460,16 +479,19 @@ func TestArchiveStateIsReported(t *testing.T) {
 	}
 	checkCondition(t, r, api.ConditionArchiving, metav1.ConditionTrue)
 
+	// A notice from the leader appears in the status and in an event.
 	const notice = "began a new branch"
 	r = reportAndWait(&admin.Archive{Branch: "b-2", Notice: notice},
 		api.ReasonWaitingForArchive, "a restorable state yet")
 	checkEqual(t, "status.archive", *r.Status.Archive, api.ArchiveStatus{Branch: "b-2", Notice: notice})
 	c.waitEventMessage(t, api.EventArchiveNotice, notice)
 
+	// Without spec.backup, the archive's status disappears.
 	c.setSpec(t, "replicas: 1")
 	r = c.waitReady(t)
 	checkEqual(t, "status.archive without spec.backup", r.Status.Archive, nil)
 	checkNoCondition(t, r, api.ConditionArchiving)
 
+	// The leader takes the archive's base backup itself, so the operator must not have created a RaftBackup.
 	c.waitBackups(t, 0)
 }

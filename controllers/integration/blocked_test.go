@@ -21,6 +21,9 @@ import (
 	build "raftsman.dev/controllers/resource"
 )
 
+// In these tests, Kubernetes prevents the operator from creating or evicting a Pod. The status must quote the cause,
+// and the cluster must become Ready by itself once the cause is gone.
+
 // Admission rejects every Pod until the PriorityClass exists, and the status quotes that error.
 func TestMissingPriorityClassIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {priorityClassName: comes-later}}}")
@@ -53,6 +56,8 @@ func TestQuotaThatBlocksAPodIsReported(t *testing.T) {
 	if err := c.suite.api.Status().Update(t.Context(), quota); err != nil {
 		t.Fatal(err)
 	}
+
+	// The quota affects only new Pods, so delete one.
 	if err := c.suite.sim.deletePods(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)
 	}
@@ -60,6 +65,7 @@ func TestQuotaThatBlocksAPodIsReported(t *testing.T) {
 	r := c.waitNotReady(t, api.ReasonPodBlocked, "exceeded quota: small")
 	checkCondition(t, r, api.ConditionDegraded, metav1.ConditionTrue)
 
+	// The operator must prompt the StatefulSet controller to retry, by changing an annotation.
 	c.waitFor(t, "another attempt", func(*api.RaftCluster) bool {
 		return c.statefulSet(t).Annotations[api.AnnotationCreationRetriedAt] != ""
 	})
@@ -87,6 +93,8 @@ func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
 	c.waitReady(t)
+
+	// Add the second budget, and start a rolling update, which needs evictions.
 	other := c.budget("everything")
 	c.create(t, other)
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
@@ -150,6 +158,8 @@ func TestRejectedUserIDIsReported(t *testing.T) {
 
 	c.create(t, policy)
 	c.create(t, binding)
+
+	// Policies take effect asynchronously. Wait until a dry run with the operator's default Pod is rejected.
 	probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "probe"}}
 	probe.Spec = build.StatefulSet(&api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: c.name}},
 		build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
@@ -166,6 +176,7 @@ func TestRejectedUserIDIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The default security context has a fixed user ID, which the policy rejects.
 	c.setSpec(t, "{replicas: 3}")
 
 	c.runOperator(t)

@@ -21,6 +21,9 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
+// The operator runs two CAs for each cluster, one for members and one for clients, and writes the certificates to the
+// Secrets demo-member and demo-client. The client TLS mode is Require, Allow (TLS or plaintext) or Disable.
+
 // readSecret returns the named Secret, or an empty Secret if it does not exist.
 func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
 	t.Helper()
@@ -105,12 +108,17 @@ func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 			t.Fatalf("client mode %s = %s, want %s", when, got, want)
 		}
 	}
+
+	// First obstacle: the members reject the request that disables authentication. The NetworkPolicy is deleted, but
+	// the mode must stay Require.
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = true })
 	c.setSpec(t, allow)
 	c.waitNoPolicy(t)
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}}", api.ReasonUpdatingAccess, "cannot be changed now")
 	wantMode(pki.ModeRequire, "while authentication is enabled")
 
+	// Second obstacle: go back to Require, and keep the new NetworkPolicy from being deleted with a finalizer. Now
+	// authentication can be disabled, but the mode must still stay Require.
 	c.setSpec(t, "replicas: 1")
 	c.waitReady(t)
 	finalizers := func(list string) {
@@ -123,6 +131,7 @@ func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "")
 	wantMode(pki.ModeRequire, "while the NetworkPolicy admits all")
 
+	// Without both obstacles, the mode changes.
 	finalizers("null")
 	c.waitReady(t)
 	wantMode(pki.ModeAllow, "when the cluster is ready")
@@ -140,6 +149,7 @@ func TestRotationWithCrashes(t *testing.T) {
 	old := c.caSecret(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"=1")
 
+	// Run until the last step of the rotation, which keeps the old client CA until its certificates have expired.
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
 		func() bool {
 			s := c.get(t).Status.TLS
@@ -163,6 +173,8 @@ func TestSecretsAreRepaired(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	key, ca := readSecret(t, c.namespace, "demo-client").Data["tls.key"], c.memberFile(t, pki.FileMemberCA)
+
+	// Deleted and edited Secrets are restored with the same key, and events report that.
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
 	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"client-mode":"Allow"}}`)
 	c.waitFor(t, "the Secrets are restored", func(*api.RaftCluster) bool {
@@ -171,6 +183,8 @@ func TestSecretsAreRepaired(t *testing.T) {
 	})
 	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-client ")
 	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-member ")
+
+	// Lost CAs cannot be restored, so the operator rotates to new ones.
 	if err := c.suite.api.Delete(t.Context(), c.caSecret(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -184,6 +198,8 @@ func TestSecretsAreRepaired(t *testing.T) {
 // A lost member is replaced even while one Secret belongs to another owner and another Secret is missing.
 func TestSecretProblemsDoNotBlockReplacement(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
+
+	// The first problem is a foreign Secret with the name of the client Secret.
 	foreign := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "demo-client"},
 		StringData: map[string]string{"a": "b"},
@@ -191,8 +207,12 @@ func TestSecretProblemsDoNotBlockReplacement(t *testing.T) {
 	c.create(t, foreign)
 	c.runOperator(t)
 	c.waitNotReady(t, api.ReasonInvalidSpec, "Secret demo-client exists but does not belong")
+
+	// The second problem is a server certificate whose Secret is missing.
 	c.setSpec(t, "{replicas: 3, tls: {serverSecretName: own, trustDelay: 0s}}")
 	c.waitNotReady(t, api.ReasonInvalidSpec, "cannot use Secret own")
+
+	// Lose a member.
 	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-1"); err != nil {
 		t.Fatal(err)

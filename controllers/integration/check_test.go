@@ -123,6 +123,7 @@ func (c *cluster) checkStatusHistory(t *testing.T) {
 			t.Errorf("Ready is True, want that only when initialized and without an operation: %s", describe(r))
 		}
 
+		// Tools such as Flux need current generations, and expect Reconciling and Stalled to be either True or absent.
 		for _, cond := range r.Status.Conditions {
 			if cond.ObservedGeneration != r.Status.ObservedGeneration {
 				t.Errorf("observedGeneration of %s = %d, want %d as in the status",
@@ -150,7 +151,9 @@ func (c *cluster) checkNoEvent(t *testing.T, reason string) {
 	}
 }
 
-// checkSettledMembers checks the invariants of a Ready cluster with n members.
+// checkSettledMembers checks that the cluster has settled with n members: there are n voters, n running members and n
+// claims, each claim is annotated with its member's ID, the disruption budget protects the quorum, and no operation is
+// in progress.
 func (c *cluster) checkSettledMembers(t *testing.T, n int) {
 	t.Helper()
 	if err := c.settledMembersError(t, n); err != nil {
@@ -174,7 +177,7 @@ func (c *cluster) settledMembersError(t *testing.T, n int) error {
 		t.Fatal(err)
 	}
 
-	// With one or two members one may always be evicted.
+	// The budget requires a majority, except that one Pod must always be evictable. That matters for n of 1 or 2.
 	if got, want := budget.Spec.MinAvailable.IntValue(), min(n/2+1, n-1); got != want {
 		report("minAvailable = %d, want %d", got, want)
 	}

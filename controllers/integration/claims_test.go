@@ -72,6 +72,8 @@ func TestOnlyTheRaftClusterDeletesData(t *testing.T) {
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	claims, originalIDs := c.waitProtectedClaims(t, 3, ownedByCluster), c.suite.sim.memberIDs(c.namespace)
+
+	// Deleting the StatefulSet must not delete the claims.
 	set := c.statefulSet(t).UID
 	c.kubectl(t, "delete", "statefulset/demo")
 	c.waitFor(t, "another StatefulSet", func(*api.RaftCluster) bool {
@@ -106,6 +108,8 @@ func TestExistingClaimsAreAdopted(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	c.waitProtectedClaims(t, 3, ownedByCluster)
+
+	// Remove the cluster label from one claim. A volume expansion must still reach that claim.
 	c.kubectl(t, "label", "pvc/data-demo-1", "raftsman.dev/cluster-")
 	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}")
 

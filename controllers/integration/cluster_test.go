@@ -23,6 +23,10 @@ import (
 	"raftsman.dev/hack/programs"
 )
 
+// This file has the handle through which a test creates, changes and reads its RaftCluster. Each test has its own
+// namespace on a shared API server. The RaftCluster is named demo, so its Pods are demo-0, demo-1 and so on, and their
+// PersistentVolumeClaims are data-demo-0 and so on.
+
 // cluster is a RaftCluster under test in its own namespace.
 type cluster struct {
 	suite           *suite
@@ -125,6 +129,7 @@ func (c *cluster) kubectl(t *testing.T, args ...string) string {
 	return string(out)
 }
 
+// setSpec is like apply, but fails the test on an error.
 func (c *cluster) setSpec(t *testing.T, spec string) {
 	t.Helper()
 	if err := c.apply(t.Context(), spec); err != nil {

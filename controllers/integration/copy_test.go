@@ -20,6 +20,7 @@ func TestCopiedNamespaceIsReported(t *testing.T) {
 	original.runOperator(t)
 	original.waitReady(t)
 
+	// c is the copy.
 	c := *original
 	c.namespace += "-copy"
 	if err := c.suite.createNamespace(t.Context(), c.namespace); err != nil {
@@ -34,6 +35,8 @@ func TestCopiedNamespaceIsReported(t *testing.T) {
 		s := readSecret(t, original.namespace, name)
 		c.create(t, &corev1.Secret{ObjectMeta: copyOf(s.ObjectMeta), Type: s.Type, Data: s.Data})
 	}
+
+	// Each copied disk has a different last log index. demo-1 has the highest, so the advice must choose it.
 	lastEntries := map[string]uint64{"data-demo-0": 7, "data-demo-1": 9, "data-demo-2": 8}
 	for _, claim := range original.claims(t) {
 		copied := &corev1.PersistentVolumeClaim{ObjectMeta: copyOf(claim.ObjectMeta), Spec: claimSpec()}

@@ -25,10 +25,13 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// This reason cannot occur if the API server is too old for Pod certificates.
 	if s.noSigner != "" {
 		delete(constants, "ReasonPodCertificates")
 	}
 
+	// The history holds every value that appeared in a status, and every event reason with the prefix "event ".
 	var unseen []string
 	s.seen.mu.Lock()
 	for name, word := range constants {
@@ -83,6 +86,7 @@ func apiConstants() (map[string]string, error) {
 		})
 	}
 
+	// Guard against passing trivially after the constants have moved to another file.
 	if len(words) < 30 {
 		return nil, fmt.Errorf("found only %d constants: this check no longer works", len(words))
 	}

@@ -18,6 +18,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The operator must be able to crash at any point, because its successor knows only what is stored in Kubernetes and in
+// the members. These tests stop operators around their write requests, which a crashPlan identifies by labels such as
+// "patch statefulsets" (API server) or "POST /v1/change" (a member's admin API).
+
 // crashes records the crash points that the tests have covered so far.
 type crashes struct {
 	mu sync.Mutex
@@ -61,6 +65,7 @@ func (c *cluster) runCrashingOperators(
 			t.Fatal(err)
 		}
 
+		// Wait until this operator has crashed, or the goal is reached.
 		tick := time.NewTicker(pollInterval)
 		for alive := true; alive; {
 			select {
@@ -90,6 +95,9 @@ func (c *cluster) runCrashingOperators(
 // replacement, rolling update and volume expansion all complete, and no step that must happen once happens twice.
 func TestOperatorCrashes(t *testing.T) {
 	d := &crashes{at: map[crash]bool{}}
+
+	// Run three life cycles in parallel, which share the record of crash points. This subtest returns when all have
+	// finished.
 	t.Run("lives", func(t *testing.T) {
 		for n := range 3 {
 			t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -142,7 +150,8 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		before := len(c.membershipChanges())
 		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), readyWith(size))
 		c.checkSettledMembers(t, size)
-		// In the recorded changes, + adds a learner, ^ promotes a member and - removes a member.
+		// The voters must change in a single step. In the recorded changes, + adds a learner, ^ promotes a member and -
+		// removes a member. Keep the changes that promote or remove, and add no learner.
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
 			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
 		})
@@ -151,6 +160,7 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		}
 	}
 
+	// Replace a member that has lost its disk.
 	first := c.suite.sim.memberIDs(c.namespace)["demo-0"]
 	if err := c.suite.sim.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
 		t.Fatal(err)
@@ -160,10 +170,13 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 		return readyWith(3)() && c.suite.sim.memberIDs(c.namespace)["demo-0"] != first
 	})
 
+	// Roll out a new Pod template.
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	c.runCrashingOperators(t, rng, d.next, "rolled", readyWith(3))
 	c.checkSettledMembers(t, 3)
+
+	// Expand the volumes, which must not restart any Pod.
 	before := c.podUIDs(t)
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}, storage: {size: 2Gi}}")
 
@@ -187,6 +200,7 @@ func TestSuspendedOperatorDoesNotBootstrap(t *testing.T) {
 	}
 }
 
+// testSuspendedOperator suspends the first operator just before the request with the label at.
 func testSuspendedOperator(t *testing.T, at string) {
 	c := newCluster(t, "")
 	frozen := make(chan struct{})
@@ -227,6 +241,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 		t.Fatalf("the first operator never reached %s", at)
 	}
 
+	// A second operator bootstraps the cluster, and replaces demo-0 after the loss of its disk.
 	c.runOperator(t)
 	id := c.waitReady(t).Status.ClusterID
 	before := c.suite.sim.memberIDs(c.namespace)["demo-0"]
@@ -235,6 +250,8 @@ func testSuspendedOperator(t *testing.T, at string) {
 	}
 
 	c.waitReplaced(t, "demo-0", before)
+
+	// The first operator now sends its outdated request, which must have no effect.
 	close(thaw)
 	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
 	c.checkOnlyCluster(t, id)
@@ -263,11 +280,14 @@ func TestOneOperatorWorksAtATime(t *testing.T) {
 		}
 	})
 
+	// The first operator performs a scale-out. An operator logs each step that it performs, with the key "step".
 	c.scale(t, 5)
 	c.waitReady(t)
 	if strings.Contains(idle.tail(1000), `"step"=`) {
 		t.Errorf("the second operator performed a step, want it idle while the first is the leader:\n%s", idle.tail(20))
 	}
+
+	// The second operator takes over, and performs a scale-in.
 	if err := first.stop(); err != nil {
 		t.Fatal(err)
 	}

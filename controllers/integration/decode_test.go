@@ -22,6 +22,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 			{maxSkew: %s, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}`
 	)
 
+	// Each case has a spec with a placeholder, a value that must be rejected, and a value that must be accepted.
 	for _, x := range []struct{ spec, bad, good string }{
 		{`{resources: {requests: {cpu: "%s"}}}`, "1e1.5", "1e1"},
 		{`{resources: {limits: {cpu: "%s"}}}`, "1e-2000000000", "1e-2"},
@@ -42,6 +43,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 		c.setSpec(t, fmt.Sprintf(x.spec, x.good))
 	}
 
+	// The same applies to times in the status.
 	live := c.get(t)
 	for at, valid := range map[string]bool{
 		"2026-01-02t03:04:05z":        false,
@@ -59,7 +61,8 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 	}
 }
 
-// Two limits keep a template from having 256 projected volumes with 256 sources each. This test checks both.
+// A Pod template may have at most 64 volumes, and a projected volume at most 32 sources. Without these limits, a
+// template could have 256 times 256 sources.
 func TestVolumesAreBounded(t *testing.T) {
 	c := newCluster(t, "")
 	apply := func(template string, volumes, sources int) error {

@@ -46,6 +46,8 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 	c.setSpec(t, "{replicas: 3}")
 
 	c.runOperator(t)
+
+	// No Pod is ready before the bootstrap, but the other two Pods must still be evictable.
 	c.waitFor(t, "waiting for demo-0 alone", func(r *api.RaftCluster) bool {
 		return len(r.Status.Members) == 3 && r.Status.Members[1].Role == api.RoleUnjoined &&
 			r.Status.Members[2].Role == api.RoleUnjoined
@@ -63,6 +65,7 @@ func TestOwnDisruptionBudget(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// The operator's own budget still exists, but must not appear violated.
 	err := wait(t.Context(), waitLimit, "a budget that requires no Pods", func() error {
 		own := &policyv1.PodDisruptionBudget{}
 		err := c.suite.api.Get(t.Context(), types.NamespacedName{Namespace: c.namespace, Name: c.name}, own)
@@ -76,6 +79,7 @@ func TestOwnDisruptionBudget(t *testing.T) {
 		t.Error(err)
 	}
 
+	// Roll out a new Pod template, revert it together with a change to the Service, and revert that too.
 	for i, spec := range []string{
 		"{replicas: 3, disruptionBudget: {enabled: false}, podTemplate: {metadata: {annotations: {note: rolled}}}}",
 		"{replicas: 3, disruptionBudget: {enabled: false}, " +

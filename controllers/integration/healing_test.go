@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// withNodeAccess is an option that lets the operator read cluster-wide objects, such as nodes and StorageClasses.
 func withNodeAccess(o *controllers.Options) { o.ReadNodes = true }
 
 // One disk fills up. All volumes grow, up to storage.maxSize, and no Pod is restarted.
@@ -25,6 +26,7 @@ func TestFullVolumeGrowsAllVolumes(t *testing.T) {
 	c.waitReady(t)
 	before := c.podUIDs(t)
 
+	// The disk is filling, because it has less than twice LowBytes free.
 	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) {
 		members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: 200 << 20, SizeBytes: 1 << 30, LowBytes: 128 << 20}
 	})
@@ -44,6 +46,7 @@ func TestStorageClassChangeReplacesVolumes(t *testing.T) {
 	c.waitReady(t)
 	pods, set := c.podUIDs(t), c.statefulSet(t).UID
 
+	// The name is misspelled on purpose.
 	c.setSpec(t, fmt.Sprintf(spec, "elstic", "1Gi"))
 	c.waitFor(t, "the class is reported", func(r *api.RaftCluster) bool {
 		return strings.Contains(condition(r, api.ConditionStalled).Message, "StorageClass elstic does not exist")
@@ -90,6 +93,8 @@ func TestMemberOnDeletedNodeIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Bind demo-1's claim to that volume. The annotation tells the simulated scheduler the same. Then delete the Pod,
+	// so that it has to be scheduled again.
 	const patch = `{"metadata":{"annotations":{%q:%q}},"spec":{"volumeName":%q}}`
 	c.kubectl(t, "patch", "pvc/data-demo-1", "-p", fmt.Sprintf(patch, annotationNode, deletedNode, volume.Name))
 	c.kubectl(t, "delete", "pod/demo-1")

@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// This file parses Prometheus histograms, from which TestManyClusters computes the quantiles of the operator's
+// reconcile durations. A histogram knows only the bucket of a value, so a quantile is a range.
+
 // histogram is a Prometheus histogram: the number of values up to each bound, in ascending order. The last bound is
 // infinite.
 type histogram []bucket
@@ -115,6 +118,7 @@ func TestQuantiles(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	bounds := []float64{0.1, 0.2, 0.5, 1, math.Inf(1)}
 	for range 300 {
+		// A histogram is cumulative. The difference between two scrapes must describe only the late values.
 		early, late := randomDurations(rng), randomDurations(rng)
 		earlier, err := parseHistogram(formatHistogram(bounds, early), "reconcile_seconds")
 		if err != nil {

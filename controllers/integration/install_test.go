@@ -91,6 +91,7 @@ func TestDeployRefusesHelmRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// Fake an operator that belongs to the Helm release "keeper".
 	kubectl("create deployment keeper --image=localhost/raftsman:v9 --replicas=0")
 	kubectl("label deployment keeper app.kubernetes.io/name=raftsman app.kubernetes.io/managed-by=Helm " +
 		"app.kubernetes.io/instance=keeper")

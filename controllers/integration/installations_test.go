@@ -68,6 +68,7 @@ func TestSecondInstallationWaitsForHandover(t *testing.T) {
 	server := c.memberFile(t, pki.FileServerCert)
 	clientCA := c.memberFile(t, pki.FileClientCA)
 
+	// Create work for the backup controllers, and start the second installation. Any write request fails the test.
 	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	c.mustApplyKind(t, api.KindBackupSchedule, "yearly", "{schedule: '@yearly', backup: {"+backupSpec+"}}")
 	noWrites := &crashPlan{
@@ -88,11 +89,13 @@ func TestSecondInstallationWaitsForHandover(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// The annotation alone is not enough for a handover, because the second installation lacks the CAs.
 	c.requestOperator(t, c.namespace)
 	c.runOperator(t, c.asSecondInstallation)
 	c.waitEventMessage(t, api.EventOtherOperator, "if they are lost")
 	c.checkNoEvent(t, api.EventOperatorChanged)
 
+	// Requesting new CAs completes the handover, and the waiting backup starts.
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"="+c.namespace)
 	c.waitFor(t, "new CAs", func(r *api.RaftCluster) bool { return r.Status.TLS.Rotation != "" })
 	c.waitReady(t)
@@ -126,12 +129,14 @@ func TestMoveToSecondInstallation(t *testing.T) {
 	c.requestOperator(t, c.namespace)
 	c.waitEventMessage(t, api.EventOtherOperator, "copy them again")
 
+	// Record what must not change, and start a backup that spans the move.
 	pods := c.podUIDs(t)
 	secretVersions := []string{"get", "secret", "demo-member", "demo-client", "-o=jsonpath={.items..resourceVersion}"}
 	before := c.kubectl(t, secretVersions...)
 	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
 	job := c.waitJob(t, "first-backup")
 
+	// With a current copy of the CAs, the second installation takes over, and finishes the backup.
 	c.copyCAs(t)
 	c.waitEventMessage(t, api.EventOperatorChanged, "to the operator in namespace "+c.namespace)
 	c.endJob(t, job, admin.JobResult{Location: "s3://one/a.db"})

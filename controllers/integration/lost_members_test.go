@@ -41,6 +41,8 @@ func TestMembersWithLostDisksAreReplaced(t *testing.T) {
 		}
 		c.waitReplaced(t, pod, old)
 		c.checkSettledMembers(t, 3)
+
+		// In the recorded changes, ^NAME promotes a member and -NAME removes one.
 		now := c.membershipChanges()[changes:]
 		if len(now) != 2 || !strings.Contains(now[1], "^"+pod) || !strings.Contains(now[1], "-"+pod) {
 			t.Errorf("replacing %s took the changes %q: want one that adds, and one that promotes and removes",
@@ -50,6 +52,8 @@ func TestMembersWithLostDisksAreReplaced(t *testing.T) {
 
 	c.checkOnlyCluster(t, id)
 
+	// The cluster ID is derived from the ID of the member that bootstrapped the cluster. If the new demo-0 led to the
+	// same cluster ID, it could bootstrap the cluster a second time.
 	r := c.get(t)
 	if plan.ClusterIDFor(string(r.UID), c.suite.sim.memberIDs(c.namespace)["demo-0"]) == id {
 		t.Errorf("the new Pod 0 has the bootstrap member's ID, want a new ID: %s", describe(r))
@@ -114,6 +118,8 @@ func TestQuorumLostAndBack(t *testing.T) {
 	c.waitReady(t)
 	originalIDs := c.suite.sim.memberIDs(c.namespace)
 
+	// disconnect hides a member only from the operator. The simulation excludes a member from the quorum while its disk
+	// is flagged as removed.
 	majority := []string{"demo-1", "demo-2"}
 	setOutOfQuorum := func(out bool) {
 		c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
@@ -167,6 +173,8 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// The member is ready but ignores the operator, so the availability is unknown. The finalizer keeps the RaftCluster
+	// visible during its deletion below.
 	c.suite.sim.cutOffOperator(c.namespace)
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
 	r := c.waitNotReady(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
@@ -273,6 +281,8 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 
 	c.checkOnlyCluster(t, id)
 
+	// A single member cannot be replaced. Even a new Pod template must not restart it, because that would lose the
+	// data.
 	c.scale(t, 1)
 	c.waitReady(t)
 	c.checkSettledMembers(t, 1)

@@ -61,6 +61,8 @@ func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 	id := c.waitReady(t).Status.ClusterID
 	pods, repair := c.podUIDs(t), c.breakMajority()
 
+	// These requests have the wrong cluster ID, a survivor without readable data, and an incomplete list of abandoned
+	// members.
 	for quote, spec := range map[string]string{
 		"status.clusterID is " + id: recoverySpec("00000000000000ab", ""),
 		"demo-0 does not report": "{replicas: 3, recovery: {clusterID: '" + id +
@@ -72,6 +74,7 @@ func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 		c.waitNotReady(t, api.ReasonRecoveryRefused, quote)
 	}
 
+	// A valid request without a confirmation only produces a plan.
 	c.setSpec(t, recoverySpec(id, ""))
 	first := c.waitPlan(t, "")
 	evidence := c.get(t).Status.Recovery.Evidence
@@ -84,6 +87,8 @@ func TestUnconfirmedRecoveryStopsNoPod(t *testing.T) {
 	c.setSpec(t, recoverySpec(id, first))
 	c.waitPlan(t, first)
 	c.waitNotReady(t, api.ReasonRecoveryPlanned, "is not the current plan")
+
+	// When the quorum returns, the plan is dropped.
 	repair()
 	r := c.waitReady(t)
 	checkEqual(t, "status.recovery after the quorum returned", r.Status.Recovery, nil)
@@ -103,6 +108,8 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	// New nodes are not ready, because no kubelet reports for them.
 	c.kubectl(t, "patch", "node", c.namespace+"-1", "--subresource=status",
 		"-p", "status: {conditions: [{type: Ready, status: 'True'}]}")
+
+	// demo-0 and demo-2 stop responding, so the operator cannot know whether they still have their data.
 	c.breakMajority()
 	c.suite.sim.disconnect(c.namespace, "demo-0")
 	c.suite.sim.disconnect(c.namespace, "demo-2")
@@ -113,6 +120,7 @@ func TestRecoveryWithSilentMembers(t *testing.T) {
 	c.kubectl(t, "taint", "node", c.namespace+"-0", c.namespace+"-2", corev1.TaintNodeOutOfService+":NoSchedule")
 	c.waitNotReady(t, api.ReasonRecoveryRefused, "members that do not answer (demo-0, demo-2)")
 
+	// Now each of the two volumes can be reached only from a node that is out of service.
 	c.bindToZone(t, "data-demo-0", "silent-a")
 	c.bindToZone(t, "data-demo-2", "silent-c")
 	c.waitNotReady(t, api.ReasonRecoveryPlanned, "members on out-of-service nodes (demo-0, demo-2)")
@@ -132,6 +140,7 @@ func TestFailedRecoveryKeepsPodsStopped(t *testing.T) {
 	checkEqual(t, "Replicas after a failed Job", r.Status.Replicas, 0)
 	checkCondition(t, r, api.ConditionStalled, metav1.ConditionTrue)
 
+	// The old disks become readable and the request is removed, but the half-done recovery must still be completed.
 	repair()
 	c.setSpec(t, "replicas: 3")
 	c.waitFor(t, "the new spec is seen", func(r *api.RaftCluster) bool {
@@ -182,6 +191,7 @@ func TestRecoveryWithCrashes(t *testing.T) {
 		}, request), true
 	}
 
+	// Whenever a recovery Job is running, complete it, and record the ID of the cluster that it has created.
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), afterFirstWrite, "the recovery", func() bool {
 		if p := c.jobPod(t, "demo-recovery"); p != nil {
 			repair()

@@ -94,6 +94,8 @@ func TestManyClusters(t *testing.T) {
 	t.Log(heading)
 	w.measurePhase(t, "start", func() {})
 	w.measurePhase(t, "bootstrap", func() { w.create(t) })
+
+	// The edits also prove that the audit log records the operator's requests.
 	busy := w.measurePhase(t, "edits", func() { w.edit(t) })
 	if len(busy.writes) == 0 || len(busy.clusterReads) == 0 {
 		t.Fatal("the audit log shows no write or no read while RaftClusters were edited, " +
@@ -124,6 +126,8 @@ func TestManyClusters(t *testing.T) {
 // clusters (lists of nodes and CAs, and renewed watches), with a limit that does not depend on the number of clusters.
 func checkIdleReads(t *testing.T, idle cost) {
 	t.Helper()
+
+	// Allow one extra read at each end of the phase.
 	limit := 2 + int(idle.took/readInterval)
 
 	byObject := map[string]int{}

@@ -18,18 +18,23 @@ func (c *cluster) withFirstMember(f func(*member)) {
 	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
 }
 
-// This test migrates from etcd with a Secret that is missing at first. The test plays the part of the first member,
-// which performs the copy. After the cut-over, the cluster opens to clients before the other members have joined.
+// In a migration, the first member copies a running etcd cluster and follows its changes. At the cut-over, it freezes
+// etcd and starts the new cluster. The members are simulated, so the test sets the first member's progress itself.
 func TestMigrationCutsOverOnRequest(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
 	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
 	c.runOperator(t)
+
+	// The migration starts only once the Secret with etcd's credentials exists.
 	c.waitNotReady(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
 	c.create(t, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "etcd"},
 		StringData: map[string]string{"username": "root", "ca.crt": "roots"},
 	})
 	id := c.waitNotReady(t, api.ReasonMigrating, "checking the source").Status.ClusterID
+
+	// The member has received the settings from the spec and the Secret. A problem that it reports appears in the
+	// status.
 	c.withFirstMember(func(m *member) {
 		r := m.migrate
 		checkEqual(t, "ClusterID of the request", r.ClusterID, id)
@@ -58,6 +63,8 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	checkEqual(t, "Migration.Lag", s.Lag, 2)
 	checkConditionNotTrue(t, r, api.ConditionInitialized)
 
+	// Request the cut-over. When the request arrives, finish the migration by creating the Raft group, but keep new
+	// members from catching up (slow). The cluster must open to clients with its single voter.
 	c.setSpec(t, "{replicas: 3, bootstrap: {migration: {"+source+", cutOver: true}}}")
 	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
 		c.withFirstMember(func(m *member) {
@@ -71,6 +78,8 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	c.waitFor(t, "one voter serves clients", func(r *api.RaftCluster) bool {
 		return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1
 	})
+
+	// Let the other members join.
 	c.withFirstMember(func(m *member) { m.group().slow = false })
 	r = c.waitReady(t)
 	checkEqual(t, "Migration.Phase after the cut-over", r.Status.Migration.Phase, "Complete")

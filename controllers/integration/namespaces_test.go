@@ -24,9 +24,12 @@ import (
 // only these namespaces, it manages both.
 func TestForbiddenNamespace(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
+
+	// The second namespace is created, and its role granted, only after the first attempt to start.
 	late := *c
 	late.namespace = c.namespace + "-late"
 
+	// Use a new account, which has the operator's roles only in the first namespace and in raftsman-system.
 	account := "system:serviceaccount:raftsman-system:" + c.namespace
 	c.bindRole(t, c.namespace, account)
 	c.kubectl(t, "create", "rolebinding", c.namespace, "-n", "raftsman-system", "--role=raftsman-operator",
@@ -71,6 +74,8 @@ func TestForbiddenNamespace(t *testing.T) {
 	})
 
 	late.waitReady(t)
+
+	// Without a ClusterRole the operator cannot be a certificate signer. It must fall back to Secrets, and say why.
 	access := condition(c.waitReady(t), api.ConditionAccessControlled)
 	checkEqual(t, "reason of AccessControlled", access.Reason, api.ReasonSecrets)
 	checkContains(t, "message of AccessControlled", access.Message, "ClusterRole")

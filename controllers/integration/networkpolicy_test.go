@@ -47,6 +47,7 @@ func TestNetworkPolicy(t *testing.T) {
 	c.kubectl(t, "delete", "networkpolicy", "deny")
 	c.waitNoPolicy(t)
 
+	// The policy must exist by the time that the cluster is Ready.
 	change("{replicas: 1, tls: {clients: Require}}")
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
 		&networkingv1.NetworkPolicy{})

@@ -18,6 +18,10 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// This file runs operators inside the test process. Each has the permissions of the real ServiceAccount, and a
+// crashPlan that sees all its write requests, both to the API server and to the simulated members. A request is
+// identified by a label such as "patch statefulsets" or "POST /v1/change".
+
 // account is the operator's own ServiceAccount, to which config/rbac binds its roles. The operators in these tests have
 // its permissions.
 const account = "system:serviceaccount:raftsman-system:raftsman-operator"
@@ -92,6 +96,8 @@ var errCrashed = errors.New("this operator has crashed")
 func (c crashingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	call := parseRequest(r)
 	c.used.add(call)
+
+	// Only requests that change the cluster are crash points.
 	if !call.mutates() || r.URL.Query().Get("dryRun") != "" || call.resource == "leases" || call.resource == "events" {
 		return c.next.RoundTrip(r)
 	}
@@ -121,6 +127,8 @@ func (c apiRequest) String() string { return c.verb + " " + c.resource }
 
 // parseRequest derives the verb, group and resource from an HTTP request, as the API server's authorizer does.
 func parseRequest(r *http.Request) apiRequest {
+	// A path is /api/v1/REST or /apis/GROUP/VERSION/REST, where REST is
+	// [namespaces/NAMESPACE/]RESOURCE[/NAME[/SUBRESOURCE]].
 	parts := strings.Split(strings.Trim(r.URL.Path, "/"), "/")
 	c := apiRequest{}
 	switch {

@@ -39,15 +39,20 @@ func TestPodMonitor(t *testing.T) {
 		}
 	}
 	warnings := []string{"get", "events", "--field-selector=reason=" + monitor.EventFailed}
+
+	// These kubectl arguments print the PodMonitor's release label, scrape interval, key Secret and relabelings.
+	// created is the expected output: the operator's own relabelings come before the one from the options.
 	monitors := []string{"get", "podmonitors", "-o", "jsonpath=[{range .items[*]}{.metadata.labels.release} " +
 		"{.spec.podMetricsEndpoints[*]['interval', 'tlsConfig.keySecret.name']} " +
 		"{.spec.podMetricsEndpoints[*].relabelings[*]['replacement', 'regex']}{end}]"}
 	created := "[prometheus 90s demo-metrics etcd/" + c.namespace + "/demo demo container]"
 
+	// Without the CRD, the cluster becomes Ready, and an event gives advice.
 	first := c.runOperator(t, enable)
 	c.waitReady(t)
 	await("install the Prometheus operator", warnings...)
 
+	// With the CRD, the PodMonitor appears. It is restored after an edit, and follows the spec.
 	const crds = "--filename=testdata/monitoring-crds.yaml"
 	c.kubectl(t, "create", crds)
 	c.kubectl(t, "wait", "--for=condition=Established", crds)

@@ -14,6 +14,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// spec.restoreInPlace replaces the data of an existing cluster from a backup. The operator first publishes a plan, or
+// rejects the request. Once the user confirms the plan, it stops the members and runs a Job on the first member's
+// volume.
+
 // patchRestore merges fields into spec.restoreInPlace.
 func (c *cluster) patchRestore(t *testing.T, fields string) {
 	t.Helper()
@@ -54,6 +58,8 @@ func (c *cluster) bindToZone(t *testing.T, claim, zone string) {
 // An in-place restore is rejected exactly as long as no schedulable node can reach its volumes.
 func TestRestoreInPlaceCordoned(t *testing.T) {
 	c := newCluster(t, "")
+
+	// Create four ready nodes. demo-N runs on node N, and node 3 is a spare in demo-0's zone.
 	c.createNodes(t, "north", "south", "east", "north")
 	node := func(n int) string { return fmt.Sprintf("%s-%d", c.namespace, n) }
 	for n := range 4 {
@@ -67,6 +73,7 @@ func TestRestoreInPlaceCordoned(t *testing.T) {
 	c.waitReady(t)
 	c.bindToZone(t, "data-demo-0", "north")
 
+	// No schedulable node can reach the volume of demo-0.
 	c.kubectl(t, "cordon", node(0), node(3))
 	c.requestRestore(t, bucketOne)
 	c.waitRestorePhase(t, api.PhaseRefused, "kubectl uncordon "+node(0))
@@ -75,6 +82,7 @@ func TestRestoreInPlaceCordoned(t *testing.T) {
 	c.kubectl(t, "uncordon", node(3))
 	c.waitRestorePhase(t, api.PhasePlanned, "")
 
+	// The Job must mount both volumes, but the backup volume is in another zone.
 	c.createBackupVolume(t)
 	c.bindToZone(t, "backups", "south")
 	c.requestRestore(t, "{s3: null, volume: {claimName: backups}}")
@@ -91,17 +99,23 @@ func TestRestoreInPlaceBadImage(t *testing.T) {
 		return condition(r, api.ConditionAvailable).Status == metav1.ConditionTrue
 	}
 
+	// The rolling update gets stuck at its first Pod. The restore is canceled in the first round, and completed in the
+	// second.
 	c.setSpec(t, "{replicas: 3, image: 'raftsman:bad'}")
 	c.requestRestore(t, bucketOne)
 	for _, cancel := range []bool{true, false} {
 		c.waitNotReady(t, api.ReasonPodBlocked, "ImagePullBackOff")
 		c.waitRestorePhase(t, api.PhaseRefused, "no member is ready with image raftsman:bad")
+
+		// All Pods come back with the bad image, so the cluster is down and the restore is accepted.
 		if err := c.suite.sim.deletePods(t.Context(), c.namespace, "demo-0", "demo-1", "demo-2"); err != nil {
 			t.Fatal(err)
 		}
 
 		plan := c.waitRestorePhase(t, api.PhasePlanned, "")
 		c.patchRestore(t, "confirm: "+plan)
+
+		// The Job must use the last image that worked.
 		job := c.waitJob(t, "demo-restore")
 		if image := memberContainer(job).Image; image != before.Image {
 			t.Errorf("the Job runs %s, want %s", image, before.Image)

@@ -17,9 +17,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// With spec.bootstrap.restore, the operator creates a cluster by running the Job demo-restore on the first member's
+// volume. The Job runs no program here: waitJob returns its Pod, and endJob ends it with a result that the test
+// chooses.
+
 // bucketOne is a location for backups.
 const bucketOne = "{s3: {bucket: one}}"
 
+// restoreResult returns the result of a successful restore. The new cluster starts 1000 revisions higher.
 func restoreResult(revision int64) admin.JobResult {
 	return admin.JobResult{Location: "s3://one/a.db", Revision: revision, NewRevision: revision + 1000}
 }
@@ -48,6 +53,7 @@ func TestRestoreSucceedsAfterFailedAttempt(t *testing.T) {
 	}
 	checkTrustedKeys(t, p)
 
+	// The second attempt succeeds, and its result appears in the status.
 	result := restoreResult(7)
 	result.Time = time.Date(2026, 12, 24, 14, 5, 0, 0, time.UTC)
 	result.Branch = "00000000000000ab-1"
@@ -92,6 +98,7 @@ func TestRestoreGrowsVolumes(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, maxSize: 3Gi}, backup: {target: "+bucketOne+"}}")
 	c.runOperator(t)
 
+	// The restore fills volumes of 1 GiB and 2 GiB. The next doubling is capped at maxSize.
 	for _, size := range []int64{1 << 30, 2 << 30} {
 		p := c.waitJob(t, "demo-restore")
 		c.endJob(t, p, admin.JobResult{Error: "no space left on device", FullVolumeBytes: size})
@@ -138,6 +145,8 @@ func TestRestoreRepeatsAfterDiskLoss(t *testing.T) {
 	p, w := c.waitJob(t, "demo-restore"), c.suite.sim
 	first := argument(p, "--cluster-id")
 	c.endJob(t, p, restoreResult(7))
+
+	// Keep the learners from catching up, so that demo-0 stays the only voter.
 	w.mu.Lock()
 	w.groups[first].slow = true
 	w.mu.Unlock()
@@ -170,6 +179,7 @@ func TestDefaultBootstrap(t *testing.T) {
 	c := newCluster(t, "{"+backup+"}")
 	c.runOperator(t)
 
+	// While the Job is running, neither removing spec.backup nor requesting an empty cluster is allowed.
 	first := c.waitJob(t, "demo-restore")
 	checkArguments(t, first, "--from="+c.directory("one"), "--or-empty")
 	for _, spec := range []string{"replicas: 1", "{" + backup + ", bootstrap: {empty: {}}}"} {
@@ -178,6 +188,7 @@ func TestDefaultBootstrap(t *testing.T) {
 		}
 	}
 
+	// The first attempt cannot reach the bucket. The second finds no backups, and creates an empty cluster.
 	c.endJob(t, first, admin.JobResult{Error: "connection refused", Unreachable: true})
 	c.waitGone(t, first.Name, &corev1.Pod{})
 	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Empty: true})
@@ -199,6 +210,7 @@ func TestDefaultBootstrap(t *testing.T) {
 	c.setSpec(t, "{"+backup+", bootstrap: {restore: {}}}")
 	c.waitReady(t)
 
+	// A recreated RaftCluster keeps the data on its volumes.
 	c.delete(t)
 	c.waitGone(t, "demo-0", &corev1.Pod{})
 	c.setSpec(t, "{"+backup+"}")
@@ -255,6 +267,8 @@ func TestRestoreUnschedulable(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", timeout: 2s}}}")
 	c.createBackupVolume(t)
 	c.runOperator(t)
+
+	// The first Job binds the member's volume to its node, and then times out.
 	c.waitNotReady(t, api.ReasonRestoreFailed, "not complete after 2s (timeout)")
 
 	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+backupVolume+"}}}")

@@ -67,6 +67,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 		t.Errorf("Operation = %+v, want a rolling update", op)
 	}
 
+	// The rollout must not proceed to a second Pod.
 	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
 	c.setSpec(t, "{replicas: 3}")
 
@@ -119,6 +120,8 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
+
+	// The members run 0.2.0, so 0.4.0 skips a minor version.
 	c.setSpec(t, "{replicas: 5, image: 'localhost/raftsman:0.4.0'}")
 
 	r := c.waitFor(t, "UnsupportedUpgradePath, and five voters", func(r *api.RaftCluster) bool {

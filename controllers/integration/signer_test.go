@@ -169,6 +169,9 @@ func TestSigner(t *testing.T) {
 	needSigner(t)
 	c := newCluster(t, "")
 	c.runOperator(t, asSigner)
+
+	// The request stays pending until spec.access lists the ServiceAccount with both the right name and the right
+	// namespace.
 	c.requestCertificate(t, "shop", c.bundleName(), nil)
 	c.waitPending(t, "shop", "waiting for RaftCluster")
 	c.applyAccess(
@@ -181,11 +184,13 @@ func TestSigner(t *testing.T) {
 	checkEqual(t, "number of DNS names", len(cert.DNSNames), 0)
 	checkEqual(t, "number of extended key usages", len(cert.ExtKeyUsage), 1)
 
+	// Requests that can never become valid are denied.
 	c.requestCertificate(t, "no-cluster", "another-bundle", nil)
 	c.waitCertificateResponse(t, "no-cluster", "Denied", "does not specify a RaftCluster")
 	c.requestCertificate(t, "annotated", c.bundleName(), map[string]string{"raftsman.dev/user": "root"})
 	c.waitCertificateResponse(t, "annotated", "Denied", "raftsman.dev/user is unknown")
 
+	// During a rotation, the bundle has both the old and the new CA.
 	c.waitBundle(t, 1)
 	c.kubectl(t, "annotate", "raftcluster", c.name, api.AnnotationRotateCAs+"=1")
 	c.waitBundle(t, 2)
@@ -211,6 +216,8 @@ func TestTwoSigners(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// The first operator issues the certificate for its own cluster, and ignores the request "remote".
 	first := c.runOperator(t, asSigner)
 	c.requestCertificate(t, "remote", other.bundleName(), map[string]string{
 		api.AnnotationCluster: other.namespace + "/demo",
@@ -224,8 +231,11 @@ func TestTwoSigners(t *testing.T) {
 	if log := c.logs.tail(4000); strings.Contains(log, "remote") {
 		t.Error("the first operator has handled the request for a RaftCluster that it does not watch")
 	}
+
+	// Delete the first RaftCluster while no operator is running, which leaves its trust bundle behind.
 	c.delete(t)
 
+	// The second operator issues "remote". The spec's lifetime of one minute is raised to Kubernetes' minimum.
 	other.runOperator(t, asSigner)
 	other.waitBundle(t, 1)
 	cert := other.checkClientCertificate(t, c.waitCertificateResponse(t, "remote", "Issued", ""), c.namespace, "remote")
@@ -235,6 +245,8 @@ func TestTwoSigners(t *testing.T) {
 	if !c.exists(t, c.bundleName(), &certificatesv1.ClusterTrustBundle{}) {
 		t.Error("the second operator has deleted the trust bundle of the first")
 	}
+
+	// A new operator for the first namespace deletes the leftover bundle.
 	c.runOperator(t, asSigner)
 	c.waitBundle(t, 0)
 }

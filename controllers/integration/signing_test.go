@@ -24,6 +24,8 @@ func checkTrustedKeys(t *testing.T, p *corev1.Pod, want ...api.PublicKey) {
 	t.Helper()
 	keys, _ := pki.ParsePublicKeys([]byte(p.Annotations[api.AnnotationTrustedKeys])) // an error leaves no keys
 
+	// An api.PublicKey is the base64 line between the PEM header and footer. The Job has the --public-key flag exactly
+	// if it trusts any key.
 	var got []api.PublicKey
 	for _, key := range keys {
 		got = append(got, api.PublicKey(bytes.Split(pki.EncodePublicKey(key), []byte("\n"))[1]))
@@ -58,6 +60,8 @@ func TestAutomaticRestoreUsesSurvivingKey(t *testing.T) {
 	restoring := "{" + plain + ", backup: {target: " + bucketOne + "}}"
 	c := newCluster(t, restoring)
 	c.runOperator(t)
+
+	// replace deletes the RaftCluster and its data, and creates it again with spec. The signing Secret survives.
 	replace := func(spec string) {
 		c.delete(t)
 		c.waitGone(t, "demo-member", &corev1.Secret{})
@@ -66,10 +70,12 @@ func TestAutomaticRestoreUsesSurvivingKey(t *testing.T) {
 		c.setSpec(t, spec)
 	}
 
+	// No earlier cluster exists, so the restore trusts no key. The same holds after an unfinished restore.
 	checkTrustedKeys(t, c.waitJob(t, "demo-restore"))
 	replace(restoring)
 	checkTrustedKeys(t, c.waitJob(t, "demo-restore"))
 
+	// A cluster that has run leaves a key behind, which the next restore trusts.
 	replace("{" + plain + "}")
 	key := c.waitReady(t).Status.Signing.PublicKey
 	replace(restoring)

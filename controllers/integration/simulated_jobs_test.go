@@ -151,12 +151,14 @@ func (c *cluster) createCluster(t *testing.T, p *corev1.Pod, name string) {
 	d := w.disks[claim.UID]
 	command := memberContainer(p).Args[0]
 	switch {
+	// A recovery abandons the old cluster, and gives the survivor a new member ID.
 	case command == "new-cluster" && d.member == argument(p, "--member-id"):
 		w.groups[d.cluster].recovered = true
 		d.member = fmt.Sprintf("%016x", w.rng.Uint64())
 	case strings.Contains(argument(p, "--data-dir"), admin.StandbyPrefix):
 		// An in-place restore; no test cancels it later.
 		*d = disk{member: fmt.Sprintf("%016x", w.rng.Uint64())}
+	// The only other valid Job is a restore onto an empty disk.
 	case command != "restore" || d.cluster != "":
 		t.Fatalf("Job %q runs on the disk %+v, want a disk that suits it", memberContainer(p).Args, *d)
 	}

@@ -29,15 +29,19 @@ type disk struct {
 
 // group is a Raft group with a single consistent state that its members share.
 type group struct {
-	id        string
+	id string
+	// index identifies the current membership, and increases with each change. committed is false until a change has
+	// been committed, and joint is true during a joint configuration.
 	index     uint64
 	committed bool
 	joint     bool
 	members   []admin.Member
-	leader    string
-	term      uint64
-	commit    uint64
-	open      bool
+	// leader is the leader's member ID, or "" if there is none.
+	leader string
+	term   uint64
+	commit uint64
+	// open is true once the operator has opened the cluster to clients.
+	open bool
 	// version is the cluster version.
 	version string
 	// access holds the users. While rejectsAccess is true, they cannot be changed.
@@ -65,6 +69,8 @@ func (g *group) find(id string) *admin.Member {
 	return &g.members[i]
 }
 
+// isVoter reports whether m votes in the new configuration. isOldVoter is the same for the old one. The two differ only
+// during a joint configuration.
 func isVoter(m admin.Member) bool {
 	return m.Suffrage == admin.SuffrageVoter || m.Suffrage == admin.SuffrageIncoming
 }
@@ -114,6 +120,8 @@ func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 	}
 
 	g.commit++
+
+	// Elect a random running voter if the leader is missing, down or no longer a voter.
 	if leader := g.find(g.leader); leader == nil || !up[g.leader] || !isVoter(*leader) {
 		var candidates []string
 		for _, m := range g.members {
@@ -128,6 +136,7 @@ func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 		g.leader, g.term = candidates[rng.IntN(len(candidates))], g.term+1
 	}
 
+	// A membership change is first committed, and later leaves its joint configuration. Each takes a random time.
 	switch {
 	case !g.committed:
 		g.committed = rng.IntN(2) == 0
@@ -387,6 +396,8 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 		next = append(next, a)
 	}
 
+	// Promoting or removing a voter needs a joint configuration. A learner is removed at once, by clearing its
+	// suffrage.
 	joint := false
 	for i := range next {
 		switch {
@@ -412,6 +423,8 @@ func (m *member) Change(_ context.Context, r admin.ChangeRequest) error {
 	g.joint = joint
 	g.committed = false
 	g.changes = append(g.changes, summary)
+
+	// The operator must never request a change that leaves the group without a quorum.
 	if !g.hasQuorum(m.w.reachableMembers(g)) {
 		m.w.violations = append(m.w.violations,
 			fmt.Sprintf("the change%s causes the loss of the quorum of %s", summary, g.id))

@@ -137,6 +137,8 @@ func (w *simulation) iterate(ctx context.Context) {
 	w.advanceGroups()
 }
 
+// advanceGroups advances every Raft group by one step. While a group has a leader, added members learn that they have
+// joined, and removed members learn of their removal. The caller holds mu.
 func (w *simulation) advanceGroups() {
 	for _, g := range w.groups {
 		up := w.reachableMembers(g)
@@ -198,10 +200,12 @@ func (w *simulation) schedule(
 
 	switch {
 	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil: // nothing to schedule
+	// All the Pod's volumes are on one existing node, or on none yet.
 	case !slices.Contains(nodes, deletedNode) && len(slices.Compact(nodes)) <= 1:
 		node := cmp.Or(append(nodes, nodeOf(p))...)
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: node}}
 		_ = w.api.SubResource("binding").Create(ctx, p, binding)
+	// The Pod cannot be scheduled. Report that once.
 	case len(p.Status.Conditions) == 0:
 		next := p.DeepCopy()
 		next.Status.Conditions = []corev1.PodCondition{{
@@ -231,11 +235,13 @@ func (w *simulation) runKubelet(ctx context.Context, p *corev1.Pod, claim corev1
 		})
 	case p.Spec.NodeName == "": // not scheduled yet
 	case p.Labels[api.LabelJobOf] != "": // it runs until the test ends it, see endJob
+	// Tests use this tag for an image that cannot be pulled.
 	case strings.HasSuffix(memberContainer(p).Image, ":bad"):
 		w.writeStatus(
 			ctx, p, kubeletStatus(p, corev1.PodPending, "", corev1.ContainerState{
 				Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"},
 			}, false, metav1.Time{}))
+	// Start the member once its Secret and its claim exist.
 	case process == nil:
 		if volume, ok := w.mount(ctx, p); ok && claim.UID != "" && claim.DeletionTimestamp == nil {
 			w.startMember(p, claim, volume)
@@ -310,6 +316,7 @@ func (w *simulation) writeStatus(ctx context.Context, p *corev1.Pod, s corev1.Po
 	_ = w.api.Status().Update(ctx, next)
 }
 
+// samePodStatus compares only the fields that the simulation changes.
 func samePodStatus(a, b corev1.PodStatus) bool {
 	brief := func(s corev1.PodStatus) string {
 		ready := false
@@ -345,6 +352,8 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 	if slices.Contains(resource.AbandonedClusters(&p.Spec), d.cluster) {
 		*d = disk{}
 	}
+
+	// After a recovery, a member that starts in the old cluster could cause a split brain.
 	if g := w.groups[d.cluster]; g != nil && g.recovered {
 		w.violations = append(w.violations, fmt.Sprintf("%s/%s starts as a member of the abandoned cluster %s",
 			p.Namespace, p.Name, g.id))

@@ -25,6 +25,8 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
 	c.waitReady(t)
+
+	// Stop the operator. The test runs its observer and its actor by hand.
 	if err := op.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -65,6 +67,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	pod, claim := now.Seen.Pods[2], now.Seen.Claims[2]
 	set := now.Seen.StatefulSet
 
+	// Each of these copies differs from the live object in one field.
 	otherPod := pod
 	otherPod.UID = "another"
 	movedPod := pod

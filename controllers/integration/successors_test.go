@@ -47,16 +47,19 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 	c.waitReady(t)
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 
+	// Test namespaces enforce the level "restricted", so the template is rejected.
 	c.setSpec(t, unsafe)
 	c.waitTemplateRejected(t, violates)
 	if c.statefulSet(t).Generation != set.Generation || !maps.Equal(c.podUIDs(t), pods) {
 		t.Fatal("the StatefulSet or a Pod was changed for a template whose Pods are refused")
 	}
 
+	// With only a warning, the template is rolled out.
 	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce-", label+"warn=restricted")
 	c.waitReady(t)
 	pods = c.podUIDs(t)
 
+	// Enforce the level again. A restart must now stop no Pod, because the Pod could not be recreated.
 	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce=restricted")
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
 	c.waitTemplateRejected(t, violates)
@@ -76,12 +79,15 @@ func TestRestartWaitsForQuota(t *testing.T) {
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
 
+	// Fill the quota. A wrong checksum makes the operator apply the StatefulSet again, which needs no new Pod and must
+	// still work.
 	c.fillQuota(t, one, one)
 	c.kubectl(t, "annotate", "--overwrite", "statefulset/demo", api.AnnotationChecksum+"=outdated")
 	c.waitFor(t, "the unchanged template is applied again", func(*api.RaftCluster) bool {
 		return c.statefulSet(t).Annotations[api.AnnotationChecksum] != "outdated"
 	})
 
+	// A restart does need a new Pod.
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
 	r := c.waitNotReady(t, api.ReasonRequestRefused, "raise the quota")
 	checkEqual(t, "status.reason", r.Status.Reason, api.ReasonRequestRefused) // not InvalidSpec: the spec is fine
@@ -154,6 +160,7 @@ func TestExpansionNeedsQuotaForAllVolumes(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// The three volumes use 3 GiB, and need 6 GiB after the expansion.
 	c.fillQuota(t, "{requests.storage: 5Gi}", used)
 	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi}}")
 	r := c.waitNotReady(t, api.ReasonVolumeExpansionRefused, "raise the quota")

@@ -82,6 +82,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+// withSuite starts the control plane, installs the operator's manifests, starts the simulated nodes, and calls run.
+// Afterwards it returns an error if the simulation has seen a violated invariant, or if the tests have left part of the
+// API uncovered.
 func withSuite(run func()) (err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -221,7 +224,8 @@ func wait(ctx context.Context, limit time.Duration, what string, check func() er
 // history records which API constants (conditions, reasons, operations and events) the operators have written, and all
 // statuses of each RaftCluster in order.
 type history struct {
-	mu       sync.Mutex
+	mu sync.Mutex
+	// words is the set of values seen. Event reasons have the prefix "event ". The keys of statuses are NAMESPACE/NAME.
 	words    map[string]bool
 	statuses map[string][]api.RaftCluster
 }

@@ -42,6 +42,7 @@ func TestTemplatesReachAllObjects(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// The templates refer to a ServiceAccount that does not exist yet, so the rollout must wait for it.
 	c.setSpec(t, templates)
 	c.waitFor(t, "the missing ServiceAccount stops no member", func(r *api.RaftCluster) bool {
 		stalled := condition(r, api.ConditionStalled)
@@ -75,6 +76,7 @@ func TestCommonMetadata(t *testing.T) {
 	c.runOperator(t, func(o *controllers.Options) { o.CommonMetadata.Labels = map[string]string{"team": "platform"} })
 	c.waitReady(t)
 
+	// Require the label "team" on claims, and then scale out with that label.
 	c.installPolicy(t, "Validating", "", "persistentvolumeclaims",
 		`  validations: [{expression: "object.metadata.?labels.team.hasValue()"}]`,
 		func(err error, _ client.Object) bool { return err != nil },
@@ -83,10 +85,12 @@ func TestCommonMetadata(t *testing.T) {
 	c.waitReady(t)
 	c.checkSettledMembers(t, 3)
 
+	// Create a RaftBackup and its Job, so that these kinds are checked too. The schedule has the longest valid name.
 	longest := strings.Repeat("a", 63)
 	c.mustApplyKind(t, api.KindBackupSchedule, longest, "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
 	c.waitJob(t, resource.BackupJobName(&c.waitBackups(t, 1)[0]))
 
+	// Print each object's name, followed by the values of the new and the old label and annotation.
 	const fields = `jsonpath={range .items[*]}{.metadata.name} ` +
 		`{.metadata.labels['team', 'old']} {.metadata.annotations['contact', 'old']}{"\n"}{end}`
 	for _, kind := range []string{"sts", "pods", "pvc", "services", "secrets", "pdb", "sa", "jobs", "raftbackups"} {
@@ -98,6 +102,7 @@ func TestCommonMetadata(t *testing.T) {
 		}
 	}
 
+	// The CA Secret is in the operator's namespace, and gets the operator's metadata instead.
 	cas := &corev1.Secret{}
 	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-ca." + c.namespace + ".demo"}
 	if err := c.suite.api.Get(t.Context(), key, cas); err != nil || cas.Labels["team"] != "platform" {

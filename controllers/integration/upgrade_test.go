@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/controllers"
 )
 
+// A RaftCluster without spec.image runs the operator's default image. When that image changes, the operator rolls it
+// out to one cluster at a time, and queues the others. An upgrade can be rolled back until it is finalized, which
+// raises the cluster version. The tests cannot advance the clock, so they move times in the status into the past.
+
 // An operator for three namespaces gets a default image that does not start. The image reaches only one cluster, even
 // after a restart of the operator. Rolling the operator back repairs that cluster, and a good image then reaches all
 // clusters that are not paused.
@@ -46,6 +50,8 @@ func TestRolloutQueue(t *testing.T) {
 	r := first.waitFor(t, "started or queued", func(r *api.RaftCluster) bool {
 		return r.Status.Rollout != nil || r.Status.Reason == api.ReasonUpgradeQueued
 	})
+
+	// From here on, first is the cluster that has started.
 	if r.Status.Rollout == nil {
 		first, second = second, first
 	}
@@ -64,9 +70,11 @@ func TestRolloutQueue(t *testing.T) {
 		t.Error("the second cluster started its rollout, want it queued behind the first")
 	}
 
+	// Rolling the operator back repairs the stalled cluster.
 	restartWith(image)
 	first.waitImage(t, image)
 
+	// A good image reaches both clusters, but not the paused one.
 	restartWith(good)
 	first.waitImage(t, good)
 	second.waitImage(t, good)
@@ -121,6 +129,7 @@ func TestAutoFinalize(t *testing.T) {
 		t.Fatalf("the upgrade is %+v, want it finalized after a day", u)
 	}
 
+	// With autoFinalize disabled, nothing happens even after 25 hours.
 	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0', autoFinalize: {enabled: false}}")
 	c.waitFor(t, "a day has passed", func(r *api.RaftCluster) bool {
 		r.Status.Upgrade.HealthyStartTime = metav1.NewTime(time.Now().Add(-25 * time.Hour))
@@ -131,6 +140,7 @@ func TestAutoFinalize(t *testing.T) {
 		t.Fatalf("ClusterVersion with autoFinalize disabled = %s, want 0.2", got)
 	}
 
+	// Enabling it again finalizes the overdue upgrade.
 	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")
 	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool {
 		return r.Status.ClusterVersion == "0.3" && r.Status.Upgrade == nil
@@ -159,6 +169,8 @@ func TestOlderOperatorDoesNotFinalize(t *testing.T) {
 func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 	const next = "localhost/raftsman:0.3.0"
 	c := newCluster(t, "{replicas: 1, image: '"+image+"'}")
+
+	// The quota keeps the other cluster from ever starting a Pod.
 	other := c.inOtherNamespace(t, "-a")
 	other.setQuota(t, "pods", "0")
 	c.runOperator(t, func(o *controllers.Options) {
@@ -166,9 +178,12 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 		o.WatchNamespaces = []string{c.namespace, other.namespace}
 	})
 	c.waitImage(t, image)
+
+	// Without spec.image, c is upgraded to the operator's default image.
 	c.setSpec(t, "replicas: 1")
 	c.waitImage(t, next)
 
+	// Mark the other cluster's rollout as stuck, and make c's finalization due.
 	other.waitFor(t, "stuck in its rollout", func(r *api.RaftCluster) bool {
 		r.Status.Rollout = &api.RolloutStatus{Image: next, Blocking: true}
 		return c.suite.api.Status().Update(t.Context(), r) == nil
@@ -182,6 +197,7 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 		return namesBlocker && r.Status.ClusterVersion == "0.2"
 	})
 
+	// Pausing the other cluster releases the finalization.
 	other.setSpec(t, "{replicas: 3, paused: true}") // none of its Pods has failed with the image
 	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool { return r.Status.ClusterVersion == "0.3" })
 }

@@ -493,9 +493,13 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c.waitFor(t, "Stalled by InvalidSpec", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionStalled).Reason == api.ReasonInvalidSpec
 	})
+
+	// Pods that were removed by hand come back.
 	c.kubectl(t, "scale", "statefulset/demo", "--replicas=1")
 	c.waitFor(t, "one Pod", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas < 3 })
 	c.waitFor(t, "three members again", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 3 })
+
+	// They also come back after hibernation.
 	c.setSpec(t, "{replicas: 0, "+invalid+"}")
 
 	c.waitFor(t, "hibernated", func(r *api.RaftCluster) bool {
@@ -504,6 +508,8 @@ func TestPodsReturnDespiteInvalidSpec(t *testing.T) {
 	c.setSpec(t, "{replicas: 3, "+invalid+"}")
 
 	c.waitFor(t, "resumed from hibernation", func(r *api.RaftCluster) bool { return r.Status.ReadyReplicas == 3 })
+
+	// A valid spec is rolled out as usual.
 	c.setSpec(t, "{replicas: 3, resources: {requests: {memory: 1Gi}}}")
 
 	c.waitReady(t)

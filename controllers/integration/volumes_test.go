@@ -118,6 +118,9 @@ func TestVolumeExpansion(t *testing.T) {
 
 	r := c.waitReady(t)
 	c.checkExpansion(t, 3, "2Gi", before)
+
+	// A claim template is immutable, so the operator has recreated the StatefulSet. Before that, it has made the
+	// RaftCluster a second owner of each Pod.
 	for name := range before {
 		if owners := c.pod(t, name).OwnerReferences; len(owners) != 2 {
 			t.Errorf("owners of %s = %v, want 2, so that it is never orphaned", name, owners)
@@ -134,6 +137,7 @@ func TestVolumeExpansion(t *testing.T) {
 	}
 	checkEqual(t, "number of membership changes", len(c.membershipChanges()), changes)
 
+	// Volumes cannot shrink. After the size is rolled back, the two new members must get 2 GiB too.
 	c.setSpec(t, "{replicas: 5, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.waitReady(t)
 	c.checkExpansion(t, 5, "2Gi", c.podUIDs(t))
@@ -168,6 +172,8 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	if c.statefulSet(t).UID != set {
 		t.Error("the StatefulSet was recreated, want it kept")
 	}
+
+	// A scale-out still works, and reverting the size clears the problem.
 	c.setSpec(t, spec(5, "2Gi"))
 
 	c.waitFor(t, "five voters, and still refused", func(r *api.RaftCluster) bool {
@@ -204,10 +210,12 @@ func TestLowDiskSpaceIsReported(t *testing.T) {
 		}
 	}
 
+	// A disk is "filling" below twice lowBytes.
 	setFreeBytes(150)
 	r := c.waitFor(t, "the disk fills up", degraded("demo-1 is filling"))
 	checkCondition(t, r, api.ConditionReady, metav1.ConditionTrue)
 
+	// A change within the same state must not cause a write.
 	version := c.waitQuiet(t).ResourceVersion
 	setFreeBytes(140)
 	c.checkNotWrittenFor(t, 3*time.Second, version)

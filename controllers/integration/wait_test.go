@@ -17,6 +17,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The operator works asynchronously, so the tests poll for the results of each change. The helpers in this file fail
+// the test if a result does not appear within waitLimit.
+
 // waitFor waits until the RaftCluster is in the expected state.
 func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) bool) *api.RaftCluster {
 	t.Helper()
