@@ -128,7 +128,8 @@ func TestBackupCanBeRestoredByName(t *testing.T) {
 	clone.name = "clone"
 	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
 	clone.waitNotReady(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
-	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
+	c.mustApplyKind(t, api.KindBackup, "first",
+		"{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo does not exist")
 	clone.waitNotReady(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 

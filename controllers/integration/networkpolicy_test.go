@@ -25,7 +25,8 @@ var (
 // The operator creates its NetworkPolicy and reverts edits to it. It deletes the policy if the spec or the operator's
 // option disables it, or if it would open an unauthenticated port. It leaves a user's policy with the same name alone.
 func TestNetworkPolicy(t *testing.T) {
-	const withSources = "{replicas: 1, networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
+	const withSources = "{replicas: 1, " +
+		"networkPolicy: {clients: [{podSelector: {}}], metrics: [{namespaceSelector: {}}]}}"
 	c := newCluster(t, "{replicas: 1}")
 	change := func(spec string) {
 		t.Helper()

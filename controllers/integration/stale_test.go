@@ -91,7 +91,8 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	wantRejected("the claim of another Pod", now, plan.DeleteClaim{Claim: claim, Pod: &movedPod})
 	wantRejected("the annotation of another claim",
 		now, plan.AnnotateClaim{Claim: otherClaim, MemberID: pod.Report.MemberID})
-	wantRejected("a scale-out from another replica count", now, plan.ScaleStatefulSet{StatefulSet: &scaled, Replicas: 4})
+	wantRejected("a scale-out from another replica count",
+		now, plan.ScaleStatefulSet{StatefulSet: &scaled, Replicas: 4})
 	wantRejected("a claim that is large enough", now, plan.ExpandClaim{Claim: claim, Size: claim.Size})
 	wantRejected("a claim that has a volume", now, plan.DeleteEmptyClaim{Claim: claim})
 	wantRejected("another StatefulSet", now, plan.RecreateStatefulSet{StatefulSet: &recreated})

@@ -86,7 +86,9 @@ func TestAssess(t *testing.T) {
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 
 		// Unhealthy members cause a warning as long as the cluster serves clients.
-		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
+		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) {
+			freezeDisk(c.Members[2])
+		}},
 		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
 		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
 			freezeDisk(c.Members[1])
