@@ -43,7 +43,9 @@ type revertModel struct {
 
 	// writtenSinceBase is the set of keys that the test has written after the plan. These writes must survive.
 	writtenSinceBase map[string]bool
-	hadOldContent    map[string]bool
+	// hadOldContent is the set of keys that have had their old content at some point after the plan, through a write by
+	// either the command or the test. The command may count such a key as reverted.
+	hadOldContent map[string]bool
 
 	out       strings.Builder
 	steps     int          // the number of requests in the current run
@@ -240,8 +242,8 @@ func (m *revertModel) isPlanned(key string) bool {
 	return m.differs(key) && m.old[key].lease == 0 && m.base[key].lease == 0
 }
 
-// checkResult verifies that every write made after the plan has survived, and that every key that differs was either reverted
-// or reported as skipped.
+// checkResult verifies that every write made after the plan has survived, and that every key that differs was either
+// reverted or reported as skipped.
 func (m *revertModel) checkResult(code int) {
 	want := maps.Clone(m.written)
 	wantCode := exitOK

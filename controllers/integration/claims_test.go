@@ -41,7 +41,8 @@ func checkClaimOwner(claim corev1.PersistentVolumeClaim, owned bool) error {
 	return nil
 }
 
-// waitProtectedClaims waits until the cluster has n claims that all pass checkClaimOwner. It returns their UIDs by name.
+// waitProtectedClaims waits until the cluster has n claims that all pass checkClaimOwner. It returns their UIDs by
+// name.
 func (c *cluster) waitProtectedClaims(t *testing.T, n int, owned bool) map[string]types.UID {
 	t.Helper()
 	uids := map[string]types.UID{}

@@ -51,8 +51,8 @@ func TestDeletionFollowsRetentionPolicy(t *testing.T) {
 	}
 }
 
-// recreateAndCheckIDs applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and member IDs as
-// before, and otherwise new IDs.
+// recreateAndCheckIDs applies the RaftCluster again. If the volumes were kept, it must have the same cluster ID and
+// member IDs as before, and otherwise new IDs.
 func (c *cluster) recreateAndCheckIDs(t *testing.T, kept bool, id string, originalIDs map[string]string) {
 	t.Helper()
 	c.setSpec(t, "replicas: 3")

@@ -36,7 +36,7 @@ func TestForwardingToUnresponsiveNode(t *testing.T) {
 				t.Fatalf("dial while the node does not respond: error = %v, want DeadlineExceeded", err)
 			}
 		}
-		// Fail the shared attempt. If the dials had started two attempts, the second would receive the next error.
+		// Fail the shared attempt.
 		failures <- io.EOF
 		synctest.Wait()
 
