@@ -46,7 +46,9 @@ func (r *Reconciler) syncSecrets(ctx context.Context, s *observe.Observation) ti
 	if result.InProgress {
 		return operationInterval
 	}
-	return authority.Lifetime(s.Cluster) / 12 // allows four attempts between the renewal time and the expiry
+	// A certificate is renewed with a third of its lifetime left, so this interval allows four attempts before it
+	// expires.
+	return authority.Lifetime(s.Cluster) / 12
 }
 
 // recordTLSChanges records events when a CA rotation enters another step, and when there is a new certificate problem.

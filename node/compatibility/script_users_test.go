@@ -93,7 +93,8 @@ func (s *script) permissions() {
 	s.add("commands that need no caller", command.Command{Open: true}, checkpoint(logTerm, 99, 9),
 		expire(logTerm, 1, 9), versions(version.Highest, false))
 
-	// The loop assigns to s.caller, and leaves it at the last value for the commands that follow.
+	// Try four callers: none, an unknown user, and u with two token numbers. A token is valid only if it has the user's
+	// current number. The loop assigns to s.caller, and leaves it at the last value for the commands that follow.
 	for _, s.caller = range []auth.Caller{{}, {Name: "missing"}, {Name: "u", Number: 1}, {Name: "u", Number: 2}} {
 		s.add("who may write", txn(put("b", "")))
 	}

@@ -53,7 +53,8 @@ type AppendReply struct {
 // Heartbeat keeps followers from campaigning, and carries the commit index and other state of the leader.
 type Heartbeat struct {
 	Commit Index
-	// Read is the newest read round, which the reply confirms, or 0 if no round is open.
+	// Read is the number of the newest read round, or 0 if no round is open. A read round is a batch of linearizable
+	// reads, which are granted once a quorum has echoed this number.
 	Read uint64
 	// Space is the cluster's disk space state, which determines the client commands that the leader accepts.
 	Space Space
@@ -63,14 +64,15 @@ type Heartbeat struct {
 	Diverged  bool
 	// NoReply is set if the heartbeat carries only Commit and Space. A receiver in the same term does not answer it.
 	NoReply bool
-	// Replicated and Compacted are the leader's Core.Replicated and Core.CompactedByLeader.
+	// Replicated is the highest index that all responsive members hold, and Compacted is the index up to which the
+	// leader has compacted its log. Followers use both to keep the entries that lagging members may still need.
 	Replicated Index
 	Compacted  Index
 }
 
 // HeartbeatReply answers a Heartbeat and echoes its Read. Space is the free space on the sender's disk. StateHash is
 // the sender's own state checksum at the index that the heartbeat specified, if it has one. Delay is the number of
-// ticks by which the sender would delay writes if it were the leader (see placement.go).
+// ticks by which the sender would delay writes if it were the leader. A slow leader uses it to find a faster successor.
 type HeartbeatReply struct {
 	Read      uint64
 	Space     Space
@@ -225,9 +227,11 @@ type Fetch struct {
 	Repair   bool
 }
 
-// Install asks the caller to switch the store to a received snapshot. The log then restarts after the snapshot, through
-// a Batch with the same LogStart. If KeepLog is set, the entries after the snapshot are kept instead, and the caller
-// compacts the log up to the snapshot once all batches submitted so far are durable.
+// Install asks the caller to switch the store to a received snapshot. What happens to the log depends on KeepLog:
+//
+//   - If it is false, a Batch with the same LogStart empties the log, which then continues after the snapshot.
+//   - If it is true, the entries after the snapshot are kept. The caller compacts the log up to the snapshot once all
+//     batches submitted so far are durable.
 type Install struct {
 	LogStart LogStart
 	KeepLog  bool

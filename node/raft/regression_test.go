@@ -8,6 +8,10 @@ import (
 
 // Each test in this file guards against a bug that the core once had. The tests drive a single core through a harness
 // (see harness_test.go) and play the role of its peers. 2@1 is the entry with index 2 and term 1.
+//
+// newHarness(t, id, membership, terms...) creates member id, whose log has the membership at 1@1, followed by one entry
+// for each of the terms. h.winElection makes it the leader of the next term. h.ack makes peers acknowledge its whole
+// log, h.step(from, term, body) delivers any other message, and h.wantRole checks its role and its term.
 
 // TestRemovedMemberCampaignsUntilItsRemovalIsCommitted covers a leader that appended the membership without itself, and
 // stepped down before any other member received that entry. It has the longest log among the old voters {1, 2}, so no

@@ -7,8 +7,8 @@ type BasicStatus struct {
 	Leader      MemberID
 	Commit      Index
 	Durable     Index // entries up to here are durable in this member's own log
-	First, Last Index
-	Config      Index
+	First, Last Index // the range of entries in the log
+	Config      Index // the index of the entry that holds the current membership
 	// Lost is the number of damaged log entries whose repair is not durable yet. Repaired is the number of entries
 	// repaired since the member started. Rebuilding is set while the store is waiting for a snapshot.
 	Lost       int
@@ -23,9 +23,10 @@ type BasicStatus struct {
 	Space Space
 	// Diverged is set if this member's state differs from the majority's state. Such a member must not serve clients.
 	Diverged Divergence
-	// Agreed is the newest index at which this leader has found the same state on a majority. DivergenceSuspected is
-	// the newest index at which states differ and no majority agrees. Differing is the number of other members that
-	// have diverged.
+	// The leader compares checksums of the members' stores, and reports the results in the next three fields.
+	//
+	// Agreed is the newest index at which a majority had the same state. DivergenceSuspected is the newest index at
+	// which states differed and no majority agreed. Differing is the number of other members that have diverged.
 	Agreed, DivergenceSuspected Index
 	Differing                   int
 }

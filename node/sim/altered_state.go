@@ -13,6 +13,10 @@ import (
 // This file simulates silent data corruption. The simulator changes one row in a member's store without the member's
 // knowledge. The cluster must detect the change by comparing state checksums, and the member must then rebuild its
 // store from a peer's snapshot.
+//
+// A host is one simulated machine, and survives restarts of its process. h.later(delay, f) runs f in that process.
+// h.stoppedBy(err) reports whether err is not nil. If so, it crashes the process if a simulated fault explains the
+// error, and fails the run otherwise.
 
 // alteration records that the simulator has silently changed a row in a host's store. It survives process restarts.
 type alteration struct {
@@ -85,9 +89,9 @@ func (w *World) probe(h *host) {
 	})
 }
 
-// exposeAlterations ensures that an altered row is either detected or removed during the recovery phase. It proposes a
-// command that reads the row. No command can read a version that has been overwritten, so it also flushes the store and
-// compacts the history, which removes such a version from the disk.
+// exposeAlterations runs every second after the faults have stopped, and ensures that an altered row is either detected
+// or removed. It proposes a command that reads the row. No command can read a version that has been overwritten, so it
+// also flushes the store and compacts the history, which removes such a version from the disk.
 func (w *World) exposeAlterations() {
 	for _, h := range w.members() {
 		w.probe(h)

@@ -15,8 +15,13 @@ const (
 	maxHostsOfChanges = 16
 )
 
-// changeMembership requests a random membership change from the leader. The change promotes all learners that have
-// caught up. It may instead add a learner or change an address, and it removes a voter if there are more than three.
+// changeMembership requests a random membership change from the leader. The change always promotes the learners that
+// have caught up. In addition, it does the first of these that applies:
+//
+//   - It adds a learner, half of the time, if there is nothing to promote and the limits allow it.
+//   - It removes a voter, if there are more than three.
+//   - It changes a voter's address, if there is nothing to promote.
+//
 // The core decides whether the change is possible.
 func (w *World) changeMembership() {
 	l := w.leader()
@@ -27,10 +32,10 @@ func (w *World) changeMembership() {
 	s := l.replica.Status()
 	change := raft.Change{Promote: w.caughtUpLearners(s)}
 	if w.rng.IntN(2) == 0 {
-		change.ExpectedConfig = s.Config
+		change.ExpectedConfig = s.Config // makes the change conditional on the current membership
 	}
 
-	incoming, _ := s.Membership.Voters()
+	incoming, _ := s.Membership.Voters() // in a joint membership, the new voters
 	name := "membership change: promote"
 	mayAdd := len(s.Membership.Members) < maxMembers && len(w.hosts) < maxHostsOfChanges
 	switch {
@@ -82,8 +87,8 @@ func (w *World) isSafeChange(voters []raft.MemberID, c raft.Change) bool {
 		return slices.Contains(c.Remove, id)
 	})
 	healthy := slices.DeleteFunc(slices.Clone(remain), isDamaged)
-	// If any remaining voter is damaged, the healthy ones must be a majority of the new voters without the promoted
-	// members.
+	// If any remaining voter is damaged, the healthy remaining voters alone must be a majority of the new membership.
+	// Promoted members count towards its size, but not towards the majority.
 	return len(healthy) == len(remain) || len(healthy) > (len(remain)+len(c.Promote))/2
 }
 

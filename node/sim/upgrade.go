@@ -28,9 +28,9 @@ func (h *host) changeRelease() {
 	switch {
 	case !h.upgraded:
 		w.count("member upgraded")
-	case w.rng.IntN(6) != 0:
+	case w.rng.IntN(6) != 0: // an upgraded host is rolled back only one time in six
 		return
-	case w.finalizing:
+	case w.finalizing: // the finalization has been proposed, so the old release may fail to start
 		w.count("member rolled back too late")
 	default:
 		w.count("member rolled back to the previous release")

@@ -48,12 +48,11 @@ func (p *currentState) summary(operator string) summary {
 	problems := p.problems()
 	s.Level, s.Text = p.outage(s)
 	switch s.Level {
-	case "":
+	case "": // no outage, so the cluster is serving
 		s.Survives = p.verdict.Survives
 		s.Level, s.Text = p.service(len(problems) > 0)
-	// With so few responses, the list would only repeat that members do not answer.
 	case levelUnknown:
-		problems = nil
+		problems = nil // with so few responses, the list would only repeat that members do not answer
 	}
 
 	s.Detail = strings.TrimSpace(strings.Join(append(problems, operator), " "))
@@ -63,6 +62,7 @@ func (p *currentState) summary(operator string) summary {
 // outage returns the headline for a cluster that is not serving, or whose state is unknown. It returns empty values if
 // the cluster is serving.
 func (p *currentState) outage(s summary) (level, string) {
+	// For a member that does not answer the page, the only evidence is its Pod's readiness probe.
 	answers := func(m memberState) bool { return m.answers }
 	mayBeReady := func(m memberState) bool { return !m.answers && m.Probe.MayServe() }
 	isReady := func(m memberState) bool {
@@ -79,7 +79,7 @@ func (p *currentState) outage(s summary) (level, string) {
 		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
 	case hasQuorum && slices.ContainsFunc(p.members, isReady):
 		return "", ""
-	case hasQuorum && p.complete && !slices.ContainsFunc(p.members, mayBeReady):
+	case hasQuorum && p.complete && !slices.ContainsFunc(p.members, mayBeReady): // complete: no member is unlisted
 		return levelCritical, "The cluster is not serving: it has a leader, but no member is ready for clients."
 	case !slices.ContainsFunc(p.members, answers):
 		return levelUnknown, "It is unknown whether the cluster is serving: no member answers this page."
@@ -154,7 +154,9 @@ func (p *currentState) problems() []string {
 	if p.leader != nil && len(p.leader.status().Alarms) > 0 {
 		sentences = append(sentences, "An alarm blocks writes.")
 	}
-	// Use only the current leader's report, because a former leader keeps reporting its last suspected divergence.
+	// The states differ if the newest disagreement (Suspected) is at a later index than the newest agreement
+	// (Attested). Use only the current leader's report, because a former leader keeps reporting its last suspected
+	// divergence.
 	if p.leader != nil && p.leader.status().Suspected > p.leader.status().Attested {
 		sentences = append(sentences, "The members' states differ, and no majority agrees.")
 	}

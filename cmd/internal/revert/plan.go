@@ -12,7 +12,14 @@ import (
 )
 
 // This file plans a revert by comparing three states of each key: old is the state to return to, base is the state at
-// the revision of the plan, and live is the latest state. The package documentation has an example.
+// the revision of the plan, and live is the latest state. A revert undoes the changes from old to base, and leaves
+// later changes alone. For example:
+//
+//	old  base  live  action
+//	1    -     -     create the key with the value 1
+//	1    2     2     change it back to 1
+//	-    2     2     delete it
+//	1    2     3     skip it, because a client has written it since
 
 // maxExamples is the number of example keys that a plan prints for each kind of write.
 const maxExamples = 3
@@ -55,12 +62,14 @@ type plan struct {
 
 	counts   [noAction + 1]int
 	examples [noAction + 1][][]byte
-	spool    spool // empty in a dry run
+	spool    spool // a temporary file with the planned writes; empty in a dry run
 }
 
 // rows merges the three states, and yields one row per key in key order. It stops after yielding an error.
 func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
+		// The second argument of cursor is the advice to print if the revision has been compacted. Revision 0 is the
+		// latest.
 		old := p.source.cursor(p.oldRevision, p.hints.fromCopy)
 		base := p.target.cursor(p.baseRevision,
 			"make a new plan without --keep-after, which also undoes the later writes unless you set --deleted-only:"+

@@ -30,12 +30,18 @@ func firstMode(in Input) pki.Mode {
 	return wantedMode(in.Cluster)
 }
 
-// advanceMode moves the client mode at most one step toward the wanted mode.
+// advanceMode moves the client mode at most one step toward the wanted mode. s.Mode is the mode that the operator
+// publishes, and s.ConfirmedMode is the newest mode that all members have loaded.
 func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 
-	// Stay at Require until a client without a certificate can succeed, and as long as the NetworkPolicy may still
-	// admit all sources. The step to Allow does not wait for all members, because Require may have locked clients out.
+	// Leave Require only when both of these hold:
+	//
+	//   - A client without a certificate can succeed, because it has a password or authentication is disabled.
+	//   - The NetworkPolicy is up to date. The policy for Require may admit all sources.
+	//
+	// Unlike other steps, this step does not wait until all members have confirmed the current mode, because Require
+	// may have locked clients out.
 	if s.Mode == pki.ModeRequire {
 		needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
 		if want != pki.ModeRequire && needsNoCertificate && !in.Seen.PolicyOutdated() {

@@ -91,7 +91,7 @@ func TestUserServerCertificateWorksForAllHosts(t *testing.T) {
 			w.settle()
 			w.requestRotation()
 			w.runFor(100 * day)
-			w.stored = nil
+			w.stored = nil // the operator loses its CAs
 			w.settle()
 			w.runFor(10 * day)
 			if !bytes.Equal(w.Directory[pki.FileServerCert], provided[keyCert]) {

@@ -58,6 +58,7 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	slices.SortFunc(pods.Items, func(a, b corev1.Pod) int {
 		return a.CreationTimestamp.Compare(b.CreationTimestamp.Time)
 	})
+	// Read the attempts from oldest to newest, so that a later attempt overrides an earlier one.
 	for i := range pods.Items {
 		readAttempt(&pods.Items[i], seen)
 	}
@@ -136,6 +137,9 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 		return
 	}
 
+	// The container writes its result as JSON to its termination message. If it crashed, the message is plain text, and
+	// result stays empty. A permanent error means that the requested state cannot be restored, so the Job counts as
+	// failed without further attempts.
 	var result admin.JobResult
 	err := json.Unmarshal([]byte(end.Message), &result)
 	seen.Unreachable = result.Unreachable

@@ -76,7 +76,8 @@ func wasCreatedEmpty(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bo
 	return claim.CreationTimestamp.After(initialized.LastTransitionTime.Time) && !hasSource(claim)
 }
 
-// hasSource reports whether claim asks for existing data, or was copied from another claim's manifest.
+// hasSource reports whether claim asks for existing data, or was copied from another claim's manifest. The operator
+// annotates each claim with the claim's own UID, so a different UID there reveals a copy.
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	original, annotated := claim.Annotations[api.AnnotationClaim]
 	copied := annotated && original != string(claim.UID)
@@ -125,7 +126,8 @@ func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 // read them.
 //
 // An expansion cannot be undone, and a quota may have room for each claim separately but not for all of them. One more
-// dry run therefore requests the combined growth of all claims on a single claim.
+// dry run therefore requests the combined growth of all claims on a single claim. For example, for three claims that
+// grow from 8 to 10 GiB, it requests 10 + 2 + 2 GiB for the first claim.
 func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
 	try := func(claim plan.Claim, size quantity.Quantity) string {
 		c := s.claims[claim.Pod]
@@ -175,7 +177,7 @@ func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 // missingClass returns a message if the named StorageClass does not exist or cannot be read, and "" otherwise. An
 // operator without permissions outside its namespaces cannot check this, and assumes that the class exists.
 func (o Observer) missingClass(ctx context.Context, name string) string {
-	if name == "" || o.Nodes == nil {
+	if name == "" || o.Nodes == nil { // Nodes is nil if the operator may not read cluster-scoped objects
 		return ""
 	}
 

@@ -23,7 +23,7 @@ func diskState(d *admin.Disk, before api.DiskState) api.DiskState {
 	}
 
 	switch {
-	case d.Out || d.UnfitSnapshotBytes > 0:
+	case d.Out || d.UnfitSnapshotBytes > 0: // a snapshot that the member needs does not fit
 		return api.DiskFull
 	case d.Low:
 		return api.DiskLow

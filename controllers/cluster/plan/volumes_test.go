@@ -6,6 +6,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
+// Each test calls one rule of the planner, which returns a step and whether the rule applies. The claims have the size
+// 0, so all of them need to be expanded. Claim.Refusal is the API server's reason for rejecting an expansion.
+
 // A claim that cannot be expanded blocks the expansion of the other claims, unless it is about to be replaced because
 // it has a previous StorageClass.
 func TestRejectedExpansionBlocksOthersUnlessClaimIsReplaced(t *testing.T) {

@@ -68,12 +68,13 @@ type Set struct {
 
 	store   *Store
 	cluster *api.RaftCluster
+	// clients holds the client certificates that should exist, by Secret name.
 	clients map[string]pki.Leaf
 	// keyNames holds the data keys of each client Secret whose name is specified in the spec.
 	keyNames map[string]authority.KeyNames
 	bundle   trustBundle
-	// found holds the existing Secrets, of any owner, whose names the operator uses. userSecrets holds the data of the
-	// user-provided Secrets.
+	// found holds the Secret, of any owner, for each name that the operator uses. The value is nil if the Secret does
+	// not exist. userSecrets holds the data of the user-provided Secrets.
 	found       map[string]*corev1.Secret
 	userSecrets map[string]authority.Data
 	// unreadable holds the error for each user-provided Secret that could not be read.
@@ -128,7 +129,10 @@ func (s *Store) readState(ctx context.Context, c *api.RaftCluster, copies client
 	set.bundle = set.readTrustBundle(ctx, copies)
 	caErr := set.readCAs(ctx)
 	unwantedErr := set.read(ctx, s.Live, set.unwanted())
-	set.addAccessClients() // again, to add the existing Secrets that a signing operator keeps
+
+	// If the operator signs Pod certificates, a ServiceAccount gets a client Secret only if it already has one. That
+	// is known only now that the Secrets have been read.
+	set.addAccessClients()
 
 	set.err = errors.Join(copiesErr, caErr, unwantedErr)
 	return set
@@ -155,6 +159,7 @@ func (s *Set) IsMissing(ctx context.Context, name string) bool {
 	return secret == nil && err == nil
 }
 
+// read reads the named Secrets into s.found.
 func (s *Set) read(ctx context.Context, from client.Reader, names []string) (err error) {
 	for _, name := range names {
 		if s.found[name], err = get(ctx, from, s.cluster.Namespace, name); err != nil {
@@ -178,9 +183,11 @@ func (s *Set) readUserSecrets(ctx context.Context) {
 
 // readCAs reads the state from the CA Secret.
 //
-// The state may have been left by a deleted RaftCluster of the same name. Such a state is used only if the members'
-// Secret was kept, for example by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give
-// access to the new cluster. The proof that the Secret was kept is its private key. Labels are no proof, because the
+// The state may have been left by a deleted RaftCluster of the same name, in which case the CA Secret's UID label
+// differs. Reusing that state would give the old cluster's certificates access to the new cluster. It is therefore used
+// only if the members' Secret was kept too, for example by kubectl delete --cascade=orphan.
+//
+// The members' Secret counts as kept if it holds the private key from the state. Its labels are no proof, because the
 // next owner of the namespace could set them, and would then receive the previous owner's keys.
 func (s *Set) readCAs(ctx context.Context) (err error) {
 	s.caSecret, err = getCASecret(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))

@@ -12,9 +12,10 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Deltas can only be restored on top of a backup, which is called the base. This file takes base backups on the leader,
-// in the background. A backup is needed if the deltas do not connect to any backup, if replaying them would take too
-// long, or if pruning needs a newer starting point.
+// The archive consists of deltas, each of which holds the changes in a range of revisions. Deltas can only be restored
+// by replaying them on top of a backup, which is called the base. This file takes base backups on the leader, in the
+// background. A backup is needed if the deltas do not connect to any backup, if replaying them would take too long, or
+// if pruning needs a newer starting point.
 
 // The pause between backup attempts doubles within these limits, until the archive has the backup that it needs.
 const (
@@ -128,6 +129,7 @@ func (u *uploader) backupEnded(result backupResult) {
 		return
 	}
 
+	// The backup has failed, or it may not connect to the deltas. Delay the next attempt in either case.
 	b.pause = min(max(2*b.pause, minBackupPause), maxBackupPause)
 	b.nextAttempt = time.Now().Add(b.pause)
 

@@ -25,8 +25,11 @@ const (
 // uploader uploads the store's changes during one term as leader. Each upload is a delta, which contains the events
 // since the previous delta, and the marks (the revision at each second) that were recorded meanwhile.
 //
-// Before each upload, the uploader reads the previous delta back to detect data loss in the location. After any
-// failure, it lists the location again to find out where to continue (list.go).
+// A restore loads a full backup, called the base, and replays the deltas after it. The uploader takes a new base when
+// one is missing or due.
+//
+// Before each upload, the uploader reads the previous delta back to detect data loss in the location (the bucket or
+// directory). After any failure, it lists the location again to find out where to continue (list.go).
 type uploader struct {
 	*Archiver
 	term uint64
@@ -41,13 +44,13 @@ type uploader struct {
 	// readsBack is set after a delta could not be read back. New deltas are then verified immediately after their
 	// upload, until one succeeds.
 	readsBack    bool
-	duplicates   duplicateWriters
+	duplicates   duplicateWriters // detects a copy of this cluster that writes to the same location
 	verification verification
 
 	// branch is the number of the branch (history) that the uploader writes to, or 0 before the first listing.
 	branch int
-	cursor
-	base baseState
+	cursor // provides revision, previous, nextMark and uploaded
+	base   baseState
 	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after that revision.
 	tooLarge kv.Revision
 
@@ -56,8 +59,8 @@ type uploader struct {
 
 // cursor is the position at which the next delta starts.
 type cursor struct {
-	revision   kv.Revision
-	historySum uint64
+	revision   kv.Revision // the last archived revision
+	historySum uint64      // the checksum of the history up to that revision
 	// previous is the delta that ends at this position, or nil if the next delta does not continue an earlier delta.
 	previous *format.Delta
 	// nextMark is the number of the first mark that has not been uploaded.
@@ -181,7 +184,7 @@ func (u *uploader) uploadRest(ctx context.Context) error {
 // uploadNext builds the next delta, and uploads it if it is due. It then lets the store purge the archived history, and
 // updates u.status. more is true if further events remain.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
-	d, err := u.cut()
+	d, err := u.cut() // collects the events and marks after the cursor
 	if err != nil {
 		return false, err
 	}
@@ -192,6 +195,7 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 		}
 	}
 
+	// The delta stops before a revision that is too large for any delta, which leaves a gap in the archive.
 	if d.beforeGap {
 		u.tooLarge = u.revision + 1
 		logging.Warn(u.member.Log, "a revision deletes too many keys for the archive, continuing from a new backup",
@@ -210,9 +214,12 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	return d.more, nil
 }
 
-// due reports whether the delta must be uploaded now. That is the case if it starts a new sequence of deltas, or if it
-// has changes to the keys or users. A delta with only marks waits for idleInterval, unless a gap follows it or it has
-// the first mark after a write.
+// due reports whether the delta must be uploaded now. That is the case if any of these holds:
+//
+//   - It starts a new sequence of deltas.
+//   - It has changes to the keys or users.
+//   - It has marks, and either idleInterval has passed or a gap follows it.
+//   - It has the first mark after a write.
 func (u *uploader) due(d *pendingDelta) bool {
 	if u.previous == nil {
 		return true

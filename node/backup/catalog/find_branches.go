@@ -11,12 +11,14 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// This file sorts a cluster's backups and deltas into branches, each of which is one history of the cluster. Every
-// object carries the branch number that its writer chose, but the number is not enough. A branch inherits objects from
-// earlier branches, and two running copies of a cluster may write different histories under the same number.
+// This file sorts a cluster's backups (snapshots at one revision) and deltas (the changes in a range of revisions) into
+// branches, each of which is one history of the cluster. Every object carries the branch number that its writer chose,
+// but the number is not enough. A branch inherits objects from earlier branches, and two running copies of a cluster
+// may write different histories under the same number.
 //
-// Each branch is therefore built by walking backwards from its newest object, and accepting the objects whose end
-// position (revision and digest) lies on the history found so far. For example, for branch 2:
+// A position is a revision together with a digest of the history up to it, so equal positions imply equal histories.
+// Each branch is built by walking backwards from its newest object, and accepting the objects whose end position lies
+// on the history found so far. For example, for branch 2 and deltas with these revisions:
 //
 //	object   branch number  result
 //	[21-25]  2              accepted: it is the newest object of branch 2
@@ -214,6 +216,7 @@ func (f *branchFinder) positionIn(
 		}
 	}
 
+	// The revision lies strictly inside the remaining deltas. Read its position from the first one that is readable.
 	for _, d := range h.open {
 		if f.last.Path != d.Path {
 			fetched, err := f.repository.fetch(ctx, d)

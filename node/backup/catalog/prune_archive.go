@@ -12,6 +12,10 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
+// The archive consists of deltas, each of which holds the changes in a range of revisions. A restore loads a backup,
+// called its base, and replays the later deltas. A branch is one history of a cluster. An orphan is a snapshot object
+// that belongs to no backup manifest.
+
 // Schedule returns the schedule of the cluster's oldest scheduled backup, or "" if there are no scheduled backups.
 func (c *Catalog) Schedule() string {
 	for _, b := range c.Branches {
@@ -83,7 +87,9 @@ func (r Repository) planArchivePrune(
 	}
 	newest := backups[len(backups)-1]
 
-	// The object store's clock or a leader's clock may have jumped, so a backup must be old according to both.
+	// Find the first backup within the period. Objects cannot be deleted during the store's lock period, so that is the
+	// minimum. The object store's clock (Stored) or a leader's clock (Started) may have jumped, so a backup must be old
+	// according to both.
 	firstRecent := slices.IndexFunc(backups, func(m format.Manifest) bool {
 		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
 		return age <= max(period, r.Store.LockPeriod())
@@ -91,7 +97,7 @@ func (r Repository) planArchivePrune(
 
 	// The base is the newest usable backup before the period. All automatic backups before the base expire.
 	for i, base := range slices.Backward(backups[:firstRecent]) {
-		if base.Suspect {
+		if base.Suspect { // its snapshot is missing or damaged
 			continue
 		}
 
@@ -104,6 +110,7 @@ func (r Repository) planArchivePrune(
 			oldestKept:  map[*Branch]format.Manifest{b: base},
 			resumeDelta: map[*Branch]format.Delta{b: b.findResumeDelta()},
 		}
+		// If no backup and no delta would be deleted, skip the expensive verification of the base.
 		if len(expired) == 0 && !plan.cutsArchive(c) {
 			delete(plan.oldestKept, b) // only orphans are deleted
 			return plan, nil
@@ -128,8 +135,8 @@ func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
 		}
 	}
 
-	// If the credentials do not permit deletion, stop here. Otherwise every attempt would waste a request for each
-	// delta.
+	// p.denied records a deletion that the store has denied. If no backup could be deleted at all, the credentials
+	// probably do not permit deletion, so stop here. Otherwise every attempt would waste a request for each delta.
 	if p.denied != nil && len(p.pruned.Backups) == 0 {
 		return p.denied
 	}

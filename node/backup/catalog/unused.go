@@ -8,9 +8,13 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A restore can succeed even though the location contains newer data, for example in another branch (history), in a
-// related cluster, or in objects that cannot be read. This file produces the warnings about such data, so that the user
-// notices if the restore has returned less than it could have.
+// A restore can succeed even though the location contains newer data. This file produces the warnings about such data,
+// so that the user notices if the restore has returned less than it could have.
+//
+// The location holds backups (full snapshots) and deltas (the changes in a range of revisions, with marks that map
+// times to revisions). A branch is one history of a cluster. A lineage is a cluster together with the clusters that
+// were restored or recovered from it. A Route is the plan for one restore: it restores route.Revision of route.Branch,
+// and route.all holds the catalogs of all clusters in the location.
 
 // Unused returns a warning for each piece of data that the restore does not use, and that is or may be newer than the
 // restored state. restored and authVersion are the time of that state and the version of its users and roles.
@@ -27,10 +31,11 @@ func (route *Route) Unused(restored time.Time, authVersion uint64) []string {
 			fmt.Sprintf("branch %s has newer users and roles, as of %s", route.Branch.ID, format.Time(end.Time)))
 	}
 
-	// Report a backup that is newer but has a lower revision. This happens if a writer cannot read the newest backup,
-	// misses a rollback, and continues the branch. The backup's start time alone is no evidence, because a delta's last
-	// writes follow its last mark, and a backup may start between the two. The backup must also have been stored after
-	// all deltas.
+	// Report a backup that is newer but has a lower revision. This happens if the cluster was rolled back, and the
+	// writer continued the branch because it could not read the newest backup.
+	//
+	// Such a backup started after the branch's last mark (end.Time). However, so may an ordinary backup, because a
+	// delta's last writes follow its last mark. The backup must therefore also have been stored after all deltas.
 	deltas := route.Branch.OwnDeltas()
 	isLater := func(m format.Manifest) bool {
 		storedLater := func(d format.Delta) bool { return d.Stored.After(m.Stored) }
@@ -71,9 +76,9 @@ func (route *Route) Unused(restored time.Time, authVersion uint64) []string {
 	return notes
 }
 
-// alternativesToSalvage describes the branches that may be a better choice than a backup that was salvaged from a
-// damaged member. These are the branches of the damaged cluster and its successors that reach a higher revision, or all
-// of them if the salvaged state may never have existed.
+// alternativesToSalvage applies if the restore uses a backup that was salvaged from a damaged member. It describes the
+// branches of the damaged cluster and its successors that may be a better choice, because they reach a higher revision.
+// If the salvaged state may never have existed (Inconsistent), it describes all of their branches.
 //
 // Those branches are in a different lineage, so no other check reports them. The user must learn about them before an
 // in-place restore, because afterwards they expire like any other replaced branch.
@@ -94,9 +99,9 @@ func (route *Route) alternativesToSalvage() (notes []string) {
 	return notes
 }
 
-// wasDiscarded reports whether b belongs to another cluster whose data the user has already chosen to discard. Every
-// in-place restore leaves such a branch behind. It only deserves a warning if it received writes afterwards, and is
-// newer than the restored state.
+// wasDiscarded reports whether b belongs to another cluster whose data the user has already chosen to discard, so that
+// b needs no warning. Every in-place restore leaves such a branch behind. If b received writes after that restore, and
+// is also newer than the restored state, it does not count as discarded.
 func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 	if b.Cluster == route.Branch.Cluster {
 		return false
@@ -105,7 +110,8 @@ func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 		return true
 	}
 
-	// A later in-place restore has recorded the end of b, and b has no writes beyond that end.
+	// A backup from after an in-place restore (Abandoned is set) records where b ended at the time. b has no writes
+	// beyond that end.
 	discards := func(m format.Manifest) bool {
 		end := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 		return m.ClusterID != b.Cluster && len(m.Abandoned) > 0 && end.Revision >= b.End.Revision
@@ -133,9 +139,11 @@ func (route *Route) describeOther(b *Branch) string {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
 
-	// The successor's manifests record the revision that it started from (inherited), but not the branch. b needs no
-	// warning if the successor started at or after the end of b, and no other branch of b's cluster could have been its
-	// source.
+	// b belongs to an ancestor of the restored cluster. The manifests of that ancestor's successor record the revision
+	// that it started from (inherited), but not the branch. b needs no warning if both of these hold:
+	//
+	//   - The successor started at or after the end of b.
+	//   - No sibling, which is another branch of b's cluster, is as likely to have been the successor's source.
 	successor, inherited := route.successorOf(b.Cluster)
 	siblings := slices.DeleteFunc(route.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b
@@ -158,6 +166,8 @@ func (route *Route) describeOther(b *Branch) string {
 // successorOf returns the cluster that directly followed the given ancestor of the route's cluster, and the revision
 // that it started from (Manifest.Inherited). The revision is 0 if the successor has no usable backup.
 func (route *Route) successorOf(ancestor string) (successor string, inherited int64) {
+	// For cluster C with the ancestors [B A], the list is [C B A]. An ancestor's index in [B A] is therefore the index
+	// of its successor in the list.
 	lineage := slices.Concat([]string{route.catalog.Cluster}, route.catalog.ancestors)
 	successor = lineage[slices.Index(route.catalog.ancestors, ancestor)]
 

@@ -171,8 +171,8 @@ func (c *azureContainer) Delete(ctx context.Context, name string) error {
 	return c.explainAccess("delete", name, err)
 }
 
-// explainAccess is like explain, but wraps ErrInaccessible if a role condition, a policy or a lease denied the request
-// for this particular name.
+// explainAccess is like explain, but wraps ErrInaccessible if the request was denied for this particular blob, for
+// example by an immutability policy or an Azure blob lease.
 func (c *azureContainer) explainAccess(verb, name string, err error) error {
 	denied := bloberror.HasCode(err,
 		bloberror.AuthorizationPermissionMismatch,

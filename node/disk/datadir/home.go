@@ -55,9 +55,10 @@ func encodeHome(h Home) string {
 
 func decodeHome(s string) Home {
 	lines := strings.Split(s, "\n")
-	if len(lines) != 5 {
+	if len(lines) != 5 { // four lines, and the empty string after the last newline
 		return Home{}
 	}
+	// Encoding the result again verifies the magic line and the checksum.
 	if h := (Home{Address: lines[1], DirID: lines[2]}); encodeHome(h) == s {
 		return h
 	}

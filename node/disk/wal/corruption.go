@@ -22,7 +22,13 @@ import (
 //	yes                         yes            damaged: the replay continues at that head (continueAt)
 //	yes                         no             damaged, and the term and vote after it are unknown: Open fails
 //
-// doc.go defines the remaining terms, such as seal, cut, fill and next record.
+// Other terms in this file:
+//
+//   - A next record is a kind of record. It ends a segment, and is written once the following segment is durable.
+//   - A seal is a write with only a head. An idle log appends it, without a sync, to prove that the last write is
+//     durable.
+//   - A restart empties the log when a snapshot replaces it.
+//   - A fill restores the content of damaged entries from a peer's copy.
 //
 // Nothing in this file writes to the disk, because an Open that reports damage must leave the evidence unchanged.
 
@@ -41,6 +47,7 @@ type laterHead struct {
 func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		for at := from; at+size <= s.size; at++ {
+			// Find the next byte that equals kind, and move to the offset at which its record would start.
 			window := s.scan(at+kindOffset, 1)
 			skip := bytes.IndexByte(window, kind)
 			if skip < 0 {
@@ -98,8 +105,8 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 		}
 
 		for at, h := range seg.heads(from) {
-			// A write number that belongs to the next segment identifies an abandoned write, which is not part of the
-			// log.
+			// The next segment continues the log from its first write on. A head in this segment with an even higher
+			// number is left over from an abandoned write, and is not part of the log.
 			abandoned := i == r.i && r.nextFirstWrite() != unknownWrite && h.number > r.nextFirstWrite()
 			if h.number <= r.write || abandoned {
 				continue
@@ -134,6 +141,7 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 // The replay of a log whose first segments were removed starts in the same way, at its first head.
 func (r *replay) continueAt(later *laterHead, bad int64) error {
 	h := &later.head
+	// If the summary covers the only damaged write, the earlier entries stay valid. Otherwise they become unknown.
 	switch {
 	case r.write == unknownWrite:
 		r.forgetEntries()
@@ -143,7 +151,7 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 			r.write, h.number-1, r.write)
 	}
 
-	r.index.closeRun()
+	r.index.closeRun() // later entries are not adjacent on disk to the entries before the damage
 	if err := r.applySummary(later); err != nil {
 		return later.seg.corruption(later.offset, "%v", err)
 	}

@@ -9,9 +9,24 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file reads the log at startup and rebuilds its state. The log is a sequence of numbered writes. Each write is a
-// group of records that were synced together, and starts with a head record that describes the state before the write.
-// corruption.go takes over when a write fails verification. doc.go describes the format and defines the terms.
+// This file reads the log at startup and rebuilds its state. The log is a series of files, called segments, that hold
+// consecutively numbered writes. A write is a group of records that were synced together:
+//
+//	segment 1: header (first write: 1) | write 1 | write 2 | link record
+//	segment 2: header (first write: 3) | write 3 | zeros
+//
+//	write 3:   head | entries 7 8 | hard state
+//
+// The first record of a write is its head. The head holds the write's number, the hard state and the last index before
+// the write, and the number of the newest write that was durable at the time. It also holds a summary of the previous
+// write: the index, term and checksum of each entry.
+//
+// A write is "proven" if later data, such as a head, shows that it was durable. This matters when a write fails its
+// checksums. An unproven write counts as torn by a crash, and the log ends before it. A proven write was damaged later,
+// and the replay continues at a later head (corruption.go).
+//
+// The link record ends a segment, and holds the number of the following segment. The format calls it a "next record",
+// so isNextRecord and hasNextRecord refer to this kind of record.
 
 const (
 	// unknownWrite is used as the write number until a segment header or a head has provided the real one.
@@ -22,47 +37,51 @@ const (
 
 // replay reads the segments in order and rebuilds the log's state.
 //
-// After damage, some entries may be unknown (?), and others may be lost, which means that their position is known but
-// their content is not, like (7) below. The known entries are always a suffix of the log:
+// In this example, the log is compacted up to entry 3, and two writes are damaged:
 //
 //	start   firstKnown  lastIndex
-//	3  ?  ?  6  (7)  8  9
+//	3  ?  ?  (6)  7  8  9
 //
-// A compaction record (cut) only moves start, so firstKnown may also be before start. The restored method drops those
-// entries at the end.
+// Entry 6 is lost: its content is damaged, but a summary has supplied its index, term and checksum. Entries 4 and 5 are
+// unknown, because no summary describes them. Lost entries count as known, and the known entries are always a suffix of
+// the log.
+//
+// A compaction only moves start, so firstKnown may also be before start. Such entries are dropped after the replay.
 type replay struct {
 	l       *Log
 	numbers []uint64 // the numbers of the segments on disk
 	readErr error    // the first read error that is not data loss; it overrides any other result
 
-	// The state before the current write, whose number is state.write.
+	// The embedded state describes the log before the current write, which is the write to be read next. It provides
+	// the fields write (the current write's number), hard, start, lastIndex, summary and needsSeal.
 	state
-	index             index
+	index             index           // where each known entry is stored on disk
 	known             replayedEntries // from firstKnown to lastIndex
 	membershipUnknown bool            // the position of start is known, but its membership is not
 	unknownErr        error           // why entries or the membership are unknown; returned if they are needed
 
 	// The position of the current write. After the replay, it is the position for the next write.
-	i         int      // the index of seg in numbers
-	seg, next *segment // next is nil in the last segment
-	offset    int64
-	unproven  int64 // the writes in seg from here to offset are valid, but not proven durable
+	i         int      // seg is the segment numbers[i]
+	seg, next *segment // next is the segment after seg, or nil
+	offset    int64    // in seg
+	unproven  int64    // the writes in seg from here to offset are valid, but not proven durable
 
-	// previous describes how the segment before seg ends. findEnd needs it only if seg contains no head. It is always
-	// set in that case, because only enterNext can lead into such a segment.
+	// previous describes how the segment before seg ends. If a crash interrupted the creation of seg, findEnd uses it
+	// to end the log in that earlier segment.
 	previous struct {
 		end           int64 // the offset after its last write
 		hasNextRecord bool
 	}
 
-	// tornHead is the head at which continueAt has resumed, until that head's write is verified. If it is still set
-	// after the replay, that write is torn, and its head holds the only summary of a damaged write.
+	// tornHead is the head at which the replay has resumed after a damaged write. It is cleared once the rest of that
+	// head's write passes verification. If it is still set after the replay, that write is torn, and Open must copy the
+	// head's summary before it erases the write.
 	tornHead     *laterHead
-	tornBytes    int64 // see Stats.TornBytes
+	tornBytes    int64 // the size of the torn write, for Stats.TornBytes
 	neverCreated bool  // the creation of the first segment was interrupted, so no log exists
 
-	// salvaging is set by Salvage, which also needs the entries that precede unreadable writes. They are collected in
-	// fragments.
+	// salvaging is set by Salvage, which reads what is left of a log that Open rejects. Known entries that later damage
+	// turns into unknown entries are then saved in fragments instead of being dropped.
 	salvaging bool
 	fragments []fragment
 }
@@ -96,7 +115,8 @@ func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
 	return err
 }
 
-// enterNext moves the replay to the start of the next segment.
+// enterNext moves the replay to the start of the next segment. hasNextRecord is whether the current segment ends with a
+// link record.
 func (r *replay) enterNext(hasNextRecord bool) error {
 	r.previous.end = r.offset
 	r.previous.hasNextRecord = hasNextRecord
@@ -113,7 +133,8 @@ func (r *replay) run() error {
 
 	r.write = firstWriteNumber
 	if first.number != 1 {
-		// Either compactions have removed the first segments, or they are missing. Only the final log start will tell.
+		// Segment 1 is gone. That is normal after a compaction, and is damage otherwise. Prepare the error now. It is
+		// returned after the replay only if the log turns out to need the missing entries.
 		r.write = unknownWrite
 		r.unknownErr = &CorruptionError{
 			File:   segmentName(1),
@@ -128,14 +149,16 @@ func (r *replay) run() error {
 		if done, err := r.advance(); done || err != nil {
 			return err
 		}
+		// Limit the memory: keep the commands of committed entries only up to KeepBytes.
 		r.known.shrink(r.hard.Commit, r.l.opts.KeepBytes)
 	}
 }
 
-// advance moves to the next segment if the current segment ends here, and otherwise processes the next write.
+// advance moves to the next segment if the current segment ends here, and otherwise processes one write. done is true
+// at the end of the log.
 //
-// A segment's end is determined by the first write number in the next segment. The next record that terminates a
-// segment is only a fallback, because it is not synced and may be missing.
+// A segment ends when the expected write is the first write of the next segment, according to that segment's header.
+// The link record is only a fallback, because it is not synced and may be missing.
 func (r *replay) advance() (done bool, err error) {
 	if r.next == nil || r.write == unknownWrite {
 		return r.step()
@@ -144,7 +167,7 @@ func (r *replay) advance() (done bool, err error) {
 		return false, r.leaveSegment()
 	}
 
-	// The next segment's first write number is unreadable, so rely on the next record.
+	// If the next segment's header is unreadable, rely on the link record.
 	adjacent := r.next.number == r.seg.number+1
 	if r.next.firstWrite == unknownWrite && adjacent && r.seg.isNextRecord(r.offset) {
 		return false, r.enterNext(true)
@@ -154,9 +177,9 @@ func (r *replay) advance() (done bool, err error) {
 
 // leaveSegment moves to the next segment, which starts with the current write number.
 //
-// The rest of this segment may hold an abandoned write with the same number. That is a torn write that an interrupted
-// Open had not cleared yet (see writeFirst). However, if a head proves that write to be durable, it was not torn, and
-// the log has two conflicting histories.
+// The rest of this segment may hold another write with that number. For example, Open finds write 8 torn, writes a new
+// write 8 to a new segment, and crashes before it has erased the torn one. That leftover is harmless. However, if a
+// head after the leftover lists write 8 as durable, it was not torn. The log then has two conflicting histories.
 func (r *replay) leaveSegment() error {
 	hasNextRecord := r.seg.isNextRecord(r.offset)
 	if !hasNextRecord && r.seg.endFrom(r.offset) > r.offset {
@@ -171,7 +194,8 @@ func (r *replay) leaveSegment() error {
 	return r.enterNext(hasNextRecord)
 }
 
-// step applies the next write. If that write fails verification, step either continues at a later head or ends the log.
+// step applies the current write. If that write is invalid or missing, step either continues at a later head or ends
+// the log.
 func (r *replay) step() (done bool, err error) {
 	h, records, bad, ok := r.seg.verifyWrite(r.offset)
 	switch {
@@ -180,7 +204,7 @@ func (r *replay) step() (done bool, err error) {
 			return true, err
 		}
 
-		// This head proves all earlier writes, so only its own write remains unproven.
+		// If this head proves all earlier writes, only its own write remains unproven.
 		if h.durable == h.number-1 {
 			r.unproven = r.offset
 		}
@@ -192,6 +216,8 @@ func (r *replay) step() (done bool, err error) {
 		bad = r.offset
 	}
 
+	// The expected write is unusable. Search the rest of the log for a head to resume at, and for proof that the write
+	// was durable. Without proof, this is the end of the log, which is also how an undamaged log ends.
 	later, proven, err := r.findLaterHead()
 	switch {
 	case err != nil:
@@ -218,7 +244,9 @@ func (r *replay) applyWrite(h head, records []record) error {
 	}
 
 	r.tornHead = nil
-	r.needsSeal = len(records) > 0 // a lone head contains nothing that a seal would protect
+
+	// A seal is a write with only a head, which an idle log appends to prove its last write. A seal needs no seal.
+	r.needsSeal = len(records) > 0
 
 	// Rebuild the summary from the records. If this is the last write, the first head after Open must contain it.
 	r.summary = nil
@@ -232,18 +260,19 @@ func (r *replay) applyWrite(h head, records []record) error {
 	return nil
 }
 
+// applyRecord applies one record of a verified write.
 func (r *replay) applyRecord(rec record) error {
 	var err error
 	switch rec.kind {
 	case kindHard:
 		r.hard, err = readHard(rec.body)
-	case kindCut:
+	case kindCut: // a compaction has moved the log start
 		r.start, err = readLogStart(rec.body)
 		r.membershipUnknown = false
 		if err == nil && r.start.Position.Index > r.lastIndex {
 			err = fmt.Errorf("cut at %d, but the log ends at %d", r.start.Position.Index, r.lastIndex)
 		}
-	case kindRestart:
+	case kindRestart: // a snapshot has replaced the log
 		var start raft.LogStart
 		if start, err = readLogStart(rec.body); err == nil {
 			r.summary = appendSummary(r.summary, &raft.Batch{LogStart: &start})
@@ -251,7 +280,7 @@ func (r *replay) applyRecord(rec record) error {
 		}
 	case kindEntries:
 		err = r.applyEntries(rec)
-	case kindFill:
+	case kindFill: // a peer has supplied the content of lost entries
 		err = r.applyFills(rec)
 	}
 	return err
@@ -313,9 +342,9 @@ func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	return nil
 }
 
-// applyFills restores the content of lost entries from a fill record. It ignores a fill before the first known entry,
-// because that entry has been removed since. It also ignores a fill for an entry that is not lost, because the content
-// is the same.
+// applyFills restores the content of lost entries from a fill record, which holds a peer's copies of them. It ignores a
+// copy whose index is before the first known entry, because that entry has been removed since. It also ignores a copy
+// of an entry that is not lost, because the content is the same.
 func (r *replay) applyFills(rec record) error {
 	fills, _, err := decodeEntries(bytes.Clone(rec.body))
 	if err != nil {

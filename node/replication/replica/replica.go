@@ -25,7 +25,7 @@ type Config struct {
 
 // Tuning holds the settings that affect performance and timeouts, but never the data.
 type Tuning struct {
-	// RequestTicks is the timeout for a proposal or a barrier. The default is 70.
+	// RequestTicks is the timeout for a proposal or a barrier (a linearizable read). The default is 70.
 	RequestTicks uint64
 	// RetryTicks is how long a read round waits for an answer before it is retried. The default is 20.
 	RetryTicks uint64
@@ -62,6 +62,10 @@ func (t *Tuning) Default() {
 
 // Replica connects one member's Raft core to its log and its store. It has a single owner, which calls its methods from
 // one goroutine. The exceptions are Register, Writer and Applier, as documented on those methods.
+//
+// The owner passes inputs to the replica, and then calls Pump, which takes the core's output and hands it out: log
+// batches to the Writer, committed entries to the Applier, and messages to the Env. The results come back through
+// HandleWritten and HandleApplied.
 type Replica struct {
 	core        *raft.Core
 	coreCfg     raft.Config
@@ -73,7 +77,7 @@ type Replica struct {
 	applier     Applier
 	reads       readRounds
 	batcher     proposalBatcher
-	revocations revocations
+	revocations revocations // the leases that unapplied entries revoke
 	// clusterSpace is the cluster's disk space state. Client goroutines read it too.
 	clusterSpace atomic.Pointer[raft.Space]
 	space        raft.Space // the state of this member's own disk
@@ -86,8 +90,8 @@ type Replica struct {
 	changes               map[uint64]chan<- ChangeOutcome // membership changes and transfers, by ref
 	nextRef               uint64
 	received              *receivedSnapshot
-	storeBytes            int64 // see ReportStoreSize
-	logRoom               int   // see ReportLogRoom
+	storeBytes            int64 // the size of the store on disk
+	logRoom               int   // how many log segments the disk has room for
 	compacting            bool
 	pendingCompaction     *pendingCompaction
 	snapshotPeers         map[raft.MemberID]*snapshotPeer
@@ -185,6 +189,7 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 		return found, nil
 	}
 
+	// The store is ahead of the log, or has a different term at its position. Reset the log to that position.
 	start, err := LogStartOf(applied)
 	if err != nil {
 		return found, err
@@ -276,7 +281,7 @@ func (r *Replica) Tick() {
 
 	resendAll := r.now == r.resendAt
 	if resendAll {
-		r.reads.abandon(r.now, 0)
+		r.reads.abandon(r.now, 0) // retries all read rounds in flight, whatever their age
 	}
 	r.reads.tick(r.now, r.tuning.RetryTicks, r.lastStatus.Leader != 0)
 	r.propose(r.proposals.due(r.now, resendAll))

@@ -60,7 +60,7 @@ func (r *Runner) runReclaimer() {
 		}
 
 		if r.env.KeepsHistory() {
-			continue // a rewrite now would free nothing, and would not be repeated later
+			continue // watchers hold the old rows, so a rewrite would free nothing, and would not be repeated
 		}
 
 		r.reclaiming.Store(true)

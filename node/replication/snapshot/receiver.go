@@ -174,7 +174,7 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 // from the store, and the caller must pass them to Receiver.Fail.
 func (in *Incoming) Next() (more bool, err error) {
 	chunk, err := in.reader.Next()
-	if errors.Is(err, io.EOF) && !errors.Is(err, ErrMalformed) {
+	if errors.Is(err, io.EOF) && !errors.Is(err, ErrMalformed) { // a stream that was cut off matches both
 		return false, nil
 	}
 	if err != nil {

@@ -86,6 +86,7 @@ func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 	before := newVolume(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 
+	// The disk fails after the given number of changes. Raise that number until the start completes.
 	for changes, complete := 0, false; !complete; changes++ {
 		volume := before.Clone()
 		faulty := vfstest.NewFaulty(volume, vfstest.Rule{Ops: vfstest.OpChange, After: changes, Err: syscall.EIO})

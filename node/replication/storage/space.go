@@ -51,10 +51,11 @@ type Space struct {
 	// measurement. Only the log writer uses it.
 	measuredAtBytes uint64
 
-	// Reserved bytes, see Disk.ReserveFor.
+	// Bytes that Disk.ReserveFor has set aside for proposed commands. A deletion needs space too, because it adds to
+	// the history.
 	reservedByDeletions atomic.Int64 // by deletions in flight that are large or are repairs
 	reservedByCommands  atomic.Int64 // by all other commands in flight
-	expired             atomic.Int64 // by all expiries, even finished ones, since the cluster ran out of space
+	expired             atomic.Int64 // by all lease expiries, even finished ones, since the cluster ran out of space
 }
 
 // NewSpace returns a Space that has not been measured yet. Open creates one for its Disk.
@@ -62,7 +63,7 @@ func NewSpace(cfg Config) *Space {
 	scratch := &extsort.Scratch{
 		FS:      cfg.FS,
 		Dir:     cfg.Path,
-		Reserve: func(size int64) int64 { return cfg.Bounds.low(size) / 2 * 3 },
+		Reserve: func(size int64) int64 { return cfg.Bounds.low(size) / 2 * 3 }, // stop growing at 1.5 times Low
 		Logger:  cfg.Logger,
 	}
 	return &Space{cfg: cfg, scratch: scratch, measureRequested: make(chan struct{}, 1)}
@@ -85,7 +86,7 @@ func (s *Space) readFree() (free, size int64, err error) {
 	}
 
 	borrowed := s.scratch.Bytes()
-	if free < s.cfg.Bounds.low(size)/4*5 {
+	if free < s.cfg.Bounds.low(size)/4*5 { // evict at 1.25 times Low
 		s.scratch.Evict()
 	}
 	return free + borrowed, size, nil
@@ -187,7 +188,8 @@ func (s *Space) SetUnwritten(kept bool) { s.unwritten.Store(kept) }
 // them, a small volume could fill up between two periodic measurements.
 const measurementsPerBound = 8
 
-// Reserve frees part of the disk space of removed log segments, and preallocates the next segment. The log writer calls
+// Reserve prepares disk space for the log, and is unrelated to the reservations for commands (ReserveFor). It frees
+// part of the disk space of removed log segments, and preallocates the next segment. The log writer calls
 // it after each write. If there is no space for a segment, Reserve returns nil and the volume counts as out of space.
 // After any other error, the member must stop.
 func (d *Disk) Reserve() error {

@@ -17,7 +17,11 @@ import (
 )
 
 // peer sends messages to one other member. It has two connections, called lanes, each with a bounded queue and a
-// goroutine that drains the queue. The run method cycles through these states:
+// goroutine that drains the queue. A connection starts with a handshake, in which each side sends a "hello" with its
+// identity, including its incarnation (the number of its current run). The handler is the transport's user, which is
+// told when the peer is connected or unreachable.
+//
+// The run method cycles through these states:
 //
 //	dialing     messages are dropped, and the handler is notified once
 //	connected   messages are queued, but heartbeats are dropped while the data lane is stalled (ping.go)
@@ -33,15 +37,15 @@ type peer struct {
 	wake   [lanes]chan struct{}
 	dialed chan struct{} // signaled when the peer connects to this member
 
-	incarnation atomic.Uint64      // see verifiedIncarnation
-	stalled     [lanes]atomic.Bool // see watch
+	incarnation atomic.Uint64      // the result of verifiedIncarnation
+	stalled     [lanes]atomic.Bool // set while a lane's pings go unanswered
 	metrics     peerMetrics
-	contact     contactRecord
+	contact     contactRecord // round-trip times of the pings
 
 	// Guarded by the transport's lock.
 	isMember        bool     // whether the peer is in the membership
 	hints           []string // its addresses in the membership
-	reportedAddress string   // the address in its hello; see Transport.addresses
+	reportedAddress string   // the address in its own hello, which is not trusted
 
 	mu struct {
 		sync.Mutex
@@ -49,8 +53,8 @@ type peer struct {
 		changed      time.Time // when connected last changed
 		failure      string    // why the last dial or connection failed
 		incompatible bool      // whether that failure was a VersionError
-		obstacle     Obstacle  // from the last dial
-		occupant     Occupant  // from the last dial
+		obstacle     Obstacle  // the kind of failure of the last dial
+		occupant     Occupant  // another member that answered the last dial, if any
 		answer       hello     // the peer's hello in the last successful dial
 		queues       [lanes]queue
 		lossReported bool // Handler.Unreachable was called for the current outage
@@ -201,9 +205,10 @@ func (p *peer) signal(l lane) {
 	}
 }
 
-// verifyAddress handles a connection that was dialed at the peer's self-reported address. Once that address appears in
-// the membership, the connection becomes trusted and the peer's incarnation is recorded. This is needed because a new
-// member connects to the others before it has received the membership.
+// verifyAddress handles a connection that was dialed at an address that only the peer itself has reported, which is
+// stored in answer.unknownAddress. This happens because a new member connects to the others before it has received the
+// membership. Once that address appears in the membership, verifyAddress trusts the connection: it records the address
+// and the peer's identity, and clears answer.unknownAddress.
 func (p *peer) verifyAddress(answer *hello) {
 	_, hints, _ := p.t.addresses(p.id)
 	if !slices.Contains(hints, answer.unknownAddress) {
@@ -303,14 +308,15 @@ func (p *peer) endBackoff() {
 // use sends messages on the new connections until one of them fails, and returns that failure. It notifies the handler
 // when the connections come up and when they go down.
 func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
-	if answer.unknownAddress == "" {
+	if answer.unknownAddress == "" { // the address is trusted; otherwise verifyAddress does this later
 		p.incarnation.Store(uint64(answer.Incarnation))
 	}
 	p.contact.forgetRoundTrips()
 	p.setConnected(true, answer) // before Connected, or the handler's first messages would be dropped
 	p.t.cfg.Handler.Connected(p.id, answer.Incarnation)
 
-	// The first failure closes both connections, which interrupts any blocked read or write.
+	// On each lane, write sends messages and pings, and watch reads the replies to the pings. The first failure closes
+	// both connections, which interrupts any blocked read or write.
 	group, ctx := errgroup.WithContext(p.ctx)
 	for l, c := range conns {
 		context.AfterFunc(ctx, func() { c.Close() })

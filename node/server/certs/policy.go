@@ -12,13 +12,16 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// policy specifies who may connect to one port, according to one version of the files. It is immutable.
+// policy specifies who may connect to one port, according to one version of the TLS files. It is immutable.
 //
 // The peer and admin ports require a role, member or operator, which a certificate states in its identity (a URI; see
-// pki.Identity). For the client and metrics ports, Port.role returns "".
+// pki.Identity). For the client and metrics ports, Port.role returns "". An "ordinary" certificate has no identity,
+// like the certificates of an etcd cluster.
+//
+// The files come from etcd's flags, or from the TLS directory (Options.Dir, --tls-dir), which the operator writes.
 type policy struct {
 	port Port
-	mode pki.Mode // ModeDisable for a port without a certificate
+	mode pki.Mode // plain text only (Disable), both (Allow), or TLS only (Require)
 
 	pair    tls.Certificate
 	chain   []*x509.Certificate // parsed from pair
@@ -28,11 +31,11 @@ type policy struct {
 	grants  pki.Grants  // the operator's record of valid client certificates; the same ports only
 	server  *tls.Config
 
-	fallback []tls.Certificate // at most one; client and metrics ports only
+	fallback []tls.Certificate // an extra server certificate for host names that pair lacks; at most one
 
-	ordinary bool // certificates without an identity are accepted as members
-	asInEtcd bool // configured only with etcd's flags, so etcd's checks also apply to certificates with an identity
-	names    Names
+	ordinary bool  // certificates without an identity are accepted as members
+	asInEtcd bool  // configured only with etcd's flags, so etcd's checks also apply to certificates with an identity
+	names    Names // the allowed names in members' certificates
 }
 
 // parse builds a port's policy from the file contents.
@@ -237,7 +240,7 @@ var (
 // otherwise the reason to close it.
 func (p *policy) recheck(c *conn) error {
 	switch {
-	case c.exempt:
+	case c.exempt: // plain text on an address that always allows it
 		return nil
 	case !c.secure && p.mode == pki.ModeRequire:
 		return errPlainText

@@ -53,13 +53,14 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	return header(s.services, res.Revision), err
 }
 
-// hashIf hashes the password if needed is true, so that the plain password never enters the log. user is "" for a new
-// user.
+// hashIf hashes the password if needed is true, so that the plain password never enters the log. Otherwise it returns
+// "". user is "" for a new user.
 func (s *authServer) hashIf(ctx context.Context, needed bool, user, password string) (string, error) {
 	if !needed {
 		return "", nil
 	}
 
+	// bcrypt is expensive, so wait for a processor slot first.
 	slot := backgroundSlotOf(ctx)
 	defer slot.Release()
 	if err := slot.Step(); err != nil {

@@ -48,16 +48,18 @@ type Gate struct {
 	started chan struct{} // closed when the state Starting ends
 	accepts signal        // raised while the state accepts connections
 
-	// Raising one of the next three signals ends the running calls of one kind. clusterCalls need an up-to-date store,
-	// and leaderCalls need only the leader. slowRenewals ends no calls itself; see LeaderLost.
-	clusterCalls signal
-	leaderCalls  signal
-	lastingCalls signal // calls that clients may never retry; see mustStayOpen
+	// A running call is tied to one of the next three signals, depending on what it needs. Raising the signal ends the
+	// call.
+	clusterCalls signal // calls that need an up-to-date store
+	leaderCalls  signal // calls that need only the leader
+	lastingCalls signal // calls that clients may never retry, such as Lock and Campaign
+
+	// slowRenewals ends no calls itself. It tells the keep-alive handler that the leader is lost (LeaderLost).
 	slowRenewals signal
 
 	mu struct {
 		sync.Mutex
-		since time.Time // when the state began (see stateInputs.lasted); zero until the member has caught up
+		since time.Time // when the state began; in Starting, when the member caught up, or zero before that
 	}
 }
 
@@ -115,10 +117,13 @@ func (g *Gate) Update() {
 		g.mu.since = time.Now()
 	}
 
-	// End running calls only once the clients have had time to receive GOAWAY, so that they retry on another
-	// connection. The more a call depends on this member, the sooner it ends: calls that need the store always, calls
-	// that need only the leader if that is unreachable, and calls that clients never retry only if the member rejects
-	// everything.
+	// cfg.Enter has announced the new state, for example with GOAWAY. In Away, running calls end only after drainTime,
+	// so that their clients have received the GOAWAY and retry on another connection. Which calls then end depends on
+	// the fault:
+	//
+	//	clusterCalls   always
+	//	leaderCalls    if the leader is unreachable, or the member rejects all clients
+	//	lastingCalls   only if the member rejects all clients (it is not open yet, was removed, or has diverged)
 	drained := state == CutOff || (state == Away && time.Since(g.mu.since) >= drainTime)
 	g.clusterCalls.set(drained)
 	g.leaderCalls.set(drained && (!verdict.ReachesLeader || now.rejectsAll()))

@@ -85,8 +85,9 @@ func (w *deadlineWriter) Write(b []byte) (written int, err error) {
 	w.written = true
 
 	// In HTTP/1.1 each write becomes a chunk, and clients such as etcd3gw parse each chunk as a message. The message
-	// must therefore be written in one piece, and progressConn renews the deadline. HTTP/2 has no chunks but has a
-	// deadline per stream, so there the write is split and the deadline is renewed here.
+	// must therefore be written in one piece, and the underlying connection (a progressConn) renews the deadline as the
+	// bytes go out. HTTP/2 has no chunks but has a deadline per stream, so there the write is split and the deadline is
+	// renewed here.
 	partBytes := math.MaxInt
 	if w.isHTTP2 {
 		partBytes = progressBytes

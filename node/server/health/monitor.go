@@ -23,7 +23,8 @@ func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
 // calls checked, which must not block, after each verdict.
 //
 // Two probes run continuously in the background: a linearizable read, and a request that needs only an answer from the
-// leader. Each check passes their current waits, and the peers' reports, to an assessor.
+// leader. Each check collects how long the probes have been waiting, and the peers' reports. An assessor turns these
+// into a Verdict, which states whether the member is healthy.
 func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func()) {
 	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}
 	reads := probe{period: r.period, request: r.read, succeeded: make(chan struct{}, 1)}
@@ -70,6 +71,8 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		}
 		v := a.assess(o)
 
+		// Tell the peers how fast this member expects to serve, and tell the Raft core how much it would delay writes
+		// as the leader.
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
 

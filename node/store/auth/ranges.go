@@ -41,12 +41,16 @@ type Permission struct {
 
 // OnPrefix returns a permission for all keys with the given prefix. The empty prefix stands for all keys.
 func OnPrefix(access Access, prefix string) Permission {
+	// The range ends at the prefix with its last byte incremented, so "ab" gives ["ab", "ac"). Trailing 0xff bytes
+	// cannot be incremented, and are dropped first.
 	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
 		if last := &end[len(end)-1]; *last < 0xff {
 			*last++
 			return Permission{access, prefix, string(end)}
 		}
 	}
+	// The prefix is empty or all 0xff, so the range has no upper bound. A key must not be empty, and "\x00" is the
+	// lowest key.
 	return Permission{access, max(prefix, "\x00"), "\x00"}
 }
 
@@ -76,6 +80,7 @@ func spansOf(all []Permission, access Access) (union spans) {
 		}
 	}
 
+	// Merge the sorted ranges. A range that starts after the last span begins a new span, and any other may extend it.
 	slices.SortFunc(ranges, func(a, b Range) int { return bytes.Compare(a.Lo, b.Lo) })
 	for _, r := range ranges {
 		if last := len(union) - 1; last < 0 || !reaches(union[last].Hi, r.Lo) {

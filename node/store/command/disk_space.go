@@ -50,9 +50,9 @@ func (t *Txn) diskBytes() int {
 func (o *Op) diskBytes() int {
 	switch {
 	case o.Put != nil:
-		return 2 * (len(o.Put.Key) + len(o.Put.Value))
+		return 2 * (len(o.Put.Key) + len(o.Put.Value)) // once in the log, and once in the store
 	case o.Delete != nil:
-		return (1+deletedKeyCopies)*len(o.Delete.Key) + len(o.Delete.End)
+		return (1+deletedKeyCopies)*len(o.Delete.Key) + len(o.Delete.End) // the 1 is the copy in the log
 	case o.Range != nil:
 		return len(o.Range.Key) + len(o.Range.End)
 	case o.Txn != nil:

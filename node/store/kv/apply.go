@@ -167,6 +167,8 @@ func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	b.s.metrics.executed(&c.Txn, &chosen)
 	w := txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
 	res, err := w.run(&chosen)
+	// The planner starts with e.NoAnswer, and also sets noAnswer if it finds a damaged value while building the
+	// response. The writes succeed in that case, but the waiting client gets no responses.
 	if p.noAnswer {
 		res.Responses = nil
 		res.ResponseDamaged = !e.NoAnswer
@@ -181,8 +183,9 @@ type txnExecution struct {
 	*batch
 	nextRevision Revision
 
-	// deletesPuts is set while the transaction puts keys that it may delete again. Such a put has an event but no
-	// version row, so its value must be stored inline: garbage collection would never find a separate value row.
+	// deletesPuts is set if the transaction later deletes the key that it is putting now. Large values normally go into
+	// a row of their own (Separate), which garbage collection finds through the key's version row. Such a put has a
+	// history event but no version row, so its value must stay inline.
 	deletesPuts bool
 }
 
@@ -225,7 +228,7 @@ func (e *txnExecution) put(p *command.PutRequest) error {
 	}
 
 	compressed := p.Compressed()
-	if p.IgnoreValue {
+	if p.IgnoreValue { // the request's compressed value is not the value that is written
 		compressed = nil
 	}
 	e.deletesPuts = e.planner.deletesAgain(p.Key)
@@ -245,7 +248,7 @@ func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, be
 	}
 
 	before, err = b.keys.Newest(p.Key)
-	if err != nil || before.Version == 0 {
+	if err != nil || before.Version == 0 { // Version is 0 if the key does not exist
 		return next, before, err
 	}
 

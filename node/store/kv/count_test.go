@@ -164,7 +164,8 @@ func testCountsAgainstScans(t *testing.T, g testEngine) {
 		readers.Go(func() { countConcurrently(t, s, uint64(reader), &done) })
 	}
 
-	// The store ahead applies every entry. In every third round, s receives the entries as a snapshot instead.
+	// The second store, ahead, applies every entry. In every third round, s skips the entries and then receives a
+	// snapshot of ahead instead.
 	rng, w := rand.New(rand.NewPCG(1, 5)), &entryBuilder{}
 	for round := range 6 {
 		for range 60 {

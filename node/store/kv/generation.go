@@ -53,7 +53,7 @@ func (s *Store) Switch(i *Import) error {
 	if s.gen == nil {
 		return ErrClosed
 	}
-	if i.applied == 0 || i.applied < s.meta.Index {
+	if i.applied == 0 || i.applied < s.meta.Index { // applied is 0 until Finish has succeeded
 		return fmt.Errorf("store %s has applied entry %d: a snapshot at entry %d is older and cannot replace its state",
 			s.dir, s.meta.Index, i.applied)
 	}
@@ -62,7 +62,7 @@ func (s *Store) Switch(i *Import) error {
 	}
 
 	old := s.gen
-	if err := s.adopt(i.gen); err != nil {
+	if err := s.adopt(i.gen); err != nil { // replaces s.gen and s.meta
 		return err
 	}
 

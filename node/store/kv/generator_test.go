@@ -193,15 +193,16 @@ func (g *generator) command() Command {
 	id := CommandID{Origin: uint64(o + 5), Incarnation: g.incarnations[o], Seq: g.next[o]}
 	c := Command{ID: id, Floor: g.floor[o]}
 	switch g.rng.IntN(20) {
-	case 0, 1:
+	// Choose the ID. A command is a duplicate if its origin has used the ID before, or if the ID is below the floor.
+	case 0, 1: // repeated or late
 		c.ID.Seq -= min(c.ID.Seq, uint64(g.rng.IntN(90)))
-	case 2:
+	case 2: // ahead of its predecessors
 		c.ID.Seq += uint64(g.rng.IntN(100))
-	case 3:
+	case 3: // at the edge of the deduplication window
 		c.ID.Seq += MaxInFlight - uint64(g.rng.IntN(3))
-	case 4:
+	case 4: // possibly from an earlier incarnation
 		c.ID.Incarnation -= uint64(g.rng.IntN(2))
-	case 5:
+	case 5: // the origin may restart
 		if g.oneIn(4) {
 			g.incarnations[o]++
 			g.next[o] = 1

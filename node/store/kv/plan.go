@@ -27,22 +27,24 @@ import (
 type planner struct {
 	b        *batch
 	limits   command.Limits
-	noAnswer bool // no client waits for the response, or a value in it is damaged
-	newest   plannedState
+	noAnswer bool         // no client waits for the response, or a value in it is damaged
+	newest   plannedState // reads the newest state, including the writes noted so far
 
 	// The writes so far.
 	unindexed   []*command.Op // puts and single-key deletes that are not in written yet
 	written     mvcc.WriteSet // puts and single-key deletes, indexed for reads by indexWrites
 	deleted     mvcc.Coverage // deleted ranges
-	deletesPuts bool
+	deletesPuts bool          // the transaction may delete a key that it has put
 
-	// The costs so far; see work.go.
-	work                  int
-	passes                []pass
+	// The costs so far, which are checked against the limits.
+	work                  int    // roughly, the number of keys visited
+	passes                []pass // the ranges scanned, for limits.FreePass
 	responseBytes         int
-	keptValues, keptBytes int
+	keptValues, keptBytes int // the existing values that puts with IgnoreValue write again
 }
 
+// begin starts a transaction. A command without a work limit gets the default, together with FreePass. FreePass exempts
+// the keys in deleted ranges, and the first two scans of any key, from the work limit.
 func (p *planner) begin(b *batch, limits command.Limits, noAnswer bool) {
 	if limits.Work == 0 {
 		limits.Work = limit.DefaultWork
@@ -61,7 +63,7 @@ func (p *planner) end() {
 	*p = planner{unindexed: p.unindexed[:0]}
 }
 
-// plan returns the branch that a transaction executes, with the results of its reads.
+// plan evaluates the compares, and returns the chosen branch (Success or Failure) with the results of its reads.
 func (p *planner) plan(t *command.Txn) (branch, error) {
 	if err := t.Check(); err != nil { // a decoded command is well-formed, but may exceed a limit
 		return branch{}, err
@@ -81,7 +83,7 @@ func (p *planner) plan(t *command.Txn) (branch, error) {
 	}
 
 	err = p.readAll(&chosen)
-	if err == nil && p.deletesPuts {
+	if err == nil && p.deletesPuts { // the execution phase calls deletesAgain, which needs the index
 		err = p.indexWrites()
 	}
 	return chosen, err
@@ -103,6 +105,8 @@ func (p *planner) check(b *branch) (err error) {
 	return err
 }
 
+// checkPut rejects a put whose lease does not exist, or that keeps the value or lease of a key that does not exist. A
+// non-renewable lease, which is left from before a restore, counts as missing.
 func (p *planner) checkPut(put *command.PutRequest) error {
 	if put.Lease != 0 {
 		if l, exists := p.b.lease(put.Lease); !exists || l.NonRenewable {
@@ -193,11 +197,13 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	if b.deleted == nil {
 		b.deleted = map[int][]mvcc.Span{}
 	}
-	b.deleted[i] = p.deleted.Add(mvcc.Span{Lo: lo, Hi: hi})
-	if p.limits.FreePass && !d.PrevKV { // the keys count towards no limit, so skip the scan
+	b.deleted[i] = p.deleted.Add(mvcc.Span{Lo: lo, Hi: hi}) // the parts that no earlier delete covers
+	if p.limits.FreePass && !d.PrevKV {                     // the keys count towards no limit, so skip the scan
 		return nil, p.addWork(command.SeekWork * len(b.deleted[i]))
 	}
 
+	// Scan the deleted keys to charge their work, and to collect them for PrevKV. With deleting, the scan still sees
+	// them.
 	read := p.newRead(&command.RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
 	for _, s := range b.deleted[i] {
 		if err := read.scan(s.Lo, s.Hi); err != nil {
@@ -230,7 +236,8 @@ func (p *planner) indexWrites() (err error) {
 	return nil
 }
 
-// deletesAgain reports whether the planned transaction later deletes key, which it puts.
+// deletesAgain reports whether the planned transaction later deletes key, which it puts. It may do so with a range, or
+// with a single-key delete, which p.written holds as Version 0.
 func (p *planner) deletesAgain(key []byte) bool {
 	return p.deletesPuts && (p.deleted.Contains(key) || p.written.Find(key).Version == 0)
 }

@@ -65,12 +65,12 @@ type rangeStream struct {
 	maxChunkBytes int // maximum size of a chunk with more than one key, in bytes
 	largest       int // size of the largest chunk so far, in bytes
 	chunk         []KeyValue
-	size          int
-	taken         int64
-	count         int64
+	size          int   // size of chunk, in bytes
+	taken         int64 // keys returned so far, in all chunks
+	count         int64 // keys in the range so far, including those beyond the limit
 
 	next []byte // first key of the next chunk; nil after the last chunk
-	hi   []byte
+	hi   []byte // end of the range, exclusive
 }
 
 // run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open
@@ -135,7 +135,7 @@ func (s *rangeStream) visit(src mvcc.Reader, kv KeyValue) error {
 		return cmp.Or(err, engine.ErrStop)
 	}
 
-	kv, err := src.Complete(kv)
+	kv, err := src.Complete(kv) // copies kv, and reads its value if the scan omitted it
 	if err != nil {
 		return err
 	}

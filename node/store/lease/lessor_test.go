@@ -13,9 +13,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The lessor has no clock of its own, so these tests pass the time to each call. They call Work at least once per
-// Options.Pause, because a longer gap counts as a pause of the process and extends the leases. A checkpoint is a log
-// entry that saves a lease's remaining TTL for the next leader.
+// The lessor has no clock of its own, so these tests pass the time to each call. Work(now) returns the expiries and
+// checkpoints to propose, and the time at which it wants to be called again. A checkpoint is a log entry that saves a
+// lease's remaining TTL for the next leader.
+//
+// The tests call Work at least once per Options.Pause (1 s), because a longer gap counts as a pause of the process and
+// extends the leases. A new leader also extends every lease by one Pause.
 
 func grant(id, ttl int64) kv.LeaseChange {
 	return kv.LeaseChange{Lease: kv.Lease{ID: id, TTL: ttl}}

@@ -44,11 +44,12 @@ type Clock struct {
 
 // These constants set the rate at which the leader revokes expired leases.
 //
-// One log entry can revoke expiryBatch leases without delaying later entries by more than a few milliseconds, and with
-// at most expiryInFlight leases in flight, client writes are still interleaved. The resulting rate is at most 11,400
-// leases per second, so 100,000 leases that expire together are revoked in 9 s if the log keeps up. Leases that expire
-// within the same expiryGrain are revoked in ID order, which is cheaper for the store. For comparison, etcd checks for
-// expired leases every 500 ms.
+// The rate is at most expiryBatch leases every expiryEvery, or 11,400 per second. For example, 100,000 leases that
+// expire together are revoked in 9 s if the log keeps up.
+//
+// One log entry can revoke expiryBatch leases without delaying later entries by more than a few milliseconds. The limit
+// of expiryInFlight leases leaves room for client writes in between. Leases that expire within the same expiryGrain are
+// revoked in ID order, which is cheaper for the store. For comparison, etcd checks for expired leases every 500 ms.
 const (
 	expiryBatch    = 64
 	expiryInFlight = 8 * expiryBatch
@@ -65,8 +66,12 @@ type Timeouts struct {
 	Request  time.Duration // how long a request waits for an expiry or a checkpoint in flight
 }
 
-// Manager serves lease requests on one member, and expires leases while the member is the leader. It wraps a Lessor,
-// feeds it the changes that the store applies, and proposes its decisions. It is safe for concurrent use.
+// Manager serves lease requests on one member, and expires leases while the member is the leader. It is safe for
+// concurrent use.
+//
+// It wraps a Lessor, which holds the leases and their timers but performs no I/O. The Manager feeds the Lessor the
+// changes that the store applies, and proposes the Work that the Lessor returns: revocations of expired leases, and
+// checkpoints, which save a lease's remaining TTL for the next leader.
 type Manager struct {
 	timeouts Timeouts
 	clock    Clock
@@ -115,7 +120,7 @@ func NewManager(log Log, store *kv.Store, timeouts Timeouts, clock Clock, logger
 // that the store cannot be read.
 func (m *Manager) Applied(c kv.Changes) error {
 	var all []kv.Lease
-	if c.Switched {
+	if c.Switched { // the whole state is new, at startup or after a snapshot, so reload all leases
 		v := m.store.View()
 		err := v.Leases(func(l kv.Lease) bool {
 			all = append(all, l)
@@ -139,7 +144,7 @@ func (m *Manager) Applied(c kv.Changes) error {
 		// result never arrives after a timeout.
 		m.mu.lessor.Failed(Work{Term: c.Term, Expired: c.RejectedExpiries}, m.clock.Now())
 		m.mu.lessor.ApplyChanges(c.Leases, m.clock.Now())
-	case !newTerm:
+	case !newTerm: // nothing has changed that Run or a request could be waiting for
 		return nil
 	}
 
@@ -309,9 +314,9 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, err
 	}
 
-	// A frozen cluster may have been migrated to a new cluster, where the lease expires and its lock goes to the next
-	// client. If the old cluster kept confirming renewals, a client that is still connected to it would believe that it
-	// holds the lock too.
+	// A cluster is frozen, which means that it rejects writes, for example after it was migrated to a new cluster.
+	// There the lease expires and its lock goes to the next client. If the old cluster kept confirming renewals, a
+	// client that is still connected to it would believe that it holds the lock too.
 	if m.store.Frozen() {
 		return nil, kv.ErrCorruptAlarm
 	}
@@ -351,7 +356,8 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 // successful Log.ConfirmLeader. It returns the TTL in seconds, or 0 if the result depends on unapplied entries, in
 // which case the caller must use RenewConfirmed.
 func (m *Manager) RenewAhead(id int64) int64 {
-	// In the other order, a revocation could be applied between the two steps, and neither would see it.
+	// Check the log first, and the lessor second. In the other order, a revocation could be applied between the two
+	// steps, and neither step would see it.
 	revoking := m.log.MayRevoke(id)
 	ttl, _, err := m.RenewConfirmed(id)
 	if revoking || err != nil {

@@ -7,8 +7,11 @@ import (
 )
 
 // One command may delete more keys than fit into memory. Its batch then writes the deletions to the database in several
-// "partial batches" before it commits. Until the commit, readers keep using the previous snapshot. In this example,
-// revision 7 deletes three keys, and there is memory for two deletions:
+// "partial batches" before it commits. Until the commit, readers keep using the previous snapshot.
+//
+// Each write is stored twice: as a version row under its key, such as a@2 for key a at revision 2, and as an event in a
+// history block, which holds consecutive events. In this example, revision 7 deletes three keys, and there is memory
+// for two deletions:
 //
 //	step             rows in the database             stored revision  readers see
 //	before           a@2 b@3 c@4                      6                a b c
@@ -81,8 +84,8 @@ func undoPartialBatches(db engine.DB, committed Revision) error {
 	}
 }
 
-// undoBlock removes a history block and the versions that its events wrote. It reattaches their keys to the leases that
-// they had at the committed revision.
+// undoBlock removes a history block and the versions that its events wrote. last is the position of the block's last
+// event. It reattaches the keys to the leases that they had at the committed revision.
 func undoBlock(db engine.DB, committed Revision, last eventPosition, block []byte) error {
 	finder, err := db.NewFinder()
 	if err != nil {

@@ -248,6 +248,9 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 			c.watch(t, 2, 0, Request{Key: key(0), End: []byte{0}, PrevKV: true})
 			f.runUntilIdle()
 
+			// Delete all keys in revision 3. A batch that is published without its blocks of events must be read from
+			// the store. Otherwise it stays in the ring, the hub's memory of recent batches, until runUntilIdle queues
+			// it.
 			changes := f.store.write(oneBlock, deletions)
 			if when == "only in the store" {
 				changes.Blocks = nil
@@ -256,6 +259,7 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 			if when == "queued" {
 				f.runUntilIdle()
 			}
+			// Write revision 4, and compact the deletions away.
 			f.write(put(1, "later"))
 			compaction := f.store.compact(4)
 			if when != "compaction not published" {

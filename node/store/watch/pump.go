@@ -12,21 +12,23 @@ import (
 // pump is the state of the hub's goroutine, which distributes events to the watchers' queues. No other goroutine
 // accesses it.
 //
-// The pump serves watchers in groups that are at the same revision. The synced group receives the newest events. A
-// watcher that is behind waits for a catch-up group, which reads older revisions from the ring of recent batches or
-// from the store, and is merged into the synced group once it has caught up.
+// The pump serves watchers in groups. A group's revision is the last revision that it has delivered, and a watcher's
+// next is the first revision that it still needs. The synced group receives the newest events. A watcher that is behind
+// waits for a catch-up group, which reads older revisions and is merged into the synced group once it has caught up.
+//
+// Older revisions come from the ring, which holds the most recent batches of events in memory, or else from the store.
 type pump struct {
 	hub              *Hub
 	compacted        kv.Revision // the store's compact revision at the start of the iteration
 	synced           *watcherGroup
 	catchUpGroups    []*watcherGroup // an empty group is removed on its next turn in the rotation
-	rotation         int
-	waiting          []*watcher    // watchers without a group
-	assignNeeded     bool          // assignGroups has to run: waiting has changed, or a catch-up group has ended
-	progressRequests set[*Stream]  // streams with an open progress request
-	progressWatchers set[*watcher] // watchers with Request.Progress
-	ticks            int64         // Hub.ticks at the last iteration
-	needsRoom        bool          // since the last tick, full queues have slowed down a client that is reading
+	rotation         int             // selects the catch-up group that advances next
+	waiting          []*watcher      // watchers without a group
+	assignNeeded     bool            // assignGroups has to run: waiting has changed, or a catch-up group has ended
+	progressRequests set[*Stream]    // streams with an open progress request
+	progressWatchers set[*watcher]   // watchers with Request.Progress
+	ticks            int64           // Hub.ticks at the last iteration
+	needsRoom        bool            // since the last tick, full queues have slowed down a client that is reading
 }
 
 func (p *pump) run() {
@@ -47,7 +49,7 @@ func (p *pump) run() {
 func (p *pump) iterate() bool {
 	p.hub.mu.Lock()
 	commands := p.hub.mu.commands
-	now := p.hub.mu.tick
+	now := p.hub.mu.tick // zero unless a tick has occurred since the last iteration
 	published := p.hub.mu.revision
 	p.compacted = p.hub.mu.compacted
 	p.hub.mu.commands = nil
@@ -59,7 +61,7 @@ func (p *pump) iterate() bool {
 		synced.revision = max(synced.revision, published) // no watcher needs the revisions in between
 	}
 
-	for _, command := range commands {
+	for _, command := range commands { // requests from the streams, such as starting a watcher
 		command(p)
 	}
 
@@ -127,7 +129,7 @@ func (p *pump) endUnread() {
 
 	for _, s := range streams {
 		enough := h.hasRoom() && h.queued.Load() <= h.opts.QueueBytes/2
-		if enough || unread[s] <= h.limits.reservedBytes {
+		if enough || unread[s] <= h.limits.reservedBytes { // every stream may queue reservedBytes
 			return
 		}
 		s.fail(ErrUnread)
@@ -206,6 +208,7 @@ func (p *pump) assignGroups() {
 func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	ringStart := p.hub.ringStart()
 	inRing := w.next-1 >= ringStart
+	// Compacted events can still be delivered as long as the ring or the hub's history has them.
 	if w.next < p.compacted && !inRing && w.next < p.hub.oldestReadable() {
 		p.cancel(w, Response{CompactRevision: p.compacted})
 		return true
@@ -216,6 +219,8 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	watcherIsRecent := w.next-1 >= recent
 	groupsOfSameKind := 0
 	for _, g := range p.catchUpGroups {
+		// w can join a group that has not passed it yet, if that group will arrive soon: it reads from memory, or is
+		// near.
 		readsRing := g.revision >= ringStart
 		near := w.next-g.revision <= p.hub.limits.joinDistance
 		if g.revision < w.next && (readsRing || near) {
@@ -296,6 +301,8 @@ func (p *pump) advanceCatchUpGroup() bool {
 // answerProgress responds to the progress requests that can be answered now.
 func (p *pump) answerProgress() {
 	for _, s := range slices.Clone(p.progressRequests.items) {
+		// A progress response promises that all earlier events were sent, so none of the stream's watchers may be
+		// behind.
 		if s.behind == 0 && s.minProgress <= p.synced.revision && s.answerProgress(p.synced) {
 			p.progressRequests.remove(s)
 		}
@@ -313,7 +320,7 @@ func (p *pump) notifyIdle(now time.Time) {
 		}
 		w.progressDue = now.UnixNano() + int64(p.hub.opts.ProgressInterval)
 		if p.hub.opts.Rand != nil {
-			w.progressDue += p.hub.opts.Rand.Int64N(int64(p.hub.opts.ProgressInterval)/10 + 1)
+			w.progressDue += p.hub.opts.Rand.Int64N(int64(p.hub.opts.ProgressInterval)/10 + 1) // up to 10% jitter
 		}
 	}
 }

@@ -6,8 +6,14 @@ import (
 	"sync/atomic"
 )
 
-// Ticket holds some amount of a queue's resource on behalf of a user. The amount can grow and shrink over the ticket's
-// lifetime.
+// Ticket holds some amount of a queue's resource, such as memory or processor slots, on behalf of a user. The amount
+// can grow and shrink over the ticket's lifetime.
+//
+// Requests that do not fit wait in flows. A flow is the FIFO queue of one user's requests of one kind, and exists only
+// while requests wait in it. Whenever something is released, Queue.dispatchLocked admits waiting requests, from the
+// flow with the earliest virtual clock first.
+//
+// A ticket is "blocked" while its job waits for something else, such as the disk, and has given the resource back.
 type Ticket struct {
 	queue *Queue
 	held  atomic.Int64 // written under the queue's lock
@@ -128,6 +134,8 @@ func (t *Ticket) ChargeOverrun(r Request, cost int64) {
 	defer q.mu.Unlock()
 
 	if f := q.findFlowLocked(t.user, q.kindOf(r)); f != nil {
+		// The cost is weighted by the user's priority class. It is also multiplied by the user's number of flows,
+		// which split the user's share between them.
 		f.clock += f.user.Class.Weigh(cost) * q.mu.flowCounts[f.user]
 	}
 }

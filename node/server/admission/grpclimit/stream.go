@@ -18,6 +18,10 @@ const (
 	itemOverhead = 64
 )
 
+// grpc-go has no limit on the memory of its streams, so conn inspects the HTTP/2 frames that pass between the client
+// and gRPC, and charges their memory to the connection's account. To reset a stream, conn injects a frame into the data
+// that gRPC reads, which makes gRPC reset that stream. "The reader" is the gRPC goroutine that reads from conn.
+
 // stream tracks the memory that is charged for one HTTP/2 stream. It exists from the stream's headers until the server
 // sends the status or either side resets the stream. It is also the request's context.
 //
@@ -101,9 +105,10 @@ func (s *stream) awaitRequest() error {
 // charge charges a DATA frame that contains the given number of message bytes. If there is no memory, it resets the
 // stream.
 //
-// The first frame of a unary request reserves memory for the whole announced message, so that half-received requests
-// cannot fill the memory and deadlock. If that fails, the handler rejects the request, and charge returns a channel
-// that is closed once the stream has ended. Otherwise it returns nil.
+// The first frame of a unary request reserves memory for the whole message, whose size the client has announced in the
+// message prefix. Otherwise half-received requests could fill the memory and deadlock. If that reservation fails, the
+// handler rejects the request, and charge returns a channel that is closed once the stream has ended. In all other
+// cases it returns nil.
 func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,7 +123,7 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 		s.progress = time.Now()
 	}
 
-	if !s.hasData && s.begun != nil {
+	if !s.hasData && s.begun != nil { // the first DATA frame of a unary request
 		s.hasData = true
 		s.rejection = s.prepayLocked(announced)
 		close(s.begun)

@@ -19,11 +19,14 @@ const (
 // limitTables makes tables and levels smaller on a small volume. A compaction frees its input only when it finishes, so
 // its output must fit into the disk reserve (ReserveBytes).
 func (p DiskFullPolicy) limitTables(o *pebble.Options) {
+	// If a full level 0 of default tables would not fit in the reserve, compact level 0 earlier: at fewer tables, and
+	// after the minimum number of overlapping flushes.
 	if p.ReserveBytes > 0 && p.ReserveBytes < level0Tables*defaultTableBytes {
 		o.L0CompactionFileThreshold = tablesPerBaseLevel
 		o.L0CompactionThreshold = thresholdPerFlush * minLevel0Flushes
 	}
 
+	// Shrink the tables so that the base level, into which level 0 is compacted, fits in the reserve.
 	table := int64(p.ReserveBytes / tablesPerBaseLevel)
 	if table == 0 || table >= defaultTableBytes {
 		return
@@ -38,6 +41,7 @@ func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 // levels include only a few tables.
 func (d db) Unmerged() int64 {
 	levels := d.Metrics().Levels
+	// The base level is the first level after level 0 that has tables.
 	for _, base := range levels[1 : len(levels)-1] {
 		if base.TablesSize > 0 {
 			return levels[0].TablesSize + base.TablesSize
@@ -49,12 +53,13 @@ func (d db) Unmerged() int64 {
 // Reclaim compacts all rows into the lowest level, one table's key range at a time. It continues after an error,
 // because the next range may free the space that was missing, and returns the first error.
 func (d db) Reclaim(ctx context.Context) error {
-	d.closed.release()
+	d.closed.release() // snapshots that are closed but not released yet would keep old rows alive
 	levels, err := d.SSTables()
 	if err != nil {
 		return err
 	}
 
+	// Split the key space at the first key of every table.
 	edges := [][]byte{{}, {0xff}} // no kind of row begins with 0xff
 	for _, table := range slices.Concat(levels...) {
 		edges = append(edges, table.Smallest.UserKey)
