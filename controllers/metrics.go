@@ -157,16 +157,17 @@ func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometh
 }
 
 func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- prometheus.Metric) {
-	is := map[string]float64{api.ConditionReconciling: 0, api.ConditionStalled: 0}
+	// Reconciling and Stalled are absent from the status unless they are True, so they default to 0.
+	values := map[string]float64{api.ConditionReconciling: 0, api.ConditionStalled: 0}
 	for _, cond := range r.Status.Conditions {
 		switch cond.Status {
 		case metav1.ConditionTrue:
-			is[cond.Type] = 1
+			values[cond.Type] = 1
 		case metav1.ConditionFalse:
-			is[cond.Type] = 0
+			values[cond.Type] = 0
 		}
 	}
-	for kind, value := range is {
+	for kind, value := range values {
 		metrics <- gauge(c.conditions, value, r.Namespace, r.Name, kind)
 	}
 

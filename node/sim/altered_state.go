@@ -74,7 +74,7 @@ func (w *World) probe(h *host) {
 	if !h.alteration.active {
 		return
 	}
-	is := command.Compare{
+	isUnaltered := command.Compare{
 		Key:    []byte(h.alteration.key),
 		Target: command.CompareValue,
 		Value:  []byte(h.alteration.value),
@@ -82,7 +82,7 @@ func (w *World) probe(h *host) {
 	// Errors can be ignored, because probe runs several times.
 	_, _ = w.propose(command.Command{
 		Txn: command.Txn{
-			Compares: []command.Compare{is},
+			Compares: []command.Compare{isUnaltered},
 			Success:  put("probe", "sound"),
 			Failure:  put("probe", "altered"),
 		},
@@ -169,15 +169,15 @@ func (h *host) recordDivergence(e raft.Diverged) {
 
 // logsOverlap reports whether every voter's log is complete and the logs overlap, so that no voter needs a snapshot.
 func (v voters) logsOverlap() bool {
-	first, last := raft.Index(0), raft.Index(math.MaxInt64)
+	latestStart, earliestEnd := raft.Index(0), raft.Index(math.MaxInt64)
 	for _, x := range v.all() {
 		log := &x.checked.log
 		if !x.joined || !x.isIntact() || log.nextLost(0) != 0 || log.restarting {
 			return false
 		}
-		first, last = max(first, log.start), min(last, log.end())
+		latestStart, earliestEnd = max(latestStart, log.start), min(earliestEnd, log.end())
 	}
-	return first <= last
+	return latestStart <= earliestEnd
 }
 
 // mustKeepLogs reports whether log compaction must be postponed. While a voter's store is altered, compacted entries
@@ -193,8 +193,8 @@ func (h *host) endAlteration() { h.alteration.active = false }
 // checkAlteredStore checks an altered store after it has applied entries. The store no longer counts as altered if
 // garbage collection has removed the altered row before it affected any command.
 func (c *stateChecker) checkAlteredStore(h *host, applied kv.Applied) {
-	first, known := c.stateHashes[applied.Index]
-	if known && first.sum == applied.StateHash && !h.backend().Altered() {
+	expected, known := c.stateHashes[applied.Index] // the checksum that was first seen at this index, on any member
+	if known && expected.sum == applied.StateHash && !h.backend().Altered() {
 		h.w.count("altered state overwritten before it was detected")
 		h.endAlteration()
 	}

@@ -66,7 +66,8 @@ func nextMode(confirmed, current, want pki.Mode) pki.Mode {
 		return current
 	}
 	i := slices.Index(clientModes, current)
-	return clientModes[i+cmp.Compare(slices.Index(clientModes, want), i)]
+	direction := cmp.Compare(slices.Index(clientModes, want), i) // -1, 0 or 1
+	return clientModes[i+direction]
 }
 
 // authDisabled reports whether there is a leader and no responding member has authentication enabled.

@@ -289,7 +289,8 @@ func (u *uploader) checkDelta(ctx context.Context, d *format.Delta) error {
 		return err
 	}
 
-	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *d)
+	dropped := max(len(u.distrusted)+1-maxDistrusted, 0) // the oldest deltas make room for d
+	u.distrusted = append(u.distrusted[dropped:], *d)
 	u.readsBack = true
 	err = fmt.Errorf("the archive in %s has lost its delta up to revision %d: %w: %w",
 		u.repository.Store, d.End.Revision, errLostDelta, lost)

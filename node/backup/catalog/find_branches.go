@@ -123,8 +123,9 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (c
 
 		// Accept an object that ends on the history. If a gap hides the history at that revision, accept only an own
 		// object. Any other own object belongs to a different history.
+		endsOnHistory := known && position == o.end
 		switch {
-		case known && position == o.end, !known && o.own:
+		case endsOnHistory, !known && o.own:
 			h.add(o.object)
 			b.add(o.object)
 		case o.own:

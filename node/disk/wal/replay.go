@@ -182,7 +182,8 @@ func (r *replay) advance() (done bool, err error) {
 // head after the leftover lists write 8 as durable, it was not torn. The log then has two conflicting histories.
 func (r *replay) leaveSegment() error {
 	hasNextRecord := r.seg.isNextRecord(r.offset)
-	if !hasNextRecord && r.seg.endFrom(r.offset) > r.offset {
+	hasLeftover := !hasNextRecord && r.seg.endFrom(r.offset) > r.offset // nonzero bytes follow the last write
+	if hasLeftover {
 		for _, h := range r.seg.heads(r.offset) {
 			if h.durable >= r.write {
 				return r.next.corruption(
@@ -197,9 +198,9 @@ func (r *replay) leaveSegment() error {
 // step applies the current write. If that write is invalid or missing, step either continues at a later head or ends
 // the log.
 func (r *replay) step() (done bool, err error) {
-	h, records, bad, ok := r.seg.verifyWrite(r.offset)
+	h, records, badOffset, valid := r.seg.verifyWrite(r.offset)
 	switch {
-	case ok && h.number == r.write:
+	case valid && h.number == r.write:
 		if err := r.applyWrite(h, records); err != nil {
 			return true, err
 		}
@@ -210,10 +211,10 @@ func (r *replay) step() (done bool, err error) {
 		}
 		r.offset += int64(h.size)
 		return false, nil
-	case ok && h.number < r.write: // a crash cannot leave an older write here
+	case valid && h.number < r.write: // a crash cannot leave an older write here
 		return true, r.seg.corruption(r.offset, "found write %d, expected write %d", h.number, r.write)
-	case ok: // earlier writes are missing, and findLaterHead will find this write's head
-		bad = r.offset
+	case valid: // a later write is here, so the expected write is missing; the search below finds this head
+		badOffset = r.offset
 	}
 
 	// The expected write is unusable. Search the rest of the log for a head to resume at, and for proof that the write
@@ -223,13 +224,13 @@ func (r *replay) step() (done bool, err error) {
 	case err != nil:
 		return true, err
 	case !proven:
-		return true, r.findEnd(bad)
+		return true, r.findEnd(badOffset)
 	case later == nil:
-		return true, r.seg.corruption(bad,
+		return true, r.seg.corruption(badOffset,
 			"write %d was durable and fails verification, and no later write describes it", r.write)
 	}
 
-	return false, r.continueAt(later, bad)
+	return false, r.continueAt(later, badOffset)
 }
 
 // applyWrite applies a verified write. If its content contradicts the log, that cannot be the result of a crash, so
@@ -322,12 +323,13 @@ func (r *replay) applyEntries(rec record) error {
 		return err
 	}
 	r.summary = appendSummary(r.summary, &raft.Batch{Entries: entries})
-	at := location{r.seg.number, rec.offset - recordHeaderSize}
-	return r.addEntries(entries, runOf(rec.kind, entries, at, recordHeaderSize+len(rec.body)))
+	recordStart := location{r.seg.number, rec.offset - recordHeaderSize} // rec.offset is the offset of the body
+	return r.addEntries(entries, runOf(rec.kind, entries, recordStart, recordHeaderSize+len(rec.body)))
 }
 
-// addEntries adds entries to the log, replacing all entries from their first index on.
-func (r *replay) addEntries(entries []raft.Entry, at run) error {
+// addEntries adds entries to the log, replacing all entries from their first index on. stored is their index range and
+// their location on disk.
+func (r *replay) addEntries(entries []raft.Entry, stored run) error {
 	first := entries[0].Index
 	switch {
 	case first == 0 || (first > r.lastIndex+1 && r.lastIndex != unknownEnd):
@@ -337,8 +339,8 @@ func (r *replay) addEntries(entries []raft.Entry, at run) error {
 	}
 
 	r.known.add(entries)
-	r.lastIndex = at.last
-	r.index.add(at)
+	r.lastIndex = stored.last
+	r.index.add(stored)
 	return nil
 }
 

@@ -30,8 +30,13 @@ func (w *waste) tooMuch(size, used int64) bool {
 func (r *Runner) runReclaimer() {
 	store := r.disk.Store
 	var waste waste
-	reclaimed := int64(-1) // PurgeSteps at the last rewrite; -1 because an earlier process may have purged
-	wasLow := false        // space was low at the last rewrite, so one more follows for what GC purged meanwhile
+
+	// purgedAtRewrite is the number of purge steps at the last rewrite. It starts at -1, because an earlier process may
+	// have purged history.
+	purgedAtRewrite := int64(-1)
+	// wasLow is set if space was low at the last rewrite. That rewrite did not wait for the purge to finish, so one
+	// more must follow for the history that was purged meanwhile.
+	wasLow := false
 
 	for {
 		select {
@@ -46,8 +51,9 @@ func (r *Runner) runReclaimer() {
 		// A rewrite frees nothing unless history was purged since the last rewrite. PurgeSteps counts the purge steps
 		// so far, and Purged reports that no compacted history is left to purge.
 		purged := store.PurgeSteps()
-		if purged == reclaimed || store.Compacted() < 0 {
-			wasLow = wasLow && !store.Purged()
+		neverCompacted := store.Compacted() < 0
+		if purged == purgedAtRewrite || neverCompacted {
+			wasLow = wasLow && !store.Purged() // a finished purge needs no further rewrite
 			continue
 		}
 
@@ -74,7 +80,7 @@ func (r *Runner) runReclaimer() {
 			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())
 			continue
 		}
-		reclaimed, wasLow = purged, low
+		purgedAtRewrite, wasLow = purged, low
 		waste.remaining = max(store.Size()-store.UsedBytes(), 0)
 		r.disk.Space.MeasureSoon()
 	}

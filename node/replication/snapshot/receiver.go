@@ -139,12 +139,13 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	}
 
 	in := r.takeInterrupted()
-	var at raft.Position
+	var interruptedPosition raft.Position
 	if in != nil {
-		at = in.start.Position
+		interruptedPosition = in.start.Position
 	}
 
-	resumes, err := reader.Resumes(at)
+	// The sender decides whether to resume. If it sends a new snapshot instead, the interrupted one is deleted.
+	resumes, err := reader.Resumes(interruptedPosition)
 	if resumes && in != nil {
 		in.reader = reader
 		in.transfer.resume()

@@ -81,8 +81,8 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	if port.role() != "" {
 		// The member's own certificate must identify a member or, if ordinary certificates are allowed, have no
 		// identity.
-		id, named := pki.IdentityOf(p.chain[0])
-		if id.Role != pki.RoleMember && (named || !o.OrdinaryPeers) {
+		id, hasIdentity := pki.IdentityOf(p.chain[0])
+		if id.Role != pki.RoleMember && (hasIdentity || !o.OrdinaryPeers) {
 			return nil, fmt.Errorf("%s: the certificate does not identify a member: issue it with the URI %v",
 				cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
 		}
@@ -91,7 +91,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 
 		// If this member's certificate has an identity, its CA can also issue operator certificates, so the admin port
 		// need not accept ordinary certificates.
-		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
+		p.ordinary = o.OrdinaryPeers && (port == Peer || !hasIdentity)
 		// etcd has no flag for a separate admin CA, so an admin port that has one is exempt from etcd's checks.
 		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
 	}

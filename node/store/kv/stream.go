@@ -78,7 +78,7 @@ type rangeStream struct {
 func (s *rangeStream) run(src mvcc.Reader, lo []byte, b Budget, f func(Chunk) error) error {
 	for {
 		s.next = nil
-		largest := s.largest
+		reserved := s.largest
 		if err := s.readChunk(src, lo); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (s *rangeStream) run(src mvcc.Reader, lo []byte, b Budget, f func(Chunk) er
 			s.chunk = nil
 			s.size = 0
 		}
-		if s.largest > largest {
+		if s.largest > reserved { // the next chunk starts with a key that needs more memory
 			if err := reserver(b)(s.largest); err != nil {
 				return err
 			}
@@ -117,19 +117,19 @@ func (s *rangeStream) visit(src mvcc.Reader, kv KeyValue) error {
 		kv = kv.WithoutValue()
 	}
 
-	// At the limit (cut), the other keys are only counted. Before, a key starts the next chunk if it does not fit in
-	// this one, or if it is larger than the memory reserved so far, which run then increases.
-	cut := s.r.Limit > 0 && s.taken == s.r.Limit
+	// Once the request's limit is reached, the remaining keys are only counted. Otherwise a key starts the next chunk
+	// if it does not fit in this one, or if it is larger than the memory reserved so far, which run then increases.
+	atLimit := s.r.Limit > 0 && s.taken == s.r.Limit
 	size := answerBytes(&kv)
 	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
 	needsMoreRoom := size > s.largest
-	full := !cut && (overflows || needsMoreRoom)
+	full := !atLimit && (overflows || needsMoreRoom)
 
 	switch {
 	case full:
 		s.next, s.largest = slices.Clone(kv.Key), max(s.largest, size)
 		return engine.ErrStop
-	case cut:
+	case atLimit:
 		rest, err := src.Count(kv.Key, s.hi)
 		s.count += rest
 		return cmp.Or(err, engine.ErrStop)

@@ -327,15 +327,15 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 	for i, id := range ids {
 		ttls[i] = m.RenewAhead(id)
 	}
-	first := slices.Index(ttls, 0)
-	if first < 0 {
+	firstUndecided := slices.Index(ttls, 0)
+	if firstUndecided < 0 {
 		return ttls, nil
 	}
 
 	// A 0 is not final yet: the lease's grant may be committed but not applied. A client that receives 0 gives up its
 	// lease.
 	if err := m.log.Barrier(ctx); err != nil {
-		return ttls[:first], err
+		return ttls[:firstUndecided], err
 	}
 	for i, id := range ids {
 		if ttls[i] != 0 {

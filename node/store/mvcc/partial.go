@@ -72,15 +72,18 @@ func (s *Store) HasPartialBatches() bool { return s.partial }
 // undoPartialBatches removes all writes after the committed revision. Each history block is undone atomically, so the
 // work can be interrupted and repeated.
 func undoPartialBatches(db engine.DB, committed Revision) error {
-	for from := (eventPosition{revision: committed + 1}); ; from.sub++ {
-		var block []byte
-		var err error
-		if from, block, err = readBlock(db, from); err != nil || block == nil {
+	from := eventPosition{revision: committed + 1}
+	for {
+		lastEvent, block, err := readBlock(db, from)
+		if err != nil || block == nil {
 			return err
 		}
-		if err := undoBlock(db, committed, from, block); err != nil {
-			return fmt.Errorf("undo the unfinished revision %d: %w", from.revision, err)
+		if err := undoBlock(db, committed, lastEvent, block); err != nil {
+			return fmt.Errorf("undo the unfinished revision %d: %w", lastEvent.revision, err)
 		}
+
+		from = lastEvent
+		from.sub++ // the next event of the same revision
 	}
 }
 
