@@ -27,8 +27,8 @@ const (
 
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
-	// FileClientCRL holds revocation lists for client certificates, or NoRevocationList. It may be missing from the
-	// start. It must not be empty, because an empty file is the typical result of a failed command.
+	// FileClientCRL holds revocation lists for client certificates, or the text NoRevocationList. A directory need not
+	// have this file. However, an empty file is invalid, because it is the typical result of a failed command.
 	FileClientCRL = "client.crl"
 	// FileClientGrants holds Grants. It may be missing or empty.
 	FileClientGrants = "client-grants.json"
@@ -57,7 +57,7 @@ func Digest(files map[string][]byte) string {
 			continue // so that older members, which do not know this file, report the same digest
 		}
 		if optional && name != FileClientCRL {
-			fmt.Fprint(sum, name) // distinguishes the optional files from each other
+			fmt.Fprint(sum, name) // tells the optional files apart; one of them, the CRL, can do without its name
 		}
 		fmt.Fprintf(sum, "%d:%s", len(files[name]), files[name])
 	}

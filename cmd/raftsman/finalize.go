@@ -63,6 +63,7 @@ func (o *finalizeOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
+	// Any member that has answered will do. Members returns an error unless there is at least one.
 	members = slices.DeleteFunc(members, func(m etcdclient.Member) bool { return m.Err != nil })
 	endpoint := members[0].Endpoint
 	client, err := cfg.Dial(endpoint)

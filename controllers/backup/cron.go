@@ -23,8 +23,9 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 	if last.Sub(now) > time.Minute {
 		due, last = now.Truncate(time.Second), now
 	}
-	// After a long pause, move last forward so that the loop below need not visit every missed run. Move it only to a
-	// point that still has a run between it and now.
+	// After a long pause, move last forward so that the loop below need not visit every missed run. Look back 1, 2, 4,
+	// ... days from now, and move last to the start of the first such window that contains a run. That assignment also
+	// ends this loop.
 	for window := 24 * time.Hour; window < now.Sub(last)/2; window *= 2 {
 		if from := now.Add(-window); !schedule.Next(from).After(now) {
 			last = from

@@ -41,9 +41,12 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 	return exposed
 }
 
-// allowsPlainText reports whether the port may serve plain text on a non-loopback address. When invoked as etcd, this
-// needs no --insecure: no port listens on such an address by default, so the user has explicitly specified an http://
-// URL. The admin port is excluded, because no etcd tool needs it.
+// allowsPlainText reports whether the port may serve plain text on a non-loopback address. That normally needs
+// --insecure.
+//
+// The flag is not needed if the program is invoked as etcd, because the user must then have specified an http:// URL
+// explicitly: no port listens on such an address by default. The admin port always needs the flag, because no etcd tool
+// uses that port.
 func (c *Config) allowsPlainText(port certs.Port) bool {
 	return c.Insecure || (c.AsEtcd && port != certs.Admin)
 }
@@ -71,10 +74,11 @@ func (c *Config) validatePlainText() error {
 // the connection.
 func (c *Config) CertificatesNameUsers() bool { return c.ClientCertAuth || c.TLSDir != "" }
 
-// HTTPNeedsCertificate reports whether the addresses in HTTPClients serve data only to clients with a certificate. A
-// plain-text address among them then serves only probes and metrics. etcd behaves the same way, because its gateway is
-// itself a client of the gRPC port. (The exception is an etcd whose server certificate is also valid as a client
-// certificate.)
+// HTTPNeedsCertificate reports whether the HTTP-only client addresses (--listen-client-http-urls) serve data only to
+// clients with a certificate. A plain-text address among them then serves only probes and metrics.
+//
+// This matches etcd, whose HTTP gateway is itself a client of the gRPC port and therefore needs a certificate. The two
+// differ only if etcd's server certificate is also valid as a client certificate.
 func (c *Config) HTTPNeedsCertificate() bool { return len(c.HTTPClients) > 0 && c.ClientTLS.CA != "" }
 
 // KnownHosts returns the host names that are accepted in plain-text requests for the status on the given port.

@@ -40,9 +40,10 @@ func (c *Core) tickTransfer() {
 			return
 		}
 		if c.yielding {
-			// This leader is handing over because it is slow, and its link may be too slow to deliver the rest of its
-			// log. The faster members form a quorum, so they can elect a leader without those entries. The members that
-			// proposed the entries then propose them again.
+			// This leader is handing over because it is slow, and the target still has not taken over. The leader's
+			// link may be too slow to deliver the rest of its log, so tell the target to campaign without it. That can
+			// succeed, because a leader yields only if the faster members form a quorum. The members that proposed the
+			// missing entries then propose them again.
 			c.send(c.transferTarget, TimeoutNow{})
 		}
 		c.abortTransfer()
@@ -74,8 +75,15 @@ func (c *Core) votesInNewHalf(id MemberID) bool {
 }
 
 // bestTransferTarget returns the best target for a leadership transfer among the voters that are not being removed, or
-// nil if there is none. The criteria below are listed in order of importance, and the first one on which two peers
-// differ decides.
+// nil if there is none. In order of importance, it prefers a peer that:
+//  1. has replied recently,
+//  2. is acknowledging appends,
+//  3. was not the target of a failed transfer,
+//  4. is not out of disk space,
+//  5. has a store that has not diverged from the majority's,
+//  6. does not delay writes by an election timeout,
+//  7. is clearly faster than this leader,
+//  8. has more of the log.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
 	better := func(p *progress) bool {

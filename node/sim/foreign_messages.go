@@ -27,6 +27,7 @@ func (h *host) receiveForeignMessage() {
 	if w.rng.IntN(4) == 0 { // from our cluster, but addressed to another member
 		from.Cluster, intended = ourCluster, pick(w, w.hosts).id
 	}
+	// Skip the random choices that yield a message from the host itself, or a legitimate message.
 	if from.Member == h.id || (from.Cluster == ourCluster && intended == h.id) {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 // removes the lost member first.
 func (w *World) runOperator() {
 	members := w.members()
+	// members is empty if there is no leader, or if a membership change is in progress.
 	if len(members) == 0 {
 		return
 	}

@@ -91,8 +91,8 @@ func (h *host) flushed() {
 	h.waitsForSpace, h.unflushed = false, 0
 }
 
-// applierWaits reports whether the memtables are full, in which case nothing is applied until disk space is available
-// again.
+// applierWaits is called before each applier run, and reports whether the run must be skipped. While the store cannot
+// flush, maxUnflushed runs still fit into the memtables. After that, nothing is applied until the disk fault is over.
 func (h *host) applierWaits() bool {
 	if !h.waitsForSpace {
 		return false

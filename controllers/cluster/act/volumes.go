@@ -115,6 +115,8 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 	if err != nil {
 		return err
 	}
+	// The member annotation counts only if AnnotationClaim holds this claim's UID. Otherwise it was copied from another
+	// claim.
 	annotated := claim.Annotations[api.AnnotationClaim] == step.Claim.UID
 	if annotated && claim.Annotations[api.AnnotationMember] != step.Claim.MemberID {
 		return fmt.Errorf("%w: claim %s now holds the data of another member", ErrChanged, step.Claim.Name)

@@ -109,8 +109,11 @@ func (n *Nodes) lostSince(ctx context.Context, pod *corev1.Pod) (since time.Time
 }
 
 // volumeLostSince is like lostSince, for an unscheduled Pod. Kubernetes creates such a Pod when the lost node is
-// deleted or tainted as out of service. The Pod's node is then taken to be the only node that can reach its volume, and
-// that node may be missing from nodes. A volume that several nodes can reach is never lost.
+// deleted or tainted as out of service. The Pod has no node, so the result depends on how many nodes can reach its
+// volume:
+//   - None: the volume's node was deleted, and counts as lost since the operator first noticed that.
+//   - One: the volume is lost if that node is not ready.
+//   - Several: the volume is not lost.
 func (n *Nodes) volumeLostSince(
 	ctx context.Context,
 	pod *corev1.Pod,
@@ -237,7 +240,8 @@ func (o Observer) nodeLoss(
 	seen *plan.Pod,
 	nodes map[string]labels.Set,
 ) {
-	// If the member serves although its Pod is not ready, the node's kubelet may be down.
+	// Read the node only if the member does not respond, or if it serves although its Pod is not ready. The latter
+	// suggests that the node's kubelet is down.
 	suspicious := seen.Report == nil || (seen.Report.Ready && !seen.Ready)
 
 	var since time.Time

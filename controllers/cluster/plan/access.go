@@ -86,10 +86,14 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 // reached a quorum, so that the member's report is current. known is false if there is no such member, or if the action
 // would remove passwords merely because their hashes cannot be read.
 //
-// Passwords enable authentication in every client TLS mode. Without passwords, authentication is switched only while
-// the members' Secret has the mode Require, and package authority leaves that mode only after authentication has been
-// disabled. In the other modes the setting is kept, so that removing the last password does not give everyone full
-// access.
+// The action's authentication setting depends on the spec, and on the client TLS mode that is published in the members'
+// Secret:
+//
+//	the spec has passwords                  enabled
+//	no passwords, Require is published      enabled, unless the spec asks for a mode that allows plain text
+//	no passwords, another mode published    unchanged, so that removing the last password does not open up access
+//
+// Package authority publishes a mode other than Require only after the second row has disabled authentication.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {

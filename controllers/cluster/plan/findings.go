@@ -48,9 +48,11 @@ type situation struct {
 	now  time.Time
 }
 
-// checks are all run, in this order. If several checks find a cause for a wait, the last cause comes first in the
-// message. If several find that the user must intervene, or that a healthy cluster is not ready, the first finding is
-// reported.
+// checks are all run, in this order. The order matters in three ways:
+//   - Causes are prepended, so the last check's cause comes first in the message.
+//   - If several checks find that the user must intervene, the first one wins.
+//   - Several checks report only on a cluster that is still ready. The first of them to make it not ready silences the
+//     others.
 var checks = []func(*situation) finding{
 	checkRolloutProgress,
 	checkAdmissionChanges,

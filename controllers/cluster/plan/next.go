@@ -10,6 +10,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// This file chooses the one step that a reconcile performs. want is the desired state from the RaftCluster's spec. seen
+// is the observed state: the Kubernetes objects, each member's status (its report), and the values that the operator
+// has saved in the RaftCluster's status (seen.Persisted).
+
 // DefaultDeadline is how long an operation may make no progress before the cluster is reported as stalled, unless the
 // spec sets another deadline. The operator keeps trying after the deadline.
 const DefaultDeadline = 10 * time.Minute
@@ -140,22 +144,27 @@ var quorumRules = []quorumRule{
 // Next returns the step to perform now. The step's action is None if the cluster matches the spec, or if nothing may be
 // changed.
 func Next(want Spec, seen Observation, now time.Time) Step {
+	// Let the rules choose a step. If they had to skip a step and found nothing else to do, explain why.
 	withheld := withholding{refused: seen.Refused}
 	step := firstStep(want, seen.withoutRollout(want), now, &withheld)
 	step = withheld.explain(step)
+	// Finalize an upgrade only if there is nothing else to do.
 	if step.healthy() {
 		if s, ok := finalize(want, seen, now); ok {
 			step = s
 		}
 	}
+	// A wait belongs to the operation that is already in progress.
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
 
+	// The checks add causes and warnings to the step, but never start or prevent an action.
 	s := &situation{want: want, seen: seen, step: step, now: now}
 	for _, check := range checks {
 		s.step.add(check(s))
 	}
+	// A rollout that is queued may start if the step changes nothing.
 	return orStartOfRollout(want, seen, s.step)
 }
 
@@ -269,6 +278,7 @@ func appliedMinAvailable(want Spec, seen Observation) int32 {
 		// membership.
 		return max(current, budgetFor(m))
 	}
+	// The budget of an existing cluster is missing, and no member reports a membership. Use the cluster's size.
 	if seen.MinAvailable == nil && seen.Persisted.Initialized {
 		return budget(int(max(want.Replicas, seen.Persisted.HibernatedReplicas)))
 	}
@@ -384,13 +394,9 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 }
 
 // deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member, so that the user can
-// revert a bad template. A missing report alone is not enough: if the container is running, the member may be
-// unreachable only for the operator, and still be part of the quorum. Before a cluster exists, there is no quorum to
-// protect.
-//
-// The step normally requests no dry run of the new Pod (Step.Recreates), because a full quota would reject the dry run
-// as long as the dead Pod counts against it. The exception is a member that may merely be restarting, if the new Pod
-// needs more resources than the deletion frees.
+// revert a bad template. A Pod is dead if it is not ready, its member does not respond, and its container is not
+// running. A running container may be unreachable only for the operator, and still be part of the quorum. That last
+// condition is dropped before a cluster exists, because there is no quorum to protect yet.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
@@ -403,6 +409,9 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
 		if dead && seen.outdated(p) && !p.Terminating {
 			s := deleteOutdatedPod(seen, p, "and no running member")
+			// Setting Recreates withholds the deletion unless a dry run shows that the new Pod can be created. That is
+			// normally not wanted, because a full quota rejects the dry run as long as the dead Pod counts against it.
+			// However, a crashed member may merely be restarting, and a larger Pod may not fit even after the deletion.
 			if p.SuccessorIsLarger && !p.CrashedAt.IsZero() {
 				s.Recreates = newPod(p.Name)
 			}

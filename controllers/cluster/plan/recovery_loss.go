@@ -19,10 +19,10 @@ import (
 //
 // An in-place restore to the latest state treats silent members in the same way.
 //
-// Invariant: the plan lists every silent volume, and the archive if it may be newer, and the plan's hash covers this
-// list. Between the operator's last observation and the moment when the Pods stop, only the members on those volumes
-// can form a quorum. Any write that they acknowledge in that time is therefore a loss that the confirmed plan has
-// announced.
+// The user confirms a recovery plan by its hash. Invariant: the plan lists every silent volume, and the archive if it
+// may be newer, and the hash covers this list. Between the operator's last observation and the moment when the Pods
+// stop, only the members on those volumes can form a quorum. Any write that they acknowledge in that time is therefore
+// a loss that the confirmed plan has announced.
 
 // discardedCopy is the archive, or a group of volumes, that may hold writes that the survivor lacks.
 type discardedCopy struct {

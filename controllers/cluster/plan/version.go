@@ -55,8 +55,8 @@ func (o Observation) clusterVersion() string {
 		}
 	}
 
-	// The responding members may be lagging, so a higher version in the status wins. Only if all members are healthy
-	// and contradict the status have their volumes been rolled back.
+	// The responding members may be lagging, so a higher version in the status normally wins. However, if all members
+	// are healthy and report a lower version, their volumes have been rolled back, and the members win.
 	known := o.Persisted.ClusterVersion
 	if reported == "" || (isLater(known, reported) && !o.allMembersHealthy()) {
 		return known
@@ -65,11 +65,13 @@ func (o Observation) clusterVersion() string {
 }
 
 // UnsupportedUpgrade explains why the members must not be updated to the version wanted, or returns "" if they may.
-// want is used only for the names in a suggested command.
+// want is used only for the names in a suggested command. With the cluster version 0.2:
 //
-// Members may run the cluster version or the next minor version (see finalize.go). A later version that some member
-// already runs is allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked,
-// and custom tags may skip numbers.
+//	0.1.x           rejected: a finalized upgrade cannot be rolled back
+//	0.2.x, 0.3.x    allowed
+//	0.4.x           rejected, unless some member already runs 0.4, so that its rollout can be completed
+//
+// A version that cannot be parsed is not checked. Images with custom tags may skip numbers.
 func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 	current := seen.clusterVersion()
 
@@ -91,7 +93,8 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 			"data; use an image of version %[2]s, or restore an earlier backup into a new cluster", wanted, least)
 	}
 
-	// The version is not too old. Now check that it is at most one minor version ahead of the cluster version.
+	// The version is not too old. Now check that it is at most one minor version ahead of the cluster version (from).
+	// The ".0" is needed because minorOf expects three parts.
 	running := seen.runningVersions()
 	from := minorOf(current + ".0")
 	if from == nil && len(running) > 0 {
@@ -101,6 +104,7 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 		return ""
 	}
 
+	// unfinalized is a version that members already run, but that is later than the cluster version.
 	unfinalized, found := find(running, from.LessThan)
 	switch {
 	case to.LessThan(from):

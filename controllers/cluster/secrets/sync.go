@@ -23,6 +23,11 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// The "state" (authority.State) holds all CAs, certificates and keys of a cluster, and is stored in the CA Secret in
+// the operator's namespace. The Secrets in the cluster's namespace are copies of parts of the state: the members'
+// Secret, which the Pods mount as their TLS directory, and one Secret for each client. Each reconcile advances the
+// state by one step, and then updates the copies.
+
 // reminderInterval is how often annotatePods updates the annotation of a Pod whose member still reports old TLS files.
 const reminderInterval = 5 * time.Second
 
@@ -44,6 +49,8 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	// s.err is the error from reading the Secrets. The writes update s, so before and after show what they have
+	// changed.
 	before := s.input(seen, now)
 	damaged := s.damaged()
 	errs := []error{s.err}
@@ -281,6 +288,8 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 	for _, p := range pods {
 		// Include the resource version, because restoring an edited Secret does not change the digest.
 		value := digest + "-" + secret.ResourceVersion
+		// Add the time, so that the value changes every reminderInterval, but only while the member responds and
+		// reports no problem with its TLS files.
 		if p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Problem == "" {
 			value += fmt.Sprint("-", now.Truncate(reminderInterval).Unix())
 		}

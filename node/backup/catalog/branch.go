@@ -12,6 +12,10 @@ import (
 // Branch is one history of a cluster: a set of backups and deltas within which each revision identifies exactly one
 // state. A cluster starts a new branch when its history diverges from the stored history, for example after a rollback.
 //
+// A backup, described by its manifest, is a full copy of the data. A delta holds the changes in a range of revisions,
+// and marks, which are (time, revision) pairs. The deltas together are the archive. An object is intact unless it is
+// Suspect, that is, known to be damaged.
+//
 // A branch's "own" objects are the objects that were written to it. It also inherits the objects of earlier branches
 // from before the histories diverged.
 type Branch struct {
@@ -94,6 +98,7 @@ func (b *Branch) lastStored() time.Time {
 // which "abandons" the old cluster for the new one. The new cluster then replaces the old cluster even if the old
 // cluster uploads later. If each cluster has abandoned the other, the normal rule applies.
 func (b *Branch) Replaces(other *Branch) bool {
+	// If exactly one of the two has abandoned the other, that one wins.
 	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
 		return abandoned
 	}
@@ -134,9 +139,11 @@ func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	return recorded && !grown
 }
 
-// recordEnd adds b's end to ends, which becomes Manifest.Replaces. Histories with the same branch number share one
-// entry, because their ID suffixes change when they are pruned. The entry gets the latest time of any object, so that
-// pruning can never make the branch appear to have grown.
+// recordEnd adds b's end to ends, which becomes Manifest.Replaces.
+//
+// Several histories can have the same branch number, and differ only in a suffix of their ID. They share one entry with
+// the latest of their ends, because the suffixes change when objects are pruned. The entry gets the latest time of any
+// object, so that pruning can never make the branch appear to have grown.
 func (b *Branch) recordEnd(ends map[string]format.End) {
 	id := format.BranchID(b.Cluster, b.Number)
 	end := ends[id]
@@ -249,6 +256,7 @@ func (b *Branch) Ranges() []Range {
 			ranges = append(ranges, rangeFrom(m, deltas))
 		}
 
+		// A backup at the range's last revision shows that this state was still current at a later time.
 		current := &ranges[len(ranges)-1]
 		if m.Revision == current.Last && m.Started.After(current.Until) {
 			current.Until = m.Started
@@ -280,6 +288,7 @@ func rangeFrom(m format.Manifest, deltas []format.Delta) Range {
 
 		// A delta that ends at the backup's revision may be older than the backup.
 		isLater := r.Last > m.Revision || format.Second(d.Until).After(m.Started)
+		// d.Until is the time of the delta's last mark, or 0 if it has none.
 		if d.Until != 0 && isLater {
 			r.Until = format.Second(d.Until)
 		}

@@ -8,8 +8,16 @@ import (
 )
 
 // This file decides what Prune deletes, using only the listing. It goes through the backups from the newest to the
-// oldest, and counts the backups that it keeps until the retention policy is exceeded. Each branch (history) then keeps
-// its archive of deltas from its oldest kept backup on.
+// oldest, and counts the backups that it keeps until the retention policy is exceeded. Each branch (one history of a
+// cluster) then keeps its archive of deltas (the changes between revisions) from its oldest kept backup on.
+//
+// Manifest.Schedule distinguishes three kinds of backup:
+//
+//	a schedule's name   scheduled: only that schedule counts and prunes it
+//	AnySchedule         automatic, taken by the leader as a base for the archive: pruned, but not counted
+//	""                  manual: never pruned
+//
+// A backup is either intact, or suspect if its snapshot is missing, has the wrong size or has failed verification.
 
 // prunePlan specifies what Prune deletes.
 type prunePlan struct {
@@ -38,8 +46,8 @@ type prunePlan struct {
 	resumeDelta map[*Branch]format.Delta
 }
 
-// planPrune decides which of the backups before newest have expired. It orders backups by revision, because their times
-// are unreliable after a clock change, or if the repository was copied.
+// planPrune decides which of the backups before newest have expired, under the policy of newest's schedule. It orders
+// backups by revision, because their times are unreliable after a clock change, or if the repository was copied.
 func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
 	own := series[0].OwnBackups()
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
@@ -115,8 +123,9 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 //	intact  cold  cold  cold     intact  intact  intact
 //	kept    kept  kept  expired  kept    kept    expired
 func (p *prunePlan) expireBackups(backups []format.Manifest) {
-	// Another schedule keeps the archive from its oldest backup on. The leader's automatic backups in that range must
-	// stay, because they limit the replay time, and make the archive usable after gaps.
+	// backups is sorted oldest first. Another schedule keeps the archive from its oldest backup on, which is at the
+	// index other. The automatic backups after that index must stay, because they limit the replay time, and make the
+	// archive usable after gaps.
 	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
 	other := slices.IndexFunc(backups, isOfOther)
 
@@ -141,10 +150,12 @@ func (p *prunePlan) expireBackups(backups []format.Manifest) {
 	}
 }
 
-// countNewer returns how many of the backups that were kept so far count toward the limit for m.
+// countNewer returns how many of the backups that were kept so far count toward the limit for m. For an intact m, only
+// intact backups count.
 //
-// The series is sorted by the end of each branch. However, a leader extends its branch until it notices a later branch,
-// so the earlier branch can end last. The earlier branch's backups are still older, and must not displace m.
+// Backups in an earlier branch of m's cluster never count, because they are older than m. They can still have been
+// visited first: the series is sorted by the end of each branch, and a leader extends its branch until it notices a
+// later one.
 func (p *prunePlan) countNewer(m format.Manifest) int {
 	newer := slices.DeleteFunc(slices.Clone(p.countedBackups), func(kept format.Manifest) bool {
 		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
@@ -195,6 +206,8 @@ func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 			continue
 		}
 		known = true
+		// A branch whose archive is kept needs the deltas after its oldest kept backup, and the delta that a writer
+		// would continue from.
 		isAtEnd := format.CompareDeltas(d, p.resumeDelta[b]) >= 0
 		if !p.archiveExpired[b] && (!d.Precedes(p.oldestKept[b]) || isAtEnd) {
 			return true

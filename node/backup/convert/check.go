@@ -50,6 +50,7 @@ func Check(ctx context.Context, req CheckRequest) (Findings, error) {
 	if err != nil {
 		return Findings{}, err
 	}
+	// database differs from Path only if Path is a data directory.
 	if req.DataDir == "" && database != req.Path {
 		req.DataDir = req.Path
 	}

@@ -80,7 +80,9 @@ func (m *migration) abort(ctx context.Context, cause error) error {
 		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: "+
 			"check the disk, and start the member", cause)
 	}
-	if !called { // The disk has failed. Without the lock, limit the retries to unfreezeTimeout.
+	if !called { // the disk has failed
+		// Without the lock, unfreezing must not be retried indefinitely. With a context that is already canceled,
+		// unfreeze gives up after unfreezeTimeout.
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
 		err = m.unfreeze(ended)

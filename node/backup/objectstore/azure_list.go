@@ -91,6 +91,7 @@ func (c *azureContainer) blobs(
 	}
 }
 
+// isListed reports whether a listing shows the named blob. It returns false if the listing fails.
 func (c *azureContainer) isListed(ctx context.Context, name string) bool {
 	key := c.key(name)
 	for b, err := range c.blobs(ctx, key, container.ListBlobsInclude{}) {
@@ -167,7 +168,8 @@ func (c *azureContainer) findDeleted(
 ) (string, error) {
 	prefix := c.prefixOf("")
 
-	// All entries for a name are adjacent, so each name is evaluated when the next name starts.
+	// All entries (versions) for a name are adjacent. deleted is true as long as none of the entries for the current
+	// name is live, and is evaluated when the next name starts.
 	var name string
 	var deleted bool
 	examined := 0

@@ -72,7 +72,7 @@ func (u *upload) request(send func(encrypt.ServerSide) error) error {
 	mayLackHeaders := u.encryption == nil && u.bucket.encryption != nil
 	if mayLackHeaders && responseOf(err).Code == "AccessDenied" {
 		u.encryption = u.bucket.encryption
-		// If the server rejects the headers, the denial had another cause, so keep the original error.
+		// If the second attempt is rejected too, the denial had another cause, so keep the original error.
 		if again := send(u.encryption); !isPermanent(again) {
 			err = again
 		}

@@ -19,27 +19,37 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// A point-in-time restore loads a backup, and then replays the archive on top of it. The archive is a sequence of
+// deltas, each of which holds the key changes (events) in a range of revisions. For example, to reach revision 170:
+//
+//	backup at 100 -> delta 90 to 150 -> delta 150 to 200, of which only the events up to 170 are applied
+//
+// The route is the plan for the restore. It specifies the target revision, and the branch that contains that revision.
+// A branch is one history of the cluster: after a rollback, the cluster reuses revisions and starts a new branch.
+//
+// Leases, users and roles have no events. Instead, each delta has a header with the lease TTLs, the successive versions
+// of the users and roles, and marks. A mark records the revision and the version of the users at a given second.
+
 // unknownTTL is the TTL in seconds for a lease that ended before the archive could record its real TTL.
 const unknownTTL = 60
 
-// maxTTLs is the number of lease TTLs that a replay keeps in memory. The margin above the default lease limit avoids
-// frequent scans for unused leases.
+// maxTTLs is the number of lease TTLs above which a replay drops the TTLs of leases without keys. It is a quarter above
+// the number of leases that a cluster allows by default, so that this is rarely necessary.
 const maxTTLs = limit.DefaultLeases + limit.DefaultLeases/4
 
-// replayer applies the archive's deltas, each of which holds the changes in a range of revisions, to a store that
-// contains a loaded backup. Only key changes are archived as events. The replayer therefore also tracks the lease TTLs
-// and the users and roles from the delta headers, and applies them at the end.
+// replayer applies deltas to a store that contains a loaded backup. It also collects the lease TTLs and the users and
+// roles from the delta headers, so that they can be written to the store at the end.
 type replayer struct {
 	repository catalog.Repository
 	route      *catalog.Route
 	into       Loader
 	meter      *progress.Meter
 
-	// neededTTLs is the number of TTLs that remained after the last scan. It exceeds maxTTLs only if --max-leases was
-	// raised.
+	// neededTTLs is the number of TTLs that were in use when ttls was last rebuilt. It exceeds maxTTLs only if
+	// --max-leases was raised.
 	neededTTLs int
-	// at is the position of the store's current state. time is the latest time for which that state is known to include
-	// all writes.
+	// at is the store's current position: its revision, and a digest of the history up to that revision. time is the
+	// latest time for which that state is known to include all writes.
 	at   format.Position
 	time time.Time
 	// users holds the users and roles from the last delta, or nil before the first delta. usersBranch is that delta's
@@ -50,8 +60,9 @@ type replayer struct {
 	ttls map[int64]int64
 }
 
-// replay advances the store from the loaded backup base to the route's target state. It returns the users and leases
-// for finishing the store, and the state that it reached.
+// replay advances the store from the loaded backup to the route's target state. base is that backup's manifest, and
+// contents holds its leases and users. replay returns the leases and users that the caller must write to finish the
+// store, and the state that it has reached.
 func (r restorer) replay(
 	ctx context.Context, into Loader, route *catalog.Route, base format.Manifest, contents kv.Contents,
 ) (kv.Completion, format.End, error) {
@@ -88,8 +99,8 @@ func (r restorer) replay(
 // errOtherHistory is wrapped by the error for a delta that does not continue the loaded state.
 var errOtherHistory = errors.New("it belongs to a different history")
 
-// replayDeltas replays deltas up to the route's revision. If a delta is unusable, it tries to continue with other
-// deltas that cover the same revisions.
+// replayDeltas replays deltas up to the route's revision. Deltas may overlap, so if one of them is missing, damaged or
+// from another history, it is dropped, and the replay continues with the deltas that remain.
 func (p *replayer) replayDeltas(ctx context.Context) error {
 	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.route.Revision-p.at.Revision)
 	defer p.meter.Done()
@@ -98,6 +109,7 @@ func (p *replayer) replayDeltas(ctx context.Context) error {
 	var lost error
 	for p.at.Revision < p.route.Revision {
 		deltas, reached := catalog.Chain(available, p.at.Revision, p.route.Revision)
+		// The remaining deltas have a gap. Fail with the error of the last delta that was dropped.
 		if reached < p.route.Revision {
 			return p.route.Refuse(lost)
 		}
@@ -130,6 +142,7 @@ func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (fail
 
 // replayDelta applies the delta's events, up to the route's revision.
 func (p *replayer) replayDelta(delta format.FetchedDelta) error {
+	// The digest that the delta has for the store's revision must match the store's digest.
 	if delta.PositionAt(p.at.Revision) != p.at {
 		return fmt.Errorf("%s: %w", p.repository.URL(delta.Path), errOtherHistory)
 	}
@@ -177,16 +190,18 @@ func (p *replayer) setTTLs(leases []kv.Lease) {
 	}
 }
 
-// applyHeader records the lease TTLs, the time, and the users and roles from a delta header. Changes to users do not
-// create revisions, so it uses the first version that was recorded at or after the target revision.
+// applyHeader records the lease TTLs, the time, and the users and roles from a delta header.
 func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
+	// Advance the time to the last mark that is not beyond the target.
 	for _, m := range h.Marks {
 		if p.at.Revision <= m.Revision && m.Revision <= p.route.Revision {
 			p.time = format.Second(m.Time)
 		}
 	}
 
+	// Changes to users do not create revisions, so only the marks relate the two. Use the users of the first mark at or
+	// after the target revision. If the delta has no such mark, use the users at its end.
 	users := h.LastAuth()
 	if i := slices.IndexFunc(h.Marks, func(m format.Mark) bool { return m.Revision >= p.route.Revision }); i >= 0 {
 		users = h.Auth[h.Marks[i].Auth]
@@ -215,7 +230,11 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 	return p.into.Compact(last)
 }
 
-// finalUsers returns the users and roles of the route's target state, or nil if the backup already contains them.
+// finalUsers returns the users and roles of the route's target state, or nil if the backup already contains them. They
+// depend on the kind of target:
+//   - For a time, the route has already taken them from the mark for that time (route.Users).
+//   - For a revision, any version will do (route.AuthVersion is 0), so the replayed users are used.
+//   - Otherwise the route requires a particular version, which may be newer than the replayed one.
 func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.State, error) {
 	route := p.route
 	loadedVersion, loadedBranch := base.AuthVersion, base.Branch
@@ -223,11 +242,9 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		loadedVersion, loadedBranch = p.users.Version(), p.usersBranch
 	}
 
-	// An auth version identifies the users and roles only within one branch (history). After a rollback, a different
-	// change gets the same version, even if the keys are identical in both histories. The branch must therefore match
-	// too.
+	// A version number identifies the users and roles only within one branch, because after a rollback a different
+	// change gets the same number. The branch must therefore match too.
 	isLoaded := route.AuthVersion == loadedVersion && route.AuthBranch == loadedBranch
-	// A restore to a time has its users from the mark for that time. A restore to a revision accepts any version.
 	switch {
 	case route.Users != nil:
 		return route.Users, nil
@@ -235,7 +252,8 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		return p.users, nil
 	}
 
-	// The users and roles changed after the last event, so search the deltas, which may include deltas without events.
+	// The users and roles changed after the last event that was replayed. Search the headers of all deltas for the
+	// required version, newest first. It may be in a delta without events.
 	lost := errors.New("its newest users and roles are only in a backup that cannot be used")
 	for _, delta := range slices.Backward(route.Branch.OwnDeltas()) {
 		if delta.AuthVersion != route.AuthVersion {

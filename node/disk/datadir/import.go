@@ -113,6 +113,8 @@ func DiscardImport(fsys vfs.FS, path, name string) error {
 	return errors.Join(d.discardImport(), d.Close())
 }
 
+// discardImport removes the marker file. It keeps the data if the member already has a cluster, because the import was
+// then complete, and FinishImport was only interrupted before its last step.
 func (d *Dir) discardImport() error {
 	if d.id.Cluster == 0 {
 		if err := d.AbortImport(); err != nil {

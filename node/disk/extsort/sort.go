@@ -37,8 +37,12 @@ func Sort(r Resources, scan func(add func(key, value []byte)) error, pace func()
 	return s.sortUpTo(nil)
 }
 
-// sorter holds the state of a sort. The sort first tries to handle all keys with one scan. If the scratch file fails,
-// it divides the key range into smaller windows, and sorts each window with another scan.
+// sorter holds the state of an external merge sort. It collects records in a memory buffer, writes each full buffer to
+// a scratch file as a sorted "run", and finally merges the runs.
+//
+// The sort first tries to handle all keys with one scan. If the scratch file fails, or there is none, it divides the
+// key range into smaller "windows", and sorts each window with another scan. A sample of the keys, taken during the
+// failed scan, determines the window boundaries.
 type sorter struct {
 	Resources
 	scan  func(add func(key, value []byte)) error
@@ -68,8 +72,8 @@ func (s *sorter) sortUpTo(end []byte) error {
 	return nil
 }
 
-// tryUpTo attempts to do the work of sortUpTo with a single scan. If the scratch file fails, it returns the end keys of
-// smaller windows.
+// tryUpTo attempts to do the work of sortUpTo with a single scan. It returns no keys if it has succeeded. If the
+// scratch file fails, it returns the end keys of smaller windows, in order, the last of which is end.
 func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
 	s.buffer.reset(s.MemoryBytes)
 	w := window{

@@ -11,8 +11,17 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file encodes and decodes segment headers and records. A segment holds a sequence of writes, and each write is a
-// head record followed by the records that were synced with it. doc.go specifies the byte layout and defines the terms.
+// This file encodes and decodes the files of the write-ahead log, which are called segments. After its header, a
+// segment holds a sequence of writes. A write is a head record followed by the records that were synced with it. Every
+// record has this layout, followed by padding to a multiple of 8 bytes:
+//
+//	body length (4)   checksum (4)   kind (1)   salt (7)   body
+//
+// The salt is a secret random number that is the same for all records of a log.
+//
+// Each head contains a summary of the previous write, with the index, term and checksum of each entry. If that write is
+// damaged later, the log still knows which entries it has lost, and can restore them from a peer. doc.go specifies the
+// complete byte layout.
 
 // The constants of format version 3. They must not change.
 const (
@@ -164,6 +173,9 @@ func padded[T int | int64](size T) T { return (size + align - 1) / align * align
 
 // head is the first record of a write. It repeats the state that Open needs in order to continue if earlier writes are
 // damaged.
+//
+// The previous write has normally been synced, so durable is number-1. The exception is a write after a seal. A seal is
+// a write with only a head, which records that the write before it is durable, and is not synced itself.
 type head struct {
 	number    uint64
 	size      uint64         // the size of the whole write, in bytes
@@ -202,7 +214,8 @@ func readHead(body []byte) (h head, ok bool) {
 	}, err == nil
 }
 
-// item is one element of a write's summary. It describes an entry, a restart or a fill, without its content.
+// item is one element of a write's summary. It describes one of three things, without its content: a new entry, a
+// restart of the log at a snapshot, or a fill, which restores the content of a damaged entry.
 type item struct {
 	kind byte
 	at   raft.Position
@@ -293,6 +306,7 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		return header{}, false, 0
 	}
 
+	// covered is the number of bytes that the checksum covers, and also the checksum's offset.
 	version, covered := b[7], 40
 	switch version { // earlier versions had shorter headers
 	case 1:

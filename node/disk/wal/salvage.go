@@ -15,32 +15,33 @@ import (
 // SalvageReader reads whatever is still readable in a possibly damaged log, in order to export its data. A member must
 // not run on such a log, because it may lack votes and entries that the member has acknowledged.
 type SalvageReader struct {
-	// Restored describes the log. Its entries are in order, but have gaps where the log is unreadable, and committed
-	// commands are omitted or lack their payload. Use After to get the complete entries.
+	// Restored describes the log. Its entries are in order, but have gaps where the log is unreadable. Committed
+	// commands are omitted or lack their payload, so use After to get the complete entries.
 	Restored raft.Restored
 	// LastIndex is the log's last index, whether or not that entry is readable. It is 0 if the log has no entries that
 	// apply to the store, or if EndUnknown is set.
 	LastIndex raft.Index
 	// EndUnknown is set if damage hides the end of the log, so that any number of entries may be missing there.
 	EndUnknown bool
-	// TornBytes is the same as Stats.TornBytes. Such bytes are normal after a crash, but can also result from damage to
-	// the last writes.
+	// TornBytes is the number of bytes after the last valid write. Such bytes are normal after a crash, but can also
+	// result from damage to the last writes.
 	TornBytes int64
 
 	log  *Log // used only to hold the open files
 	runs []run
 }
 
-// fragment is a range of readable entries that is followed by an unreadable part of the log.
+// fragment is a range of readable entries that is followed by an unreadable part of the log. For example, the log "3 4
+// ? 6 7 ? 9" has the fragments "3 4" and "6 7". Entry 9 belongs to the readable end of the log.
 type fragment struct {
 	entries []raft.Entry
 	runs    []run
 	commit  raft.Index // the commit index that was recorded before the unreadable part
 }
 
-// Salvage returns a reader for the entries that follow the given position of a store, both before and after any damage.
-// It does not modify the log. salt is the log's Options.Salt. The error matches ErrMissing if there is no log. The
-// caller must close the reader.
+// Salvage returns a reader for the log entries that a store still has to apply, both before and after any damage. store
+// is the position of the last entry that the store has applied, and salt is the log's Options.Salt. Salvage does not
+// modify the log. The error matches ErrMissing if there is no log. The caller must close the reader.
 func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*SalvageReader, error) {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -53,10 +54,13 @@ func Salvage(fsys vfs.FS, dir string, salt uint64, store raft.Position) (*Salvag
 	l := newReader(fsys, dir, salt)
 	r := &replay{l: l, numbers: numbers, salvaging: true}
 	err = r.run()
+	// ErrCorrupt only means that the replay could not find the end of the log, and what it has read is still usable. An
+	// I/O error that is not caused by damage (readErr), or any other error, fails the salvage.
 	if r.readErr != nil || (err != nil && !errors.Is(err, ErrCorrupt)) {
 		return nil, errors.Join(cmp.Or(r.readErr, err), l.Close())
 	}
 
+	// Start with the readable end of the log, and then add the fragments in front of it, newest first.
 	reader := &SalvageReader{
 		Restored:   raft.Restored{LogStart: r.start, Hard: r.hard, Entries: r.known.all()},
 		LastIndex:  r.lastIndex,
@@ -96,11 +100,13 @@ func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
 //	4@2 5@2 ? ? 8@2    keeps 4 and 5
 //	4@2 5@2 ? ? 8@3    keeps only 4, because the leader of term 3 may have replaced 5
 func (r *SalvageReader) prepend(f fragment) {
+	// next is the first entry after the unreadable part. If there is none, it is the position after the end of the log.
 	next := raft.Position{Index: r.LastIndex + 1, Term: r.Restored.Hard.Term}
 	if later := r.Restored.Entries; len(later) > 0 {
 		next = later[0].Position()
 	}
 
+	// Find the fragment's last entry that is safe and precedes next. Keep that entry and all entries before it.
 	for i, e := range slices.Backward(f.entries) {
 		safe := e.Index <= f.commit || e.Term == next.Term
 		if !safe || e.Index >= next.Index {
@@ -116,15 +122,17 @@ func (r *SalvageReader) prepend(f fragment) {
 }
 
 // dropUnlessContinues drops all entries unless they are known to follow the store's state. They may not, because the
-// store may have installed a snapshot that supersedes them. The decision depends on the first readable entry at or
-// after the store's index. For a store at 5@2:
+// store may have installed a snapshot from a leader whose log differs. The decision depends on the first readable entry
+// at or after the store's index. For a store at 5@2:
 //
-//	5@2 or 6@2          kept: it has the store's term
-//	5@1, 5@3 or 6@1     dropped: the snapshot has overruled it
+//	5@2 or 6@2          kept: the entry has the store's term
+//	5@1, 5@3 or 6@1     dropped: the entry contradicts the snapshot, which has "overruled" it
 //	6@3                 kept only if the log has committed index 5, because only 5@2 can be committed there
 func (r *SalvageReader) dropUnlessContinues(store raft.Position) {
 	entries := r.Restored.Entries
 	i := slices.IndexFunc(entries, func(e raft.Entry) bool { return e.Index >= store.Index })
+	// Keep the entries if none reaches the store's index, if the store is not ahead of the log start, or if the terms
+	// match.
 	if i < 0 || store.Index <= r.Restored.LogStart.Position.Index || entries[i].Term == store.Term {
 		return
 	}

@@ -82,6 +82,7 @@ func (r *recent[T]) add(element T, limit int) {
 // after returns the retained elements that follow the first n elements of the sequence.
 func (r *recent[T]) after(n uint64) []T {
 	end := uint64(len(r.kept))
+	// r.added-n elements follow the first n, but only the last len(r.kept) are retained.
 	newer := min(r.added-min(n, r.added), end)
 	return r.kept[end-newer : end : end]
 }

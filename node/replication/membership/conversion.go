@@ -64,7 +64,8 @@ func (b *Bootstrapper) Conversion() string {
 	return "converting etcd's data"
 }
 
-// convert takes the next step of a conversion.
+// convert takes the next step of a conversion. Like all steps in this file, it returns an obstacle if the member has to
+// wait or retry, and otherwise nil. An empty obstacle is a wait that resolves itself, and is not logged.
 func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	s := b.service
 	seen := b.surveyEtcd(ctx)
@@ -118,6 +119,7 @@ func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *o
 			"members", plan.joined)
 	}
 
+	// Stop cancels ctx.
 	b.Stop(&ImportOrder{Cluster: plan.cluster, PeerAddress: plan.founder.PeerAddress})
 	<-ctx.Done()
 	return nil
@@ -163,6 +165,7 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 			blocked.message = "waiting for the other members to receive etcd's data: see their logs"
 		}
 		return blocked
+	// The membership is complete. plan.lockedOut lists the voters that have locked etcd out.
 	case !slices.Contains(plan.lockedOut, s.Self.ID):
 		return b.lockOutEtcd()
 	case len(plan.lockedOut) < len(plan.voters):

@@ -15,29 +15,31 @@ import (
 // member.
 
 // checkNoSecondCluster runs on the only member of a cluster, which is what a restore produces. It returns an error if
-// another member in --initial-cluster serves a different cluster. etcd users are used to restoring a snapshot on every
-// member, but in Raftsman that gives each member its own cluster. If two such members start at the same time, at least
-// one of them detects the other, because a member starts answering before it asks.
+// another member in --initial-cluster serves a different cluster. seen holds those members' answers.
 //
-// These members are ignored:
-//   - Members of a cluster without a quorum. They accept no writes, and must not block a recovery.
-//   - Members of a cluster that this cluster has replaced. They stop by themselves (see other_clusters.go).
-//   - A member with a different --initial-cluster, which has merely taken over an address. However, it does count if
-//     isEarlierCopy is true for it, or if its cluster has added this member.
+// etcd users are used to restoring a snapshot on every member, but in Raftsman that gives each member its own cluster.
+// If two such members start at the same time, at least one of them detects the other, because a member starts answering
+// before it asks.
+//
+// Members of a cluster without a quorum are ignored, because they accept no writes and must not block a recovery. So
+// are members of a cluster that this cluster has replaced, because they stop by themselves.
 func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 	own := b.service.Local.Cluster()
 	origin := b.lineage()
 	for _, listed := range b.InitialCluster {
 		a := seen.answers[listed.Address]
 
-		// The listed member serves a second cluster that was meant to be the same one.
+		// Case 1: the member serves a second cluster that was meant to be the same one. It was meant to be the same if
+		// the member has the same --initial-cluster, or an earlier form of it. Any other member has merely taken over
+		// an address.
 		isListed := a.InitialCluster == b.InitialCluster.String() || b.isEarlierCopy(a)
 		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
 		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites && !origin.replaces(a.Cluster) {
 			return b.secondClusterError(a)
 		}
 
-		// Its cluster has added a member at this member's address, and is waiting for that member to start empty.
+		// Case 2: the member's cluster has added a member at our address, and is waiting for that member to start
+		// empty.
 		if a.Cluster != own && acceptsWrites && b.isExpected(a.membership, seen) {
 			return fmt.Errorf("this member was added to cluster %v, but its data directory %s holds another cluster, "+
 				"%v: if you do not need that data, start the member with an empty data directory",
@@ -86,6 +88,7 @@ func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 	}
 
 	for len(s.Members().Members) == 1 && wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil {
+		// Callers are members of another cluster that have tried to send Raft messages to this address.
 		if len(s.Transport.Callers()) == 0 {
 			continue
 		}
@@ -102,7 +105,8 @@ func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 }
 
 // clusterOfPredecessor returns the cluster in which, according to a quorum, another voter has this member's name and
-// address. It returns 0 if there is none.
+// address. That voter is the predecessor: the member that ran here before the disk was lost. It returns 0 if there is
+// no such cluster.
 func (b *Bootstrapper) clusterOfPredecessor(seen survey) raft.ClusterID {
 	reports := map[raft.MemberID]bool{}
 	for _, a := range seen.all() {

@@ -2,8 +2,14 @@ package replica
 
 import "raftsman.dev/node/raft"
 
-// This file decides how far to compact the log when the disk is nearly full. A disk is "low on space" or "out of space"
-// below two thresholds that package storage defines. log_compaction.go covers the normal case.
+// This file decides how far to compact the log when the disk is nearly full. The log is measured in segments (files),
+// and the number that it may keep depends on the free space:
+//
+//	out of space (nearly full)          outOfSpaceSegments
+//	low on space (an earlier warning)   lowSpaceSegments
+//	otherwise                           logRoom, which is as many as fit without getting close to low
+//
+// If the log is within logRoom and space is not low, the normal policy in log_compaction.go applies.
 
 // ReportSpace passes this member's disk space state to the Raft core. While space is low, the log keeps only its newest
 // segments.
@@ -36,8 +42,9 @@ const (
 	outOfSpaceSegments = 1
 )
 
-// compactionPointWithoutRoom returns the index up to which to compact the log while it has no room, or 0. It counts
-// segments instead of entries, so that the log frees space regardless of the size of the commands.
+// compactionPointWithoutRoom returns the index up to which to compact the log while logHasRoom is false, or 0 for no
+// compaction. It counts segments instead of entries, so that the log frees space regardless of the size of the
+// commands.
 func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	keep := r.logRoom
 	if r.space.Low {
@@ -50,13 +57,15 @@ func (r *Replica) compactionPointWithoutRoom() raft.Index {
 		return 0
 	}
 
-	// Keep the entries that some member still lacks (Replicated is the index that all responsive members have). That
-	// member would otherwise need a snapshot, and on a full disk it would have to delete its store first. Followers
-	// keep them too, because any of them may become the leader.
+	// compactionLimit protects the entries that snapshots in transit depend on. Also keep the entries that a responsive
+	// member still lacks, which are those after Replicated, unless that member is far behind. It would otherwise need a
+	// snapshot, and on a full disk it would have to delete its store first. Followers keep these entries too, because
+	// any of them may become the leader.
 	limit := r.compactionLimit()
 	if replicated := r.core.Replicated(); !r.lagsBeyondReserve(replicated) {
 		limit = min(limit, replicated)
 	}
+	// Round down to the end of a segment, and spare the newest keep segments.
 	return r.log.EndOfSegment(limit, keep)
 }
 
@@ -67,5 +76,6 @@ const reserveSegments = 10
 // lagsBeyondReserve reports whether a member whose log ends at match is more than reserveSegments behind. Such a member
 // must have fallen behind before space became low, and the log is not kept for it.
 func (r *Replica) lagsBeyondReserve(match raft.Index) bool {
+	// EndOfSegment returns the last index before the newest reserveSegments segments.
 	return r.log.EndOfSegment(r.applied, reserveSegments) > match
 }

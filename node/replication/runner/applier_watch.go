@@ -44,6 +44,7 @@ func (r *Runner) watchApplier() {
 	s.Busy += r.cfg.TickInterval
 	s.Stalled += r.cfg.TickInterval
 	s.Replaying = raft.Index(applied) < w.lastAtStart
+	// The applier is idle, is in a new iteration, or has applied an entry since the previous tick.
 	if edges%2 == 0 || edges != w.seenEdges || applied != w.seenApplied {
 		s.Busy, s.Stalled = 0, 0
 	}

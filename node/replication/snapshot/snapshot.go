@@ -182,6 +182,7 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 		return nil, fmt.Errorf("snapshot metadata: %w", errors.Join(err, ErrMalformed))
 	}
 
+	// The offsets follow the order of the fields in NewWriter.
 	u := func(at int) uint64 { return binary.LittleEndian.Uint64(meta[at:]) }
 	out.meta = Meta{
 		ID:      ID(u(40)),
@@ -196,6 +197,7 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 	}
 
 	out.held.ID = out.meta.ID
+	// A first chunk other than 0 means that the stream resumes. It must continue exactly where this side stopped.
 	if first := u(48); first != 0 {
 		if out.meta.ID != held.ID || first != held.Chunks {
 			return nil, fmt.Errorf(
@@ -212,8 +214,9 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 // interrupted transfer.
 func (r *Reader) HeldChunks() HeldChunks { return r.held }
 
-// Resumes reports whether the stream resumes the interrupted transfer, whose state is at position held. Call it right
-// after NewReader. If the stream resumes but specifies a different position, the error matches ErrMalformed.
+// Resumes reports whether the stream resumes an interrupted transfer. Call it right after NewReader. held is the log
+// position of the snapshot in that transfer. If the stream resumes but specifies a different position, the error
+// matches ErrMalformed.
 func (r *Reader) Resumes(held raft.Position) (bool, error) {
 	if r.held.Chunks == 0 {
 		return false, nil
@@ -263,8 +266,8 @@ func (r *Reader) Next() ([]byte, error) {
 	return r.buf, nil
 }
 
-// fill reads n bytes into r.buf. The buffer grows as data arrives, so that a corrupt length alone does not allocate
-// memory.
+// fill reads n bytes into r.buf. The buffer grows as data arrives, by 64 KiB at first and then by up to 1 MiB at a
+// time, so that a corrupt length alone does not allocate much memory.
 func (r *Reader) fill(n int) error {
 	r.buf = r.buf[:0]
 	for len(r.buf) < n {

@@ -14,13 +14,17 @@ import (
 // This file detects dead connections. A writer cannot tell a slow connection from a dead one, so the receiver confirms
 // that bytes are arriving. It answers each ping with a pong on the same connection, and sends additional pongs while a
 // ping is overdue and other data keeps arriving. Pongs therefore continue even if a ping is queued behind megabytes of
-// data. Each of the two connections (lanes) to a peer is watched separately. With the default ping interval:
+// data.
+//
+// A member has two connections to each peer, the control lane and the data lane, and watches them separately. With the
+// default ping interval:
 //
 //	1.5 s without a pong   the lane is stalled; if it is the data lane, outgoing heartbeats are dropped
 //	4 s without a pong     both lanes are closed and redialed
 //
-// The time between these two steps exceeds the longest election timeout. A leader is therefore replaced if only its
-// small packets get through, as on a link with a wrong MTU, even though every new connection works for a moment.
+// The time between these two steps exceeds the longest election timeout. That matters on a link where only small
+// packets get through, for example because of a wrong MTU. The leader's heartbeats then stop long enough for another
+// member to be elected, even though every new connection works for a moment.
 
 const (
 	// MinPingInterval is the default and the lowest useful value of Config.PingInterval.
@@ -40,7 +44,8 @@ var errNoPong = errors.New("the peer does not answer pings")
 // identifies a pong that does not answer a ping.
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }
 
-// pingFrame returns a frame of kind framePing or framePong. report is encoded as in Transport.Report.
+// pingFrame returns a frame of kind framePing or framePong. clock is the ping's timestamp, which the pong echoes.
+// report is the sender's encoded latency report: how long requests wait there, and its round-trip time to a quorum.
 func pingFrame(kind uint8, clock, report uint64) []byte {
 	frame := binary.LittleEndian.AppendUint64(make([]byte, frameHeader), clock)
 	frame = binary.LittleEndian.AppendUint64(frame, report)

@@ -10,7 +10,7 @@ import (
 )
 
 // Migrate implements admin.Node. It makes this empty member copy the data of another cluster. The member stops, and its
-// admin port is then served by a MigratingMember.
+// admin port is then served by a MigratingMember. A request without a Source cancels a migration.
 func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
 	if err != nil {
@@ -73,7 +73,7 @@ func (m MigratingMember) Status(context.Context, admin.StatusOptions) (admin.Sta
 }
 
 // Migrate implements admin.Node. It updates the running migration. A request with a different cluster ID cancels the
-// migration.
+// migration, like a request without a Source.
 func (m MigratingMember) Migrate(_ context.Context, request admin.MigrateRequest) error {
 	cluster, err := m.Identity.checkFirstMember(request.ClusterID, request.MemberID)
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// BeginHandshake wraps a raw connection so that its TLS handshake is subject to the processor queue: until done is
-// called, the computation that follows each read runs in a slot. The user is not known yet, so all handshakes from one
-// IP address have one share together.
+// BeginHandshake wraps a raw connection so that its TLS handshake gets only a fair share of the CPUs. Until done is
+// called, the computation that follows each read runs in a Slot, which is a permit to use a CPU. The user is not known
+// yet, so all handshakes from one IP address have one share together.
 //
 // The wrapper later also carries the account that Controller.Listener opens. It must sit below TLS, because the HTTP
 // server needs the outermost connection to be the *tls.Conn.
@@ -54,6 +54,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			accepted = newConn(accepted)
 		}
 
+		// accepted may be a TLS connection on top of the wrapper. Its remote address leads back to the wrapper.
 		c := accepted.RemoteAddr().(*remote).conn
 		disconnect := func() { _ = c.Conn.Close() } // the connection's server then gets a read error and cleans up
 		account, err := l.controller.Open(l.identify(accepted), disconnect)

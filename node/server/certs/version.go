@@ -31,14 +31,16 @@ var strongSuites = []uint16{
 	tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// allowsTLS12 reports whether the port accepts TLS 1.2. Without a TLS directory that is the default, as in etcd.
+// allowsTLS12 reports whether the port accepts TLS 1.2. Only the client and metrics ports can, which are the ports that
+// require no certificate role. Without a TLS directory they do so by default, as in etcd.
 func (o Options) allowsTLS12(port Port) bool {
 	byDefault := o.MinVersion == "" && o.Dir == ""
 	return port.role() == "" && (byDefault || o.MinVersion == TLS12)
 }
 
-// explainVersion adds a remedy to a handshake error if allowing TLS 1.2 would have admitted the client. For example,
-// nginx before 1.23.4 does not offer TLS 1.3 by default.
+// explainVersion adds a remedy to a handshake error if allowing TLS 1.2 would have admitted the client. lowest is the
+// port's minimum version, and offered lists the client's versions. For example, nginx before 1.23.4 does not offer TLS
+// 1.3 by default.
 func explainVersion(err error, port Port, lowest uint16, offered []uint16) error {
 	needsTLS12 := slices.Contains(offered, tls.VersionTLS12) && !slices.Contains(offered, tls.VersionTLS13)
 	couldAllowTLS12 := port.role() == "" && lowest > tls.VersionTLS12

@@ -11,10 +11,12 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// This file connects request handlers to admission control. A read reserves memory and a processor slot as it goes. A
-// write cannot do that, because all members must apply it identically. Instead, it is proposed with a budget
-// (command.Limits), and is retried with a larger budget if it exceeds that. The budget has two parts: Work, the number
-// of keys that the write may visit, and ResponseBytes, the size of its response.
+// This file connects request handlers to admission control. A read reserves memory as it goes, and needs a slot, which
+// is a permit to use a CPU. Slot.Step waits for that permit, and Slot.Release gives it back.
+//
+// A write cannot wait for resources halfway, because all members must apply it identically. Instead, it is proposed
+// with a budget (command.Limits), and is retried with a larger budget if it exceeds that. The budget has two parts:
+// Work, the number of keys that the write may visit, and ResponseBytes, the size of its response.
 
 // The initial limits for a write, which are enough for nearly all writes. Each retry multiplies the exceeded limit by
 // up to limitGrowth, so all rejected attempts together cost little compared with the final attempt.
@@ -25,8 +27,8 @@ const (
 	limitGrowth        = 8
 )
 
-// streamWithinBudget calls kv.View.Stream under admission control. It reserves memory for one chunk at a time, and
-// holds a processor slot only while a chunk is being read, not while f runs.
+// streamWithinBudget calls f with the range r in chunks of about the given number of bytes, under admission control. It
+// reserves memory for one chunk at a time, and holds a slot only while a chunk is being read, not while f runs.
 func streamWithinBudget(
 	ctx context.Context,
 	v *kv.View,
@@ -54,6 +56,7 @@ func streamWithinBudget(
 	}
 
 	return v.Stream(ctx, r, bytes, kv.Budget{Reserve: reserve, Step: slot.Step}, func(c kv.Chunk) error {
+		// Release the slot while f runs, and get it back if another chunk follows.
 		slot.EndChunk()
 		if err := f(c); err != nil || c.Last {
 			return err
@@ -92,6 +95,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 
 	for {
+		// This also ends the retries for a response that can never fit.
 		if err := memory.Await(ctx, c.Limits.ResponseBytes); err != nil {
 			return kv.Result{}, err
 		}

@@ -62,8 +62,8 @@ func (a *Audit) RecordWatcher(ctx context.Context, err error) {
 	a.recordRejected(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
 }
 
-// record records a call whose handler has returned. It logs the call if the method is audited, or if the call was
-// denied. An authenticated call that was not denied is never dropped by a rate limit.
+// record records a call whose handler has returned. It logs the call if it was denied, which denials.count reports, or
+// if the method is audited. An authenticated call that was not denied is never dropped by a rate limit.
 func (a *Audit) record(ctx context.Context, method string, r rule, request any, err error) {
 	switch {
 	case a.denials.count(err):
@@ -75,8 +75,9 @@ func (a *Audit) record(ctx context.Context, method string, r rule, request any, 
 	}
 }
 
-// recordRejected records a call that did not reach its handler. The error is not necessarily a denial, because any
-// caller can cancel its call while the member is confirming the denial (see ConfirmDenial).
+// recordRejected records a call that did not reach its handler. The error is usually a denial. However, a member first
+// confirms a denial (see ConfirmDenial), and a caller that cancels during that time gets a different error. Anyone can
+// do that, so such a call is logged as unauthenticated.
 func (a *Audit) recordRejected(ctx context.Context, method string, r rule, request any, err error) {
 	switch {
 	case a.denials.count(err):

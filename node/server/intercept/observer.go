@@ -34,7 +34,8 @@ type Observer struct {
 	countWaiting grpc.UnaryServerInterceptor
 }
 
-// NewObserver returns an Observer. It calls work for every unary call, so work must be cheap.
+// NewObserver returns an Observer. work returns the member's total time for syncing the log and applying entries, which
+// helps to explain a slow call. It is called for every unary call, so it must be cheap.
 func NewObserver(log logr.Logger, work func() Work) *Observer {
 	var buckets []float64
 	for _, bound := range requestBounds {
@@ -97,6 +98,7 @@ func (o *Observer) Unary(
 	}
 
 	o.requests.unary.count(ctx)
+	// The timeline is the call's context. The handler records in it how long each stage of the call has taken.
 	t := &timeline{Context: ctx, began: time.Now(), workBefore: o.work()}
 	response, err := count(t, request, info, handle)
 
@@ -106,6 +108,7 @@ func (o *Observer) Unary(
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName:
 		o.writes.Observe(took)
 	}
+	// Time spent in queues does not make a call slow.
 	if took-t.spent[StageQueue] >= slowRequest {
 		o.logSlow(t, info.FullMethod, took, err)
 	}

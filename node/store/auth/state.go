@@ -90,7 +90,8 @@ func (s *State) MemoryBytes() int {
 // Revision is 1 plus the number of changes. As in etcd, Enable does not count.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Version returns a number that increases with every change. Unlike Revision, it also reflects Enable.
+// Version returns a number that increases with every change. Unlike Revision, it also reflects Enable, which sets the
+// lowest bit.
 func (s *State) Version() uint64 {
 	if s.enabled {
 		return 2*s.revision + 1

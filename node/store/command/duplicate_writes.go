@@ -28,6 +28,7 @@ func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err e
 	c.count(t)
 	slices.SortFunc(c.keys, bytes.Compare)
 	c.keys = slices.CompactFunc(c.keys, bytes.Equal)
+	// The extra element is for a delete that ends after the last key.
 	c.put, c.deleted = make(fenwickTree, len(c.keys)+1), make(fenwickTree, len(c.keys)+1)
 	err = c.txn(t)
 	return c.deletesPuts, err
@@ -52,6 +53,10 @@ func (t *Txn) singleWrites() bool {
 // writeCheck finds conflicting writes without comparing all pairs. It numbers the keys that are put, and counts in two
 // Fenwick trees how many puts and deletes have touched each key so far. A put conflicts if either count for its key is
 // not zero.
+//
+// For example, puts of b, d and f get the numbers 0, 1 and 2. A delete of [c, e) covers the numbers [1, 2), and is
+// recorded as +1 at 1 and -1 at 2. The sum up to and including a key's number is then the number of deletes that cover
+// the key.
 //
 // Within each operation list, it visits the deletes first, then the nested transactions, and then the puts. The two
 // branches of a transaction exclude each other, so the first branch's writes are subtracted while the second branch is

@@ -16,7 +16,7 @@ type batch struct {
 	s           *Store
 	meta        meta
 	keys        *mvcc.Batch
-	windows     map[uint64]window // the changed deduplication windows, by proposing member
+	windows     map[uint64]window // by proposing member: which of its commands were applied, to detect duplicates
 	leases      leaseChanges
 	leaseCounts leaseCounts // deltas to Store.leaseCounts
 	auth        *auth.State
@@ -49,13 +49,15 @@ func (b *batch) end() {
 // existing value, delete a range, or read.
 const maxBatchBytes = 4 << 20
 
-// full reports whether the batch must end. It also ends once a deletion has been too large for memory and was partly
-// written to the database, because readers see no change until the batch commits.
+// full reports whether the batch must end. Besides its size, a huge range deletion ends it. Such a deletion does not
+// fit in memory, so it is written to the database in parts (partial batches), which readers do not see until the batch
+// commits.
 func (b *batch) full() bool {
 	return b.keys.Bytes()+b.answerBytes >= maxBatchBytes || b.s.keys.HasPartialBatches()
 }
 
-// fill adds the rows for everything except the keys, which package mvcc writes.
+// fill adds the rows for everything except the keys, which package mvcc writes. The rows for users, the cluster version
+// and the origin are written only if they have changed. The first batch of a store always writes the version.
 func (b *batch) fill(rows *engine.Writer) {
 	if b.auth != b.s.Auth() {
 		rows.Set(rowAuth(), b.auth.AppendTo(nil))
@@ -68,6 +70,7 @@ func (b *batch) fill(rows *engine.Writer) {
 	}
 
 	b.fillLeases(rows)
+	// To avoid allocations, each of the remaining rows is built in b.buf, as the key followed by the value.
 	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
 		key, w := rowWindow(origin), b.windows[origin]
 		b.buf = w.appendTo(append(b.buf[:0], key...))
@@ -92,6 +95,8 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 //
 // It does not sync. The entries are durable in the Raft log, which keeps them until the store has flushed.
 func (s *Store) commitBatch(b *batch) error {
+	// After a partial batch, the events are no longer all in memory. Watchers then get no blocks of encoded events, and
+	// read the events from the store instead.
 	hasAllEvents := !s.keys.HasPartialBatches()
 	snapshot, err := b.keys.Commit(b.fill)
 	if err != nil {

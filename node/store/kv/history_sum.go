@@ -11,10 +11,12 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// HistorySums returns the history sum at each of the given revisions. The history sum is a checksum of all writes up to
-// a revision, by which backups recognize their history (see package mvcc). It is computed backwards, by subtracting
-// later events from the current sum. Revisions in the future or before RetainedAfter are omitted. HistorySums reads all
-// events after the lowest remaining revision, and stops when ctx is done.
+// HistorySums returns the history sum at each of the given revisions. The history sum is the sum of the hashes of all
+// events up to a revision, by which backups recognize their history. The store keeps only the current sum, so an
+// earlier sum is computed by subtracting the later events.
+//
+// Revisions in the future are omitted, and so are revisions whose later events are no longer all stored. HistorySums
+// reads all events after the lowest remaining revision, and stops when ctx is done.
 func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revision]uint64, error) {
 	oldest, err := v.RetainedAfter()
 	if err != nil {
@@ -26,7 +28,7 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 		return nil, nil
 	}
 
-	// later[i] is the sum of the events after wanted[i], up to wanted[i+1].
+	// later[i] is the sum of the events after wanted[i], up to wanted[i+1] or, for the last element, up to now.
 	later := make([]uint64, len(wanted))
 	i := 0
 	err = mvcc.EachStoredEvent(v.Rows(), wanted[0]+1, func(e Event) error {
@@ -53,8 +55,8 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 type Origin struct {
 	// Revision is the first revision of the cluster. The store has no complete history before it.
 	Revision Revision
-	// Inherited is the revision that the restored data had before it was raised to Revision. It is 0 for a cluster that
-	// started empty.
+	// Inherited is the revision of the restored data. A restore raises the revision, so the cluster starts at the
+	// higher Revision. Inherited is 0 for a cluster that started empty.
 	Inherited Revision
 	// Ancestors holds the IDs of the clusters that this cluster descends from through restores and recoveries, nearest
 	// first.

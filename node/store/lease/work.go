@@ -7,6 +7,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// The leader keeps its leases in a priority queue, ordered by wake time: the lease's expiry or its next checkpoint,
+// whichever comes first. A renewal does not reorder the queue, so an entry's wake time may be too early, and is
+// corrected when the entry reaches the head.
+//
+// If the process was paused, clients could not renew their leases. A lease's deadline is its expiry plus an extension
+// for such a pause, and the lease is revoked only after its deadline.
+//
+// A checkpoint saves a lease's remaining TTL in the store. A later renewal must wait until a "reset" has cleared that
+// checkpoint, because the next leader would otherwise use the old, shorter TTL.
+
 // Work holds the lease changes that the leader of Term must propose: revocations of expired leases, and checkpoints,
 // which save a lease's remaining TTL for the next leader. The changes are valid only in entries of that term.
 type Work struct {
@@ -29,9 +39,9 @@ const maxCatchUpBatches = 8
 // Work returns the changes to propose now, at most one batch of each kind. Each change is returned only once, unless it
 // is passed to Failed or a new leadership term begins.
 //
-// The caller must call Work again no later than the time next, which may be now or never. It must call Work earlier
-// after ApplyChanges if there was a backlog, and after Renew has returned ErrPending. On the leader, next is at most
-// half of Options.Pause away, because a longer gap between calls counts as a pause of the process.
+// The caller must call Work again no later than the time next, which may be now or never. It must call Work earlier in
+// two cases: after ApplyChanges if there was a backlog, and after Renew has returned ErrPending. On the leader, next is
+// at most half of Options.Pause away, because a longer gap between calls counts as a pause of the process.
 func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	if le.term == 0 {
 		return Work{}, never
@@ -40,6 +50,8 @@ func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	t := le.read(now)
 	w.Term = le.term
 	again := le.expire(&w, t)
+	// Rate-limit the expiries like a token bucket. Each batch moves nextBatch forward by one interval, and an idle time
+	// earns credit for at most maxCatchUpBatches.
 	if len(w.Expired) > 0 {
 		le.nextBatch = addSaturating(max(le.nextBatch, le.clock.now-maxCatchUpBatches*le.opt.BatchInterval),
 			le.opt.BatchInterval)
@@ -64,7 +76,8 @@ func (le *Lessor) nextDue() time.Duration {
 	}
 	head := le.queue[0]
 	at := max(head.wake, le.clock.now)
-	// The rate limit applies only if the head is due for expiry, not for a checkpoint.
+	// The rate limit applies only if the head is really due for expiry: it has not been renewed since it was queued,
+	// and no checkpoint comes first.
 	if l := head.l; le.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
 		at = max(at, le.nextBatch)
 	}
@@ -82,6 +95,7 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 		switch {
 		case le.wake(l) > le.queue[0].wake: // renewed in the meantime
 			le.queue.postpone(le.wake(l))
+		// A checkpoint is due, not the expiry.
 		case l.nextCheckpoint < l.expiry:
 			if !l.is(checkpointing | queued) {
 				l.state |= queued
@@ -89,11 +103,14 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 			}
 			l.scheduleCheckpoint(t, le.opt.CheckpointInterval)
 			le.queue.postpone(le.wake(l))
+		// The lease has run out, but gets more time because of a pause.
 		case le.deadline(l) > t:
 			le.extend(l, t, le.deadline(l)-t)
 			le.queue.postpone(le.wake(l))
+		// The lease has expired, but too many expiries are in flight, or the rate limit is reached.
 		case le.expiriesInFlight >= le.opt.InFlight || le.clock.now < le.nextBatch:
 			return false
+		// The batch is full. Another one may follow immediately only if there is no rate limit.
 		case len(w.Expired) == le.opt.Batch:
 			return le.opt.BatchInterval == 0
 		default:
@@ -151,6 +168,7 @@ func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	case l.is(renewed):
 		return 0, l.RemainingTTL > 0
 	}
+	// Round up to whole seconds.
 	left = int64((deadline-t-1)/time.Second) + 1
 	return left, deadline > t && left < l.storedTTL()
 }

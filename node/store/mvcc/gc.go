@@ -5,17 +5,24 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Garbage collection (GC) removes the rows that a compaction has made unreadable. It reads the history blocks in
-// revision order. Each event records which version it replaced, so GC needs neither lookups nor a scan of the keys. A
-// GC step has two phases: the sweep removes replaced versions, and the drop removes old history blocks together with
-// the version rows of their deletions. The package doc has an example.
+// Garbage collection (GC) removes the rows that a compaction has made unreadable, up to the revision State.Purged. Each
+// version of a key is a row, and so is each deletion. The store also keeps all events in revision order, packed into
+// history blocks. Each event records which version it replaced, so GC reads these blocks, and needs neither lookups nor
+// a scan of the keys.
+//
+// A GC step has two phases. For a key with the versions put@2, put@5 and delete@7:
+//
+//	sweep   removes replaced versions: put@2 for the event at 5, and put@5 for the event at 7
+//	drop    removes old history blocks, together with the rows of their deletions: delete@7
+//
+// State.swept and State.dropped are the positions in the history at which the two phases continue.
 //
 // Invariants:
 //   - Every version row is either the current version of a key, or will be removed by a stored event.
 //   - A block is dropped only after it has been swept. Otherwise the versions that its events replaced would stay
 //     forever.
 //   - As a result, a deletion is removed only after all earlier versions of its key. Otherwise the key would reappear.
-//   - A value row exists exactly as long as its version row.
+//   - A large value has a separate value row, which exists exactly as long as its version row.
 
 // MaxPurgeBytes limits each phase of a GC step. Once the keys of the deleted rows reach this size, the phase ends after
 // the current block.
@@ -42,13 +49,15 @@ type Purge struct {
 	Swept, Dropped int
 }
 
-// IsPurged reports whether GC has finished all work up to the revision upTo.
+// IsPurged reports whether GC has finished all work up to the revision upTo. The sweep goes one revision further than
+// the drop; see purgeStep.sweep.
 func (s *State) IsPurged(upTo Revision) bool {
 	return upTo < 1 || (s.swept.revision > upTo+1 && s.dropped.revision > upTo)
 }
 
 // Purge commits one GC step towards state.Purged. Each phase visits about the given number of events, and uses bounded
-// memory. state is used as in Begin, and fill as in Batch.Commit.
+// memory. state must be a copy of the newest state, and is updated in place. fill adds the caller's own rows to the
+// commit.
 func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purge, error) {
 	step := purgeStep{
 		db:    s.db,
@@ -90,6 +99,7 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 // that revision would free nothing until the next write, which may be rejected if the disk is full.
 func (p *purgeStep) sweep(events int) error {
 	from, upTo := p.state.swept, p.state.Purged+1
+	// Assume that the phase will finish. If it stops at a limit instead, eachBlock sets the position back.
 	p.state.swept = eventPosition{revision: upTo + 1}
 
 	return p.eachBlock(from, events, &p.state.swept, func(last eventPosition, block []byte) error {
@@ -111,12 +121,14 @@ func (p *purgeStep) sweep(events int) error {
 // the version rows of the deletions in those blocks.
 func (p *purgeStep) drop(events int) error {
 	from := p.state.dropped
+	// As in sweep, assume that the phase will finish.
 	p.state.dropped = eventPosition{revision: p.state.Purged + 1}
 
 	return p.eachBlock(from, events, &p.state.dropped, func(last eventPosition, block []byte) error {
 		switch {
 		case last.revision > p.state.Purged:
 			return engine.ErrStop
+		// This block is not fully swept yet, so the next step must continue with it.
 		case !last.before(p.state.swept):
 			p.state.dropped = last
 			return engine.ErrStop
@@ -137,9 +149,11 @@ func (p *purgeStep) drop(events int) error {
 	})
 }
 
-// eachBlock runs one phase of the step. It calls f for each block starting at from, until f returns an error. It stops
-// early once the phase has visited the given number of events or reached MaxPurgeBytes, and then sets *next to the
-// position at which the next step continues.
+// eachBlock runs one phase of the step. It calls f with each block and the position of that block's last event,
+// starting at from, until f returns an error. engine.ErrStop ends the phase without an error.
+//
+// eachBlock stops early once the phase has visited the given number of events or reached MaxPurgeBytes, and then sets
+// *next to the position at which the next step continues.
 func (p *purgeStep) eachBlock(
 	from eventPosition,
 	events int,

@@ -8,8 +8,11 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Reader reads the keys at one revision, which must not be compacted. It uses the key counts of the regions (see
-// region.go) to skip ranges without live keys, and the range cache to avoid reading the database.
+// Reader reads the keys at one revision, which must not be compacted.
+//
+// Deleted keys leave rows behind, and stepping over those rows is slow. The key space is therefore divided into
+// regions, each of which counts its live (not deleted) keys, so that a reader can skip the empty ones. The range cache
+// holds the keys of some regions in memory, with one entry per region.
 type Reader struct {
 	r     engine.Reader
 	at    Revision
@@ -32,8 +35,8 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 		return KeyValue{}, false, err
 	}
 
-	// Looking up a deleted key steps over the engine's tombstones for all its versions. Such a lookup therefore uses
-	// the range cache, and counts as a scan of the region.
+	// Looking up a deleted key steps over the engine's tombstones for all its versions. If the key's region has
+	// deletions, first try to rule the key out without the database. A nil index finds no region.
 	reg := s.index.find(key)
 	mayBeDeleted := s.at == Latest && reg != nil && reg.lastDeletion > 0
 	if mayBeDeleted && s.knowsAbsent(reg, key) {
@@ -41,6 +44,7 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 	}
 
 	kv, exists, err := s.findRow(key)
+	// The lookup may have been as expensive as a scan. Count it as one, so that the region is eventually cached.
 	if mayBeDeleted && !exists && err == nil {
 		s.store.cached(reg, s.revision)
 	}
@@ -120,6 +124,7 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 		}
 	}()
 
+	// Each iteration handles one region, and removes it from the front of keys.
 	for more := true; more && err == nil; {
 		reg := s.nextRegion(keys)
 		if reg == nil {
@@ -149,13 +154,14 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 
 // nextRegion returns the first region that may contain keys of the span at the reader's revision, or nil.
 func (s Reader) nextRegion(keys Span) *region {
-	// At the newest revision, jump straight to the region of the next live key. At a past revision, a region that is
-	// empty now may still have had keys, if they were deleted after that revision.
+	// At the newest revision, jump straight to the region of the next live key. If n live keys precede the region of
+	// keys.Lo, that is the key with the zero-based number n.
 	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
 		reg = s.index.regionOfNthKey(before)
 	}
 
+	// At a past revision, a region that is empty now may still have had keys, if they were deleted after that revision.
 	for reg != nil && !keys.intersect(reg.Span).empty() {
 		if reg.live > 0 || reg.lastDeletion > s.at {
 			return reg

@@ -10,9 +10,13 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Every version of a key is one row of the engine. The row key is the escaped user key, followed by engine.PrefixEnd
-// and the inverted revision. The versions of a key are therefore adjacent, newest first, and a single seek finds the
-// version at any revision. The package doc describes the format.
+// Every version of a key is one row of the storage engine. The row key consists of the byte KindVersion, the escaped
+// user key, engine.PrefixEnd and the inverted revision. The part before the revision is the row's prefix. The versions
+// of a key are therefore adjacent, newest first:
+//
+//	a@9  a@5  a@2  b@7  b@3
+//
+// A single seek finds the version at any revision. For example, a seek to a@6 arrives at a@5.
 
 const (
 	// Latest is a revision after all others.
@@ -159,8 +163,9 @@ func (it *versionIter) each(f func(*KeyValue) error) error {
 	return it.err
 }
 
-// settle advances from a key's newest row to the next row that is not newer than the iterator's revision, and decodes
-// it.
+// settle moves on from the current row until it reaches a version that is not newer than it.at, and decodes that
+// version into it.kv. found is the result of the preceding move of it.rows. settle reports whether there is such a
+// version.
 func (it *versionIter) settle(found bool) bool {
 	for found {
 		row := it.rows.Key()
@@ -169,6 +174,8 @@ func (it *versionIter) settle(found bool) bool {
 		}
 
 		mod, err := RevisionOf(row)
+		// This version is too new. Seek to the same key at it.at, which arrives at an older version of that key, or at
+		// the next key if there is none.
 		if err == nil && mod > it.at {
 			it.row = appendRevision(append(it.row[:0], row[:len(row)-revisionBytes]...), it.at)
 			found = it.rows.Seek(it.row)

@@ -9,10 +9,15 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// A group is a set of watchers that have received all events up to the same revision. The pump (the goroutine that
-// distributes events) advances one group at a time: it reads the next revisions once, from the ring of recent batches
-// or from the store's history, and queues each event for the group members that watch its key. If a revision is too
-// large to queue, a watcher gets a placeholder (a Large), and its sender reads the events from the store.
+// A group is a set of watchers that have received all events up to the same revision. Watchers that are behind form
+// catch-up groups. The pump (the goroutine that distributes events) advances one group at a time. It reads the next
+// revisions once, and queues each event for the group members that watch its key. Recent revisions come from the ring,
+// an in-memory buffer of the latest batches, and older ones from the store's history.
+//
+// Each gRPC stream has a queue of responses, and a sender goroutine that empties it. Before it sends an event, the
+// sender may have to read the event's previous version or large value from the store, which is called a lookup. If a
+// revision is too large to queue, a watcher gets a placeholder (a Large), and the sender reads the events themselves
+// from the store.
 
 // limits holds the hub's tuning parameters. The first three bound the work for a group in one iteration of the pump,
 // although an iteration always finishes its current revision.
@@ -69,8 +74,9 @@ type watcherGroup struct {
 	members  set[*watcher]
 
 	// An event is matched only against watchers that will receive it. Other watchers would cost time without ever
-	// filling their queues, so backpressure would not stop them. Each member is therefore either in the index for its
-	// event filters, or in the heap later until the group reaches the member's next revision.
+	// filling their queues, so backpressure would not stop them. Each member is therefore in exactly one of these:
+	//   - the key index for its event filters (NoPut, NoDelete);
+	//   - the heap later, if its next revision is still ahead of the group.
 	all, onlyPuts, onlyDeletions, nothing index
 	later                                 laterWatchers
 }
@@ -88,6 +94,7 @@ func (g *watcherGroup) add(w *watcher) {
 func (g *watcherGroup) remove(w *watcher) {
 	w.group = nil
 	g.members.remove(w)
+	// Only a watcher in an index has a bucket.
 	if w.bucket == nil {
 		heap.Remove(&g.later, w.slot)
 	} else {
@@ -206,8 +213,8 @@ func (r *groupRead) full() bool {
 	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes
 }
 
-// spans delivers the events of spans from the ring. The caller has already limited their size, so only limits.matches
-// can end the iteration early.
+// spans delivers events from the ring. Each span holds the encoded events of one batch. The caller has already limited
+// their size, so only limits.matches can end the iteration early, and only at the start of a revision.
 func (r *groupRead) spans(spans []span) error {
 	for _, s := range spans {
 		for _, b := range s.blocks {
@@ -296,8 +303,10 @@ func (r *groupRead) process(e *kv.Event) bool {
 
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
+	// The event is copied once, when the first watcher needs it, and all watchers share that copy. Watchers for which
+	// it is the first event of the revision even share the list alone.
 	var shared *Event
-	var alone []*Event // shared by all watchers whose first event is e; an append copies it (cap is 1)
+	var alone []*Event // has a capacity of 1, so an append to it makes a copy
 
 	r.group.match(e, func(w *watcher) {
 		r.matches++
@@ -315,6 +324,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 			shared.addLookup().previous = true
 		}
 
+		// w.batch collects the watcher's events of this revision.
 		if len(w.batch) == 0 {
 			r.touched = append(r.touched, w)
 			w.first = r.number
@@ -371,7 +381,7 @@ func (r *groupRead) limitOverlap() {
 // flush queues the collected events of the current revision. A watcher whose queue is full leaves the group, and later
 // resumes at this revision.
 func (r *groupRead) flush() {
-	room := r.hub.hasRoom() // checked without this revision: a revision of any size passes when nothing else is queued
+	room := r.hub.hasRoom() // excludes this revision, so any size passes when nothing else is queued
 	r.hub.retain(r.copied)
 	for _, w := range r.touched {
 		if w.stream.offer(w, r.revision, room) {

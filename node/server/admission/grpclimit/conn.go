@@ -18,9 +18,12 @@ const readBufferBytes = 8 << 10
 
 var errNotReading = errors.New("the client exceeds its share of memory and does not read")
 
-// conn sits between gRPC and a client's decrypted HTTP/2 connection, and parses the frame headers in both directions.
-// It charges incoming DATA frames before gRPC buffers them, and releases the memory of responses as their frames are
-// written. To reset a stream, it injects an invalid frame into the bytes that gRPC reads; see appendStreamError.
+// conn limits the memory that a client can make gRPC use. It sits between gRPC and the client's decrypted HTTP/2
+// connection, and parses the frame headers in both directions. It charges incoming DATA frames to the connection's
+// memory account before gRPC buffers them, and releases the memory of responses as their frames are written.
+//
+// To reset a stream, conn injects an invalid frame into the bytes that gRPC reads (see appendStreamError). The reader
+// may be blocked at that time, so stream.reset wakes it by setting the read deadline.
 //
 // gRPC reads from the connection on one goroutine and writes to it on another.
 type conn struct {
@@ -69,6 +72,8 @@ func (c *conn) cancelStreams() {
 	}
 }
 
+// stalledStreams returns the streams that have a half-received request or unsent responses, and have made no progress
+// since before.
 func (c *conn) stalledStreams(before time.Time) (all []admission.StalledStream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -165,6 +170,8 @@ func (c *conn) nextFrame() error {
 // receiveData charges a DATA frame. If the frame starts a unary request that is rejected, receiveData instead waits
 // until the stream has ended, so that gRPC discards the frame.
 func (c *conn) receiveData(f frame) error {
+	// The payload starts with the padding length (1 byte, only if the frame is padded). At the start of a message, the
+	// gRPC prefix follows: a compression flag (1 byte) and the message length (4 bytes).
 	start, err := c.in.Peek(headerBytes + min(f.length, 1+prefixBytes))
 	if err != nil {
 		return err
@@ -182,6 +189,7 @@ func (c *conn) receiveData(f frame) error {
 		announced = int64(binary.BigEndian.Uint32(start[1:]))
 	}
 
+	// ended is nil unless the request is rejected.
 	ended := c.charge(f, bytes, announced)
 	if ended == nil {
 		return nil

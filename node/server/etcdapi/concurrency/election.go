@@ -14,8 +14,9 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// electionServer implements etcd's Election service. An election is a queue of keys (see the package doc), and the
-// candidate with the oldest key is the leader.
+// electionServer implements etcd's Election service. An election is a queue of keys under a common prefix. Each
+// candidate has one key, which is attached to its lease, and the candidate with the oldest key is the leader. A ticket
+// identifies a candidate by its key and that key's create revision.
 type electionServer struct {
 	v3electionpb.UnimplementedElectionServer
 	store Store
@@ -50,6 +51,7 @@ func (s *electionServer) campaign(
 		return nil, err
 	}
 
+	// A candidate that campaigns again keeps its place in the queue, but its value must be updated.
 	if own.existed && !bytes.Equal(own.value, r.GetValue()) {
 		_, err := s.proclaim(ctx, own.ticket, lease, r.GetValue())
 		if errors.Is(err, kv.ErrLeaseNotFound) {
@@ -183,11 +185,14 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electio
 // observeLeader waits until there is a leader, and sends each of that leader's values. It returns when the leader's key
 // is deleted, or when events were missed and the queue must be read again.
 func observeLeader(ctx context.Context, q *queue, send func(*mvccpb.KeyValue, kv.Revision) error) error {
+	// If there is a leader, q.first sends it.
 	key, revision, err := q.first(ctx, send)
 	if err != nil {
 		return err
 	}
 
+	// There is no leader, so the next key that is put becomes the leader. Follow stops when its callback returns false.
+	// It also returns nil if it has missed events, in which case key stays nil.
 	if key == nil {
 		anyPut := watch.Request{Key: q.prefix, End: q.end, Start: revision + 1, NoDelete: true}
 		err := q.store.Follow(ctx, []watch.Request{anyPut}, func(e *mvccpb.Event) (bool, error) {

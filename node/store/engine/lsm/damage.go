@@ -19,8 +19,9 @@ import (
 // logger. By default, Pebble would exit the process at the first corrupt block.
 //
 // After corruption, Pebble immediately retries some background work, namely level 0 compactions and the loading of
-// table statistics, which would keep a CPU busy. The listener cannot pause in BackgroundError, because Pebble holds its
-// lock during that call. It therefore pauses when the retry hits the corruption again.
+// table statistics, which would keep a CPU busy. The listener slows these retries down. It cannot pause in
+// BackgroundError, because Pebble holds its lock during that call. BackgroundError therefore only sets retrying, and
+// DataCorruption pauses when the retry hits the corruption again. The pause is the one for a full disk.
 func (e *Engine) listener(onCorruption func(error)) *pebble.EventListener {
 	var retrying atomic.Bool
 	return &pebble.EventListener{
@@ -46,9 +47,12 @@ func damagedFile(path string, cause error) error {
 	return fmt.Errorf("%s: %w: %w", path, cause, engine.ErrCorrupt)
 }
 
-// CheckFile verifies all blocks (data, index, filter and properties) of the table with the highest number below before.
-// It reads them from the disk, not from Pebble's cache. There are no blob files to check, because the store separates
-// large values itself.
+// CheckFile verifies one table file: the table with the highest file number that is less than before. It returns that
+// number, or 0 if there is no such table, so a caller can check all tables by passing each result to the next call.
+// pace is called before each read, and can stop the check by returning an error.
+//
+// It reads all blocks (data, index, filter and properties) from the disk, not from Pebble's cache. There are no blob
+// files to check, because the store separates large values itself.
 func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error) {
 	number, err = d.tableBefore(before)
 	if err != nil || number == 0 {
@@ -63,6 +67,7 @@ func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64,
 		err = d.e.readTable(file, (*sstable.Reader).ValidateBlockChecksums)
 	}
 
+	// An error from pace, a lack of space or file descriptors, and a missing permission do not indicate damage.
 	switch {
 	case err == nil || file.stopped != nil:
 		return number, file.stopped
@@ -70,7 +75,7 @@ func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64,
 		return number, err
 	}
 
-	// A compaction may have deleted the table meanwhile.
+	// Any other error is damage, unless a compaction has deleted the table meanwhile.
 	if still, listErr := d.tableBefore(number + 1); listErr != nil || still != number {
 		return number, listErr
 	}
