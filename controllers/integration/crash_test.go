@@ -34,7 +34,8 @@ type crash struct {
 	afterRequest bool
 }
 
-// next implements crashPlan.choose. It selects the request if no operator has crashed before it yet, or none after it.
+// next implements crashPlan.choose. The first time that it sees a kind of request, it crashes the operator just before
+// the request. The second time, it crashes the operator just after the request.
 func (d *crashes) next(request string) (crashes, afterRequest bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,6 +13,8 @@ import (
 //
 // It defines the faults that a world can inject. After a fault, restores may fail, but they must never return a wrong
 // state. Each fault records its effects in the type faults, so that the checks know which guarantees still apply.
+//
+// w.chance(n) is true with a probability of 1/n, and pick chooses a random element.
 
 // faults holds the kinds of faults that are enabled in a world, and records their effects so far.
 type faults struct {

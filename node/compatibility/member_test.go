@@ -23,10 +23,12 @@ const (
 	rootPassword = "recorded"
 )
 
-// reportMember computes the golden file member.txt, which TestRecordedReleases compares with the one that the release
-// recorded. It starts this build on the release's recorded data directory, as in an upgrade that is not finalized. The
-// member must arrive at the same state as the release did, and must keep writing the release's formats, so that the
-// upgrade can still be rolled back.
+// reportMember checks that this build can take over the data directory of the earlier release r. It starts a member on
+// the directory that the release recorded, as in an upgrade that is not finalized, and returns a description of the
+// result. TestRecordedReleases compares that text with the release's golden file member.txt.
+//
+// The member must arrive at the same state as the release did. It must also keep writing the release's formats, so that
+// the upgrade can still be rolled back.
 func reportMember(t *testing.T, r release) string {
 	repository := nodetest.NewRepository(t)
 	cluster := nodetest.NewCluster(t)

@@ -14,8 +14,8 @@ func TestSetInitialCluster(t *testing.T) {
 		text string
 		want string // the resulting InitialCluster, or a substring of the error
 	}{
-		// Without the flag, the member forms a cluster alone, with an address that is filled in later. That default
-		// applies neither under the operator or with discovery, nor at a non-loopback address.
+		// Without the flag, the member forms a cluster alone, with an address that is filled in later. There is no such
+		// default under the operator or with discovery, and the flag is required at a non-loopback address.
 		{Config{}, "", "a="},
 		{Config{Managed: true}, "", ""},
 		{Config{Discover: "peers:2380"}, "", ""},

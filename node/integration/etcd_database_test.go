@@ -20,7 +20,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// startEtcdWithOneKey starts a real etcd, and writes the key "k". It returns the path of its database.
+// startEtcdWithOneKey starts a real etcd, and writes the key "k" twice, which leads to revision 3. It returns the path
+// of etcd's database.
 func startEtcdWithOneKey(t *testing.T) (path string, stop func()) {
 	dataDir := t.TempDir()
 	config := etcdclient.Config{Endpoints: []string{"http://" + nodetest.FreeAddress(t)}}

@@ -79,6 +79,8 @@ func TestWatchersCountAsRequestMemory(t *testing.T) {
 		return last
 	}
 
+	// Revision 1 is compacted, so each of these watchers is created and then canceled. Their keys add up to more than
+	// the request memory.
 	for i := range 20 { // the member cancels these watchers itself, and must release their memory
 		if r := create(&pb.WatchCreateRequest{Key: make([]byte, 1<<20), StartRevision: 1}, 2); r.CompactRevision != 2 {
 			t.Fatalf("watcher %d: CompactRevision = %d (reason %q), want 2", i, r.CompactRevision, r.CancelReason)

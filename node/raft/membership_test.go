@@ -9,6 +9,10 @@ import (
 //
 // They drive a single core through a harness (see harness_test.go) and play the role of its peers. h.ack makes peers
 // acknowledge the leader's whole log, and h.step(from, term, body) delivers any other message.
+//
+// membershipOf lists the suffrages of the members 1, 2, and so on. The harness stores that membership at log index 1. A
+// change of the voters first produces a joint membership, in which a promoted learner is Incoming, and a removed voter
+// is Outgoing.
 
 // TestPlanMembershipChange checks the membership that each change produces, or the reason for rejecting the change. The
 // cluster has voters 1 to 3, learner 4, which has caught up, and learner 5, which has not.
@@ -77,6 +81,7 @@ func TestPlanMembershipChange(t *testing.T) {
 			change: Change{UpdateAddresses: []AddressUpdate{{ID: 2, ClientURLs: []string{"u", "v"}}}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner, SuffrageLearner),
 		},
+		// ExpectedConfig is the log index of the membership that the change was planned against.
 		"planned against the current membership": {
 			change: Change{ExpectedConfig: 1, Remove: []MemberID{3}},
 			want:   membershipOf(SuffrageVoter, SuffrageVoter, SuffrageOutgoing, SuffrageLearner, SuffrageLearner),
@@ -172,6 +177,7 @@ func TestChangeNeedsAnActiveQuorum(t *testing.T) {
 			change Change
 			want   Refusal
 		}{
+			// Removing 1 or 2 would leave two voters, of which only one works.
 			{Change{Remove: []MemberID{1}}, RefusedNoQuorum},
 			{Change{Remove: []MemberID{2}}, RefusedNoQuorum},
 			{Change{Remove: []MemberID{3}}, NotRefused},

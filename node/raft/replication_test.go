@@ -7,8 +7,13 @@ import (
 )
 
 // These tests check how entries get from the leader to its followers. They drive a single core through a harness (see
-// harness_test.go) and play the role of its peers: h.step(from, term, body) delivers a message. Positions are written
-// as Position{index, term}. A "fetch" is the core's request to read entries from disk, and a Span is its result.
+// harness_test.go) and play the role of its peers: h.step(from, term, body) delivers a message, and h.ack makes peers
+// acknowledge the whole log. Positions are written as Position{index, term}. A "fetch" is the core's request to read
+// entries from disk, and a Span is its result.
+//
+// newHarness(t, id, membership, terms...) creates a log with the membership at index 1, followed by one command for
+// each of the terms. commands(index, terms...) likewise returns one command for each term, starting after index.
+// h.wantRefused checks the reasons of all rejections so far, so without arguments it checks that there were none.
 
 // TestTakeFillsInflightWindow checks that one Take sends as many appends as MaxInflightMessages allows.
 func TestTakeFillsInflightWindow(t *testing.T) {

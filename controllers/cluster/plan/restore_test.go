@@ -57,6 +57,7 @@ func TestRestoreJobs(t *testing.T) {
 // failure if the volume cannot grow.
 func TestRestoreOnFullVolume(t *testing.T) {
 	small, large := resource.MustParse("1Gi"), resource.MustParse("2Gi")
+	// The Job has failed on the 1Gi volume. Its key has an empty digest, and ends in the size.
 	full := &Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
 
 	for _, r := range []struct {

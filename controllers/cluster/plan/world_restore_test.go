@@ -58,7 +58,8 @@ type standby struct {
 	replaces        string
 }
 
-// restoreFaults request in-place restores. Other faults occur while those restores run.
+// restoreFaults returns the faults that request in-place restores. Other faults occur while those restores run. Each
+// fault function receives a Pod ordinal, which most of them ignore, and reports whether the fault was possible.
 func restoreFaults() []fault {
 	return []fault{
 		{"a restore in place", (*world).restoreUnderFaults},

@@ -18,7 +18,12 @@ import (
 // schedule "" means a manual backup, and format.AnySchedule means an automatic backup by the leader.
 //
 // prune(newest, count) applies a retention count to the schedule of the backup newest. wantBackups checks the names of
-// the remaining backups, and wantDeltas checks the last revision of each remaining delta.
+// the remaining backups, and wantDeltas checks the last revision of each remaining delta. wantRoutes checks how a
+// restore would reach a state: "c1-2: a+3=30" means that it loads backup a in branch 2 of cluster c1, and replays 3
+// deltas up to revision 30.
+//
+// A branch is one history of a cluster, and a rollback starts a new one. A mark is a (time, revision) pair in a delta.
+// A delta whose first revision is after its last, such as addDelta(51, 50), has no events.
 
 // lockedStore simulates a bucket with an Object Lock period of just over two days.
 type lockedStore struct{ objectstore.Store }
@@ -29,7 +34,7 @@ func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
 func TestPruneAppliesTheRetentionPolicy(t *testing.T) {
 	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
 	for name, test := range map[string]struct {
-		schedules [4]string // of the backups a to d; "" is the schedule of d
+		schedules [4]string // of the backups a to d; here "" is "own", and "manual" is a manual backup
 		ages      [4]time.Duration
 		keep      Keep
 		locked    bool
@@ -74,6 +79,7 @@ func TestPruneAppliesTheRetentionPolicy(t *testing.T) {
 			keep:      Keep{Count: 1},
 			want:      "b c d",
 		},
+		// Only a is older than the lock period.
 		"Object Lock": {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
 		// In the last two cases, the ages are out of order. The revisions decide which backups are the newest.
 		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
@@ -304,6 +310,7 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old.addDelta(21, 30)
 
 	next := old.restoredAs(otherCluster)
+	// Both old backups exceed MaxAge, but the old cluster's delta was stored just now, and needs b as its base.
 	next.addBackup("c", "own", 100, day)
 	_, err := next.Prune(t.Context(), next.addBackup("d", "own", 110, 0), Keep{MaxAge: 3 * day})
 	must(t, err)

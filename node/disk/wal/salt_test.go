@@ -41,7 +41,8 @@ func logWithValue(t *testing.T, salt uint64, value []byte, sealed bool) (files i
 }
 
 // logWithImitation is like logWithValue, but the value has 2000 bytes and contains record, with the correct checksum
-// for its location. The record starts 512 bytes into the value, and valueAt is the value's offset in the segment.
+// for its location. The record starts about 512 bytes into the value, and valueAt is the value's offset in the segment.
+// The checksum depends on that offset, so the log is written twice: the first time only to find the offset.
 func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, headAt, valueAt int64) {
 	t.Helper()
 	value := bytes.Repeat([]byte("x"), 2000)
@@ -62,7 +63,8 @@ func imitations(salt uint64) map[string][]byte {
 	}
 }
 
-// openAndDescribe opens a log, and returns its term and entries as text, or the error from Open.
+// openAndDescribe opens a log, and returns its term and entries as text, or the error from Open. covered is the
+// position up to which the store already has the entries.
 func openAndDescribe(t *testing.T, files image, covered raft.LogStart) string {
 	t.Helper()
 	l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192, Covered: covered, Salt: testSalt})

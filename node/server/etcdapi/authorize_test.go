@@ -17,6 +17,9 @@ import (
 // laggingMember is a fake member whose auth state lags behind the log. The field state is what it has applied, and it
 // advances to the field committed at its next barrier, read or write. Every user who exists in the state may do
 // everything.
+//
+// A real member first checks a request against its own state. If that denies the request, it catches up and checks
+// again. If it permits the request, the caller is checked again after the read, or when the write is applied.
 type laggingMember struct {
 	Services
 	state, committed *auth.State

@@ -71,6 +71,7 @@ func TestBatchWritesRowsInOrder(t *testing.T) {
 	b.begin()
 	defer b.end()
 
+	// admit changes the deduplication window of the command's origin, so there are 50 rows of each kind.
 	for i := range 50 {
 		b.admit(&Command{ID: CommandID{Origin: uint64(i + 1), Incarnation: 1, Seq: 1}})
 		must(t, b.grant(&Lease{ID: int64(i + 1), TTL: 5}, auth.Caller{}, Limits{}))

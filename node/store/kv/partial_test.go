@@ -61,7 +61,8 @@ func TestCrashBetweenPartialBatches(t *testing.T) {
 		hashes := hashesByIndex(t, p.log)
 
 		// Work through the log 25 entries at a time. base is the disk with the entries so far. Each attempt starts from
-		// a copy of it, and lets one more commit succeed, until an attempt gets through and becomes the new base.
+		// a copy of base, and loses power after cut commits. cut grows until an attempt gets through and becomes the
+		// new base.
 		base := memory.New()
 		interruptedUndos := 0
 		for last := batch; last <= len(p.log); last += batch {
@@ -194,6 +195,7 @@ func TestReadersSeeNoPartialBatches(t *testing.T) {
 		var readers sync.WaitGroup
 		defer readers.Wait()
 		defer done.Store(true)
+		// One reader counts all keys, and the other reads a single key. all is the count while the keys exist.
 		for all, read := range map[int64]Txn{keys: count, 1: get(string(numbered(0)))} {
 			readers.Go(func() {
 				for !done.Load() {

@@ -49,6 +49,7 @@ func testClosedStore(t *testing.T, g testEngine) {
 	if got := s.Applied().Index; got != 3 {
 		t.Errorf("applied index of a closed store = %d, want 3", got)
 	}
+	// An empty store has revision 1, and each of the three puts has added one.
 	if got := s.Revision(); got != 4 {
 		t.Errorf("Revision of a closed store = %d, want 4", got)
 	}
@@ -233,8 +234,10 @@ func testImports(t *testing.T, g testEngine) {
 	}
 }
 
-// Import.Add validates each row, and Finish requires the row with the applied index. The first byte of a row's key is
-// its kind, as listed in the docs of this package and of package mvcc.
+// Import.Add validates each row, and Finish requires the row with the applied index. A row's key starts with its kind:
+//
+//	V  the cluster version       h  a block of history events    k  a version of a key    v  a large value
+//	s  a region's key counts     l  a lease                      ma the applied index     n  a deduplication window
 func TestImportRejectsInvalidRows(t *testing.T) { onEachEngine(t, testImportRejectsInvalidRows) }
 
 func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
@@ -249,9 +252,11 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
+	// block returns the key of a history block whose last event is the first one in the given revision.
 	block := func(revision uint64) string {
 		return string(binary.BigEndian.AppendUint64([]byte("h"), revision)) + "\x00\x00\x00\x00"
 	}
+	// version is the row key of the key "a" at revision 2. Its valid contents are added after the loop.
 	version := string(mvcc.VersionRow(nil, []byte("a"), 2))
 	for name, chunk := range map[string][]byte{
 		"no version":          row("V", "\x00"),
@@ -283,6 +288,7 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		}
 	}
 
+	// This row is valid: created and modified at revision 2, version 1, no lease, and the value "v".
 	err = in.Add(row(version, "\x02\x02\x01\x00v"))
 	if err != nil {
 		t.Fatal(err)

@@ -28,10 +28,10 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// testLimit is the size of the request memory.
 // These tests run a gRPC server with a small request memory on a fake clock. Most of them use rawClient to misbehave at
 // the level of HTTP/2 frames, and then compare the memory that admission control has charged with what is expected.
 
+// testLimit is the size of the request memory.
 const testLimit = 2 << 20
 
 func asUser(net.Conn) fair.User { return fair.User{Class: fair.Normal} }

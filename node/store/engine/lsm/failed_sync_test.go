@@ -46,8 +46,9 @@ type noDirSyncFS struct{ vfs.FS }
 
 func (noDirSyncFS) OpenDir(string) (vfs.File, error) { return nil, syscall.EIO }
 
-// If the switch to a new generation was not synced, RemoveOthers must make it durable before it removes the old
-// generation, to which the file "current" on disk still refers.
+// A store directory holds numbered Pebble databases, called generations, and the file "current" specifies the one in
+// use. If the switch to a new generation was not synced, RemoveOthers must make it durable before it removes the old
+// generation, to which "current" on disk still refers.
 func TestInterruptedSwitchBecomesDurable(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	e := New("store", Options{FS: disk})
