@@ -17,7 +17,8 @@ import (
 //	AnySchedule         automatic, taken by the leader as a base for the archive: pruned, but not counted
 //	""                  manual: never pruned
 //
-// A backup is either intact, or suspect if its snapshot is missing, has the wrong size or has failed verification.
+// A backup is either intact, or suspect. It is suspect if its snapshot is missing, damaged or unreadable, for example
+// because it is in cold storage.
 
 // prunePlan specifies what Prune deletes.
 type prunePlan struct {

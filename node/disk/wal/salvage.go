@@ -27,7 +27,8 @@ type SalvageReader struct {
 	// result from damage to the last writes.
 	TornBytes int64
 
-	log  *Log // used only to hold the open files
+	log *Log // used only to hold the open files
+	// runs tells where the entries are on disk. Each run locates a range of consecutive entries.
 	runs []run
 }
 

@@ -165,6 +165,7 @@ func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	switch {
 	case l.is(removed | expiring):
 		return 0, false
+	// A renewal is waiting, so reset the checkpoint if there is one.
 	case l.is(renewed):
 		return 0, l.RemainingTTL > 0
 	}
