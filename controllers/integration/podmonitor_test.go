@@ -41,8 +41,8 @@ func TestPodMonitor(t *testing.T) {
 	warnings := []string{"get", "events", "--field-selector=reason=" + monitor.EventFailed}
 
 	// These kubectl arguments print the PodMonitor's release label, scrape interval, key Secret and relabelings.
-	// created is the expected output. It ends with the values of the operator's own two relabelings
-	// (etcd/NAMESPACE/demo and demo), and of the relabeling from the options (container).
+	// created is the expected output. It ends with the fixed values in the operator's relabelings
+	// (etcd/NAMESPACE/demo and demo), and in the relabeling from the options (container).
 	monitors := []string{"get", "podmonitors", "-o", "jsonpath=[{range .items[*]}{.metadata.labels.release} " +
 		"{.spec.podMetricsEndpoints[*]['interval', 'tlsConfig.keySecret.name']} " +
 		"{.spec.podMetricsEndpoints[*].relabelings[*]['replacement', 'regex']}{end}]"}
