@@ -16,7 +16,7 @@ import (
 // cluster's rollout is blocking, the others wait. A stalled rollout blocks them until the user intervenes.
 
 // A rollout does not continue in a paused or hibernated cluster. The other clusters wait for such a rollout only if the
-// image may have failed there, which is assumed unless the cluster has Pods and all of them are ready. The zero
+// image may have failed there. That is ruled out only for a paused cluster whose members are all ready. The zero
 // BlockingCluster means that the other clusters need not wait.
 func TestStoppedRolloutBlocksOnlyAfterFailure(t *testing.T) {
 	const image = "raftsman:1.6.0"
