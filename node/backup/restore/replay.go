@@ -50,8 +50,8 @@ type replayer struct {
 	neededTTLs int
 	// at is the store's current position: its revision, and a digest of the history up to that revision. time is the
 	// latest time for which that state is known to include all writes.
-	at   format.Position
-	time time.Time
+	position format.Position
+	time     time.Time
 	// users holds the users and roles from the last delta, or nil before the first delta. usersBranch is that delta's
 	// branch number.
 	users       *auth.State
@@ -70,7 +70,7 @@ func (r restorer) replay(
 		repository: r.Repository,
 		route:      route,
 		into:       into,
-		at:         base.Position,
+		position:   base.Position,
 		time:       base.Started,
 	}
 	p.setTTLs(contents.Leases)
@@ -87,7 +87,7 @@ func (r restorer) replay(
 		}
 	}
 
-	reached := format.End{Position: p.at, AuthVersion: base.AuthVersion, Time: cmp.Or(route.Time, p.time)}
+	reached := format.End{Position: p.position, AuthVersion: base.AuthVersion, Time: cmp.Or(route.Time, p.time)}
 	users, err := p.finalUsers(ctx, base)
 	if err == nil && users != nil {
 		reached.AuthVersion = users.Version()
@@ -102,13 +102,13 @@ var errOtherHistory = errors.New("it belongs to a different history")
 // replayDeltas replays deltas up to the route's revision. Deltas may overlap, so if one of them is missing, damaged or
 // from another history, it is dropped, and the replay continues with the deltas that remain.
 func (p *replayer) replayDeltas(ctx context.Context) error {
-	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.route.Revision-p.at.Revision)
+	p.meter = p.repository.Progress.Count("replaying the archive", "revisions", p.route.Revision-p.position.Revision)
 	defer p.meter.Done()
 
 	available := slices.Clone(p.route.Branch.Deltas)
 	var lost error
-	for p.at.Revision < p.route.Revision {
-		deltas, reached := catalog.Chain(available, p.at.Revision, p.route.Revision)
+	for p.position.Revision < p.route.Revision {
+		deltas, reached := catalog.Chain(available, p.position.Revision, p.route.Revision)
 		// The remaining deltas have a gap. Fail with the error of the last delta that was dropped.
 		if reached < p.route.Revision {
 			return p.route.Refuse(lost)
@@ -143,7 +143,7 @@ func (p *replayer) replayChain(ctx context.Context, deltas []format.Delta) (fail
 // replayDelta applies the delta's events, up to the route's revision.
 func (p *replayer) replayDelta(delta format.FetchedDelta) error {
 	// The digest that the delta has for the store's revision must match the store's digest.
-	if delta.PositionAt(p.at.Revision) != p.at {
+	if delta.PositionAt(p.position.Revision) != p.position {
 		return fmt.Errorf("%s: %w", p.repository.URL(delta.Path), errOtherHistory)
 	}
 	last := min(delta.End.Revision, p.route.Revision)
@@ -159,8 +159,8 @@ func (p *replayer) replayDelta(delta format.FetchedDelta) error {
 		return err
 	}
 
-	p.meter.Add(last - p.at.Revision)
-	p.at = delta.PositionAt(last)
+	p.meter.Add(last - p.position.Revision)
+	p.position = delta.PositionAt(last)
 	return p.forgetUnusedLeases()
 }
 
@@ -195,7 +195,7 @@ func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
 	// Advance the time to the last mark that is not beyond the target.
 	for _, m := range h.Marks {
-		if p.at.Revision <= m.Revision && m.Revision <= p.route.Revision {
+		if p.position.Revision <= m.Revision && m.Revision <= p.route.Revision {
 			p.time = format.Second(m.Time)
 		}
 	}
