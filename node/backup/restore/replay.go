@@ -48,8 +48,8 @@ type replayer struct {
 	// neededTTLs is the number of TTLs that were in use when ttls was last rebuilt. It exceeds maxTTLs only if
 	// --max-leases was raised.
 	neededTTLs int
-	// at is the store's current position: its revision, and a digest of the history up to that revision. time is the
-	// latest time for which that state is known to include all writes.
+	// position is the store's current revision, with a digest of the history up to that revision. time is the latest
+	// time for which that state is known to include all writes.
 	position format.Position
 	time     time.Time
 	// users holds the users and roles from the last delta, or nil before the first delta. usersBranch is that delta's
