@@ -205,7 +205,11 @@ func testIsolatedLeaderStepsDown(t *testing.T) {
 		return nil
 	})
 
-	if _, err := cluster.KV(leader).Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err == nil {
+	// The write may have used up ctx, and a read with an expired context would never reach the member.
+	readCtx, cancelRead := context.WithTimeout(t.Context(), time.Second)
+	defer cancelRead()
+
+	if _, err := kv.Range(readCtx, &pb.RangeRequest{Key: []byte("k")}); err == nil {
 		t.Error("a linearizable read was answered without a quorum")
 	}
 }
