@@ -15,8 +15,11 @@ import (
 )
 
 // RolloutQueue lets only one cluster at a time switch to the operator's default image, so that a bad image does not
-// reach all clusters after an operator upgrade. The rules are in plan/queue.go. The queue's state is status.rollout in
-// the RaftClusters, which it always reads from the API server instead of a cache.
+// reach all clusters after an operator upgrade. A cluster that starts such a rollout sets status.rollout. While its
+// status.rollout.blocking is true, it is the "blocking" cluster, and all other clusters wait. The planner decides when
+// to set and clear that flag.
+//
+// The queue has no other state than these statuses, which it always reads from the API server instead of a cache.
 type RolloutQueue struct {
 	// Image is the operator's default image for members.
 	Image string
@@ -49,8 +52,9 @@ func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 	return rollout != nil && rollout.Blocking && rollout.Image == q.Image && !c.HasOtherOperator(q.Namespace)
 }
 
-// blocking returns the cluster that the last search found, if it is still blocking. It may miss other blocking
-// clusters, which unlessBlocked finds before any rollout starts.
+// blocking is the cheap check that runs in every reconcile. It reads only the cluster that the last search found, and
+// returns it if it is still blocking, or else the zero value. It may miss other blocking clusters. That is safe,
+// because unlessBlocked searches all clusters before any rollout starts.
 func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 	key, c := q.found.Load(), &api.RaftCluster{}
 	if key == nil || q.Live.Get(ctx, *key, c) != nil || !q.isBlocking(c) {

@@ -19,15 +19,17 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 }
 
 // NetworkPolicy returns the policy that restricts connections to the members, or nil if the cluster should have none.
+// The peer port admits only members, and the admin port only the operator. The client port and the metrics port admit
+// the sources that spec.networkPolicy lists, and the cluster's Jobs.
 //
-// NetworkPolicies are additive: once any policy selects a Pod, the Pod accepts only the traffic that some policy
-// allows. If the spec lists no clients, this policy must therefore either allow all clients, which overrides the user's
-// own policies, or block all of them. It chooses as follows:
+// If the spec lists no clients, there is no neutral choice for the client port, because NetworkPolicies are additive:
+// once any policy selects a Pod, the Pod accepts only the traffic that some policy allows. Allowing all clients would
+// override the user's own policies, and allowing none would block every client. The choice is:
 //
-//	clients need a certificate   another policy selects the members   the client port admits
-//	yes                          either                               all
-//	no                           yes                                  only Jobs; the other policy decides the rest
-//	no                           no                                   all, because there is no policy
+//	clients need a certificate   another policy selects the members   result
+//	yes                          either                               the client port admits everyone
+//	no                           yes (d.Isolated)                     it admits Jobs; the other policy decides the rest
+//	no                           no                                   the cluster gets no policy
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)
 	if !d.NetworkPolicies || !api.IsEnabled(spec.Enabled) || (PolicyNeedsIsolation(c) && !d.Isolated) {
@@ -48,10 +50,13 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 		{From: []networkingv1.NetworkPolicyPeer{{PodSelector: &members}}, Ports: tcpPorts(PeerPort)},
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
 	}
+	// A rule with an empty From admits everyone. The rules for clients and for metrics are therefore added without
+	// listed sources only if clients need a certificate.
 	if len(spec.Clients) > 0 || authenticated {
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: spec.Clients, Ports: tcpPorts(ClientPort)})
 	}
-	if len(spec.Clients) > 0 || len(spec.Metrics) > 0 || !authenticated { // for backups and helm test
+	// Unless both ports are open to everyone, the cluster's Jobs (backups and helm test) need a rule of their own.
+	if len(spec.Clients) > 0 || len(spec.Metrics) > 0 || !authenticated {
 		jobs := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchLabels: jobLabels(c)}}
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{
 			From:  []networkingv1.NetworkPolicyPeer{jobs},

@@ -27,18 +27,21 @@ func (c *Core) PeerStopped(peer MemberID) {
 	}
 
 	c.out.Events = append(c.out.Events, LeaderStopped{Leader: peer})
+	// Do not campaign if this member is not eligible or its disk lags, or if it should let healthier members go first.
 	if !c.canCampaignNow() || c.defersCampaign() {
 		c.becomeFollower(c.hard.Term, 0, "") // without a leader, the member answers other members' vote requests
 		return
 	}
 
 	c.becomePreCandidate()
+	// c.campaign numbers this member's pre-votes and elections. Remember the number of this pre-vote, because only a
+	// failover gets the faster retries below.
 	c.failoverCampaign = c.campaign
 }
 
-// repeatPreVote resends the unanswered requests of a pre-vote that PeerStopped started. A voter ignores these requests
-// until it has noticed the leader's exit itself. It then starts its own campaign, but cannot win if its log is shorter,
-// so it must receive this member's request again.
+// repeatPreVote resends the unanswered requests of a pre-vote that PeerStopped started. For example, followers A and B
+// lose their leader, and A notices first. B still believes in the leader, and ignores A's request. B then notices too
+// and campaigns, but cannot win if its log is shorter than A's. Unless A asks again, both wait for an election timeout.
 //
 // Other pre-votes are not repeated. Otherwise a member that cannot reach a majority would repeatedly make better
 // connected members abandon their campaigns (see yieldPreVote).
@@ -52,10 +55,12 @@ func (c *Core) repeatPreVote() {
 // immediately.
 const oneFullTick = 2
 
-// expectSplitVote handles a vote request from a competing candidate in this member's term. All followers of a stopped
-// leader campaign at nearly the same time, so with more than three voters, two of them may pass the pre-vote and split
-// the vote. The candidate with priority (see hasPriorityOver) then campaigns again after one full tick, unless a leader
-// has been elected by then. It retries early only once, because on a slow disk or network the votes may simply be late.
+// expectSplitVote handles a vote request from a competing candidate in this member's term. last is the end of the
+// competitor's log. All followers of a stopped leader campaign at nearly the same time, so with more than three voters,
+// two of them may pass the pre-vote and split the vote.
+//
+// The candidate with priority, which has the more up-to-date log or else the higher ID, then shortens its election
+// timeout to one full tick. It retries early only once, because on a slow disk or network the votes may simply be late.
 func (c *Core) expectSplitVote(competitor MemberID, last Position) {
 	// The pre-vote counts as one campaign, so the election that follows it has the next campaign number.
 	afterFailover := c.failoverCampaign != 0 && c.campaign == c.failoverCampaign+1

@@ -30,8 +30,9 @@ func (h *host) openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Resto
 	})
 }
 
-// corruptLog stops the host's process and corrupts its log or identity file. It skips damage that cannot be detected
-// because no later write proves that the data was ever durable.
+// corruptLog stops the host's process and corrupts its log or identity file. It skips damage to the last write, or any
+// other write that no later write records as durable. Such damage looks like a write that a crash interrupted, so the
+// log cannot detect it.
 func (h *host) corruptLog() {
 	w := h.w
 	hasOtherFault := h.diskFault.kind != "" || h.storeCorrupt || h.alteration.pending()
@@ -51,9 +52,11 @@ func (h *host) corruptLog() {
 // corruptTries is the number of attempts to find damage that has an effect.
 const corruptTries = 8
 
-// tryCorruptLog damages a copy of the disk, and installs the copy if the cluster is expected to survive the damage. It
-// returns false if the caller may try again, which includes harmless damage. Most harmless and fatal damage is skipped,
-// in favour of damage that the member must repair.
+// tryCorruptLog damages a copy of the disk, and installs the copy if the cluster is expected to survive the damage. The
+// most interesting damage is the repairable kind, so harmless and fatal damage is installed in only one of three cases.
+//
+// done is true once repairable or fatal damage is installed. After harmless or skipped damage, the caller may try
+// again.
 func (h *host) tryCorruptLog() (done bool) {
 	w := h.w
 	disk := h.disk.Clone()
@@ -62,7 +65,8 @@ func (h *host) tryCorruptLog() (done bool) {
 		return false
 	}
 
-	// After earlier damage, a redundant copy may be the only remaining evidence of an entry.
+	// The log is only required to detect one damaged record in an otherwise intact log. Earlier damage, even if it was
+	// harmless or only lost an entry's content, may have removed the redundancy that the detection needs.
 	intact := !h.harmlessDamage && h.checked.log.nextLost(0) == 0
 	v, lost := h.classifyDamage(disk, single && intact)
 	switch v {
@@ -98,24 +102,25 @@ type verdict int
 
 const (
 	harmless   verdict = iota
-	repairable         // the log opens and reports the lost entries
+	repairable         // the log opens, and reports entries whose content is lost, so that peers can resend them
 	fatal              // the member fails to start
-	unprovable         // nothing shows that data is missing
+	unprovable         // data is missing, but nothing on the disk shows that
 )
 
 func (v verdict) String() string {
 	return [...]string{"harmless", "repairable", "fatal", "undetectable"}[v]
 }
 
-// classifyDamage returns the consequences of the damage on disk, and the positions of the lost entries. If single is
-// set, at most one record was damaged, and the log must detect the loss of anything that a later write recorded as
-// durable.
+// classifyDamage opens the damaged log on disk, and returns the consequences of the damage and the positions of the
+// lost entries. h.disk is still the undamaged original. single means that this is the log's only damage and affects at
+// most one record. The run then fails if the log silently drops anything that a later write recorded as durable.
 func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.Position) {
 	// Any change to the identity file prevents the start.
 	if compareFiles(disk, h.disk, "data/member/identity") != nil {
 		return fatal, nil // the identity file has its own checksum
 	}
 
+	// The store has made everything up to start durable, so the log may do without those entries.
 	start, err := h.coveredByStore()
 	h.failOnError("open the store while the process is down", err)
 	log, found, err := h.openLog(disk.Clone(), start)
@@ -256,7 +261,9 @@ func (w *World) damageSegment(b []byte, used int) (kind string, single bool, aft
 	return kind, true, b
 }
 
-// lacksProvenData reports whether a log lacks data that a later write records as durable.
+// lacksProvenData reports whether the log content found lacks a term or an entry that is "proven", which means that a
+// later write has recorded it as durable. It returns false if the process crashed during a write, because the simulator
+// then does not know what reached the disk.
 func (c *stateChecker) lacksProvenData(h *host, found raft.Restored) bool {
 	s := &h.checked
 	if s.log.uncertain {

@@ -17,8 +17,10 @@ import (
 	"raftsman.dev/node/store/lease"
 )
 
-// host is the simulated machine of one member. It consists of a disk, which survives a power loss, and a process, which
-// does not.
+// host is the simulated machine of one member. It consists of a disk (the embedded volume), which survives a power
+// loss, and a process (the embedded process and the fields before it), which does not. All hosts run on one goroutine
+// in virtual time, as events that the World schedules. World.fail records a failure of the run, and then returns
+// normally.
 type host struct {
 	w           *World
 	id          raft.MemberID
@@ -26,13 +28,15 @@ type host struct {
 	incarnation raft.Incarnation
 	salt        uint64 // salt of the write-ahead log
 	volume
+	// alteration is a change that the simulator has made to the store behind the member's back, so that it diverges.
 	alteration alteration
 	// harmlessDamage is set if the log has damage without consequences. Further damage could then remove the only
 	// remaining evidence of a write.
 	harmlessDamage bool
 	diskFault      diskFault // the disk's current fault
 	olderVolume    *volume   // an older copy of the volume, for simulating a rollback
-	// peerHistory holds everything that this host has learned about the other members, across process restarts.
+	// peerHistory holds everything that this host has learned about the other members, across process restarts. In
+	// contrast, process.peers holds only what the running process has learned.
 	peerHistory     map[raft.MemberID]transport.PeerRecord
 	storeCorrupt    bool        // the simulator has corrupted the store
 	corruptionKnown bool        // the corruption will be detected at the next start
@@ -62,7 +66,7 @@ type process struct {
 	diskDelay   int64    // extra delay for each disk operation
 	lag         int64    // extra delay for everything that the process does
 	clock       clock
-	stopped     bool // the process has crashed in the middle of its work, so further side effects are dropped
+	stopped     bool // a crash point was hit in the middle of a step: drop side effects until pump calls crash
 	killed      bool // the process dies without a power loss, so unsynced writes survive
 	writing     bool // a run of the log writer is scheduled
 	writes      int  // number of log writer runs
@@ -82,8 +86,9 @@ type process struct {
 	space          raft.Space
 	diverged       bool // the store's state differs from the majority's
 	damageDetected bool // the process has detected damage in its store
-	peers          map[raft.MemberID]peerRecord
-	readRevisions  map[string]int64 // the newest revision of each key that a read has returned
+	// peers is what this process has learned about the other members since it started.
+	peers         map[raft.MemberID]peerRecord
+	readRevisions map[string]int64 // the newest revision of each key that a read has returned
 }
 
 // errPower is the injected error for a write that is interrupted by a power loss.
@@ -134,6 +139,7 @@ func (h *host) start() {
 		return
 	}
 
+	// The simulator has injected damage that should have prevented this start.
 	if h.diskFault.damaged {
 		h.w.fail("member %d starts although its data is damaged: %s", h.id, h.diskFault.kind)
 	}

@@ -6,14 +6,16 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// stateChecker checks every member after each of its steps. It verifies that the member follows the Raft safety rules,
-// and that all stores are identical at the same index.
+// stateChecker checks every member after each of its steps. It reports what the members do to a rules.Checker, which
+// verifies the Raft safety rules. It also verifies that all stores are identical at the same index. A violation fails
+// the run with World.fail, which records the error and returns.
 type stateChecker struct {
 	w     *World
 	rules *rules.Checker
 	// stateHashes holds the store checksum for each applied index, as first observed on any member.
 	stateHashes map[uint64]observedHash
-	// acked holds the write-once keys whose write was acknowledged, with their values.
+	// acked holds the write-once keys whose write was acknowledged, with their values. A write-once key is a key that
+	// the simulated clients use for a single write.
 	acked map[string]string
 	// rejected holds the write-once keys whose write definitely failed, and unanswered holds those whose write has an
 	// unknown outcome.
@@ -51,13 +53,16 @@ func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	if err := c.checkRestored(h, found); err != nil {
 		c.w.fail("member %d incarnation %d: %w", h.id, h.incarnation, err)
 	}
+	// Report the log's entries to the rules, because a write that the crash interrupted may not have been reported yet.
 	for before, e := range withPredecessors(found) {
 		c.rules.Wrote(h.id, before, []raft.Entry{e})
 	}
 
+	// Replace the record of the member's durable log with what it has found. proven and provenTerm are the last index
+	// and term that a later write has recorded as durable. They carry over, because a restart adds no such write.
 	before := s.log
 	s.log = durableLogOf(found)
-	s.log.proven, s.log.provenTerm = min(before.proven, s.log.end()), before.provenTerm // a restart proves nothing new
+	s.log.proven, s.log.provenTerm = min(before.proven, s.log.end()), before.provenTerm
 	if first := h.replica.BasicStatus().First; first != s.log.start+1 {
 		s.log = durableLog{start: first - 1} // the log was reset to the store's position
 	}
@@ -85,6 +90,7 @@ func (c *stateChecker) checkSent(h *host, msgs []raft.Message) {
 }
 
 // checkStore checks a store after a run of its applier, and compares it with the other stores at the same index.
+// installed is set if that run has installed a snapshot instead of applying entries.
 func (c *stateChecker) checkStore(h *host, installed bool) {
 	applied := h.store.Applied()
 	at := raft.Position{Index: raft.Index(applied.Index), Term: raft.Term(applied.Term)}
@@ -97,6 +103,7 @@ func (c *stateChecker) checkStore(h *host, installed bool) {
 	}
 
 	h.checked.applied = applied.Index
+	// A store that the simulator has altered on purpose is expected to differ from the others.
 	if h.alteration.active {
 		c.checkAlteredStore(h, applied)
 		return

@@ -20,9 +20,14 @@ import (
 	"raftsman.dev/controllers/cluster/authority"
 )
 
-// This file adds the Kubernetes-specific checks to the output of `kubectl raft status`. Each check belongs to a topic,
-// and may refer to a runbook. Pass and Undetermined take effect only if the topic has no check yet, so the functions
-// below add problems first and then fall back to those two.
+// This file adds the Kubernetes-specific checks to the output of `kubectl raft status`, which is collected in a
+// status.Cluster, always called s. Each check belongs to a topic, has a result, and may refer to a runbook.
+//
+// s.Add always adds a check. s.Pass and s.Undetermined add one only if the topic has no check yet, so the first call
+// wins. The functions below therefore add problems first, and end with Pass or Undetermined as the fallback.
+//
+// s holds two verdicts on the cluster's health: s.Recorded is what the operator has stored in the RaftCluster, and
+// s.Verdict is based on the best available information, such as the members' own answers.
 
 // The topics of the checks that apply only on Kubernetes.
 const (
@@ -100,6 +105,7 @@ func passOnRecord(s *status.Cluster, topic, message string) {
 	if s.Outdated || s.Recorded.State != s.Verdict.State {
 		s.Undetermined(topic, "the status of the RaftCluster is out of date")
 	}
+	// This has no effect if the topic was just marked as undetermined.
 	s.Pass(topic, "%s (according to the operator)", message)
 }
 

@@ -11,7 +11,18 @@ import (
 )
 
 // This file is the client side of recovery from quorum loss. A recovery rebuilds the cluster from the data of one
-// remaining member, the survivor, and abandons the other members. See request.go for the protocol with the operator.
+// remaining member, the survivor, and abandons the other members. The operator does the work. The plugin only writes
+// spec.recovery and watches the status, by calling these methods in order:
+//
+//  1. AwaitLostQuorum waits until the operator reports that the cluster is unavailable.
+//  2. PlanRecovery writes spec.recovery. The operator answers with a plan in status.recovery, or rejects the request.
+//  3. BeginRecovery confirms the plan by copying its hash into spec.recovery.confirm, which starts the recovery.
+//  4. AwaitRecovery waits for the end of the recovery, and removes spec.recovery.
+//
+// All waiting is done by c.await, and by c.request, which first writes a spec field. Both poll the RaftCluster, and
+// call a check function after each poll until it returns done or an error. Cluster embeds a pointer to the RaftCluster,
+// and each poll overwrites that object. c.Spec and c.Status therefore change during these calls, although c is passed
+// by value: the check function and the next step always see the newest state.
 
 // errRecoveryRefused means that the operator rejected a recovery from one particular survivor.
 var errRecoveryRefused = errors.New("the operator rejected the recovery")
@@ -35,19 +46,23 @@ func (c Cluster) Survivors() (survivors []api.MemberStatus) {
 	return survivors
 }
 
-// isReplaced reports whether m's Pod now runs a different member. The status lists such a Pod twice.
+// isReplaced reports whether m's Pod now runs a different member, for example on a new volume. The status lists such a
+// Pod twice: once for the old member, which has RoleUnknown because it no longer answers, and once for the new member.
 func (c Cluster) isReplaced(m api.MemberStatus) bool {
 	replaces := func(other api.MemberStatus) bool { return other.Name == m.Name && other.Role != api.RoleUnknown }
 	return m.Role == api.RoleUnknown && slices.ContainsFunc(c.Status.Members, replaces)
 }
 
-// AwaitLostQuorum waits until the operator knows whether the cluster has a quorum. It returns an error if the cluster
-// has one, or if the operator would not plan a recovery for another reason.
+// AwaitLostQuorum waits until the operator reports that the cluster has no quorum. It keeps waiting while the operator
+// does not know. It returns an error if the cluster has a quorum, or if the operator would not plan a recovery for
+// another reason.
 func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) error {
 	return c.await(ctx, progress, func() (done bool, _ error) { return !c.MayServe(), c.recoverable() })
 }
 
-// recoverable returns an error if the operator would not start a recovery now.
+// recoverable returns an error if the operator would not start a recovery now. That is the case if the cluster has a
+// quorum. It is also the case in the states that rule out an in-place restore too, which Restorable checks: the cluster
+// is paused, hibernated or still being created, or a restore or recovery is already running.
 func (c Cluster) recoverable() error {
 	if c.is(api.ConditionAvailable) {
 		return fmt.Errorf("the operator reports that %s has a quorum, and needs no recovery\n"+
@@ -57,16 +72,21 @@ func (c Cluster) recoverable() error {
 	return c.Restorable()
 }
 
-// PlanRecovery requests a recovery plan for the best survivor that the operator accepts, and returns that survivor. The
-// plan is stored in c.Status.Recovery. No member is changed until BeginRecovery is called. The error is either the
-// operator's rejection of the best survivor or an API server error. Unless the recovery then begins, the caller must
-// call RemoveRecoveryRequest.
+// PlanRecovery requests a recovery plan for the best survivor that the operator accepts, and returns that survivor.
+// Afterwards c.Status.Recovery holds the plan. No member is changed until BeginRecovery is called. The request stays in
+// the spec, even after an error, so a caller that does not go on to BeginRecovery must call RemoveRecoveryRequest.
 //
-// For acceptDataLoss, see api.RecoverySpec.AcceptDataLoss.
+// If the operator rejects all survivors, the error is its rejection of the best one. Other errors come from the API
+// server or from recoverable.
+//
+// acceptDataLoss permits a recovery that discards writes which may still exist, on the volume of a member that does not
+// answer or in the backup archive.
 func (c Cluster) PlanRecovery(
 	ctx context.Context, acceptDataLoss bool, progress func(string),
 ) (api.MemberStatus, error) {
-	c.Spec.Recovery = nil // RemoveRecoveryRequest must not remove the request of another client
+	// Forget any request that another client has left in the spec. This changes only our copy of the RaftCluster, and
+	// keeps RemoveRecoveryRequest from removing a request that we have not written.
+	c.Spec.Recovery = nil
 
 	// Try each survivor in turn. The newest log may be on a damaged or full volume, which only the operator can detect.
 	var refusal error
@@ -83,6 +103,8 @@ func (c Cluster) PlanRecovery(
 		"kubectl raft restore -n %s %s", c.Namespace, c.Name))
 }
 
+// planRecoveryFrom requests a recovery that keeps the given survivor and abandons all other members, and waits for the
+// operator's plan. The error matches errRecoveryRefused if the operator rejects the request.
 func (c Cluster) planRecoveryFrom(
 	ctx context.Context, survivor string, acceptDataLoss bool, progress func(string),
 ) error {
@@ -120,6 +142,8 @@ func (c Cluster) BeginRecovery(ctx context.Context, progress func(string)) error
 		if plan := c.Status.Recovery; plan != nil && plan.Plan == request.Confirm {
 			return plan.Phase != api.PhasePlanned, nil
 		}
+		// The operator has withdrawn or replaced the plan. Prefer a specific reason, such as a quorum that has
+		// returned.
 		return false, cmp.Or(c.recoverable(),
 			errors.New("the state of the members has changed since the plan was made: run the command again"))
 	})
@@ -139,6 +163,7 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 		return err // keep the request, because removing it could cancel the recovery
 	}
 
+	// The recovery is over: either it is complete, or the operator has canceled it. Remove the request in both cases.
 	recovery := c.Status.Recovery
 	if err := c.RemoveRecoveryRequest(ctx); err != nil {
 		return err
@@ -157,7 +182,8 @@ func (c Cluster) AwaitRecovery(ctx context.Context, progress func(string)) error
 	})
 }
 
-// RemoveRecoveryRequest removes spec.recovery, even if ctx is done. It returns any API server error.
+// RemoveRecoveryRequest removes spec.recovery if it still equals c.Spec.Recovery, which means that no other client has
+// changed it. It works even if ctx is done, and returns any API server error.
 func (c Cluster) RemoveRecoveryRequest(ctx context.Context) error {
 	if c.Spec.Recovery == nil {
 		return nil

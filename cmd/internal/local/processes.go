@@ -10,8 +10,9 @@ import (
 	"raftsman.dev/cmd/raftsman/launch"
 )
 
-// This file starts, signals and stops the member processes. The methods that do so must run on the main goroutine (the
-// one that calls Run); other goroutines use group.call.
+// This file starts, signals and stops the member processes of a local cluster. The user can also kill, freeze and
+// revive them from the cluster's live web page (package page). The methods that change processes must run on the main
+// goroutine (the one that calls Run); other goroutines use group.call.
 
 // startAll starts every member. If there is no cluster yet, the members bootstrap it themselves.
 func (g *group) startAll() error {
@@ -90,8 +91,8 @@ func (g *group) signal(m member, signal syscall.Signal, next page.ProcessState) 
 }
 
 // noteExit records that a process has exited, and returns a message about it, which includes the end of the member's
-// log if the member failed. consequence is appended to the first line. noteExit returns "" if the user killed the
-// process on the page.
+// log if the member failed. consequence is appended to the first line. noteExit returns "" for an expected exit: if the
+// user killed the process on the web page, kill has already set the member's state to ProcessStopped.
 func (g *group) noteExit(process *launch.Process, consequence string) string {
 	for _, m := range g.members() {
 		if m.process != process || m.state == page.ProcessStopped {

@@ -18,11 +18,14 @@ type topic struct {
 	Findings []string `json:"findings,omitempty"`
 }
 
-// newProtection returns the topics that apply to the cluster.
+// newProtection returns the topics that apply to the cluster. o holds what the page has last read from its source (such
+// as the Kubernetes API) and from the members, and p is the cluster's current state as derived from that.
 func newProtection(o *observation, p *currentState) []topic {
 	described := o.cluster.Status
 	current := described
-	if o.sourceError != nil { // otherwise "the newest is 5m old" would stay on the page for hours
+	// While the source fails, keep showing the same topics, but as unknown. Otherwise an outdated text such as "the
+	// newest is 5m old" would stay on the page for hours.
+	if o.sourceError != nil {
 		current = status.Cluster{}
 	}
 
@@ -30,6 +33,7 @@ func newProtection(o *observation, p *currentState) []topic {
 	if described.Has(status.TopicBackups) {
 		topics = append(topics, newTopic(status.TopicBackups, current.Backups, current.Checks))
 	}
+	// Show the archive if the configuration enables it, or if the last leader has reported one.
 	if o.cluster.Archives || o.archives {
 		topics = append(topics, p.archive())
 	}

@@ -18,7 +18,8 @@ type sharedCA struct {
 	Next certificate `json:"next,omitzero"`
 }
 
-// rotateShared creates, rotates or removes the shared CA, according to the spec.
+// rotateShared creates, rotates or removes the shared CA, according to the spec. requested is set if the user has asked
+// for a rotation.
 func (s *State) rotateShared(in Input, requested bool) (err error) {
 	name := string(in.Cluster.Spec.TLS.SharedCASecretName)
 	if name == "" { // removing the field from the spec revokes access
@@ -27,6 +28,8 @@ func (s *State) rotateShared(in Input, requested bool) (err error) {
 		return nil
 	}
 
+	// If the stored CA can be parsed, rotate it if necessary: the issuer creates a successor, and switches to it once
+	// all members trust it. Otherwise there is no usable CA yet, so create one.
 	i := issuer{Next: s.Shared.Next}
 	if i.CA, err = pki.ParseCA(pki.KeyPair{Cert: s.Shared.CA.Cert, Key: s.Shared.CA.Key}); err == nil {
 		err = i.rotate(in, "shared", requested, s.ClientCA)
@@ -49,9 +52,11 @@ func (s *State) trustShared() {
 	}
 }
 
-// addSharedCA adds the shared CA and its key to data, if name is the shared CA's Secret and all members already trust
-// the CA. The CA comes first in ca.crt, because Kamaji signs with the first certificate in that file, and uses all of
-// them to verify the members.
+// addSharedCA adds the shared CA and its key to data, the content of the Secret with the given name. It does so only
+// for the shared CA's Secret, and only once all members trust the CA (it is "established" in the client CA bundle).
+//
+// The CA comes first in ca.crt, because Kamaji signs with the first certificate in that file, and uses all of them to
+// verify the members.
 func (s *State) addSharedCA(name string, data Data) {
 	ca := s.Shared.CA
 	if name == s.Shared.SecretName && s.ClientCA.established().index(ca.Cert) >= 0 {

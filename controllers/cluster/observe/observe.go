@@ -2,8 +2,8 @@
 // and the status that each member reports. A member's failure is recorded in the observation, and never makes the
 // observation fail.
 //
-// The package makes no decisions. Even the choice of which image to compare and which claims to try to expand is left
-// to package plan (see Observation.Image and Observation.Enlarges there).
+// The package makes no decisions. Where an observation depends on a choice, such as which PersistentVolumeClaims to
+// expand in a dry run, it asks package plan.
 package observe
 
 import (

@@ -57,6 +57,8 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 		Schedule:     reported.Schedule,
 		PruneProblem: reported.PruneProblem,
 	}
+	// Until is the time of the newest restorable state, and is zero if there is none. RestorableTime is the latest time
+	// that a restore can specify, and may still be unknown.
 	if reported.Until.IsZero() {
 		return a
 	}

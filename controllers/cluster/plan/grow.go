@@ -9,11 +9,17 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file has the rules that change the number of members. A scale-out creates the Pods (scaleOut), adds their
-// members as learners (addLearners), and promotes them once they have caught up (promoteLearners). A member whose data
-// is lost returns with a new ID, and joins in the same way (replaceLostMembers). A scale-in goes in the opposite order:
-// it removes the members (removeMembers in members.go), then their Pods (scaleIn), and then their volumes
-// (deleteVolumes).
+// This file has the rules that change the number of members. A rule receives the spec (want), the observed state
+// (seen), the leader's Pod and the membership. It returns the next Step and true, or false if it does not apply. A step
+// either acts or, with s.wait, only reports what the operator is waiting for.
+//
+// A scale-out creates the Pods (scaleOut), adds their members as learners (addLearners), and promotes them once they
+// have caught up (promoteLearners). A member whose data is lost returns with a new ID, and joins in the same way
+// (replaceLostMembers). A scale-in goes in the opposite order: it removes the members (removeMembers in members.go),
+// then their Pods (scaleIn), and then their volumes (deleteVolumes).
+//
+// The same steps also grow a new cluster from its first member. bootstrapOr reports them as the operation Bootstrap in
+// that case.
 
 // addLearners is the rule that adds all desired members that have an empty volume and are not in the membership yet. It
 // adds them as learners, in one membership change.
@@ -33,6 +39,8 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		if lacksClusterVersion(p, leader) {
 			continue // checkUnsupportedMember reports it
 		}
+		// If the membership already has a member with this Pod's name, that member has lost its data, and is being
+		// replaced.
 		if len(m.ids(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
 			s.Operation, s.Reason = bootstrapOr(seen, api.OperationReplaceMember), api.ReasonReplacingMember
 		}
@@ -60,7 +68,8 @@ func votersOfSameName(m *Membership, e admin.Member) []string {
 }
 
 // newLearners returns the IDs of the learners that the spec wants, in two groups: learners that replace a voter whose
-// data is lost, and learners that enlarge the cluster.
+// data is lost, and learners that enlarge the cluster. It omits superseded learners, whose Pod already runs a member
+// with another ID.
 func newLearners(want Spec, seen Observation, m *Membership) (replacing, additional []string) {
 	for _, e := range m.Members {
 		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
@@ -157,6 +166,8 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	if !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
 		return s.wait("waiting for more healthy voters before changing the membership")
 	}
+	// budget returns the PodDisruptionBudget's minAvailable for a number of voters. It must suffice both before and
+	// after the change.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
 		s.Action = SetMinAvailable{need}
 		s.Reason = api.ReasonPromotingLearners

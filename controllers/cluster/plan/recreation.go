@@ -27,6 +27,7 @@ func newPod(member string) Recreation { return Recreation{Member: member, Pod: t
 func newMember(member string) Recreation { return Recreation{Member: member, Pod: true, Claim: true} }
 
 // withholding skips the steps whose Recreation the API server has rejected, and remembers the first skipped step.
+// refused maps each rejected Recreation to the reason.
 type withholding struct {
 	refused map[Recreation]string
 	first   *Step
@@ -59,6 +60,7 @@ func (w *withholding) explain(s Step) Step {
 	}
 	message := what + ", because " + w.refused[r]
 
+	// A lost quorum stays the main reason. Any other waiting step is replaced.
 	if s.Reason == api.ReasonQuorumLost {
 		s.Message += "; " + message
 		return s

@@ -15,13 +15,14 @@ import (
 const growthUnit = 1 << 30
 
 // NeededStorage returns the size that all volumes should have. All members hold the same data, so their volumes grow
-// together. The result is the largest of:
+// together. The result is the largest of three sizes: want.Storage from the spec, the size that all volumes already
+// have (see commonSize), and the size for automatic growth.
 //
-//   - want.Storage, the size in the spec;
-//   - the size that automatic growth asks for, up to want.MaxStorage. A volume asks for more if it is filling up or is
-//     too small for a restore. A size that a claim already requests counts too, because the claims are the only record
-//     of earlier growth;
-//   - the size that all volumes already have (see commonSize).
+// The size for automatic growth is limited to want.MaxStorage. Within that limit, it is the largest of:
+//
+//   - the size that any claim already requests, because the claims are the only record of earlier growth
+//   - the grown size of any volume that is filling up
+//   - twice the size of a volume that was too small for a restore
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
@@ -70,10 +71,8 @@ func (o Observation) commonSize(want Spec) resource.Quantity {
 // templateSize returns the volume size for the claim template of a new StatefulSet. A new member's volume must hold the
 // other members' data, even if their volumes have grown beyond the size in the spec.
 //
-// This does not cause a loop of recreations. A StatefulSet is recreated for its size only if that size is below
-// want.Storage or above templateSize. Neither is true for the new StatefulSet, because templateSize does not depend on
-// the StatefulSet. (want.Storage does, through commonSize, but commonSize never exceeds the largest claim that is
-// counted here.)
+// The operator recreates a StatefulSet whose template size is below want.Storage or above templateSize. That cannot
+// loop, because the result lies in this range, and stays the same when the StatefulSet is recreated.
 func (o Observation) templateSize(want Spec) resource.Quantity {
 	size := want.Storage
 	for _, c := range o.Claims {

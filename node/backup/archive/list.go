@@ -13,9 +13,17 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// The leader archives the cluster's changes by uploading deltas, objects that each hold a range of revisions. A restore
+// replays them on a backup, called the base. Deltas and backups belong to a branch, which is one history of the
+// cluster. A new branch starts if the store's history differs from the archived one, for example after a rollback.
+//
 // The leader lists the backup location after its election, after a failed upload, and periodically. From the listing,
-// it determines three things: the branch (history of the cluster) to write to, the position at which the next delta
-// starts (the cursor), and whether the deltas still connect to a backup.
+// it determines three things: the branch to write to, the position at which the next delta starts (the cursor), and
+// whether the deltas still connect to a base.
+//
+// A position is a revision together with a checksum of all writes up to it (the history sum). It is "part of the
+// store's history" if the store has the same checksum at that revision. The uploader embeds its cursor, so u.previous
+// is the delta that ends at the cursor, or nil.
 
 // The pause between two listings is pausePerListing times the duration of the last listing, within these limits. This
 // keeps listing to a small fraction of the time.
@@ -34,6 +42,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 		return err
 	}
 	u.repository = repository
+	// verdicts caches the results of verifying objects. Apply, below, flags the objects that are known to be damaged.
 	u.repository.Verdicts = &u.verdicts
 
 	c, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
@@ -106,6 +115,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	view := u.member.Store.View()
 	defer view.Close()
 
+	// head holds the store's current position, and its position at the revision where the newest branch ends. Place
+	// compares them with that branch, and either continues it or chooses a new branch (placement.Branch is nil).
 	head, err := catalog.HeadOf(ctx, view, c.NewestEnd())
 	if err != nil {
 		return err
@@ -113,7 +124,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	placement := c.Place(head)
 
 	u.duplicates.problem = nil
-	// The newest branch is not part of our history, although we have been uploading. Someone else has written it.
+	// If the store's history differs from the newest branch although we have been uploading, another writer has created
+	// that branch.
 	if own := u.ownBranch(c); placement.Diverged && own != nil && u.duplicates.stillActive(c, own) {
 		// A copy of this cluster is still writing, so stay in our branch. If both copies started new branches, they
 		// would replace each other forever.
@@ -126,6 +138,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	if placement.Branch != nil {
 		sources = []*catalog.Branch{placement.Branch}
 	}
+	// u.tooLarge is the newest revision that did not fit into a delta. The archive cannot continue before it.
 	next, err := findCursor(ctx, view, sources, u.tooLarge)
 	if err != nil {
 		return err
@@ -182,11 +195,13 @@ func (u *uploader) switchTo(placement catalog.Placement, next cursor) {
 	u.checkBase(b, runStart)
 }
 
-// checkBase determines whether b has a backup at or after runStart, on which the uploader's deltas can be replayed. It
-// updates the status accordingly. b is nil for a new branch.
+// checkBase determines whether b has a backup at or after the revision runStart, from which the deltas lead to the
+// cursor without a gap. It updates the status accordingly. b is nil for a new branch.
 func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
 	u.base.missing = b == nil || !u.repository.HasBackupSince(b, runStart)
+	// Record how much a restore would have to replay, and whether pruning needs a newer backup. Both can be reasons for
+	// the uploader to take a backup itself (wantsBackup).
 	if !u.base.missing {
 		u.base.replay = b.Replay()
 		u.base.neededToPrune = u.status.Schedule == "" && u.cfg.Policy.needsBackupToPrune(b, u.member.Clock())
@@ -227,9 +242,11 @@ func (u *uploader) notice(message, details string) {
 	u.status.Notice = details
 }
 
-// firstNewMark returns the number of the first mark (a time and its revision) to upload when continuing at c. It skips
-// marks that are already archived, and marks before the revision runStart, which could not be restored.
+// firstNewMark returns the number of the first mark to upload when continuing at c. A mark is a time and the revision
+// at that time, and the uploader numbers its marks consecutively. firstNewMark skips marks that are already archived,
+// and marks before the revision runStart, which could not be restored.
 func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
+	// marked is the time of the last archived mark.
 	marked := int64(0)
 	if c.previous != nil {
 		marked = c.previous.Until

@@ -10,9 +10,13 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
-// This file converts a time to a revision for a point-in-time restore. Deltas contain marks, which record the revision
-// that was current at the start of each second. Marks depend on the members' clocks, and some seconds have no mark, for
-// example during an election. If the marks do not determine the state exactly, the restore fails instead of guessing:
+// This file converts a time to a revision for a point-in-time restore. The backup archive consists of deltas, objects
+// that each hold the changes in a range of revisions. A delta also contains marks, which record the state at the start
+// of each second: the revision, and the users and roles. A delta's From and Until are the times of its first and last
+// mark, or 0 if it has none.
+//
+// Marks depend on the members' clocks, and some seconds have no mark, for example during an election. If the marks do
+// not determine the state exactly, the restore fails instead of guessing:
 //
 //	second    100  101  102  103  104  105  106
 //	revision   10    -   10    -   15   20   18
@@ -29,10 +33,12 @@ type markedState struct {
 	time     int64
 	revision int64
 	users    *auth.State
+	// repeated is set if the member had already marked this second or a later one, because its clock was set back.
 	repeated bool
 }
 
-// compare orders two states by their position in the history, regardless of their times.
+// compare orders two states by their position in the history, regardless of their times. Users and roles can change
+// without a new revision, so their version breaks a tie.
 func (s markedState) compare(other markedState) int {
 	return cmp.Or(cmp.Compare(s.revision, other.revision), cmp.Compare(s.users.Version(), other.users.Version()))
 }
@@ -41,7 +47,8 @@ func (s markedState) String() string {
 	return fmt.Sprintf("%s (revision %d)", format.Time(format.Second(s.time)), s.revision)
 }
 
-// stateAt returns the state of b at the Unix time at. b.hasTime(at) must be true.
+// stateAt returns the state of the branch b (one history of a cluster) at the Unix time at. The caller must have
+// checked with b.hasTime that the branch's marks cover that time.
 func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
 	deltas := slices.DeleteFunc(b.OwnDeltas(), func(d format.Delta) bool { return d.Until == 0 })
 

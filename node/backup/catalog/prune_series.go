@@ -9,12 +9,14 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A backup schedule prunes its cluster's current branch (history), and also the branches that this branch has replaced
-// after a rollback or a restore. Otherwise, their backups would never expire. Together, these branches are called the
+// A branch is one history of a cluster in a backup location. A rollback starts a new branch, and a restore starts a new
+// cluster with a branch of its own. A backup schedule prunes its cluster's current branch, and also the branches that
+// this branch has replaced. Otherwise, their backups would never expire. Together, these branches are called the
 // series. This file finds the series, and takes care to leave out an earlier cluster that is still running.
 
-// findSeries returns the catalogs and the branches to prune. The first branch contains newest. It is followed by the
-// branches that it has replaced, newest first. findSeries returns nothing if newest is not listed.
+// findSeries returns the catalogs (listings of one cluster each) and the branches to prune. newest is the backup that
+// the schedule has just taken. The first branch contains newest. It is followed by the branches that it has replaced,
+// newest first. findSeries returns nothing if newest is not listed.
 func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
 	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
@@ -33,6 +35,7 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
 	if slices.ContainsFunc(current.Backups, hasRunBefore) {
 		for _, cluster := range replacedClusters(newest) {
+			// Do not verify signatures, because the earlier cluster may have had another signing key.
 			c, err := r.unverified().RecentCatalog(ctx, cluster)
 			if isInaccessible(err) {
 				continue
@@ -40,6 +43,7 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 			if err != nil {
 				return nil, nil, err
 			}
+			// Also leave a cluster alone if it has objects that only a later release can read.
 			hasStopped := c.hasMissedBackup(newest.Schedule, current.lastStored()) && !c.mayHaveGrown()
 			if hasStopped && c.laterReleaseError() == nil {
 				catalogs = append(catalogs, c)
@@ -47,10 +51,12 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 		}
 	}
 
-	// A branch can be pruned if the current branch started after it had ended. A cluster that was abandoned in an
-	// in-place restore needs a second rule, because it counts as replaced even if it uploaded later. It is pruned once
-	// an earlier backup of the schedule is newer than its last object, which means that it has been silent for a whole
-	// period.
+	// A replaced branch b is pruned only if it has evidently ended. Normally current.follows(b) shows that: the current
+	// branch started after b's end.
+	//
+	// After an in-place restore, however, the old cluster counts as replaced even if it kept uploading for a while. Its
+	// branch has ended once a backup of the schedule other than newest is later than b's last object, because b has
+	// then been silent for a whole period of the schedule.
 	hasEnded := func(b *Branch) bool {
 		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
 		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))

@@ -50,6 +50,8 @@ func importDatabase(
 		return err
 	}
 
+	// First try with the history. If that is malformed or contains a key that is too long, import only the current
+	// keys. The database file has no trailing checksum, unlike a snapshot file.
 	err = importWith(etcdfile.OpenDatabaseWithHistory)
 	if errors.Is(err, kv.ErrMalformed) || errors.Is(err, limit.ErrKeyBytes) {
 		report.Printf("the data cannot be imported with its history, so watchers will have to list their keys again")

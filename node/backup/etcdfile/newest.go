@@ -51,7 +51,8 @@ func (f *File) findNewest(ctx context.Context, tx buckets, sorting extsort.Resou
 				return nil
 			}
 
-			// Prefix the length. Otherwise, a longer key with the same prefix could sort between the records of one
+			// The sort key consists of the key's length, the key, and the inverted record number, which puts the newest
+			// record first. Without the length, a longer key with the same prefix could sort between the records of one
 			// key.
 			sortKey = binary.AppendUvarint(sortKey[:0], uint64(len(v.Key)))
 			sortKey = append(sortKey, v.Key...)

@@ -18,8 +18,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Export writes one state of a store as an etcd snapshot file. The file's size must be known before its first page is
-// written, so this takes two passes: NewExport measures the data, and Write streams the file.
+// Export writes one state of a store as an etcd snapshot file. Such a file is a bbolt database, which consists of
+// buckets (tables) of records. The file's size must be known before its first page is written, so this takes two
+// passes: NewExport measures the data, and Write streams the file.
 type Export struct {
 	buckets []bucket // in the order of writtenBuckets
 	pages   int64
@@ -84,7 +85,8 @@ func (e *Export) Bytes() int64 { return e.pages * pageBytes }
 // KeysSum returns the checksum of the view's keys.
 func (e *Export) KeysSum() KeysSum { return e.sum }
 
-// Bounds returns the memory limits that Scan needs to read the file.
+// Bounds returns the memory limits that Scan needs to read the file: the size of the largest record, and the total size
+// of the buckets that precede the keys (HeadBytes).
 func (e *Export) Bounds() (bounds Bounds) {
 	for _, b := range e.buckets {
 		bounds.RecordBytes = max(bounds.RecordBytes, b.size.largestRecord)
@@ -252,6 +254,7 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 
 		// The checksum is the sum of a CRC for each key, which makes it independent of the order.
 		buf = binary.BigEndian.AppendUint64(r.value, valueSum)
+		// Version 0 is a deletion in the view's own revision, which the file includes but which is not a key.
 		if version.Version > 0 {
 			sum.Keys++
 			sum.Hash += crc64.Checksum(buf, table)
@@ -263,8 +266,8 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 
 // eachKey passes a record for each current key version to add, in revision order.
 //
-// etcdutl raises the revision starting from the last record. If no key has the view's revision, as after an import that
-// raised the revision, eachKey therefore ends with a placeholder for that revision.
+// etcdutl takes a snapshot's revision from its last record when it raises the revision. If no key has the view's
+// revision, as after an import that raised the revision, eachKey therefore ends with a placeholder for that revision.
 func eachKey(v *kv.View, sorting extsort.Resources, pace func(bytes int) error, add func(record) error) error {
 	encoder := versionEncoder{
 		revision: 1, // the revision of an empty store

@@ -34,7 +34,6 @@ type Target struct {
 
 // smallStore returns the options for a store that serves no clients, and must fit in any member's memory. Up to four
 // memtables exist at a time, so together they take at most a tenth of the memory limit.
-// dummy
 func smallStore() kv.Options {
 	const minMemTableBytes, maxMemTableBytes = 1 << 20, 16 << 20
 	memTableBytes := min(max(debug.SetMemoryLimit(-1)/40, minMemTableBytes), maxMemTableBytes)
@@ -63,6 +62,7 @@ func UndoUnused(t Target) error {
 		return err
 	}
 
+	// An import leaves an empty log that starts after entry 1.
 	used := found.LogStart.Position.Index != 1 || len(found.Entries) > 0
 	if used {
 		return nil
@@ -84,7 +84,7 @@ type Importer struct {
 	storeDir string
 	start    raft.LogStart
 	volume   *volume
-	stuck    chan error // see volume.stuck
+	stuck    chan error // receives an error if the store has waited too long for disk space
 	// used is set once Load has been called on the current store.
 	used     bool
 	finished bool
@@ -102,7 +102,8 @@ func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
 	}
-	if !t.Closed { // under the operator, the import and the member run as the same user
+	// Only the operator sets Closed. Its imports need no owner check, because they run as the same user as the member.
+	if !t.Closed {
 		if err := checkOwner(t.DataDir); err != nil {
 			return datadir.Identity{}, err
 		}

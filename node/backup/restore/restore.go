@@ -19,10 +19,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A restore loads a backup, called the base, and then replays the archive on it. The archive consists of deltas,
+// objects that each hold the changes in a range of revisions. A catalog.Route is the plan for that: the target state,
+// and the backups from which deltas lead to it without a gap. Finally, the revision is raised ("bumped") above any
+// revision that the old cluster can have reached, so that clients do not mistake old revisions for new ones.
+
 // Request describes a restore into the first member of a new cluster.
 type Request struct {
 	Target newcluster.Target
-	Point  catalog.Point
+	// Point selects the state to restore. The zero value selects the newest state.
+	Point catalog.Point
 	// File is the name of an object with an etcd or Raftsman snapshot, which is restored instead of Point. It may be
 	// compressed (see etcdfile.Unpack), and encrypted like a backup.
 	File string
@@ -152,9 +158,10 @@ func loadEmpty(into Loader) error {
 // errNoBase is wrapped by the error of a restore that could not read any of the route's backups.
 var errNoBase = errors.New("no earlier backup can be read")
 
-// restorePoint restores req.Point. Listing a long archive takes a lot of memory, so unless the point is a time or a
-// revision, it first considers only earlierDeltas deltas before the newest backup. If none of the resulting backups can
-// be read, it tries again with the full listing.
+// restorePoint restores req.Point. Listing a long archive takes a lot of memory, so the first attempt keeps only
+// earlierDeltas of the deltas that precede the newest backup. That limits which older backups it can fall back to. If
+// none of them can be read, restorePoint tries again with the full listing. A time or a revision may lie anywhere in
+// the archive, so it always needs the full listing.
 func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, earlierDeltas int) (Result, error) {
 	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
 		earlierDeltas = math.MaxInt
@@ -236,8 +243,9 @@ func clusterNumbers(ids []string) []uint64 {
 	return numbers
 }
 
-// loadBase loads the newest of the route's backups that can be read. It adds a warning to done for each backup that
-// fails.
+// loadBase loads the newest of the route's backups that can be read. It falls back to an older backup if a backup is
+// missing or damaged (catalog.IsLost), or cannot be decrypted (format.ErrKey). It adds a warning to done for each
+// backup that it skips for these reasons.
 func (r restorer) loadBase(
 	ctx context.Context, into Loader, route *catalog.Route, done *Result,
 ) (format.Manifest, kv.Contents, error) {

@@ -73,8 +73,9 @@ func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) erro
 	return d.saveIdentity()
 }
 
-// FinishNewCluster makes the directory usable by a member again. It also removes the old member's home and its rollback
-// markers, which no longer apply because the new member has not voted or acknowledged anything yet.
+// FinishNewCluster makes the directory usable by a member again. It also removes the files that describe the old
+// member: where it last ran (its home), and the markers of a rolled-back volume and of a conversion from etcd. The
+// rollback markers no longer apply, because the new member has not voted or acknowledged anything yet.
 func (d *Dir) FinishNewCluster() error {
 	for _, name := range []string{homeFile, rolledBackFile, incarnationGapsFile, convertingFile, unfinishedFile} {
 		if err := d.remove(name); err != nil {

@@ -21,8 +21,15 @@ type RecordInfo struct {
 	// Offset is the position in the segment. Bytes is the length, including the header and the padding.
 	Offset int64 `json:"offset"`
 	Bytes  int64 `json:"bytes"`
-	// Kind is "head", "hard", "entries", "restart", "cut", "fill" or "next" (see the package documentation). It is
-	// "damaged" for a range that is not all zeros but holds no valid record.
+	// Kind is one of:
+	//   - "head": the first record of a write
+	//   - "hard": the Raft hard state
+	//   - "entries": log entries
+	//   - "restart": a snapshot has replaced the log
+	//   - "cut": a compaction has moved the start of the log
+	//   - "fill": the content of damaged entries, fetched from a peer
+	//   - "next": the end of a segment
+	//   - "damaged": a range that is not all zeros but holds no valid record
 	Kind string `json:"kind"`
 	// Write is the number of the write that the record belongs to, or 0 if that write's head record is unreadable.
 	// Durable is set only for a head record, and is the newest write that the head proves to be durable.

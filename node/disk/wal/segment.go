@@ -14,12 +14,20 @@ import (
 	"raftsman.dev/node/disk/vfs"
 )
 
-// This file reads and verifies a segment file during recovery. A segment holds a sequence of writes, each of which is a
-// head record followed by the records that were synced with it (see doc.go).
+// This file reads and verifies one segment file while the log is opened. After its header, a segment holds a sequence
+// of writes. A write is a group of records that were synced together, and writes are numbered consecutively:
+//
+//	header | head, entries, hard state | head, entries | next | zeros
+//	         '------- write 7 -------'   '- write 8 -'
+//
+// A "head" is the first record of a write. It holds the write's number and size, and the number of the newest earlier
+// write that was durable. A record of the kind "next" ends a segment, and holds the number of the following segment.
+// Every record also contains the log's salt, a secret random number that distinguishes records from other bytes.
 
 // segment is one segment file as found on disk. Only parts of it are in memory at any time, because a log may be larger
 // than the process's memory.
 type segment struct {
+	// replay is the state of the whole recovery: the log that is being opened (replay.l), and the first read error.
 	replay     *replay
 	number     uint64
 	salt       uint64 // the log's salt, which every valid record contains
@@ -28,13 +36,13 @@ type segment struct {
 	lostReason string // why the whole segment is unusable, or "" if it is usable
 	truncated  bool   // the file is smaller than its header specifies
 	headerOK   bool   // the header is valid
-	firstWrite uint64 // the first write's number, from the header or else the first head; or unknownWrite
+	firstWrite uint64 // the number of the segment's first write, or unknownWrite (0)
 
 	window  view // the cache for bytesAt
 	scanned view // the cache for scan
 }
 
-// view is a part of a segment that is in memory.
+// view is a part of a segment that is in memory. at is the file offset of data[0].
 type view struct {
 	at   int64
 	data []byte
@@ -53,7 +61,8 @@ func isDataLoss(err error) bool {
 	return slices.ContainsFunc(losses, func(loss error) bool { return errors.Is(err, loss) })
 }
 
-// readSegment opens a segment and verifies its header.
+// readSegment opens a segment and verifies its header. If the disk has lost the file or a part of it, that is not an
+// error, but is recorded in lostReason. The caller decides whether the log can do without the data.
 func (r *replay) readSegment(number uint64) (*segment, error) {
 	s := &segment{replay: r, number: number, salt: r.l.opts.Salt}
 	err := s.open()
@@ -120,8 +129,9 @@ func (s *segment) scan(at, n int64) []byte {
 	return s.viewAt(&s.scanned, at, n, s.scanned.data[:0])
 }
 
-// viewAt returns the bytes starting at offset at, after reading them into v if v does not hold them yet. It reuses the
-// memory of spare if that is large enough.
+// viewAt implements bytesAt and scan. If the cache v does not hold the n bytes at offset at, viewAt first refills it
+// with at least windowBytes, starting at a page boundary. The new data overwrites spare if spare is large enough, and
+// is newly allocated otherwise.
 func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	if at < 0 || n < 0 || at+n > s.size {
 		return nil
@@ -232,7 +242,8 @@ func (s *segment) headAt(at int64) (h head, size int, ok bool) {
 	return h, size, true
 }
 
-// isNextRecord reports whether there is a next record, which ends the segment, at offset at.
+// isNextRecord reports whether the record at offset at is of the kind "next" and refers to the following segment. Such
+// a record ends this segment.
 func (s *segment) isNextRecord(at int64) bool {
 	kind, body, _, ok := s.record(at, s.size)
 	return ok && kind == kindNext && len(body) == 8 && binary.LittleEndian.Uint64(body) == s.number+1

@@ -11,8 +11,12 @@ import (
 )
 
 // This file decides whether a stopped etcd cluster can be converted to Raftsman without losing data, and which member's
-// database to import. Only etcd's database is imported, not its log. The plan is a pure function of the members'
-// answers, so all members compute the same plan. conversion.go carries it out.
+// database to import. Only etcd's database is imported, not its log.
+//
+// Raftsman is started in place of etcd on every member. Each member then asks all others for the state of their etcd
+// files, and the replies (type answer) are collected in a survey. The member with the newest database becomes the
+// founder: it creates the new cluster, which the others join. The plan is a pure function of the answers, so all
+// members compute the same plan. If there is no plan, an obstacle explains why. conversion.go carries the plan out.
 
 // EtcdState describes the files of a stopped etcd member. All IDs and indexes are etcd's.
 type EtcdState struct {
@@ -97,10 +101,13 @@ func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPl
 	}
 
 	plan := conversionPlan{cluster: convertedClusterID(voters)}
+	// voters is in the order of own.Members.
 	for i, a := range voters {
 		x := newMember(a.Identity, own.Members[i].Address)
 		if len(voters) == 1 {
-			x.PeerAddress = self.PeerAddress // see surveyEtcd
+			// A single etcd member may have any peer address in its list, so use the address that this member is
+			// configured with.
+			x.PeerAddress = self.PeerAddress
 		}
 
 		plan.voters = append(plan.voters, x)
@@ -181,6 +188,7 @@ func checkSameHistory(founder answer, voters []answer) *obstacle {
 	const advice = "restore the same snapshot with the same flags on all members; if you have restored nothing, " +
 		"start etcd again on all members, and compare them with `etcdctl endpoint hashkv --cluster`"
 
+	// confirmed counts the members whose logs reach the founder's applied index.
 	confirmed := 0
 	for _, a := range voters {
 		hasOtherRevision := a.Etcd.Applied == founder.Etcd.Applied && a.Etcd.Revision != founder.Etcd.Revision
@@ -230,8 +238,9 @@ func checkNothingLost(founder answer, voters []answer) *obstacle {
 	return nil
 }
 
-// convertedClusterID returns a cluster ID that changes whenever etcd changes a member's data, or a member loses its
-// imported copy and with it its member ID. The result is as random as the member IDs.
+// convertedClusterID derives the new cluster's ID from the answers, so that all members compute the same ID. The ID
+// changes if etcd runs again and changes a member's data. It also changes if a member loses its imported copy, because
+// that member then gets a new member ID. The result is as random as the member IDs.
 func convertedClusterID(voters []answer) raft.ClusterID {
 	hash := sha256.New()
 	for _, a := range voters {

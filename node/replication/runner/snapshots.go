@@ -89,6 +89,7 @@ func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), 
 func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 	err := r.snapshots.receiver.Receive(from, c)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		// Remember the shortage, so that the member tries to make room before it accepts the next snapshot.
 		r.room.ranOut.Store(true)
 	}
 	return err
@@ -112,12 +113,16 @@ func (e replicaEnv) SendSnapshot(to raft.MemberID) {
 	})
 }
 
+// sendSnapshot sends a snapshot to the peer, and returns the log position that the peer then holds. A member whose
+// store differs from the majority's must not spread its state.
 func (r *Runner) sendSnapshot(to raft.MemberID, term raft.Term) (raft.Position, error) {
 	if r.Status().IsDiverged() {
 		return raft.Position{}, outcome.ErrDiverged
 	}
 
 	logStart := func() raft.Index { return r.Status().First }
+	// Concurrent calls for one peer share a single attempt. first is true for the call that made the attempt, so that a
+	// failure is logged only once.
 	at, first, err := r.snapshots.dispatcher.Send(r.running, to, term, logStart)
 	if first && err != nil {
 		logging.Warn(r.cfg.Logger, "cannot send a snapshot", "peer", r.Status().Name(to), "error", err.Error())

@@ -59,9 +59,13 @@ func (s *Source) CanResume(held ID, first raft.Index) bool {
 	return held == s.meta.ID && s.meta.LogStart.Position.Index+1 >= first
 }
 
-// Send writes the chunks that the receiver does not hold. It calls sent with each chunk's size before writing the
-// chunk. sent may block to limit the rate, and an error from it aborts the stream. The error matches ErrMismatch, or
-// comes from w, from sent or from the export.
+// Send writes the chunks that the receiver does not hold. held describes the chunks that it does hold, by their number
+// and their combined checksum. For example, if the receiver holds 7 chunks and the nearest resume point follows chunk
+// 5, Send exports from there, only adds chunks 6 and 7 to its own checksum, and sends from chunk 8 on if the two
+// checksums match.
+//
+// Send calls sent with each chunk's size before writing the chunk. sent may block to limit the rate, and an error from
+// it aborts the stream. The error matches ErrMismatch, or comes from w, from sent or from the export.
 func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) error {
 	if held.ID != s.meta.ID {
 		held = HeldChunks{ID: s.meta.ID}

@@ -125,13 +125,18 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		return hello{}, err
 	}
 
+	// r is the reason to refuse the connection, or notRefused. mayJoin is set if this member has no cluster yet, and
+	// may join the dialer's cluster.
 	r, mayJoin := checkHello(t.cfg.Self(), t.cfg.Versions(), in)
+	// The dialer expected another member at this address. Remember it, because a member with an empty data directory
+	// learns from such calls that a cluster already exists.
 	if r == refusedMember {
 		t.recordCaller(in)
 	}
 	if in.kind == kindDescription {
 		t.recordInquirer(in)
 	}
+	// An inquiry only asks for this member's identity or description, which any dialer may do.
 	if r == notRefused && !isInquiry(in.kind) {
 		r, err = t.checkIncarnation(in.Identity)
 		if err != nil {
@@ -139,6 +144,8 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		}
 	}
 
+	// Send the acceptance or refusal. The rest of the handshake fails with ErrRolledBack if the dialer has seen a later
+	// state of this member than its volume holds.
 	err = t.handshaker.answer(c, &in, r, mayJoin)
 	if errors.Is(err, ErrRolledBack) {
 		t.checkRollbackReport(in.Cluster, mayJoin, err)
@@ -184,16 +191,18 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 }
 
 // checkRollbackReport polls the other members after a dialer has reported that this member's volume was rolled back.
-// The dialer alone is not trusted. If the report is true, a member at a known address makes the same report in the
-// poll's handshake, and that isolates this member. unjoined is set if this member has no cluster.
+// The dialer alone is not trusted. The poll's verdict is not needed here: if the report is true, a member at a known
+// address repeats it in the poll's handshake, and that already isolates this member. unjoined is set if this member has
+// no cluster.
 func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, report error) {
 	result, _ := t.pollForDialer(cluster, raft.Question{Report: raft.ReportRolledBack})
 	if !result.alone {
 		return
 	}
 
-	// No other member answers. The dialer is then trusted in two cases: a member without a cluster has no data to lose,
-	// and a cluster's only voter would otherwise keep serving clients on its own.
+	// No other member answers. The dialer is then trusted, and handleRefusal isolates this member, in two cases: a
+	// member without a cluster has no data to lose, and a cluster's only voter would otherwise keep serving clients on
+	// its own.
 	if unjoined || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler) {
 		t.handleRefusal(hello{}, report)
 	}

@@ -114,10 +114,12 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 
 	p.asked = map[string]bool{}
 	p.replies = make(chan reply, maxPolled)
+	// Assume that this member is alone if discovery has worked. The first reply from another member corrects that.
 	result.alone = p.askKnown(ctx) == nil
 	p.ask(ctx, p.callers...)
 
-	// Verdicts are counted by member, because one member may answer at several addresses.
+	// Verdicts are counted by member, because one member may answer at several addresses. This member counts as a vote
+	// against the report.
 	yes := map[raft.MemberID]bool{}
 	no := map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
 	for received := 0; received < len(p.asked); received++ { // a reply may add addresses

@@ -39,7 +39,9 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 			h.ServeHTTP(response, &recorded)
 		}
 
-		audit := log.V(1) // debug level, because the operator polls the status
+		// Successful GET requests are logged only at the debug level, because the operator polls the status. All other
+		// calls are logged normally, with a rate limit for callers without a certificate.
+		audit := log.V(1)
 		if r.Method != http.MethodGet || response.failure != 0 {
 			audit = limits.logFor(log, r, response)
 		}

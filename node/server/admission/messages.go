@@ -8,6 +8,11 @@ import (
 	"net/http"
 )
 
+// A member limits the memory that requests use by "charging" it: reserving it in the Account of the client's
+// connection, and releasing it later. An HTTPCall holds the charges of one HTTP request, which the JSON gateway
+// forwards to the gRPC server in the same process. This file charges the individual messages of such a request, so that
+// a long-lived stream holds memory only for the messages that its handler has not received yet.
+
 const (
 	// prefixBytes is the size of a gRPC message's prefix: a compression flag and the message length.
 	prefixBytes = 5
@@ -79,9 +84,10 @@ func (r *HTTPCall) ForwardMessage(ctx context.Context, message io.Reader, send f
 	return r.AwaitReceived(ctx)
 }
 
-// AwaitReceived waits until the stream's handler has received the most recently read message. The memory that was
-// charged for that message is not released, because the decoder keeps its buffer. Instead, the next message in the body
-// reuses it. AwaitReceived returns the context's error if ctx ends first, and does nothing if r is nil.
+// AwaitReceived waits until the stream's handler has received the most recently read message, which the handler signals
+// with NoteReceived. The memory that was charged for that message is not released, because the JSON decoder keeps its
+// buffer. Instead, resetting messageBytes lets the next message in the body use that memory without a new charge.
+// AwaitReceived returns the context's error if ctx ends first, and does nothing if r is nil.
 func (r *HTTPCall) AwaitReceived(ctx context.Context) error {
 	if r == nil {
 		return nil
@@ -109,7 +115,8 @@ func (r *HTTPCall) NoteReceived() {
 	}
 }
 
-// releasePart releases up to the given number of bytes that charge has added to *part.
+// releasePart releases up to the given number of bytes of one kind of charge. part points to the counter for that kind,
+// r.bodyBytes or r.bufferBytes. Once the call has ended, everything has already been released.
 func (r *HTTPCall) releasePart(part *int64, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

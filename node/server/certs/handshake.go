@@ -22,11 +22,13 @@ const firstReadBytes = 1024
 // plainTextResponse is the response to a plain-text HTTP request on a port that requires TLS.
 const plainTextResponse = "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS: use https:// instead of http://.\n"
 
-// Handshake returns the listen.Handshake function for a port. The function's caller must set a deadline, and close the
-// connection on error. On the HTTP ports, a TLS connection is returned as a *tls.Conn.
+// Handshake returns the listen.Handshake function for a port. That function accepts a connection with TLS or in plain
+// text, as far as the port's current policy allows. Its caller must set a deadline, and close the connection on error.
+// On the HTTP ports, a TLS connection is returned as a *tls.Conn.
 //
-// On the metrics and admin ports, only clients with a certificate are trusted. Other clients make only short requests,
-// so they do not need a protected connection slot, and they must not be able to crowd out the probes.
+// The listener protects the connections that are reported as trusted from being crowded out by others. All connections
+// on the client and peer ports are trusted. On the metrics and admin ports, only clients with a certificate are. Other
+// clients there make only short requests, and must not be able to crowd out the probes.
 func (k *Keeper) Handshake(port Port) func(net.Conn) (_ net.Conn, trusted bool, _ error) {
 	return k.handshake(port, false)
 }
@@ -64,6 +66,8 @@ func (k *Keeper) handshake(port Port, allowPlain bool) func(net.Conn) (net.Conn,
 	}
 }
 
+// accept checks c against the port's policy, and performs the TLS handshake if the client has begun one (c.secure). The
+// policy's mode requires TLS, disables it, or allows both.
 func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	p := k.policy(c.port)
 	switch {

@@ -119,8 +119,11 @@ type Config struct {
 }
 
 // Port is the running client port. It has one HTTP server and several gRPC servers: one for calls through the JSON
-// gateway, one for forwarded requests, and a new one for clients each time the gate starts accepting connections (see
-// connections.go).
+// gateway, one for forwarded requests, and the servers for clients.
+//
+// The gate decides from the member's health whether the port accepts clients. To move clients to another member, the
+// port stops its current gRPC server gracefully, which sends GOAWAY. A stopped server cannot be reused, so Port.enter
+// creates a new one from template each time the gate starts accepting connections.
 type Port struct {
 	cfg         Config
 	gate        *gate.Gate
@@ -132,7 +135,7 @@ type Port struct {
 	observer    *intercept.Observer
 	closeLeader func() // closes the connections for forwarding requests to the leader
 
-	httpKeepAlives chan bool // holds the latest value for switchHTTPKeepAlives
+	httpKeepAlives chan bool // whether HTTP connections may be reused; read by switchHTTPKeepAlives
 	announce       sync.Once // for logging once that the member is ready
 
 	accepting     context.Context // canceled when the port starts to drain
@@ -145,7 +148,7 @@ type Port struct {
 
 	mu struct {
 		sync.Mutex
-		listener *handover.Listener // receives new gRPC connections; nil in Starting and Away
+		listener *handover.Listener // feeds the current server for clients; nil while the gate accepts no connections
 	}
 }
 
@@ -198,8 +201,13 @@ func (p *Port) serveMembers() {
 	p.reportFailure(p.members.Serve(forwarded))
 }
 
-// createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// is decoded, and then passes through the observer, the gate, the guard and the authorizer, in that order.
+// createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. After a
+// request is decoded, it passes through these interceptors in order:
+//
+//  1. The observer records metrics and logs slow calls.
+//  2. The gate rejects calls that another member can serve better.
+//  3. The guard enforces a client's requirement for a leader, and converts errors to gRPC statuses.
+//  4. The authorizer identifies the caller and checks its permissions.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
@@ -244,6 +252,7 @@ func (p *Port) createGRPCServers() {
 		services: map[*grpc.ServiceDesc]any{},
 	}
 
+	// The template keeps its own copy of limits. The server for forwarded requests differs only in its credentials.
 	limits.Credentials = intercept.MemberCredentials()
 	pings := grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 		MinTime:             minPingInterval,
@@ -337,8 +346,9 @@ func (p *Port) Drain(ctx context.Context) {
 	p.members.GracefulStop()
 }
 
-// sendGoAway permanently closes the current gRPC server's listener, which makes that server send GOAWAY. The lock
-// ensures that enter cannot start another server while the caller waits for Port.connected.
+// sendGoAway cancels p.accepting. That closes the current gRPC server's listener, which makes that server send GOAWAY,
+// and keeps Port.enter from starting another server. enter holds the same lock, so no server can start after sendGoAway
+// has returned, and the caller can safely wait for p.connected.
 func (p *Port) sendGoAway() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

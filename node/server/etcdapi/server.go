@@ -26,10 +26,12 @@ type Limits struct {
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. The default is 128, as in etcd.
 	TxnOps int
-	// TxnWork is the maximum number of keys that a write may visit. It is the command.Limits.Work of the write's final
-	// attempt, which also sets FreePass. The default is 1,000,000.
+	// TxnWork is the maximum number of keys that a write may visit. A write that fails with a lower limit is proposed
+	// again with higher limits, and TxnWork is the limit of the last attempt (see command.Limits). The default is
+	// 1,000,000.
 	TxnWork int
-	// Leases is the maximum number of leases. Every grant carries it in command.Limits.Leases. The default is 200,000.
+	// Leases is the maximum number of leases. It is sent with every grant, so that all members apply the same limit.
+	// The default is 200,000.
 	Leases int
 }
 

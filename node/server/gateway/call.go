@@ -69,6 +69,7 @@ func (c inProcessConn) NewStream(
 	return call, nil
 }
 
+// start begins a call, and serves it on a new goroutine until the server's handler returns or ctx ends.
 func (c inProcessConn) start(ctx context.Context, method string) *call {
 	requestReader, requestWriter := io.Pipe()
 	responseReader, response := io.Pipe()
@@ -162,6 +163,7 @@ func (c *call) SendMsg(m any) error {
 	if _, err := c.requests.Write(frame); err != nil && c.manyRequests {
 		return io.EOF
 	}
+	// For a streaming HTTP request, wait until the service has received this message before the gateway reads the next.
 	if c.body != nil && c.body.endRequest(c.ctx) != nil {
 		return io.EOF
 	}

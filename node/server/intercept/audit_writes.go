@@ -104,6 +104,7 @@ func (a *Audit) appendWrites(writes []write, request, response any) []write {
 
 	case *pb.TxnRequest:
 		result, _ := response.(*pb.TxnResponse)
+		// Without a result, either branch may have been executed, so both are appended.
 		if result == nil || result.GetSucceeded() {
 			writes = a.appendBranch(writes, r.GetSuccess(), result.GetResponses())
 		}

@@ -9,7 +9,8 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// compact makes all revisions before c.Revision unreadable. It only changes a number, and GC removes the data later.
+// compact makes all revisions before c.Revision unreadable. It only records that revision, and adds the change to the
+// state hash that members compare. Garbage collection (GC) later "purges" the compacted data, that is, deletes it.
 func (b *batch) compact(c *command.Compaction) error {
 	switch {
 	case c.Revision <= b.meta.Compacted:
@@ -32,8 +33,9 @@ func (s *Store) AddedEvents() int { return s.addedEvents }
 // Clients cannot read such events, but View.RetainedEvents can, for the continuous backup.
 func (s *Store) RetainAfter(revision Revision) { s.retainedAfter.Store(int64(revision)) }
 
-// purgeable returns the newest revision whose events GC may purge. Events at the compacted revision stay, because a
-// watcher may start there.
+// purgeable returns the newest revision whose events GC may purge. That is the revision before the compacted one,
+// because a watcher may still start at the compacted revision, or the revision from RetainAfter if that is older. It
+// never falls below m.Purged, the target of earlier GC steps.
 func (s *Store) purgeable(m meta) Revision {
 	return max(min(m.Compacted-1, Revision(s.retainedAfter.Load())), m.Purged)
 }
@@ -74,7 +76,9 @@ func (s *Store) GC(events int) (more bool, err error) {
 	return !s.Purged(), nil
 }
 
-// purgeSome runs one GC step, and returns the approximate number of purged events.
+// purgeSome runs one GC step, and returns the approximate number of purged events. The step's rows are committed
+// together with the updated metadata. A step has two phases, sweep and drop, each of which visits about the given
+// number of events.
 func (s *Store) purgeSome(events int) (int, error) {
 	s.metrics.purging()
 	m := s.meta

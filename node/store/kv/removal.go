@@ -49,6 +49,7 @@ func (e *txnExecution) removeAll(
 		}
 
 		for _, d := range p.deletions {
+			// Give the batch the chance to write its earlier deletions to the database.
 			if err := e.keys.BeforeDeletion(d.key); err != nil {
 				return 0, err
 			}
@@ -83,6 +84,7 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (dele
 	for _, s := range spans {
 		n, err := e.removeAll(s.Lo, func(from []byte, p *deletionChunk) error {
 			return e.keys.ScanPresent(from, s.Hi, func(kv *KeyValue) error {
+				// The scan also returns the keys that this batch has already deleted, which have Version 0.
 				if kv.Version == 0 {
 					return nil
 				}

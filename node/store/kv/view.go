@@ -22,7 +22,8 @@ type View struct {
 	s *Store
 }
 
-// published is the state after a commit. gen and snapshot are nil once the store is closed.
+// published is the state after a commit. gen is the reference-counted database that holds it; installing a Raft
+// snapshot replaces the database with a new generation. gen and snapshot are nil once the store is closed.
 type published struct {
 	gen      *generation
 	snapshot *mvcc.Snapshot
@@ -45,6 +46,7 @@ func (s *Store) pin() (*published, error) {
 		if now.gen == nil {
 			return now, ErrClosed
 		}
+		// A count of 0 means that the database has just been replaced or closed, so load the newer state.
 		if n := now.gen.refs.Load(); n > 0 && now.gen.refs.CompareAndSwap(n, n+1) {
 			return now, nil
 		}
@@ -88,7 +90,9 @@ func (v *View) Close() error {
 // Applied returns the view's position in the log.
 func (v *View) Applied() Applied { return v.meta.Applied }
 
-// RetainedAfter returns the revision after which the view has all events, whether they are compacted or not.
+// RetainedAfter returns the revision after which the view has all events, whether they are compacted or not. Earlier
+// events are missing because garbage collection has purged them, or because they precede the restore or recovery that
+// created the cluster (its origin).
 func (v *View) RetainedAfter() (Revision, error) {
 	origin, err := v.Origin()
 	return max(v.State.Purged, origin.Revision), err

@@ -11,7 +11,15 @@ import (
 )
 
 // The history is the sequence of all events in revision order, which watchers and garbage collection read. Events are
-// packed into blocks, and each block is one row of the engine. The package doc describes the format.
+// packed into blocks, and each block is one row of the engine. Within a block, each event consists of:
+//
+//   - its revision, as the difference from the previous event's revision
+//   - its key
+//   - the revision of the version that it replaces, or 0, so that garbage collection can find that version
+//   - unless that is 0, the size of the replaced value, shifted left by one bit that says whether it is separated
+//   - the new version, with a length prefix
+//
+// A large value is "separated": it is stored in a row of its own, and the version only refers to it.
 
 // blockBytes is the size at which a history block is closed.
 const blockBytes = 32 << 10
@@ -57,6 +65,8 @@ func AppendEvent(block []byte, last Revision, e *Event) []byte {
 		block = binary.AppendUvarint(block, uint64(e.replaced.valueBytes)<<1|uint64(codec.Flags(e.replaced.separated)))
 	}
 
+	// A deletion, or a version with a separated value, is encoded as it is stored. Any other version consists of its
+	// metadata and its value, which is appended directly to avoid a copy. room is a stack buffer for the short part.
 	var room [64]byte
 	if e.Deletion() || e.KV.separated() {
 		return codec.AppendBytes(block, AppendStored(room[:0], &e.KV))

@@ -81,8 +81,8 @@ func readRegions(r engine.Reader) (all []*region, err error) {
 	return all, err
 }
 
-// loadIndex reads the regions. If there are none, as in a new or salvaged database, it scans all keys to create them,
-// and stores the result.
+// loadIndex reads the regions, and returns the index: the immutable search tree of all regions. If there are no
+// regions, as in a new or salvaged database, it scans all keys to create them, and stores the result.
 func (s *Store) loadIndex() (*regionTree, error) {
 	stored, err := readRegions(s.db)
 	if err != nil {
@@ -97,6 +97,7 @@ func (s *Store) loadIndex() (*regionTree, error) {
 		return edit.root, nil
 	}
 
+	// A database without keys gets one empty region, which need not be stored.
 	if err := edit.split(Span{}, NewReader(s.db).scanVersions); err != nil || edit.root.region.storedKeys() == 0 {
 		return edit.root, err
 	}
@@ -133,6 +134,7 @@ func (e *indexEdit) fill(rows *engine.Writer) {
 		row = binary.AppendUvarint(row, uint64(s.live))
 		row = binary.AppendUvarint(row, uint64(s.deleted))
 		row = binary.AppendUvarint(row, uint64(s.lastDeletion))
+		// If no region starts at lo any more, it was merged into the preceding region s, and its row is deleted.
 		rows.SetOrDelete(row[:keyBytes], row[keyBytes:], bytes.Equal(s.Lo, lo))
 	}
 	e.changed = nil
@@ -145,8 +147,8 @@ type regionWrites struct {
 	split  bool
 }
 
-// addWrites updates the key counts for the writes in w, and splits regions that become too large. scan must read the
-// state that includes these writes.
+// addWrites updates the key counts for the writes in w, and splits regions that become too large. It returns the writes
+// grouped by region. scan must read the state that includes these writes.
 func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]regionWrites, error) {
 	rest := w.inOrder()
 	touched := make([]regionWrites, 0, len(rest))
@@ -154,6 +156,8 @@ func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]regionWrites, er
 		before := e.root.find(w.key(rest[0]))
 		after := *before
 
+		// Count the n writes that fall into this region. Each replaces the key's previous version, which was live if
+		// its Version is positive, with a new version or a deletion.
 		n := 0
 		for ; n < len(rest) && before.endsAfter(w.key(rest[n])); n++ {
 			p := &w.list[rest[n]]

@@ -10,6 +10,11 @@ import (
 
 // View reads from a snapshot, which must stay open while the view is used. Every read may fail with engine.ErrCorrupt
 // or an I/O error. If a callback returns an error, the method stops and returns that error.
+//
+// The store holds the versions of each key, and a history of all events in revision order, which is packed into blocks.
+// A large value is "separated": it has a row of its own, and takes an additional read. A version or event without that
+// value is "bare". Compacted history stays on disk until garbage collection purges it, which it may have done up to
+// State.Purged.
 type View struct {
 	// State is a private copy of the snapshot's state. The caller may lower State.Compacted as far as State.Purged+1,
 	// to read history that is compacted but not yet removed.
@@ -18,7 +23,7 @@ type View struct {
 	snap  engine.Reader
 	store *Store
 	index *regionTree
-	meter *meter // see Within
+	meter *meter // counts the work of reads against a budget; set by Within
 }
 
 // View returns a view of the snapshot.
@@ -98,12 +103,14 @@ func (v *View) BareEvents(from Revision, f func(Event) bool) error {
 // WithValue returns a version from BareEvents with its value filled in. The version may come from another view, but its
 // revision must not be compacted. The caller owns the value.
 func (v *View) WithValue(bare KeyValue) (KeyValue, error) {
+	// Normally the value's row is found, or the read fails for a reason other than a missing or corrupt row.
 	if err := bare.fetch(v.snap, nil); !errors.Is(err, engine.ErrCorrupt) {
 		return bare, err
 	}
 
-	// Since the event was read, the store may have installed a snapshot of a member that stores this value in another
-	// form. If the store is really damaged, this lookup fails too.
+	// The row may be missing without any damage. Since the event was read, the store may have installed a snapshot from
+	// a member that stores this value in another form. Look the version up again by its key and revision. If the store
+	// is really damaged, this lookup fails too.
 	stored, ok, err := v.VersionAt(bare.Key, bare.ModRevision)
 	if err == nil && (!ok || stored.ModRevision != bare.ModRevision) {
 		err = bare.valueNotFound(nil)
@@ -134,6 +141,7 @@ func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) er
 		return fmt.Errorf("events of revision %d, compacted at %d: %w", at, v.State.Compacted, ErrCompacted)
 	}
 
+	// Read one block in each iteration, and continue with the event that follows the block's last event.
 	for from := (eventPosition{revision: at, sub: first}); from.revision == at; from.sub++ {
 		last, block, err := readBlock(v.snap, from)
 		if err != nil || block == nil {

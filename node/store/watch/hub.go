@@ -140,14 +140,15 @@ type Hub struct {
 	running     sync.WaitGroup // the pump and the read-ahead workers
 	lookupSlots chan struct{}  // semaphore that limits the number of concurrent lookups
 
+	// Counters, which are read without the lock.
 	watchers atomic.Int64
 	behind   atomic.Int64
 	queued   atomic.Int64
-	inStore  atomic.Int64 // unsent items that need the store: each Large, and each event with a lookup
+	inStore  atomic.Int64 // queued items whose events or values must still be read from the store
 	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
 
-	readingAhead atomic.Int64 // streams that have read-ahead workers
+	readingAhead atomic.Int64 // streams with workers that read missing values ahead of the sender
 
 	limits limits
 	pump   pump
@@ -185,12 +186,16 @@ func (h *Hub) Step() bool { return h.pump.iterate() }
 // after the batch is visible in the store, but before its proposers receive their results and before garbage collection
 // runs. Publish never waits for a watcher.
 func (h *Hub) Publish(c kv.Changes) {
+	// If c contains a compaction, keep a snapshot open, so that watchers that are slightly behind can still read the
+	// compacted events.
 	if h.watchers.Load() > 0 {
 		h.keepHistory(c)
 	}
 
 	h.mu.Lock()
 	h.mu.compacted = c.Compacted
+	// c.Blocks holds the batch's events. It is empty after a very large deletion, and after the store has switched to a
+	// snapshot (c.Switched).
 	lacksEvents := len(c.Blocks) == 0 && c.Revision > h.mu.revision
 	switch {
 	case h.watchers.Load() == 0:
@@ -204,6 +209,7 @@ func (h *Hub) Publish(c kv.Changes) {
 	}
 
 	h.mu.revision = c.Revision
+	// The permissions may have changed, so cancel the watchers that have lost access.
 	if (c.AuthChanged || c.Switched) && h.watchers.Load() > 0 {
 		h.mu.commands = append(h.mu.commands, (*pump).cancelDenied)
 	}

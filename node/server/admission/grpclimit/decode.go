@@ -51,6 +51,7 @@ func (c *call) receive(read func(any) error, m proto.Message) error {
 	c.arrivedBytes = prefixBytes + in.data.Len()
 	c.response.RequestBytes = int64(requestOverhead + in.data.Len())
 
+	// Decoding a large message also needs a slot, which is a permit to use a CPU. slot.Step waits for that permit.
 	slot := c.account.MessageSlot(c)
 	defer slot.Release()
 	if in.data.Len() > admission.LargeMessageBytes {
@@ -64,7 +65,9 @@ func (c *call) receive(read func(any) error, m proto.Message) error {
 	return c.decode(slot, encoded, m)
 }
 
+// decode decompresses encoded if necessary, and unmarshals it into m.
 func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (err error) {
+	// grow reserves more memory. That may block, so it gives up the CPU permit meanwhile.
 	grow := func(bytes int64) error {
 		slot.Release()
 		if err := c.reserveDecoded(bytes); err != nil {
@@ -97,6 +100,7 @@ func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (er
 // decodedGrowth estimates how many bytes a message grows by when it is decoded. It is iterative, because recursing into
 // a deeply nested message would use stack memory that has not been reserved yet.
 func decodedGrowth(encoded []byte, of protoreflect.MessageDescriptor) int64 {
+	// levels is the stack of the messages that are being examined, with the innermost message last.
 	levels := append(make([]encodedFields, 0, 8), encodedFields{encoded, of.Fields()})
 	growth, depth := int64(0), 0
 	for len(levels) > 0 {

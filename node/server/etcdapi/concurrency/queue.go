@@ -147,10 +147,12 @@ func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare
 // withdraw deletes the key of a failed call, even if the client has gone. Otherwise the key would eventually reach the
 // front, and block the queue for as long as the client renews its lease.
 //
-// A key that is already at the front is not deleted, because another call with the same lease, such as a retry on
-// another member, may have acquired the lock with it. The deletion is therefore conditional on holder, the last known
-// first key, still existing. Errors are ignored, because the client gets the error of its own call, and the key is
-// deleted with its lease at the latest.
+// A key that is already at the front must stay, because another call with the same lease, such as a retry on another
+// member, may have acquired the lock with it. To rule that out atomically, the deletion has the condition that an older
+// key still exists. That key is holder, the last known first key, or the zero ticket if none is known.
+//
+// Errors are ignored, because the client gets the error of its own call, and the key is deleted with its lease at the
+// latest.
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
@@ -193,8 +195,9 @@ func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error)
 	}
 }
 
-// awaitCurrent is like Store.AwaitReadable, but retries after a timeout. If the call failed for lack of a leader, its
-// key could not be withdrawn either, and would later hold the lock without the client knowing.
+// awaitCurrent waits for a read barrier, so that the next view of the queue is up to date. Unlike Store.AwaitReadable,
+// it keeps waiting while there is no leader. Failing the call would be worse: its key could not be withdrawn without a
+// leader, and would later hold the lock without the client knowing.
 func (q *queue) awaitCurrent(ctx context.Context) error {
 	for {
 		err := q.store.AwaitReadable(ctx)

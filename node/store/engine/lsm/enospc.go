@@ -24,9 +24,13 @@ type DiskFullPolicy struct {
 	//
 	// If Wait is nil, a full disk is treated like any other error.
 	Wait func(error) error
-	// ReserveBytes is the free disk space that large flushes must leave for the Raft log and for compactions, which
-	// free space. Compactions and small flushes, which allow the log to be truncated, may use the reserve except for an
-	// eighth that is kept for the manifest.
+	// ReserveBytes is the free disk space that is kept for the Raft log and for work that frees space. Writing a table
+	// fails with ENOSPC if less than this is free:
+	//
+	//	large flushes and snapshot loads   ReserveBytes
+	//	compactions and small flushes      an eighth of ReserveBytes, which is kept for the manifest
+	//
+	// Compactions free space themselves, and small flushes allow the log to be truncated.
 	ReserveBytes uint64
 }
 
@@ -45,13 +49,17 @@ func isNoDescriptor(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// retryFS is a file system that applies a DiskFullPolicy. Table writes are allowed to fail, because Pebble retries
-// them, but at most one table fails per call to Wait. All other writes are retried until there is space, even if Wait
-// returns an error, because Pebble would exit the process if a manifest write failed.
+// retryFS is a file system that applies a DiskFullPolicy. It treats two kinds of file differently.
+//
+// A table write is allowed to fail, because Pebble then retries the whole flush or compaction. retryFS remembers the
+// error, and calls Wait before it creates the next table, which adds the missing pause.
+//
+// All other writes are retried here until there is space, even if Wait returns an error, because Pebble would exit the
+// process if a manifest write failed.
 type retryFS struct {
 	vfs.FS
 	policy   DiskFullPolicy
-	work     *atomic.Uint64        // Options.Work
+	work     *atomic.Uint64        // Options.Work: counts table writes and waits, as a sign of activity
 	tableErr atomic.Pointer[error] // error of the last table that failed
 	added    atomic.Int64          // bytes written by flushes and snapshot loads since the last reserve check
 }
