@@ -57,7 +57,13 @@ func (c Cluster) isReplaced(m api.MemberStatus) bool {
 // does not know. It returns an error if the cluster has a quorum, or if the operator would not plan a recovery for
 // another reason.
 func (c Cluster) AwaitLostQuorum(ctx context.Context, progress func(string)) error {
-	return c.await(ctx, progress, func() (done bool, _ error) { return !c.MayServe(), c.recoverable() })
+	return c.await(ctx, progress, func() (done bool, _ error) {
+		if err := c.recoverable(); err != nil {
+			return false, err
+		}
+		knownToBeUnavailable := !c.MayServe()
+		return knownToBeUnavailable, nil
+	})
 }
 
 // recoverable returns an error if the operator would not start a recovery now. That is the case if the cluster has a
@@ -127,8 +133,12 @@ func (c Cluster) planRecoveryFrom(
 			return false, fmt.Errorf("%w: %s", errRecoveryRefused, c.Status.FullMessage(progressing))
 		}
 
+		if err := c.recoverable(); err != nil {
+			return false, err
+		}
+
 		plan := c.Status.Recovery
-		return plan != nil && plan.Phase == api.PhasePlanned && plan.Survivor == survivor, c.recoverable()
+		return plan != nil && plan.Phase == api.PhasePlanned && plan.Survivor == survivor, nil
 	})
 }
 
@@ -139,8 +149,10 @@ func (c Cluster) BeginRecovery(ctx context.Context, progress func(string)) error
 	request.Confirm = c.Status.Recovery.Plan
 
 	return c.request(ctx, recoveryField, request, progress, func() (done bool, _ error) {
-		if plan := c.Status.Recovery; plan != nil && plan.Plan == request.Confirm {
-			return plan.Phase != api.PhasePlanned, nil
+		recovery := c.Status.Recovery
+		if recovery != nil && recovery.Plan == request.Confirm {
+			hasStarted := recovery.Phase != api.PhasePlanned
+			return hasStarted, nil
 		}
 		// The operator has withdrawn or replaced the plan. Prefer a specific reason, such as a quorum that has
 		// returned.

@@ -1,11 +1,6 @@
 package plan
 
-import (
-	"slices"
-	"time"
-
-	"raftsman.dev/api/admin"
-)
+import "time"
 
 // Absences measures how long the operator has been waiting for members whose nodes are lost. A member is replaced once
 // that time exceeds spec.replaceAfterNodeLoss. The zero value is ready to use.
@@ -68,13 +63,16 @@ func (o Observation) isOnlyMissingMember(p Pod) bool {
 		return false
 	}
 
-	return !slices.ContainsFunc(leader.membership().Members, func(e admin.Member) bool {
-		answers := e.ID == leader.Report.MemberID || progress(leader, e.ID).Active
-		if e.Name == p.Name {
-			return answers
+	for _, member := range leader.membership().Members {
+		answers := member.ID == leader.Report.MemberID || progress(leader, member.ID).Active
+		if member.Name == p.Name && answers {
+			return false
 		}
-		return isVoter(e) && !answers
-	})
+		if member.Name != p.Name && isVoter(member) && !answers {
+			return false
+		}
+	}
+	return true
 }
 
 // nodeLossExpired reports whether the member in p does not respond, and the operator has waited for its node as long as
