@@ -28,7 +28,7 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 //
 //	clients need a certificate   another policy selects the members   result
 //	yes                          either                               the client port admits everyone
-//	no                           yes (d.Isolated)                     it admits Jobs; the other policy decides the rest
+//	no                           yes (d.Isolated)                     it admits Jobs; that policy decides the rest
 //	no                           no                                   the cluster gets no policy
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)

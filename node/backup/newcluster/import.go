@@ -102,7 +102,7 @@ func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
 	}
-	// Only the operator sets Closed. Its imports need no owner check, because they run as the same user as the member.
+	// An import with Closed is run by the operator or by the member itself, so it already runs as the member's user.
 	if !t.Closed {
 		if err := checkOwner(t.DataDir); err != nil {
 			return datadir.Identity{}, err

@@ -16,7 +16,7 @@ import (
 //   - its revision, as the difference from the previous event's revision
 //   - its key
 //   - the revision of the version that it replaces, or 0, so that garbage collection can find that version
-//   - unless that is 0, the size of the replaced value, shifted left by one bit that says whether it is separated
+//   - unless that revision is 0: twice the size of the replaced value, plus 1 if that value is separated
 //   - the new version, with a length prefix
 //
 // A large value is "separated": it is stored in a row of its own, and the version only refers to it.

@@ -142,8 +142,8 @@ type Hub struct {
 
 	// Counters, which are read without the lock.
 	watchers atomic.Int64
-	behind   atomic.Int64
-	queued   atomic.Int64
+	behind   atomic.Int64 // watchers that have not caught up with the newest events
+	queued   atomic.Int64 // bytes of all queued events
 	inStore  atomic.Int64 // queued items whose events or values must still be read from the store
 	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
