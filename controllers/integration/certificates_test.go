@@ -149,7 +149,8 @@ func TestRotationWithCrashes(t *testing.T) {
 	old := c.caSecret(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"=1")
 
-	// Run until the last step of the rotation, which keeps the old client CA until its certificates have expired.
+	// Run until the last step of the rotation, which keeps the old client CA until its certificates have expired. The
+	// old member CA is removed at once. crashes.next selects the write at which each operator crashes.
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
 		func() bool {
 			s := c.get(t).Status.TLS

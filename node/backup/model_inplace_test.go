@@ -12,7 +12,8 @@ import (
 )
 
 // This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
-// bucket. A world is one run with one seed.
+// bucket. A world is one run with one seed. w.chance(n) is true in one of n cases, and w.restoreAndCheck restores from
+// the bucket and checks the result. While a cluster's killed flag is set, it cannot reach the bucket.
 //
 // In an in-place restore, a new cluster replaces a running cluster and uses the same bucket. The new cluster lists the
 // old cluster's ID as "abandoned". From then on, a restore with default settings must choose the new cluster, even if

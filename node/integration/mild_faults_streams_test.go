@@ -16,8 +16,12 @@ import (
 )
 
 // This file contains the long-lived calls of TestMildFaults (see mild_faults_test.go): watches, keep-alive streams, and
-// waiting Lock and Campaign calls. They start before the faults, and must survive them. A trial is one run of a random
-// scenario of faults, and goClients[0] is its etcd Go client with all endpoints.
+// waiting Lock and Campaign calls. They start before the faults, and must survive them.
+//
+// A trial is one run of a random scenario of faults. The scenario is "mild" if clients may notice nothing but a delay.
+// The trial's goClients use etcd's Go client, and goClients[0] has all endpoints. A clientChecker checks the calls of
+// one client, whose single endpoint is the member named only. The call option unchecked exempts a call from those
+// checks. violationf fails the test.
 
 // observedElection is an election whose leader proclaims a new value after the faults.
 const observedElection = "observed"
@@ -67,7 +71,8 @@ func (j clientChecker) checkEnd(call string, err error) {
 	}
 }
 
-// memberHasStopped reports whether the only member of the client has been out of service at any time.
+// memberHasStopped reports whether the client's only member has been out of service at any time. The zero attempt
+// stands for a call that spans the whole trial.
 func (j clientChecker) memberHasStopped() bool { return j.memberWasDown(attempt{}) }
 
 // keepAlive renews a lease on a single stream. It returns the stream's error, unless etcd would have ended the stream
@@ -79,7 +84,7 @@ func (c *oneShotClient) keepAlive(lease clientv3.LeaseID) error {
 		return err
 	}
 
-	// etcd's request timeout is 5 s plus two election timeouts.
+	// etcd's request timeout is 5 s plus two election timeouts. x.election is the election timeout.
 	timeout := 5*time.Second + 2*x.election - x.heartbeat // a member counts ticks, and the first one comes early
 	for {
 		sent := time.Now()

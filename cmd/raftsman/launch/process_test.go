@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Every member must get the peer addresses of all members, and no two listen addresses may be the same.
+// Every member must get the peer addresses of all members. Each member listens on four ports, and no two of the listen
+// addresses may be the same.
 func TestArgs(t *testing.T) {
 	group, taken := Layout("dir", 2379, 3), map[string]bool{}
 	for _, m := range group {

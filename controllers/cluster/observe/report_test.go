@@ -49,6 +49,8 @@ func TestProblemIsObserved(t *testing.T) {
 	}
 }
 
+// A failed TLS handshake is reported as such, whichever side rejects it. The operator rejects the member's certificate
+// if it trusts no CA, and the member rejects an operator that offers only TLS 1.2.
 func TestFailedHandshakeIsReported(t *testing.T) {
 	member := httptest.NewUnstartedServer(nil)
 	member.TLS = &tls.Config{MinVersion: tls.VersionTLS13}

@@ -19,6 +19,7 @@ func loseDiskWhileRejected(t *testing.T, action Action) (w *world, lost string, 
 	w = newWorld(rand.New(rand.NewPCG(5, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)
 
+	// Make an ApplyObjects step necessary, and delete the Pod and the claim of db-1.
 	w.rejectedAction, w.objectsOutdated = action, true
 	lost = w.claims[1].member
 	w.pods[1].terminating, w.claims[1].terminating = true, true
@@ -88,6 +89,7 @@ func TestEditedTemplateIsNotRolledOut(t *testing.T) {
 
 	w.rejectedAction = nil
 	w.requireDone(t)
+	// w.pods is an array of pointers, so this compares the identity of each Pod.
 	if w.pods != pods {
 		t.Error("Pods were replaced after an edit of the StatefulSet, want the same Pods")
 	}

@@ -190,9 +190,9 @@ func (w *world) restoreDuringIncident(int) bool {
 	w.setRestoreRequest(request)
 	begun := w.runUntil(reactionTime, func() bool { return w.persisted.InPlace.InProgress() })
 
-	// A rejection is needless if the incident is harmless, or if there is nothing to protect because the operator can
-	// see that the cluster is down anyway. Even then, a powered-off node or rejected Pods justify a rejection. In
-	// addition, the first answer must predict whether the confirmed restore starts.
+	// Check the answer. A rejection is needless if the incident is harmless. It is also needless if there is nothing to
+	// protect, because the operator can see that the cluster is down anyway. A powered-off node, or an API server that
+	// rejects Pods, justifies a rejection even then.
 	refused := answer.Phase == api.PhaseRefused
 	isKnownDown := !served && !slices.Contains(w.unreachable[:], true)
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
@@ -200,6 +200,7 @@ func (w *world) restoreDuringIncident(int) bool {
 	switch {
 	case refused && (harmless || nothingToProtect):
 		w.violation("a restore is rejected needlessly: %s", answer.Message)
+	// The first answer must predict the outcome: a rejected restore must not start, and a planned one must.
 	case refused == begun:
 		w.violation("the unconfirmed request had phase %s, but after confirmation started = %t", answer.Phase, begun)
 	case refused:

@@ -13,6 +13,10 @@ import (
 // This file runs the simulated cluster (see world_test.go) without injecting faults, and checks liveness: the planner
 // must bring the cluster to the state that its spec describes, within a limited number of iterations. One iteration is
 // one simulated second and one reconcile.
+//
+// In a world, want is the spec, persisted is the RaftCluster's status, and minor is the minor version of the spec's
+// image. A group is a simulated Raft cluster, and serving is the group that clients use. A violation is a broken safety
+// property.
 
 // maxIterations is the maximum number of iterations that a world without faults may take to reach its desired state.
 const maxIterations = 400
@@ -30,15 +34,17 @@ func (w *world) runUntilDone() error {
 			break
 		}
 
-		// Act as the user: restore destroyed data, relieve slow members, revert a rejected version, and follow the
-		// advice to scale out.
+		// Act as the user, who restores destroyed data and fixes whatever the operator cannot.
 		w.restoreLostData()
+		// Make the members that are slow because of their Pod template healthy again.
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
-			w.slowRevision = "" // a scale-in precedes the rollout, and correctly waits for healthy members
+			w.slowRevision = ""
 		}
+		// Revert a version that the operator rejects, or that is older than the cluster version.
 		if s.Refusal != "" || (w.serving != nil && w.minor < w.serving.minor) {
 			w.revertVersion()
 		}
+		// Follow the status's advice to scale out.
 		if s.Stalled != "" && strings.Contains(s.Message, "set replicas to 3") {
 			w.want.Replicas = 3
 			w.resourceVersion++

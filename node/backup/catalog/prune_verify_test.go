@@ -16,13 +16,18 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// damageSnapshot flips one bit in the named backup's snapshot, without changing its size.
+// damageSnapshot flips one bit in the named backup's snapshot, without changing its size. The fixture's snapshots all
+// have the content "snapshot".
 func (f fixture) damageSnapshot(name string) {
 	f.put(path.Join(f.cluster, format.DataDir, name+"-x.db.zst"), []byte("snapshou"), 0)
 }
 
-// newScheduled returns a repository with the daily backups a to e at the revisions 10 to 50, and the deltas between
-// them. Backup a belongs to the given schedule, and the others belong to the schedule "own".
+// newScheduled returns a repository with five daily backups, and the deltas (archived changes) between them. Backup a
+// belongs to the given schedule, and the others belong to the schedule "own", which the tests prune:
+//
+//	backup        a    b    c    d    e
+//	revision      10   20   30   40   50
+//	age in days   4    3    2    1    0
 func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manifest) {
 	f = newFixture(t)
 	for i, name := range strings.Split("abcde", "") {
@@ -34,7 +39,8 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 	return f, newest
 }
 
-// If a backup that the policy keeps is damaged, pruning keeps the nearest intact backup in its place.
+// Pruning also deletes the deltas before the oldest remaining backup, so it relies on that backup. If a backup that the
+// policy keeps is damaged, pruning therefore keeps the nearest intact backup in its place.
 func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -49,13 +55,14 @@ func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 		{"own", Keep{Count: 2}, "d", "c d e", 30},
 		// If the newest backup is damaged, nothing is deleted.
 		{"own", Keep{Count: 2}, "e", "a b c d e", 10},
-		// The age limit keeps d and e. The nearest intact backup before d is b.
+		// The age limit keeps d and e. d is damaged, so b stays too: it is the nearest intact backup before d.
 		{"own", Keep{MaxAge: day}, "cd", "b d e", 20},
 		// No earlier backup is intact, so none is kept.
 		{"own", Keep{MaxAge: day}, "abcd", "d e", 40},
-		// A manual backup can be the substitute, which keeps the archive from that backup on.
+		// The schedule "" makes a a manual backup, which is never pruned. It serves as the substitute for d, so the
+		// archive is kept from a on.
 		{"", Keep{MaxAge: day}, "bcd", "a d e", 10},
-		// The other schedule's only backup is damaged, so the next backup takes its place.
+		// Backup a is kept because it belongs to another schedule. It is damaged, so the next backup, b, is kept too.
 		{"other", Keep{Count: 1}, "a", "a b e", 10},
 	} {
 		f, newest := newScheduled(t, test.scheduleOfA)

@@ -60,6 +60,7 @@ func wantFiles(t *testing.T, dir string, count int) {
 func TestUnpack(t *testing.T) {
 	snapshot := export(t, sample(t, 100, 100))
 	half := len(snapshot) / 2
+	// This is a zstd skippable frame with one byte of content.
 	const zstdMetadata = "\x50\x2a\x4d\x18\x01\x00\x00\x00x"
 
 	for name, packed := range map[string][]byte{

@@ -13,6 +13,11 @@ import (
 // Salvage reads whatever is left of a damaged log, for a store at a given position. It must not return an entry that an
 // unreadable write may have replaced, or that may not follow the store's state.
 //
+// The first record of each write holds the log's last index and hard state before that write, and a summary of the
+// previous write's entries. A single unreadable write can therefore be identified from the following write. Two
+// unreadable writes in a row leave a "gap", whose content is unknown. damagedWrites ends each log with one more, empty
+// write.
+//
 // Each case lists the log's writes. INDEX@TERM appends that entry, and "-" is a write without an entry. The suffixes
 // are:
 //

@@ -24,7 +24,8 @@ import (
 // caught up, it reports the shortage in Stats.UnfitSnapshotBytes.
 
 // unconfirmed is an Env in which the other members never confirm that they hold the snapshot's state. It counts how
-// often they are asked, and checks that the question has a deadline.
+// often they are asked, and checks that the question has a deadline. The embedded alone, the Env of a member without
+// peers, provides the other methods.
 type unconfirmed struct {
 	alone
 	asked int

@@ -7,8 +7,9 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// raisedStore returns a store whose revision was raised, as after a restore. That makes its lease 7, to which the key k
-// is attached, non-renewable.
+// raisedStore returns a store whose revision was raised to 1000, as after a restore. That makes all existing leases
+// non-renewable, so that their holders must acquire their locks again. The store has one such lease, 7, to which the
+// key k is attached.
 func raisedStore(t *testing.T, options Options) *Store {
 	t.Helper()
 	s := mustOpen(t, "s", options)
@@ -52,7 +53,8 @@ func testPutsWithANonRenewableLease(t *testing.T, g testEngine) {
 	}
 }
 
-// The change for a checkpoint must keep NonRenewable set, because the lessor replaces its copy of the lease with it.
+// A checkpoint records a lease's remaining TTL. The change that the store reports for it must keep NonRenewable set,
+// because the lessor replaces its copy of the lease with that change.
 func TestCheckpointOfANonRenewableLease(t *testing.T) {
 	onEachEngine(t, testCheckpointOfANonRenewableLease)
 }

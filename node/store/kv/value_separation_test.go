@@ -88,7 +88,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		defer mustClose(t, s)
 
 		mustApply(t, s, []Entry{w.put("a", separatedText("1")), w.put("b", separatedText("2"))})
-		// Remove the value row of a behind the store's back, and reload the state.
+		// Remove the value row of a, which was written at revision 2, behind the store's back. adopt reloads the state.
 		rows := s.gen.db.NewBatch(0)
 		must(t, errors.Join(rows.Delete(mvcc.ValueRow(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
 		must(t, s.adopt(s.gen))
@@ -224,6 +224,7 @@ func TestValuesAreTheLastRows(t *testing.T) {
 			kinds = append(kinds, key[0])
 			return nil
 		}))
+		// prefixWindow is one of the other kinds of row, and shows that the store has written more than values.
 		if !slices.Contains(kinds, prefixWindow) || slices.Max(kinds) > mvcc.KindValue {
 			t.Errorf("row kinds = %q, want %q among them and none after %q", kinds, prefixWindow, mvcc.KindValue)
 		}

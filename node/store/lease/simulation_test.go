@@ -12,8 +12,11 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file checks the package's guarantee in a simulated cluster: three members, each with a Lessor and its own clock,
-// share one log. The simulation also has a real time, which no member sees.
+// This file checks that no lease expires early, in a simulated cluster: three members, each with a Lessor and its own
+// clock, share one log. The simulation also has a real time, which no member sees.
+//
+// The leader's Lessor "decides" work, which the leader then proposes to the log: the expiry of a lease, or a
+// checkpoint, which records the lease's remaining TTL for the next leader.
 //
 // The oracle is each lease's promise: the real time of its grant or of its last confirmed keep-alive, plus its TTL.
 // When an expiry is committed, the leader must have decided it at or after the promise (see applyToStore).
@@ -43,10 +46,11 @@ type member struct {
 	pausedUntil time.Duration // end of a pause of the process, in real time; the clock continues
 	applied     int
 	term        uint64 // term in which it considers itself the leader
-	noop        int    // index of the no-op of that term
-	leads       bool
-	waiting     []request
-	decided     []entry // decided but not proposed yet
+	noop        int    // log index of the no-op that starts that term
+	// leads is set between Lessor.BeginTerm and EndTerm. A deposed leader may still have it set.
+	leads   bool
+	waiting []request
+	decided []entry // decided but not proposed yet
 }
 
 // request is a keep-alive for which a ReadIndex round has confirmed leadership at real time at. The renewal may happen
@@ -183,6 +187,7 @@ func (w *simulation) renew(m int) {
 		_, err := c.le.Renew(r.id, c.now)
 		l := w.store[r.id]
 		switch {
+		// The renewal has to wait for an entry that is still in flight, so it is tried again later.
 		case errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending):
 			w.stats[err.Error()]++
 			keep = append(keep, r)
@@ -376,6 +381,7 @@ func runWithPauses(rng *rand.Rand) error {
 		}
 
 		if i%stepsPerRun == 0 {
+			// Let the lessor read the clock just before the pause, so that it sees the whole pause as one gap.
 			le.read(now)
 			now += pause
 			bound += pause

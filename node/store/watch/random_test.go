@@ -16,6 +16,10 @@ import (
 // world is a deterministic simulation of a hub, a fake store and several clients. The test decides at random when the
 // hub runs an iteration, when a batch is published, and when a client reads. Each client checks every response against
 // the fake store's complete list of events (see client.check), so the actions below need no checks of their own.
+//
+// The hub's "pump" distributes events to the streams' queues, one iteration for each call of Hub.Step. It serves
+// watchers in groups: the synced group is at the newest revision, and catch-up groups hold watchers that are behind. A
+// client's live map holds the watchers that it expects to exist.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -93,6 +97,7 @@ func (w *world) write() {
 		}
 		revisions = append(revisions, changes)
 	}
+	// The function argument makes the fake store's random choices for this batch.
 	w.unpublished = append(w.unpublished, w.store.write(func() bool { return w.rng.IntN(3) == 0 }, revisions...))
 }
 
@@ -144,7 +149,8 @@ func (w *world) client() *client { return w.clients[w.rng.IntN(len(w.clients))] 
 
 func (w *world) watch() {
 	c := w.client()
-	// Watch would block, and with it the whole simulation, if too many created and canceled responses were unread.
+	// Watch would block, and with it the whole simulation, if maxControls control responses (created or canceled) were
+	// unread.
 	if c.stream.mu.controls >= maxControls-1 {
 		c.read(w.t, 1000)
 	}
@@ -234,12 +240,16 @@ func (w *world) step() {
 }
 
 // checkQueuedBytes checks the size of all queues together, and counts how often they are full. The queues may exceed
-// Options.QueueBytes by one revision, and by two reserves for each stream: one in its queue and one being sent.
+// Options.QueueBytes in two ways:
+//
+//   - The pump always finishes its current revision, and queues it for every watcher.
+//   - Each stream may queue a small reserve (limits.reservedBytes) even while the queues are full. It may hold two such
+//     reserves: one in its queue, and one that is being sent.
 func (w *world) checkQueuedBytes() {
 	// The size of the largest revision that world.write generates, including previous versions.
 	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
 	references := w.coverage["watches"] * eventOverhead // each watcher's reference to that revision
-	// A reserve holds at least one placeholder. The hub also charges a pointer for each event in it.
+	// A reserve holds at least one item, of eventOverhead bytes. The hub charges pointerBytes on top of each item.
 	reserve := max(w.hub.limits.reservedBytes, eventOverhead) * (eventOverhead + pointerBytes) / eventOverhead
 	maxBytes := w.hub.opts.QueueBytes + revision + int64(references+2*reserve*len(w.clients))
 	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
@@ -251,7 +261,8 @@ func (w *world) checkQueuedBytes() {
 }
 
 // runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of iterations.
-// Like pump.run, it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
+// Like pump.run, it stops calling the pump until the pump is woken, so that a missing wake-up is detected. In the loop,
+// more means that the pump should run again, and read that some client has just received a response.
 func (w *world) runUntilIdle() {
 	w.publishAll()
 	for more, read := true, true; more || read; {

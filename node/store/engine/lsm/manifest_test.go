@@ -9,7 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The memory needed to open a database depends on its data, not on the number of flushes since it was last opened.
+// The memory needed to open a database depends on its data, not on the number of flushes since it was last opened. Each
+// flush adds a record to Pebble's manifest, which the next start has to replay, so the manifest must not grow without
+// limit.
 func TestOpenAfterLongUptimeNeedsLittleMemory(t *testing.T) {
 	const (
 		flushes = 1000
