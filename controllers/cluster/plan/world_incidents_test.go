@@ -17,6 +17,10 @@ import (
 //
 // The user first requests a restore without a confirmation. The operator answers with a plan or a rejection, and the
 // user then confirms the plan.
+//
+// A fault's function receives the ordinal n of a Pod to affect, and reports whether the fault was possible. Each Pod
+// has a node of its own, whose state is kept in the Pod's claim. w.violation records a broken property, which fails
+// the test.
 
 // brokenRegistry is the name prefix of images that cannot be pulled.
 const brokenRegistry = "broken/"

@@ -97,7 +97,7 @@ func (w *world) write() {
 		}
 		revisions = append(revisions, changes)
 	}
-	// The function argument makes the fake store's random choices for this batch.
+	// The function argument decides after each event whether the store starts a new block of events.
 	w.unpublished = append(w.unpublished, w.store.write(func() bool { return w.rng.IntN(3) == 0 }, revisions...))
 }
 
