@@ -70,6 +70,7 @@ func cacheOptions(o Options) cache.Options {
 		options.DefaultNamespaces[namespace] = cache.Config{}
 	}
 
+	// noSigner is the reason why the operator does not sign Pod certificates. It is empty if the operator does.
 	if o.noSigner == "" {
 		options.ByObject[&certificatesv1.ClusterTrustBundle{}] = cache.ByObject{Label: hasClusterLabel()}
 		options.ByObject[&certificatesv1.PodCertificateRequest{}] = cache.ByObject{
@@ -88,7 +89,7 @@ func checkAccess(m manager.Manager, o Options) error {
 		kinds = append(kinds, kind)
 	}
 	if o.noSigner == "" {
-		// Signer.Unavailable has already checked the requests.
+		// Signer.Unavailable has already checked the access to PodCertificateRequests.
 		kinds = append(kinds, &certificatesv1.ClusterTrustBundle{})
 	}
 

@@ -6,6 +6,10 @@ import "slices"
 // The observer has a "report" (a Status) from each member that answered, and may have a Probe, such as the state of the
 // Pod, for each "silent" member that did not. An unreachable member may still be working, so the result can also be
 // unknown.
+//
+// The main evidence is Status.Quorate, which means that the member has just completed a linearizable read. A "slow"
+// member (Status.Slow) is unhealthy but still serves clients. Its read may not finish in time for the report even
+// though there is a quorum.
 
 // Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
@@ -40,8 +44,9 @@ func (s *Status) ProgressOf(id string) (Progress, bool) {
 	return s.Progress[i], true
 }
 
-// KeepsUp reports whether the given member has recently replied to this leader and has caught up. A voter under load
-// may lag further than a learner may, as long as the leader is streaming entries to it.
+// KeepsUp reports whether the given member has recently replied to this leader and has caught up. A learner must be
+// close to the commit index (Caught). For a voter it is enough that the leader is streaming entries to it, because a
+// healthy voter may lag under load.
 func (s *Status) KeepsUp(id string) bool {
 	if id == s.MemberID {
 		return true
@@ -187,8 +192,9 @@ func (o Observation) Joined(r *Status) bool {
 	return r != nil && r.State == StateJoined && (o.ClusterID == "" || r.ClusterID == o.ClusterID)
 }
 
-// find returns what is known about the membership entry e. The member counts as stopped if a different member answers
-// under its name, or if its data is unusable.
+// find returns the report or the probe of the member that the membership lists as e. If e has not reported, it counts
+// as stopped in two cases: the report under its name comes from another member or from one that has not joined this
+// cluster, or the observation is complete and contains no such name.
 func (o Observation) find(e Member) ObservedMember {
 	var found ObservedMember
 	if o.Complete {
@@ -234,8 +240,10 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 }
 
 // excludesQuorum reports whether the observation proves that clients have no quorum, whatever the silent members are
-// doing. It does so if no reporting member completes reads, and either no silent member can be serving clients, or too
-// few voters are left to form a majority.
+// doing. That requires that no reporting member completes reads, and in addition one of the following:
+//
+//   - No silent member can be serving clients.
+//   - The voters that may still be working are too few for a majority.
 func (o Observation) excludesQuorum() bool {
 	mayServe := !o.Complete
 	for _, m := range o.Members {

@@ -80,6 +80,7 @@ func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 		}
 	}()
 
+	// PlanRecovery also refreshes c.Status, which then contains the plan.
 	survivor, err := c.PlanRecovery(ctx, o.acceptDataLoss, progress)
 	if err != nil {
 		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
@@ -132,7 +133,8 @@ func describeMembers(w io.Writer, members []api.MemberStatus, now time.Time) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "MEMBER\tLAST TERM\tLAST INDEX\tREVISION\tSTATE")
 
-	// A Pod with a new, empty volume is listed twice. Show only its old member, whose last known state is more useful.
+	// A Pod with a new, empty volume is listed twice under the same name: as the old member, and as a new member that
+	// has not joined (RoleUnjoined). Show only the old member, whose last known state is more useful.
 	entries := map[string]int{}
 	isEmpty := map[string]bool{}
 	for _, m := range members {

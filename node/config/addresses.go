@@ -16,9 +16,11 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Clients connect to the URLs in --advertise-client-urls, so a URL is rejected if no client, or no client on another
-// machine, could connect to it. etcd accepts such URLs, and most clients never read them. Therefore they only cause a
-// warning when the program is invoked as etcd; see Config.AsEtcd and CheckAdvertised.
+// This file checks and completes the addresses that a member advertises to clients and to other members.
+//
+// Advertising an address that others cannot reach, such as 0.0.0.0, is normally an error. etcd accepts such addresses,
+// however, because most clients never read them. When the program is invoked as etcd (Config.AsEtcd), they therefore
+// only cause a warning.
 
 // maxClientURLs limits the total length of the client URLs in bytes, because they are sent in the peer handshake.
 const maxClientURLs = 255
@@ -57,6 +59,7 @@ func (c *Config) validateClientURL(raw string) error {
 			"write it as http://host:port, or https://host:port with TLS", raw)
 	}
 
+	// When invoked as etcd, a member may serve plain text on some addresses (PlainClients) in addition to TLS.
 	isServed := u.Scheme == c.clientScheme() || (c.AsEtcd && len(c.PlainClients) > 0)
 	if !isServed && c.TLSDir == "" { // with a TLS directory, MemberList corrects the scheme
 		return fmt.Errorf("--advertise-client-urls is %q, but clients are served over %s: "+
@@ -164,6 +167,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 // configured as 0, the advertised address gets the port that the operating system chose.
 func (c *Config) Advertise(peer, client net.Addr) {
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, peer.String())
+	// A single-member cluster lists itself without an address, because the address was not known yet.
 	if slices.Equal(c.InitialCluster, Alone(c.Name)) {
 		c.InitialCluster = membership.InitialCluster{{Name: c.Name, Address: c.AdvertisePeer}}
 	}

@@ -31,8 +31,9 @@ func (r Role) String() string {
 // the same outputs.
 //
 // The membership "in force" is the newest membership in the log, whether or not it is committed. An incarnation is one
-// run of a member on its data directory, identified by an increasing number. In examples, 7@3 is the entry with index 7
-// and term 3.
+// run of a member on its data directory, identified by an increasing number. An entry is "lost" if disk corruption has
+// destroyed its content, which the core then fetches from a peer. In examples, 7@3 is the entry with index 7 and term
+// 3.
 type Core struct {
 	cfg         Config
 	hard        HardState
@@ -47,7 +48,7 @@ type Core struct {
 	commit      Index
 	applied     Index
 	applying    Index    // Take has returned the entries up to here in Output.Commit
-	backlogged  bool     // see Backlogged
+	backlogged  bool     // the store is far behind, so appends from the leader are ignored; see Backlogged
 	lastIgnored Position // the last entry of the last append that was ignored because of the backlog
 	writer      logWriter
 
@@ -56,9 +57,9 @@ type Core struct {
 	elapsed int    // since the election timer was reset; on a leader, since the last CheckQuorum
 	timeout int    // the randomized election timeout
 
-	// Campaigns are numbered because successive pre-votes use the same term. See awaitsVote.
+	// Campaigns are numbered because successive pre-votes use the same term, so the term does not identify them.
 	campaign         uint64
-	failoverCampaign uint64 // number of the last campaign started by PeerStopped
+	failoverCampaign uint64 // number of the last campaign started because the leader's process had exited
 	votes            map[MemberID]bool
 	leaderState
 
@@ -70,8 +71,8 @@ type Core struct {
 
 	space           Space // free space of this member's own disk
 	clusterSpace    Space // the leader's latest decision, which determines the commands that it accepts
-	replicated      Index // Heartbeat.Replicated, as last received
-	leaderCompacted Index // Heartbeat.Compacted, as last received
+	replicated      Index // the leader's Core.Replicated, from its last heartbeat
+	leaderCompacted Index // the leader's Core.CompactedByLeader, from its last heartbeat
 	stateCheck      stateCheck
 	placement       placement
 
@@ -145,13 +146,15 @@ func (c *Core) Tick() {
 	c.now++
 	c.elapsed++
 	c.tickRepair()
-	c.trim() // Replicated may have advanced since the last entry was applied
+	c.trim() // drop entries from memory that the followers no longer need
 	if c.role == RoleLeader {
 		c.tickLeader()
 		return
 	}
 
 	// A follower or candidate waits for its election timeout, and then campaigns. The only voter does not need to wait.
+	// Two kinds of member wait longer, so that better candidates go first: a slow member (campaignExtension), and a
+	// member with a full disk or a diverged store (defersCampaign).
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout+c.campaignExtension() && !onlyVoter:
@@ -174,8 +177,10 @@ func (c *Core) canCampaignNow() bool {
 
 func (c *Core) tickLeader() {
 	c.sinceHeartbeat++
+	// Track which followers are faster than this leader, and advance any leadership transfer.
 	c.compareDelays()
 	c.tickTransfer()
+	// The CheckQuorum period is extended if all possible successors are slow, because stepping down would not help.
 	if c.elapsed >= c.cfg.ElectionTicks+c.checkQuorumExtension() {
 		c.elapsed = 0
 		if !c.quorumActive() {
@@ -363,6 +368,7 @@ func (c *Core) takeCommitted() {
 		return
 	}
 	if c.applying+1 < c.log.firstInMemory() {
+		// The next entry to apply is no longer in memory, so ask the caller to read it from disk.
 		c.reread()
 		return
 	}
@@ -393,7 +399,9 @@ func (c *Core) Persisted(seq uint64) {
 	}
 
 	if c.appliesFromDisk() {
-		c.trim() // otherwise only Applied does this, and the store may apply nothing for a long time
+		// Entries that have just become durable can now be dropped from memory. Normally Applied does that, but this
+		// store is waiting for older entries, and may apply nothing for a long time.
+		c.trim()
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
 		c.elapsed = 0 // the vote is sent only now, so give the candidate a full timeout to win
@@ -461,8 +469,9 @@ const maxRecordedIncarnations = 2 * maxMembers
 // member may have lost entries that it had acknowledged, so a leader probes its log again. The commit index does not
 // change.
 //
-// Messages can only raise the recorded incarnation, but a connection that this member opened may also lower it.
-// Otherwise a single message with a false incarnation would lock out the real member.
+// RecordIncarnation also accepts a lower incarnation than the recorded one. Callers must pass a lower one only if it
+// comes from a connection that this member opened, never from a message. Without that correction, a single message with
+// a falsely high incarnation would lock out the real member.
 func (c *Core) RecordIncarnation(id MemberID, incarnation Incarnation) {
 	if incarnation == c.incarnations[id] {
 		return

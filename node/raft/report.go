@@ -71,6 +71,7 @@ type Answer struct {
 
 // Answer evaluates another member's question against this member's own state. It does not modify the core.
 func (c *Core) Answer(from MemberID, q Question) Answer {
+	// "The member" in a report is the one that asks, which is from.
 	known, yes := true, false
 	switch q.Report {
 	case ReportAdded:
@@ -88,6 +89,7 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 		known = own.Index != 0
 		yes = own.Sum != q.Sum
 	case ReportTerm:
+		// A candidate is one term ahead of the members that have not received its vote request yet.
 		yes = q.Term <= c.hard.Term+1
 	default:
 		known = false
@@ -115,12 +117,14 @@ func (c *Core) hasCommitted(at Position, sum uint32) bool {
 	return at.Index >= c.log.firstInMemory() && c.log.at(at.Index).Sum == sum
 }
 
-// conflictAt builds the event for an append that conflicts with this member's committed entry at the given index.
+// conflictAt builds the event for an append that conflicts with this member's committed entry at the given index. The
+// event describes the leader's version of that entry, which is either a.Prev or one of a.Entries.
 func (c *Core) conflictAt(leader MemberID, a Append, at Index) CommittedConflict {
 	conflict := CommittedConflict{Leader: leader, Index: at, Term: a.Prev.Term}
 	if at > a.Prev.Index {
 		e := &a.Entries[at-a.Prev.Index-1]
 		conflict.Term = e.Term
+		// If the terms are equal too, only the checksum distinguishes the two versions.
 		if c.log.holds(e.Position()) {
 			conflict.Sum = e.Sum
 		}

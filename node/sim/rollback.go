@@ -8,8 +8,20 @@ import (
 )
 
 // This file simulates a member that restarts on an older copy of its volume, for example after a volume snapshot was
-// restored. Such a member has forgotten votes and acks, so it must refuse to start if a peer has seen a later state. An
-// incarnation is the increasing number that identifies one run of a member.
+// restored. Such a member has forgotten votes and acks, so it must refuse to start if a peer has seen a later state. A
+// peer can notice that from the member's incarnation, the increasing number that identifies one of its runs. For
+// example:
+//
+//  1. Member 1 stops after incarnation 20, and saveVolume copies its volume.
+//  2. It runs as incarnation 30, which member 2 notes in recordPeer.
+//  3. rollBack restarts it on the copy, whose last incarnation is 20.
+//  4. During that start, checkRollback asks member 2, which remembers incarnation 30, so the start is rejected.
+//
+// If no running and reachable peer remembers a later state, Raftsman cannot detect the rollback and guarantees nothing.
+// The simulator then undoes the rollback.
+//
+// Each host keeps two records of every other member. host.peers is what a real process would know, and is lost at a
+// restart. host.peerHistory survives restarts, and serves only to check that a healthy volume is never rejected.
 
 // errRollbackUnknown aborts a start on a rolled-back volume when no reachable peer can detect the rollback.
 var errRollbackUnknown = errors.New("no reachable peer has seen a later state of this member")
@@ -22,7 +34,7 @@ type peerRecord struct {
 	incarnation raft.Incarnation
 }
 
-// recordPeer records what a message reveals about its sender.
+// recordPeer records what a message reveals about its sender, in both host.peers and host.peerHistory.
 func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 	s, history := h.peers[from.Member], h.peerHistory[from.Member]
 	b := h.replica.BasicStatus()
@@ -36,9 +48,9 @@ func (h *host) recordPeer(from transport.Identity, m raft.Message) {
 	h.peers[from.Member], h.peerHistory[from.Member] = s, history
 }
 
-// checkWithPeers compares the member's disk state with what the reachable peers have seen. reason is the rollback error
-// that the handshake would return, or nil. mustDetect reports whether a peer has seen a later incarnation, in which
-// case the rollback must not go unnoticed.
+// checkWithPeers compares the member's disk state with what the reachable peers have seen since they started. rejection
+// is the production code's verdict: the error that the peer handshake would return, or nil. mustDetect is the
+// simulator's own verdict: it is true if a peer has seen a later incarnation than the disk has.
 func (h *host) checkWithPeers(held transport.DiskState) (mustDetect bool, reason error) {
 	for _, p := range h.w.runningHosts() {
 		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
@@ -53,10 +65,9 @@ func (h *host) checkWithPeers(held transport.DiskState) (mustDetect bool, reason
 	return mustDetect, reason
 }
 
-// checkRollback is the last step of a process start. It returns an error if the volume was rolled back, whether or not
-// a peer has noticed. It also checks the production code's detection in both directions, and fails the run if:
-//   - a peer has seen a later incarnation, but no peer reports a rollback;
-//   - the volume was not rolled back, but some member would report a rollback on the basis of all it has ever seen.
+// checkRollback is the last step of a process start. It returns an error, which aborts the start, if the volume was
+// rolled back. It also fails the simulation if the production code misses a rollback or raises a false alarm.
+// (World.fail only records the failure, and then returns.)
 func (h *host) checkRollback(restored raft.Restored) error {
 	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
 	mustDetect, reason := h.checkWithPeers(held)
@@ -65,12 +76,14 @@ func (h *host) checkRollback(restored raft.Restored) error {
 		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation",
 			h.id, h.incarnation)
 	case h.diskFault.rolledBack && reason != nil:
+		// When a start fails with damaged set, startFailed sets diskFault.dataLost. rollBack looks for that flag.
 		h.diskFault.damaged = true
 		return reason
 	case h.diskFault.rolledBack:
 		return errRollbackUnknown
 	}
 
+	// The volume was not rolled back. No member may report a rollback, even with everything that it has ever seen.
 	for _, p := range h.w.hosts {
 		if err := p.peerHistory[h.id].CheckRollback(h.identity(), held); err != nil {
 			h.w.fail("member %d incarnation %d is reported as rolled back by member %d, "+
@@ -88,8 +101,9 @@ func (h *host) saveVolume() {
 	}
 }
 
-// rollBack restarts the member on an older copy of its volume. The start must be rejected if a reachable peer has seen
-// a later state. Otherwise there is no guarantee, so the simulator restores the newer volume.
+// rollBack kills the member and restarts it on an older copy of its volume. checkRollback always aborts that start. If
+// a peer has detected the rollback, the member's data counts as lost, and the simulated operator replaces the member.
+// Otherwise rollBack puts the newer volume back.
 func (h *host) rollBack() {
 	w := h.w
 	if h.olderVolume == nil || h.diskFault.kind != "" || h.isStoreDamaged() || !w.canDestroy(h) {
@@ -101,7 +115,7 @@ func (h *host) rollBack() {
 	h.volume, h.olderVolume = *h.olderVolume, nil
 	h.diskFault = diskFault{kind: "volume rolled back", rolledBack: true}
 	h.start()
-	// A detected rollback makes the failed start mark the data as lost.
+	// dataLost is now set only if a peer has detected the rollback.
 	if !h.diskFault.dataLost {
 		w.count("volume rolled back: no peer can detect it, skipped")
 		h.volume, h.diskFault = newer, diskFault{}

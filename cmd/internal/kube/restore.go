@@ -10,8 +10,18 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restorable returns an error if the cluster's state currently rules out both an in-place restore and a recovery. If it
-// returns nil, the operator may still reject the request for other reasons.
+// An in-place restore replaces the data of a running cluster with a backup. This file requests one from the operator:
+//
+//  1. The plugin writes a request to spec.restoreInPlace.
+//  2. The operator rejects it, or publishes a hash of its plan in status.restoreInPlace.plan.
+//  3. The plugin confirms the plan by copying the hash to the request's Confirm field.
+//  4. The operator starts the restore, and sets status.restoreInPlace.request to show that.
+//
+// Cluster embeds a pointer to the RaftCluster. c.request and c.await poll the API server and overwrite that object, so
+// c.Spec and c.Status change during these calls, although the receivers are values.
+
+// Restorable returns an error if the cluster is in a state in which neither an in-place restore nor a recovery from
+// quorum loss can start. If it returns nil, the operator may still reject the request for other reasons.
 func (c Cluster) Restorable() error {
 	switch {
 	case c.Status.RestoreInPlace.InProgress():
@@ -47,6 +57,7 @@ func (c Cluster) Archive() (archive api.ArchiveStatus, working bool) {
 		return api.ArchiveStatus{}, false
 	}
 
+	// RestoreAmbiguous means that archiving works, but that a restore would have to specify which history to use.
 	reason := c.condition(api.ConditionArchiving).Reason
 	return *c.Status.Archive, reason == api.ReasonChangesArchived || reason == api.ReasonRestoreAmbiguous
 }
@@ -68,6 +79,7 @@ func (c Cluster) BeginRestore(ctx context.Context, request api.RestoreInPlaceSpe
 		return err
 	}
 
+	// planRestore has refreshed c, so the spec now holds the request, and the status holds the plan.
 	request = c.Spec.RestoreInPlace
 	request.Confirm = c.Status.RestoreInPlace.Plan
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
@@ -75,6 +87,7 @@ func (c Cluster) BeginRestore(ctx context.Context, request api.RestoreInPlaceSpe
 		switch {
 		case restore == nil || restore.Plan != request.Confirm:
 			return false, ErrOtherRestore
+		// The operator has started the confirmed restore.
 		case restore.Request != nil:
 			return true, nil
 		}
@@ -88,7 +101,9 @@ var ErrOtherRestore = errors.New("another restore or a recovery has started in t
 
 // planRestore writes an unconfirmed request, and waits for the operator's plan.
 func (c Cluster) planRestore(ctx context.Context, request api.RestoreInPlaceSpec, progress func(string)) error {
-	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{} // if the write fails, the cleanup must remove nothing
+	// Forget any request that was already in the spec. Otherwise, if the write below fails, removeRestoreRequest would
+	// remove another client's request.
+	c.Spec.RestoreInPlace = api.RestoreInPlaceSpec{}
 
 	request.ClusterID = api.ID(c.Status.ClusterID)
 	return c.request(ctx, restoreField, request, progress, func() (done bool, _ error) {
@@ -96,7 +111,8 @@ func (c Cluster) planRestore(ctx context.Context, request api.RestoreInPlaceSpec
 	})
 }
 
-// checkRestorePlan returns an error unless the status contains a plan that is waiting for confirmation.
+// checkRestorePlan returns an error unless the status contains a plan that is waiting for confirmation. If the status
+// has a Request, it describes a restore that has already started.
 func (c Cluster) checkRestorePlan() error {
 	restore := c.Status.RestoreInPlace
 	switch {
@@ -108,6 +124,8 @@ func (c Cluster) checkRestorePlan() error {
 	return nil
 }
 
+// removeRestoreRequest removes the request that planRestore has written from the spec. Such a request always has a
+// ClusterID.
 func (c Cluster) removeRestoreRequest(ctx context.Context) error {
 	if c.Spec.RestoreInPlace.ClusterID == "" {
 		return nil

@@ -42,6 +42,7 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	eventsRead := false
 	for n := range s.Seen.StatefulSet.Replicas {
 		name := s.Want.Pod(n)
+		// s.Seen.Pods is the planner's view of s.pods, with the same indexes.
 		i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == name })
 		exists := i >= 0
 		started := exists && s.pods[i].Status.PodIP != ""
@@ -50,6 +51,7 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		switch {
 		case exists && s.pods[i].DeletionTimestamp != nil:
 			why = terminatingReason(&s.pods[i])
+		// The member has answered the operator, so it is running.
 		case exists && s.Seen.Pods[i].Report != nil:
 			continue
 		case !started && !eventsRead:
@@ -157,6 +159,7 @@ func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentio
 		return ""
 	}
 	last := slices.MaxFunc(about, func(a, b corev1.Event) int {
+		// If a warning and a normal event have the same time, the warning counts as newer.
 		return cmp.Or(eventTime(&a).Compare(eventTime(&b)), cmp.Compare(isWarning(&a), isWarning(&b)))
 	})
 	if isWarning(&last) == 0 {
@@ -252,6 +255,7 @@ func notReadyReason(p *corev1.Pod) string {
 	added := slices.DeleteFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
 		return c.Name == api.MemberContainer || c.Ready
 	})
+	// Prefer a container that is failing to one that is merely not ready.
 	for _, c := range added {
 		if why := containerFailure(p, c); why != "" {
 			return why

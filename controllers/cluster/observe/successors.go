@@ -102,10 +102,13 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 // StatefulSet, or nil if there is none.
 //
 // The API server accepts a StatefulSet even if it would reject the StatefulSet's Pods. With such a template, no member
-// would return after its node is drained. A template whose Pods fail validation is therefore never applied. A template
-// whose Pods are rejected for another reason is applied only if there is no StatefulSet yet, or if a member is already
-// down and the current template is rejected too, because the new template may then be the fix. While all Pods are
-// ready, a rejection of the current template proves nothing, because a quota may merely be full.
+// would return after its node is drained. CheckTemplate therefore creates a Pod with a dry run. If that fails
+// validation, the template is never applied. If it is rejected for another reason, such as a quota, the template is
+// applied in only two cases:
+//
+//   - There is no StatefulSet yet.
+//   - A member is already down, and the current template is rejected too, so the new template may be the fix. While all
+//     Pods are ready, that second rejection would prove nothing, because a quota may merely be full.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
 		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))

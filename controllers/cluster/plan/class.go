@@ -7,16 +7,22 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// The StorageClass of a claim is immutable. To change the class, the operator first recreates the StatefulSet with the
-// new claim template, and then replaces the members one at a time, so that each gets a new volume (see replace.go).
+// The StorageClass of a claim (PersistentVolumeClaim) is immutable. To change the class, the operator first recreates
+// the StatefulSet with the new claim template, and then replaces the members one at a time, so that each gets a new
+// volume.
+//
+// A "rule" is a function that returns the operator's next step and true, or false if it does not apply. The planner
+// tries the rules in a fixed order. OtherClass, on a claim or on the StatefulSet's template, means that it was not
+// created for the spec's class.
 
 // ChangesClass reports whether the StatefulSet or any claim does not have the spec's StorageClass yet.
 func (o Observation) ChangesClass(want Spec) bool {
 	return (o.StatefulSet != nil && o.StatefulSet.OtherClass) || slices.ContainsFunc(o.Claims, want.changesClassOf)
 }
 
-// changesClassOf reports whether claim c must be replaced by a claim with the spec's StorageClass. An existing volume
-// is kept if the spec specifies no class, or if its member is about to be removed anyway.
+// changesClassOf reports whether claim c must be replaced by a claim with the spec's StorageClass. An Empty claim has
+// no volume yet, so replacing it costs nothing. An existing volume is kept if the spec specifies no class, or if its
+// member is about to be removed anyway.
 func (s Spec) changesClassOf(c Claim) bool {
 	if c.Empty {
 		return c.OtherClass
@@ -24,9 +30,9 @@ func (s Spec) changesClassOf(c Claim) bool {
 	return c.OtherClass && s.Class != "" && s.isDesired(c.Pod)
 }
 
-// discardsClassOf is like changesClassOf, for the claim of a Pod that has no voter. The class of a newly created volume
-// may be what keeps the member from becoming a voter, so such a volume is also replaced if its class was merely removed
-// from the spec.
+// discardsClassOf is like changesClassOf, for the claim of a member that is not a voter yet. It also covers the case
+// that the user has removed the class from the spec. A volume that was created for this new member (CreatedEmpty) is
+// then replaced too, because its class may be what keeps the member from catching up.
 func (o Observation) discardsClassOf(want Spec, c Claim) bool {
 	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
@@ -36,9 +42,11 @@ func (o Observation) providesClass() bool {
 	return !o.StatefulSet.OtherClass && !o.StatefulSet.Terminating && o.ClassProblem == ""
 }
 
-// changeTemplateClass is the rule that recreates the StatefulSet, leaving its Pods running, because the classes and the
-// size in its claim template are immutable. It does not wait for missing members, which may be missing because the
-// current class provides no volumes. Nor does it wait for the expansion of volumes that are about to be replaced.
+// changeTemplateClass is the rule that recreates the StatefulSet, leaving its Pods running. That is the only way to
+// change the StorageClass, the VolumeAttributesClass or the size in its claim template.
+//
+// The rule does not wait for missing members, which may be missing because the current class provides no volumes. Nor
+// does it wait for the expansion of volumes that are about to be replaced.
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
@@ -49,7 +57,8 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	// A different VolumeAttributesClass needs no new volume, so a quota need not have room for another claim.
+	// recreates lists the objects whose creation is first tried with a dry run. Include a claim only if new volumes are
+	// needed. A different VolumeAttributesClass needs none, so it must not be rejected because a quota is full.
 	recreates := Recreation{StatefulSet: true}
 	if otherVolumes {
 		recreates.Member, recreates.Claim = want.Pod(0), true
@@ -97,6 +106,7 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 // because the learner may never catch up on that volume.
 func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
+		// Skip a learner that has the name of a voter, because it is already replacing that voter.
 		if isVoter(e) || keepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
 			continue
 		}

@@ -27,7 +27,7 @@ type Job struct {
 	Succeeded, Failed bool
 	// Running is true while the container of an attempt is running.
 	Running bool
-	// Problem is the error of the last attempt.
+	// Problem is the error of the last attempt. For a Foreign Job, it explains the conflict instead.
 	Problem string
 	// Unreachable is true if the last attempt could not list the backups.
 	Unreachable bool
@@ -100,9 +100,11 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 	claim, _ := seen.claim(run.Member)
 	boundElsewhere := claim.Bound && strings.Contains(seen.Job.Blocked, "node affinity")
 	hasNoData := !seen.Persisted.Initialized || (claim.CreatedEmpty && claim.MemberID == "")
+	// stranded is not empty if no usable node can reach the member's volume.
 	stranded := seen.describeStranded(want, claim)
 
 	switch {
+	// The Job performs a recovery.
 	case run.Restore == nil:
 		return "if you correct the spec, also delete the Job"
 	case stranded != "":

@@ -171,6 +171,7 @@ func checkTemplate(want Spec, seen Observation) string {
 		return ""
 	}
 
+	// The status records the last image that is known to have worked.
 	proven, image := seen.Persisted.Image, seen.templateImage()
 	if proven == "" || proven == image {
 		return "no member is ready with the new Pod template: wait for the rolling update, or revert the spec"
@@ -206,6 +207,7 @@ func checkPendingPods(want Spec, seen Observation) string {
 		}
 
 		text := fmt.Sprintf("Pod %s cannot run: %s; correct that", blocked.Name, blocked.Reason)
+		// A cluster with at most this many replicas would not include the blocked Pod.
 		if lower := want.Ordinal(blocked.Name); lower > 0 {
 			text += "; or restore with fewer members after " + scaleCommand(want, lower)
 		}

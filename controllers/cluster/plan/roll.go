@@ -7,9 +7,17 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// rollingUpdate is the rule that replaces Pods with an outdated revision, one at a time. Pods that are not ready go
-// first, and the rest follow in the order of firstToDisrupt. The leader transfers leadership before it is replaced. The
-// next Pod is replaced only when all other members are healthy, or healthObstacle tolerates them.
+// This file has the planner's rules for replacing Pods. A rule returns the operator's next step and true, or false if
+// it does not apply. Step.wait returns a step that only waits, and true, so it also keeps the later rules from running.
+//
+// The "budget" is the PodDisruptionBudget. A member is "impaired" if it reports that it is unhealthy, other than
+// because it is starting. A Pod is "held back" if its member is ready but the Pod is not (see isHeldBack).
+
+// rollingUpdate is the rule that replaces Pods with an outdated revision, one at a time, in the order of nextToUpdate.
+// The leader transfers leadership before it is replaced.
+//
+// Normally a Pod is replaced only when all other members are healthy. So that a fix can reach several impaired members,
+// healthObstacle makes an exception if the Pod's own member is unhealthy and enough voters remain without it.
 func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	next, ok := nextToUpdate(seen, leader)
 	if !ok {
@@ -37,10 +45,12 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("waiting before %s is updated, because %s", next.Name, why)
 	}
 
-	// Wait until all other Pods serve clients. Along the way, find out whether the PodDisruptionBudget counts fewer
-	// members than really take part in the quorum (budgetMissesMember).
+	// The budget counts only ready Pods, so it may miss members that do take part in the quorum. That is the case if a
+	// Pod is held back. It is also the case if next is impaired, and the other available voters are too few for the
+	// budget.
 	available := countKeepingUp(leader, voters, append(seen.unavailableMembers(), disrupted...))
 	budgetMissesMember := next.isImpaired() && available < budget(len(voters))
+	// Wait until all other Pods serve clients.
 	for _, p := range seen.Pods {
 		heldBack := seen.isHeldBack(p)
 		budgetMissesMember = budgetMissesMember || heldBack
@@ -170,6 +180,7 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 		case p.Terminating:
 			return s.wait("Pod %s is being replaced", p.Name)
 		case p.Report == nil:
+			// If the leader is in contact with all voters, only the operator's connection is at fault.
 			if p.probe().MayServe() && countKeepingUp(leader, m.Voters(), nil) == int32(len(m.Voters())) {
 				s.Reason = api.ReasonMemberUnreachable
 			}

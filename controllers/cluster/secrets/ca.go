@@ -58,6 +58,7 @@ func getCASecret(
 	cluster client.ObjectKey,
 ) (*corev1.Secret, error) {
 	secret, err := get(ctx, from, namespace, CASecretName(cluster))
+	// A Secret is unrelated only if it neither has the operator's label nor contains valid CAs.
 	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
 		return nil, foreignSecretError(namespace+"/"+secret.Name, "the RaftCluster")
 	}
@@ -70,6 +71,7 @@ func getCASecret(
 func (s *Set) CheckCAs() error {
 	member := s.memberSecret()
 	switch {
+	// s.state is the decoded CA Secret. The members' Secret holds the certificates that the members mount.
 	case s.err != nil:
 		return s.err
 	case member == nil:
@@ -112,9 +114,11 @@ func PodIssuer(
 	return state.ClientIssuer.CA, leaf, nil
 }
 
-// Release deletes the cluster's CA Secret and ClusterTrustBundle if the RaftCluster no longer exists. It keeps them
-// while the members' Secret is orphaned, because the members may still be running, and a new RaftCluster can adopt
-// them. It returns any API server error other than NotFound.
+// Release deletes the cluster's CA Secret and ClusterTrustBundle if the RaftCluster no longer exists. It returns any
+// API server error other than NotFound.
+//
+// Release keeps both objects if the members' Secret still exists without an owner, as after kubectl delete
+// --cascade=orphan. The members may then still be running, and a new RaftCluster can adopt them.
 func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	// Read the CA Secret first. If a new RaftCluster takes it over after the checks below, its resource version changes
 	// and the deletion fails.
@@ -147,8 +151,8 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 }
 
 // ReleaseAll calls Release for every RaftCluster in namespace that has a CA Secret. An empty namespace means all
-// namespaces. This cleans up after RaftClusters that were deleted while no operator was running, whose deletion a
-// finalizer would have blocked.
+// namespaces. This cleans up after RaftClusters that were deleted while no operator was running. The operator uses no
+// finalizer for this purpose, because a finalizer would block such a deletion.
 //
 // RaftClusters for which exists returns true are skipped without a request to the API server. ReleaseAll continues
 // after an error, and returns all errors.

@@ -16,8 +16,10 @@ import (
 // second check after the compaction. By then it has usually been archived, and does not have to be read.
 const boundInterval = 5 * time.Second
 
-// retention prevents the store from purging compacted history that has not been archived yet, up to a size limit.
-// Followers retain history too, because any of them may become the next leader.
+// retention prevents the store from purging compacted history that has not been archived yet, up to a size limit. A
+// compaction only hides old revisions from clients. The purge, which follows later, deletes them from disk. The archive
+// is the continuous backup to which the leader uploads all changes. Followers retain history too, because any of them
+// may become the next leader.
 type retention struct {
 	member Member
 	// uploadWanted signals the uploader to upload immediately instead of waiting for its interval.
@@ -69,8 +71,8 @@ func (r *retention) enforceBound(ctx context.Context) {
 		// Read the compacted revision before sleeping, so that the uploader gets one interval to archive that history.
 		purgeable := r.member.Store.Compacted() - 1
 		if r.holdsHistory() {
-			// Upload early. With a long interval, the history could exceed the limit no matter how fast the location
-			// is.
+			// Upload early. With a long upload interval, the history could exceed the limit no matter how fast the
+			// uploads are.
 			select {
 			case r.uploadWanted <- struct{}{}:
 			default:
@@ -86,7 +88,8 @@ func (r *retention) enforceBound(ctx context.Context) {
 			continue
 		}
 
-		// Measure only the history that was compacted since the last check, and add it to the earlier spans.
+		// Subtract the earlier spans from the limit. Then measure only the history that was compacted since the last
+		// check, and subtract that too.
 		bound := r.member.RetainBytes()
 		room := bound
 		after := released
@@ -130,14 +133,15 @@ func (r *retention) measure(ctx context.Context, after, last kv.Revision, limit 
 	return bytes
 }
 
-// lookUpArchived runs on a follower. It lists the location to find out how far the leader has archived, and releases
-// the history up to that revision. It returns the time for the next lookup.
+// lookUpArchived runs on a follower. It lists the backup location to find out how far the leader has archived, and
+// releases the history up to that revision. It returns the time for the next lookup.
 func (a *Archiver) lookUpArchived(ctx context.Context) (next time.Time) {
 	began := time.Now()
 	if archived, found := a.newestArchived(ctx); found {
 		a.retention.setArchived(archived)
 	}
 
+	// Pause for at least 20 times as long as the listing took, so that a slow location is not kept busy.
 	const pausePerListing = 20
 	return time.Now().Add(max(a.cfg.Interval, pausePerListing*time.Since(began)))
 }
@@ -153,6 +157,8 @@ func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found boo
 	if err != nil || len(c.Branches) == 0 {
 		return 0, false
 	}
+	// The archive consists of deltas, each with the changes in a range of revisions. The last branch holds the
+	// cluster's newest history.
 	deltas := c.Branches[len(c.Branches)-1].Deltas
 	if len(deltas) == 0 {
 		return 0, false
@@ -161,6 +167,7 @@ func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found boo
 	view := a.member.Store.View()
 	defer view.Close()
 
+	// After a rollback, the same revision may stand for different writes, so compare the digests of the two histories.
 	end := deltas[len(deltas)-1].End
 	head, err := catalog.HeadOf(ctx, view, []int64{end.Revision})
 	return kv.Revision(end.Revision), err == nil && head.Includes(end)

@@ -14,6 +14,11 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
+// A repository holds backups, which are snapshots, and deltas, which hold the changes in a range of revisions. A
+// Catalog lists these objects for one cluster, grouped into branches. A branch is one history: a cluster whose volumes
+// are rolled back starts a new branch. A lineage is a cluster together with the clusters that were restored or
+// recovered from it. A Point is the user's description of the state to restore.
+
 // Route is the plan for a restore: the target state, the branch (history) that contains it, and the backups that the
 // restore can start from. The restore loads one of those backups, and then replays the branch's deltas up to Revision.
 type Route struct {
@@ -101,6 +106,7 @@ func (r Repository) findState(ctx context.Context, route *Route, p Point) error 
 		return nil
 	}
 
+	// The point requests the newest state. If it also specifies the branch, newer backups elsewhere do not matter.
 	route.setEnd(route.Branch.End, route.Branch.Number)
 	if p.Branch != "" {
 		return nil
@@ -129,8 +135,9 @@ func (route *Route) checkUnreadable() error {
 
 // unreadableIn performs the check of checkUnreadable for one catalog, and returns the unreadable object's error.
 func (route *Route) unreadableIn(c *Catalog) error {
-	// A cluster without a readable branch may belong to any lineage. Its objects cannot be newer if it is an ancestor
-	// of the route's cluster, or if the user has abandoned it.
+	// Decide whether c can hold anything newer than the route's branch. A cluster without a readable branch may belong
+	// to any lineage, so it must be checked. Two kinds of cluster are skipped: an ancestor whose objects could not be
+	// listed, and a cluster that the user has abandoned through an in-place restore or a recovery.
 	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
 	isUnlistedAncestor := c.listErr != nil && route.descendsFrom(c.Cluster) // Route.Unused reports this case
 	if !mayBeOfLineage || isUnlistedAncestor || route.Branch.hasAbandoned(c.Cluster) {
@@ -145,6 +152,7 @@ func (route *Route) descendsFrom(cluster string) bool {
 
 // findBases sets Bases, or returns an error if no backup leads to the target state.
 func (route *Route) findBases(p Point) error {
+	// preceded is set if any backup is old enough, whether or not the deltas after it are complete.
 	preceded := false
 	for _, m := range slices.Backward(route.Branch.Backups) {
 		// If the point specifies a backup, never fall back to another backup.
@@ -152,7 +160,8 @@ func (route *Route) findBases(p Point) error {
 			continue
 		}
 
-		// A suspect backup remains a base, because the bucket may have kept its original version.
+		// Even a backup that is suspected of damage remains a base, because a versioned bucket may have kept its
+		// original.
 		preceded = true
 		if _, reached := Chain(route.Branch.Deltas, m.Revision, route.Revision); reached >= route.Revision {
 			route.Bases = append(route.Bases, m)

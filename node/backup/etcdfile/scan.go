@@ -18,6 +18,17 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// An etcd snapshot is a bbolt database, which normally needs random access. This file reads one as a stream, which is
+// possible because Export writes its pages in a fixed order:
+//
+//  1. The meta pages.
+//  2. The B+tree of each bucket in writtenBuckets. A tree's root is its last node, and a free page follows the tree.
+//  3. Free pages, and as the last page the root that lists the buckets.
+//  4. The SHA-256 of all pages.
+//
+// A node is a leaf or a branch, and takes one or more pages. Only the leaves contain records, which are key-value
+// pairs.
+
 // writtenBuckets lists the buckets that Export writes, in order.
 var writtenBuckets = []string{bucketMeta, bucketAuth, bucketRoles, bucketUsers, bucketLeases, bucketKeys}
 
@@ -36,7 +47,7 @@ type Bounds struct {
 	RecordBytes int64 `json:"recordBytes"`
 }
 
-// maxHeadBytes is enough for the maximum number of leases, users and roles.
+// maxHeadBytes is enough for the maximum number of leases, users and roles. It allows 100 bytes per lease.
 const maxHeadBytes = 100 * limit.MaxLeases
 
 // Scan is like Open, but reads a file that Export wrote as a stream, which may be compressed with gzip or zstd. It
@@ -162,6 +173,7 @@ func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 		if v.Version > 0 {
 			f.Keys++
 		}
+		// As in etcd, a key whose lease is missing is kept forever. File.Detached counts such keys.
 		if v.Lease != 0 && !f.leases[v.Lease] {
 			v.Lease = 0
 			f.Detached++
@@ -297,7 +309,8 @@ func (p *pageReader) readLeaf(elements, pages int, visit func(record) error) err
 		return err
 	}
 	for i := range elements {
-		// The keys and values follow the elements in order, so the two sizes in each element are enough to find them.
+		// Each element is a fixed-size header of one record, with the key size at offset 8 and the value size at offset
+		// 12. The keys and values follow the elements in order, so these sizes are enough to find them.
 		element := p.node[headerBytes+i*elementBytes:]
 		keyStart := end
 		keyEnd := keyStart + int64(binary.LittleEndian.Uint32(element[8:]))

@@ -89,6 +89,7 @@ func (d Delta) Precedes(m Manifest) bool {
 	if d.End.Revision != m.Revision {
 		return d.End.Revision < m.Revision
 	}
+	// At the same revision, the delta may still contain a later change of the users or roles, or a later mark.
 	return d.AuthVersion <= m.AuthVersion && d.Until < m.Started.Unix()
 }
 
@@ -153,6 +154,7 @@ func splitName(name string) (nameParts, error) {
 		return nameParts{}, err
 	}
 
+	// The prefix has five numbers. The rest is base64, which may itself contain "-".
 	const numbers = 5
 	words := strings.SplitN(stem, "-", numbers+1)
 	encoded := words[len(words)-1]

@@ -82,7 +82,7 @@ type migration struct {
 	in     *newcluster.Importer
 	watch  *watch
 	status admin.Migration
-	// frozen is set if this migration's alarm may be active on the source.
+	// frozen is set if this migration may have frozen the source, by raising an etcd alarm that makes it reject writes.
 	frozen bool
 	// freezeMayArriveUntil is the time until which an unanswered request to raise the alarm may still take effect.
 	freezeMayArriveUntil time.Time
@@ -214,6 +214,8 @@ func (m *migration) loadSnapshot(ctx context.Context) error {
 	})
 }
 
+// loadFile loads a snapshot file into the copy. The file has the keys as of file.Contents.Revision, and a history of
+// events from there up to its newest revision, file.Head. Without a history, the two revisions are equal.
 func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 	if err := file.CheckLimits(); err != nil {
 		return err
@@ -396,7 +398,7 @@ func (m *migration) follow(ctx context.Context) error {
 }
 
 // retention holds the revision at which the copy will be compacted next, and the time at which the copy reached that
-// revision.
+// revision. The compaction happens historyPeriod after that time.
 type retention struct {
 	revision kv.Revision
 	since    time.Time

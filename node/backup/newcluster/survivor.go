@@ -74,6 +74,7 @@ func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 	id := dir.Identity()
 
 	if id.Cluster == s.Cluster && !unfinished {
+		// A successful call also replaces the member ID. If the ID is still the old one, s.Cluster is the old cluster.
 		if id.Member == s.Member {
 			return fmt.Errorf("%v is the ID of the old cluster: choose another one for the new cluster", s.Cluster)
 		}
@@ -99,7 +100,13 @@ func checkPeerAddress(address string) error {
 }
 
 // leaveCluster checks the store and the log, and then rewrites them for the new cluster. unfinished is true if an
-// earlier call was interrupted.
+// earlier call was interrupted. Once all checks have passed, it takes these steps:
+//
+//  1. BeginNewCluster gives the directory its new IDs, and marks the conversion as unfinished.
+//  2. applyLog applies the rest of the old log to the store.
+//  3. store.Detach raises the revision, and moves the store's applied position to the start of the new log.
+//  4. The log is replaced by an empty log with this member as the only voter.
+//  5. FinishNewCluster removes the marker.
 func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err := checkNoDamage(dir); err != nil {
 		return err
@@ -115,6 +122,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err := store.Check(func(int) error { return nil }); err != nil {
 		return err
 	}
+	// covered is the last log entry that the store has applied.
 	covered, err := storage.CoveredBy(store)
 	if err != nil {
 		return err
@@ -129,6 +137,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		defer func() { err = errors.Join(err, log.Close()) }()
 	case !errors.Is(err, wal.ErrMissing):
 		return err
+	// The remaining cases handle a missing log, which is acceptable unless the store is empty too. log is then nil.
 	case covered.Position.Index == 0:
 		return fmt.Errorf("%w: use the data directory of another member, or restore a backup",
 			missingLogOfEmptyStore(dir.Log()))

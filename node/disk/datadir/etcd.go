@@ -13,9 +13,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file handles the on-disk steps of converting an etcd member in place. etcd stores its files in the same "member"
-// subdirectory, in "snap" and "wal". To "lock etcd out" means to replace its "snap" directory with a regular file, so
-// that etcd can no longer start on outdated data. The steps and their effects are:
+// This file handles the on-disk steps of converting an etcd member in place. Both etcd and Raftsman keep their files in
+// the data directory's subdirectory "member", where etcd uses "snap" and "wal". To "lock etcd out" means to replace its
+// "snap" directory with a regular file, so that etcd can no longer start on outdated data. The table shows the marker
+// file "converting" and two other paths after each step:
 //
 //	step                  "converting"  "snap"            "etcd-snap"       etcd starts
 //	                      -             etcd's directory  -                 yes
@@ -89,6 +90,7 @@ func CheckNoEtcd(fsys vfs.FS, path string) error {
 }
 
 // etcdParts records which of the conversion's files and directories exist. A directory counts only if it is not empty.
+// snapshots stands for "snap", keptSnapshots for "etcd-snap", and log for "wal". lockedOut means that "snap" is a file.
 type etcdParts struct {
 	snapshots, keptSnapshots, log bool
 	converting, lockedOut         bool
@@ -178,6 +180,7 @@ func (d *Dir) lockOutEtcd() error {
 		return err
 	}
 
+	// Move etcd's "snap" directory out of the way, or remove it if it is empty.
 	if found.snapshots {
 		err = errors.Join(d.rename(etcdSnapDir, keptSnapDir), d.fs.SyncDir(d.path))
 	} else if err = d.fs.Remove(filepath.Join(d.path, etcdSnapDir)); errors.Is(err, fs.ErrNotExist) {

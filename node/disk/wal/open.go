@@ -14,12 +14,18 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file opens a log and repairs it after a crash or after disk corruption. replay.go and corruption.go first read
-// the log and decide what is wrong with it, and the code here then makes the necessary changes on disk.
+// This file opens a log and repairs it after a crash or after disk corruption. A replay (replay.go) first reads the log
+// and decides what is wrong with it, and the code here then makes the necessary changes on disk. It uses these terms:
 //
-// A "write" is a group of records that were synced together, and its first record is its "head". A write is "proven" if
-// a later head states that it was durable. An entry is "lost" if only its position and checksum survive, and "unknown"
-// if not even those do. doc.go has the details.
+//   - The log consists of files called segments. A "next record" is the marker that ends a segment.
+//   - A "write" is a numbered group of records that were synced together. It is "torn" if a crash interrupted it.
+//   - A "head" is the first record of a write. It states which earlier write was durable, which makes that write
+//     "proven". It also holds a "summary" of the previous write: the index, term and checksum of each entry.
+//   - To "seal" the log is to append a head without other records, so that the last write is proven too.
+//   - A damaged entry is "lost" if its summary survives, so that a peer's copy can be verified. Otherwise it is
+//     "unknown".
+//   - The "store" is the state machine. Options.Covered is its position, which is the last entry that it has made
+//     durable.
 
 // Open reads the log, truncates a torn write at its end, and returns the log's content. The caller must set
 // Restored.Applied. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a
@@ -134,12 +140,14 @@ func (r *replay) checkStart() (startRepair, error) {
 	covered := r.l.opts.Covered.Position.Index
 	start := r.start.Position.Index
 
+	// Nothing needs repair if the log start and all later entries are known, and no entry that the store has is lost.
 	complete := !r.membershipUnknown && r.firstKnown() <= start+1
 	if complete && !r.lostUpTo(covered) {
 		return keepStart, nil
 	}
 
-	// The store must reach the known entries. It must also reach the log start, which never moves backward.
+	// Otherwise the store must stand in for the damaged entries. That requires that no unknown entry lies after the
+	// store's position, and that this position is not before the log start, which never moves backward.
 	if covered+1 < r.firstKnown() || covered < start {
 		return keepStart, r.unknownErr
 	}
@@ -174,6 +182,7 @@ func (r *replay) repairAtStore() (startRepair, error) {
 		return restartAtStore, nil
 	case covered == r.start.Position: // only the membership is unknown, and the cut will record it
 		return cutAtStore, nil
+	// From here on, the entry at the store's position is unknown: these are the rows with "?" in the table.
 	case first == nil:
 		return restartAtStore, nil
 	case first.Term == covered.Term || r.hard.Commit >= covered.Index:
@@ -195,6 +204,7 @@ func (r *replay) lostUpTo(index raft.Index) bool {
 // prepareWriting clears everything after the end of the log, and transfers the replay's state to the Log.
 func (r *replay) prepareWriting() error {
 	l := r.l
+	// The replay has stopped at the end of the log, which is r.offset in the segment r.seg, or r.numbers[r.i].
 	if err := l.removeSegments(r.numbers[r.i+1:]); err != nil {
 		return err
 	}
@@ -238,6 +248,7 @@ var errEvicted = errors.New("it has changed since it was read, probably after a 
 // Dropping the file from the page cache is not an alternative. If the failed write went to preallocated blocks, ext4
 // may then fail all reads of those blocks, and the log would count as damaged.
 func (r *replay) rewriteUnproven() error {
+	// r.unproven is the offset of the first unproven write. If that is the segment's first write, include the header.
 	from := r.unproven
 	if from == segmentHeaderSize && r.seg.headerOK {
 		from = 0 // the header's sync may have failed too
@@ -264,9 +275,11 @@ func (r *replay) rewriteUnproven() error {
 	return err
 }
 
-// mustKeepTornWrite reports whether the log ends at tornHead, whose summary must be preserved. If an interrupted Open
-// has already created the next segment, the log ends in that segment instead, and clearing it destroys no needed
-// summary.
+// mustKeepTornWrite reports whether the torn write at the end of the log must not be cleared yet. r.tornHead is set if
+// the head of that write holds the only summary of a damaged write (see writeFirst).
+//
+// If an interrupted Open has already created the next segment, the log ends in that segment instead. Clearing it
+// destroys no needed summary, so the result is false.
 func (r *replay) mustKeepTornWrite() bool {
 	return r.tornHead != nil && r.tornHead.seg.number == r.seg.number
 }
@@ -319,8 +332,8 @@ func (l *Log) restartAt(start raft.LogStart) error {
 	return l.dropCompacted()
 }
 
-// replaceTornWrite overwrites a torn write with a next record, which ends the segment. Call it only once a head in the
-// next segment has repeated the torn write's summary.
+// replaceTornWrite overwrites a torn write with the marker that ends a segment (a "next record"). Call it only once a
+// head in the next segment has repeated the torn write's summary.
 func (l *Log) replaceTornWrite(torn *laterHead) error {
 	if l.mu.segments[torn.seg.number] == nil { // the compaction has removed that segment
 		return nil

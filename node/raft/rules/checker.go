@@ -6,8 +6,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file holds the Checker's constructor and bookkeeping. The rules themselves are in rules.go. A "departure" is a
-// documented difference from the Raft thesis (see ../divergence.md).
+// A Checker observes the members of a test cluster, and verifies that each of their steps obeys the rules of Raft. This
+// file holds its constructor and bookkeeping, and rules.go has the rules. A "departure" is a documented difference from
+// the Raft thesis (see ../divergence.md).
 
 // New returns a Checker for a cluster that was bootstrapped with the membership first, as its committed entry at index
 // 1 in term 1. fail is called for each rule violation.
@@ -25,7 +26,7 @@ func New(first raft.Membership, fail func(error)) *Checker {
 }
 
 // Assume registers the terms of a log that a test has constructed by hand, as if a leader had been elected in each of
-// them.
+// them. The base of each term is the entry just before the term's first entry.
 func (c *Checker) Assume(log []raft.Entry) {
 	for i := 1; i < len(log); i++ {
 		if c.terms[log[i].Term] == nil {
@@ -68,6 +69,7 @@ func (c *Checker) member(id raft.MemberID) *member {
 	return c.members[id]
 }
 
+// newInbox returns an empty summary of the messages that a member receives during one run (incarnation).
 func newInbox(incarnation raft.Incarnation) inbox {
 	return inbox{
 		incarnation:      incarnation,

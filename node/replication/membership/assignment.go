@@ -25,6 +25,8 @@ var ErrNewID = errors.New("the member has taken the ID under which it was added,
 func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 	for _, p := range s.Transport.Peers() {
 		x, _ := now.Membership.Find(p.ID)
+		// The occupant is the process that answered when the transport last dialed this member. It qualifies only if it
+		// was dialed at the member's current address, and belongs to no cluster.
 		found := p.Occupant
 		if !x.Unassigned || found.DialedAt != x.PeerAddress || found.Cluster != 0 {
 			continue
@@ -50,6 +52,7 @@ func (s *Service) recordAssignments(ctx context.Context, now *runner.Status) {
 func (b *Bootstrapper) isExpected(m raft.Membership, seen survey) bool {
 	self := b.service.Self
 	return slices.ContainsFunc(m.Members, func(x raft.Member) bool {
+		// The address may also be another name for this member's address, in which case this member has answered there.
 		leadsHere := x.PeerAddress == self.PeerAddress || seen.answers[x.PeerAddress].Member == self.ID
 		return x.Unassigned && leadsHere
 	})
@@ -82,6 +85,7 @@ func (b *Bootstrapper) takeAssignedID(
 	}
 
 	s.Logger.Info("restarting with the ID under which this member was added", "member", id.String())
+	// Stop with the error from writing the new ID, or with ErrNewID if that succeeded. Stopping cancels ctx.
 	b.Stop(cmp.Or(s.Local.takeID(id), ErrNewID))
 	<-ctx.Done()
 	return nil

@@ -17,9 +17,13 @@ import (
 	"raftsman.dev/node/shell"
 )
 
-// This file works out why a bootstrap cannot proceed, and explains it to the user. The input is a survey, which holds
-// the self-descriptions of all members that could be reached (survey.go). The "founder" is the member that creates the
-// cluster, and a "listed" member is one in --initial-cluster.
+// This file works out why a bootstrap cannot proceed, and explains it to the user. The input is a survey, named seen.
+// It maps each peer address to that member's answer, which describes the member's state, or to the error from
+// contacting it.
+//
+// The "founder" is the member that creates the cluster, and a "listed" member is one in --initial-cluster. A member
+// without that list can only join an existing cluster (joinOnly). An "unassigned" member was added with `etcdctl member
+// add`, but no data directory has taken its ID yet.
 
 // obstacle describes why a Bootstrapper is waiting, and what the user can do about it. An obstacle without a message
 // resolves itself and is not logged.
@@ -139,6 +143,8 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 //	a b c            a has lost its disk              b and c dial a's address
 //	b c              the cluster was recovered on b   a has moved its data aside (--abandoned-clusters)
 func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
+	// A member that has just started reports Delayed, because members of an existing cluster may not have dialed it
+	// yet. Those that have dialed it are its Callers.
 	delayed := false
 	for _, listed := range b.InitialCluster {
 		a := seen.answers[listed.Address]
@@ -162,6 +168,7 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 	}
 
 	if delayed {
+		// Wait silently until the lists of callers are complete.
 		return &obstacle{}
 	}
 	return nil
@@ -206,6 +213,7 @@ func (b *Bootstrapper) awaitMembers(problems []string, seen survey) *obstacle {
 func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	cluster := newest.Cluster.String()
 	_, isMember := newest.membership.Find(b.service.Self.ID)
+	// A member can have adopted the cluster's ID, and so have joined it, before it receives any entry.
 	hasJoined := b.service.Local.Cluster() != 0
 
 	switch {
@@ -218,6 +226,7 @@ func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 	case isMember, !hasJoined && b.isExpected(newest.membership, seen):
 		return newObstacle("this member was added to the cluster, and waits for its leader to connect: "+
 			"check --listen-peer-urls, the certificates and the firewall", "cluster", cluster)
+	// A cluster is not open to clients until its bootstrap is complete.
 	case !newest.Open:
 		return newObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
 	case hasJoined:
@@ -255,7 +264,8 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	var lost, silent []string
 	votes := map[raft.MemberID]bool{}
 	for _, x := range newest.membership.Members {
-		// Count a member as a vote against only if its data is known to be lost. Any other member may still vote.
+		// Hold an imaginary election in which only the members whose data is known to be lost vote no. If that alone
+		// loses the election, the cluster can never have a quorum again.
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
 		case seen.answered(x.ID) || x.Unassigned:

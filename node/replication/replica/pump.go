@@ -6,6 +6,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// A Replica connects the Raft core, which does no I/O, to the network and to two workers. The Writer appends batches of
+// entries to the log on disk, and sends the messages that had to wait for them. The Applier applies committed entries
+// to the store. This file hands the core's output to them. r.received is the snapshot that has arrived from a peer, if
+// any.
+
 // ErrNotEmpty is returned if a member whose log is not empty tries to bootstrap a cluster.
 var ErrNotEmpty = errors.New("the member is not empty")
 
@@ -18,6 +23,8 @@ var ErrNotDurable = errors.New("the store has not made these entries durable")
 // Pump takes the Raft core's output and starts the resulting work, until no output is left. It never blocks. The order
 // of the steps matters.
 func (r *Replica) Pump() {
+	// First give the core the proposals that were collected into a batch, and then start a ReadIndex round for any
+	// waiting reads.
 	r.releaseProposals()
 	for {
 		if ref, ok := r.reads.begin(r.now); ok {
@@ -63,6 +70,7 @@ func (r *Replica) send(msgs []raft.Message) {
 	}
 }
 
+// If in is nil, the core has not accepted a snapshot.
 // install queues the store's switch to a received snapshot. The log is updated after the store has switched.
 func (r *Replica) install(in *raft.Install) {
 	if in == nil {
@@ -91,14 +99,16 @@ func (r *Replica) installed() {
 	snapshot := r.received
 	r.received = nil
 	snapshot.done <- nil
-	// Queue the held batches in order, because each one continues or overwrites the log that the previous one leaves.
+	// write has held back all batches during the switch. Queue them in order, because each one continues or overwrites
+	// the log that the previous one leaves.
 	for _, h := range snapshot.held {
 		r.queue(h.batch, h.delayed)
 	}
 
 	if snapshot.keepLog {
-		// The store is durable at start, so the log can be compacted. If power fails first, the log merely has more
-		// entries than the store needs at the next start, which is valid.
+		// The log was kept because it continues the snapshot. The store is now durable up to snapshot.start, so the log
+		// can be compacted up to there. If power fails first, the log merely has more entries than the store needs,
+		// which is valid.
 		r.pendingCompaction = &pendingCompaction{start: snapshot.start, after: r.queued}
 		r.startPendingCompaction()
 	}
@@ -125,6 +135,8 @@ func (r *Replica) write(b raft.Batch, delayed []raft.Message) {
 	r.queue(b, delayed)
 }
 
+// queue hands a batch to the Writer. It remembers the sequence number of the last batch, and of the last batch that
+// repairs corrupt entries.
 func (r *Replica) queue(b raft.Batch, delayed []raft.Message) {
 	if !b.Empty() {
 		r.queued = b.Seq
@@ -136,6 +148,7 @@ func (r *Replica) queue(b raft.Batch, delayed []raft.Message) {
 	r.env.WriterReady()
 }
 
+// grant passes the results of ReadIndex rounds to the waiting reads.
 func (r *Replica) grant(grants []raft.ReadGrant) {
 	for _, g := range grants {
 		r.reads.grant(g, r.applied)
@@ -196,8 +209,8 @@ func (r *Replica) report(out raft.Output) {
 }
 
 // observe detects a new membership, term or leader. If there is a new leader, it resends all waiting requests, because
-// they may not have reached the old leader, or their entries may be overwritten. Proposal explains why a second copy is
-// harmless.
+// they may not have reached the old leader, or their entries may be overwritten. A second copy of a proposal is
+// harmless, because the store applies each command ID at most once.
 func (r *Replica) observe() {
 	last, s := r.lastStatus, r.core.BasicStatus()
 	r.lastStatus = s

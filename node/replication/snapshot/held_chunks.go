@@ -9,7 +9,15 @@ import (
 )
 
 // A snapshot connection starts with a message from the receiver that specifies which chunks it already holds from an
-// interrupted transfer, so that the sender can resume. The package documentation describes the message format.
+// interrupted transfer, so that the sender can resume. Its numbers are little-endian:
+//
+//	offset  size
+//	0       8     heldMagic
+//	8       8     ID of the snapshot
+//	16      8     number of chunks
+//	24      4     their combined checksum
+//	28      4     1 if the receiver is busy, otherwise 0
+//	32      4     CRC-32C of the bytes above
 
 const (
 	heldMagic = "\x00RAFTSR\x03"
@@ -39,6 +47,7 @@ func (h *HeldChunks) add(sum uint32) {
 	h.Sum = crc32.Update(h.Sum, castagnoli(), binary.LittleEndian.AppendUint32(nil, sum))
 }
 
+// footerSum returns the checksum that ends a snapshot. It covers the number of chunks and their combined checksum.
 func (h *HeldChunks) footerSum() uint32 {
 	b := binary.LittleEndian.AppendUint64(nil, h.Chunks)
 	return crc32.Checksum(binary.LittleEndian.AppendUint32(b, h.Sum), castagnoli())

@@ -8,18 +8,22 @@ import (
 	"raftsman.dev/node/replication/replica"
 )
 
-// The log can be compacted only up to the index that is durable in the store. The store flushes on its own when a
-// memtable is full, and full memtables cause the least work for flushes and for the store's compactions. An early flush
-// is therefore forced only if too much log is waiting for it: flushEntries times the number of entries that the log
-// retains anyway, or more than flushSegments segments.
+// The log can be compacted only up to the index that is durable in the store. The store, an LSM tree, flushes on its
+// own when a memtable is full, and flushing earlier causes extra work. A flush is therefore forced only if the disk is
+// low on space, or if too much log is waiting for it:
+//
+//   - The entries that are not durable in the store number at least flushEntries times those that the log retains
+//     anyway.
+//   - Or the log has more than flushSegments segments (files).
 const (
 	flushEntries  = 4
 	flushSegments = 3
 )
 
 // LogRoom returns how many segments the log may use, based on the last free-space measurement. Entries that are
-// retained only for other members must not make the volume low on space. The log therefore leaves 1.5 times
-// Space.LowBound free, where the extra half is for the writes until the next log compaction.
+// retained only for other members must not push the free space below Space.LowBound, at which the volume counts as low
+// on space. The log therefore leaves 1.5 times that amount free, where the extra half is for the writes until the next
+// log compaction.
 func (d *Disk) LogRoom() int {
 	spare := d.Space.Free() - d.Space.LowBound()*3/2
 	return max(d.Log.Stats().Segments+int(spare/d.Log.SegmentBytes()), flushSegments)

@@ -35,8 +35,8 @@ type Contact struct {
 // nearest quorum. Peers receive both values with the next ping or pong.
 func (t *Transport) Report(wait, quorumRoundTrip time.Duration) {
 	millis := func(d time.Duration) uint64 { return uint64(min(d, MaxWait).Milliseconds()) }
-	// Each value fits into 32 bits. The wait is increased by one because 0 means "no report", and an idle member must
-	// still send a report.
+	// Pack the round-trip time into the upper 32 bits, and the wait into the lower 32 bits. The wait is increased by
+	// one because 0 means "no report", and an idle member must still send a report.
 	t.report.Store(millis(quorumRoundTrip)<<32 | (millis(wait) + 1))
 }
 

@@ -6,19 +6,8 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// This file keeps reads that are blocked on the disk from occupying the processor slots.
-//
-// One step of a read takes about a millisecond if the data is cached, and up to a second if it comes from a network
-// volume. The read cannot release its slot before it blocks, because only the kernel knows what is in the page cache.
-// Instead, a timer marks a slow step as blocked and hands its processor to other work, much as the Go runtime does for
-// a slow system call. The read queues for a processor again before its next step. For example, with two processors:
-//
-//	0 ms     lists A and B start a step and block on the disk; long list C and a one-key list are queued
-//	5 ms     A and B are marked as blocked and lose their processors; the one-key list is served
-//	300 ms   A and B get processors for their next steps, and are marked as blocked again 5 ms later
-//
-// C keeps waiting, because a user may have only one blocked long read per processor. This bounds the number of open
-// iterators, and prevents one user from filling the disk's queue with lists.
+// This file keeps reads that are blocked on the disk from occupying the processors. A "processor" is a permit to use a
+// CPU, and there are as many as CPUs. A read does its work in steps, and its Slot must hold a processor for each step.
 
 // blockedAfter is how long a step of a read may take before the read counts as blocked. It is longer than a time slice
 // plus the CPU time of an ordinary step. Therefore the processors are not oversubscribed even if a step was slow for a
@@ -27,8 +16,8 @@ const blockedAfter = 5 * time.Millisecond
 
 // Limits on the number of blocked reads, per processor.
 const (
-	// maxBlockedPerFlow applies to each flow. A user has one flow for each class of read duration (fair.Length), such
-	// as medium or long.
+	// maxBlockedPerFlow applies to each flow. A flow is a queue of reads that wait for a processor. Each user has one
+	// flow for each class of read duration (fair.Length), such as short, medium or long.
 	maxBlockedPerFlow = 1
 	// maxBlockedPerShortFlow applies to a user's short reads. It is higher because every list and transaction counts as
 	// short during its first step.
@@ -59,6 +48,7 @@ func (s *Slot) maxBlocked() int64 {
 	return maxBlockedPerFlow * s.controller.processors.Capacity()
 }
 
+// startBlockTimer starts timing a step, unless the slot holds no processor that it could lose.
 func (s *Slot) startBlockTimer() {
 	if !s.detector.enabled || s.ticket.Held() == 0 {
 		return

@@ -20,15 +20,20 @@ const LargeMessageBytes = 16 << 10
 //
 // The request calls Step before each part of its work, and Release when it has finished or has to wait for something
 // else. Slots wait for a processor in flows, which are FIFO queues. Each user has one flow for each expected duration
-// of the work (fair.Length), so that short work overtakes long work. A Slot is not safe for concurrent use.
+// of the work (fair.Length), so that short work overtakes long work. Users get fair shares of the processors.
+//
+// A read can block on the disk while it holds a processor. A "block timer" therefore runs during each step. If it
+// fires, the slot is marked as blocked and loses its processor until the next Step. A Slot is not safe for concurrent
+// use.
 type Slot struct {
 	ctx        context.Context
 	controller *Controller
 	owner      fair.User
-	ticket     *fair.Ticket
-	since      time.Time // when the current time slice began
-	length     fair.Length
-	detector   blockDetector
+	// ticket is the slot's place in the queue for processors. Its Held method returns 1 while the slot has a processor.
+	ticket   *fair.Ticket
+	since    time.Time // when the current time slice began
+	length   fair.Length
+	detector blockDetector
 }
 
 func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
@@ -110,6 +115,7 @@ func (s *Slot) Step() (err error) {
 	r := s.request()
 	switch {
 	case s.detector.blocked || s.isSliceOver():
+		// Give up the processor, if the slot still has it, and queue again.
 		s.endSlice()
 		err = s.ticket.Yield(s.ctx, r)
 	case s.ticket.Held() == 0:
@@ -131,7 +137,7 @@ func (s *Slot) request() fair.Request {
 	return fair.Request{Cost: 1, Timeout: ResponseTimeout, MaxBlocked: s.maxBlocked(), Length: s.length}
 }
 
-// errLongRead aborts one attempt in ResponseMemory.Scan.
+// errLongRead aborts one attempt in ResponseMemory.Scan, which then restarts the read.
 var errLongRead = errors.New("the read must wait behind other long work")
 
 // stepOfScan is Step for a read that has turned out to have at least the given length. If the read has to move to a
@@ -195,8 +201,10 @@ func (s *Slot) endSlice() {
 }
 
 // waitForProcessor throttles library code that may block at any point, and so cannot hold a Slot. It waits for a
-// processor, and then releases the processor from a new goroutine. On an idle member, that goroutine runs immediately.
-// On a busy member no CPU is free for it until the caller blocks, so the caller keeps the processor while it computes.
+// processor, and leaves the release to a new goroutine, which makes the Go scheduler choose the moment:
+//
+//   - On an idle member, that goroutine runs immediately, and the caller is not throttled.
+//   - On a busy member, it gets no CPU until the caller blocks, so the caller keeps the processor while it computes.
 func (a *Account) waitForProcessor() {
 	slot := a.MessageSlot(context.Background())
 	_ = slot.Step() // after a timeout, the caller continues without a processor

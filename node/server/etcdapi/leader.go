@@ -62,10 +62,13 @@ func serveOrForward[R any](
 			return r, etcderr.ToStatus(err)
 		}
 
-		// The last known leader gets only one attempt. During a real election, more attempts would only add load.
+		// If no leader is known, a repeatable request goes to the last known leader, but only on the first attempt.
+		// During a real election, more attempts would only add load.
 		to, err := l.get(mayRepeat && first)
 		if err == nil {
 			r, err = forward(ctx, to, remote, func(ctx context.Context) error {
+				// This member has lost the leader while the request is in flight. Returning cancels the request, so a
+				// repeatable request first waits until there is a different leader.
 				if !mayRepeat {
 					return outcome.ErrLeaderChanged
 				}
@@ -159,7 +162,7 @@ func remoteCall[Q, R, C any](
 // route identifies a leader and the connection to it.
 type route struct {
 	leader    raft.MemberID
-	leaderCtx context.Context // see Member.Leader
+	leaderCtx context.Context // canceled when this member loses that leader or learns of another
 	conn      *grpc.ClientConn
 }
 
@@ -167,7 +170,7 @@ type route struct {
 // changes, because establishing a connection takes seconds on the bad links that cause such changes.
 type leaderConn struct {
 	member Member
-	// renewing counts the open keep-alive streams; see leaderStream.
+	// renewing counts the open lease keep-alive streams.
 	renewing atomic.Int64
 
 	mu      sync.Mutex
@@ -262,6 +265,7 @@ func (l *leaderConn) get(orLast bool) (route, error) {
 		return to, outcome.ErrStopped
 	case leader == 0 && (!orLast || l.last.conn == nil):
 		return to, outcome.ErrNoLeader
+	// Either fall back to the last known leader, or the leader has not changed since the last call.
 	case leader == 0 || leaderCtx == l.last.leaderCtx:
 		return l.last, nil
 	}

@@ -65,6 +65,9 @@ func (s *usageServer) serve(stream grpc.ServerStream) error {
 	return sendUsage(stream, usage.Message{Result: &result})
 }
 
+// scan visits all key versions under the requested prefix, and adds up their sizes in a tree of prefixes. It is subject
+// to admission control: it reserves memory for the tree, up to a quarter of the member's request memory, and it holds a
+// slot, which is a permit to use a CPU.
 func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usage.Result, error) {
 	ctx := stream.Context()
 	account := grpclimit.Account(ctx)
@@ -112,6 +115,7 @@ func scanStep(slot *admission.Slot, progress func(steps int64) error) func() err
 	return func() error {
 		steps++
 		if time.Since(reported) >= scanProgressInterval {
+			// Sending may block on the client, so give up the processor first.
 			slot.Release()
 			if err := progress(steps); err != nil {
 				return err

@@ -88,6 +88,7 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 // replaceManaged replaces the users and roles that have m.Prefix. An unchanged user keeps its User.Number, so its
 // tokens stay valid.
 func (s *State) replaceManaged(m Managed) {
+	// wanted is a State only so that its Role method can look up names.
 	wanted := State{roles: m.Roles}
 	s.deleteRoles(func(name string) bool { return m.owns(name) && wanted.Role(name) == nil })
 

@@ -57,7 +57,11 @@ func (l Loss) String() string {
 }
 
 // Salvager builds a new store from the readable parts of a corrupt store and its log. The new store has no history and
-// no Origin, and is meant only to be exported.
+// no record of the clusters that it came from (Origin), and is meant only to be exported.
+//
+// The stores consist of rows, which are the storage engine's key-value pairs. Each version of a key is one row, and a
+// large value has a separate row. SalvageReader.Rows reads the rows of one kind. It calls its first callback for each
+// readable row, and its second callback for each "gap" in which rows may be missing. a@20 is key a at revision 20.
 //
 // A command has the same outcome as in the cluster only if it is applied to the same state. In this example, entry 8 is
 // unreadable, and a client has made entry 10 depend on the revision of entry 9:
@@ -81,8 +85,9 @@ type Salvager struct {
 	meta          meta
 	knowsPosition bool // the row with the applied index is readable
 	leasesLost    bool
-	// inexact is set once the new store lacks something on which the outcome of any command may depend. A lost value
-	// does not set it, because its version row stays until Finish, and only a command that reads the value fails.
+	// inexact is set once the new store lacks something on which the outcome of any command may depend. No more entries
+	// are applied then. A lost value does not set it, because the key itself stays until Finish, and a command that
+	// needs the value fails instead of having a wrong outcome.
 	inexact bool
 
 	uncertain      map[[2]string]bool // ranges that were reported recently
@@ -166,6 +171,7 @@ func (s *Salvager) copyState(from *lsm.SalvageReader) error {
 	if err := s.commit(); err != nil {
 		return err
 	}
+	// Make the new store load its in-memory state from the rows that were just written.
 	return s.store.adopt(s.store.gen)
 }
 
@@ -200,6 +206,8 @@ func (s *Salvager) readVersion(from *lsm.SalvageReader) error {
 	}, func([]byte) {})
 }
 
+// readMeta reads the row with the store's revision and applied index. The position is unknown if a gap precedes that
+// row, or takes its place. If there is neither the row nor a gap, the store is simply empty.
 func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	s.knowsPosition = true
 	found := false
@@ -217,7 +225,8 @@ func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	return err
 }
 
-// copyVersion copies a version row, unless it belongs to a large deletion that was never committed.
+// copyVersion copies a version row, unless it is newer than the store's revision. Such a row belongs to a large
+// deletion that was being written in several parts, and was never completed.
 func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err error) {
 	if s.knowsPosition && at > s.meta.Revision {
 		return false, nil
@@ -226,9 +235,9 @@ func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err
 	return true, s.set(row, value)
 }
 
-// copyKeys copies the newest version of each key. The first row after an unreadable gap may be an old version, whose
-// successor or deletion lies in the gap. A key is therefore copied only if the position of its newest version was
-// readable:
+// copyKeys copies the newest version of each key. Rows are sorted by key, and within a key from newest to oldest. The
+// first row after a gap may therefore be an old version, whose successor or deletion lies in the gap. A key is copied
+// only if no gap covers the place where its newest version would be:
 //
 //	rows:    a@9  a@4  b@8  c@7  c@3  d@5
 //	damaged:           ########
@@ -281,10 +290,12 @@ func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	return s.fillGaps(from, gaps)
 }
 
-// fillGaps recovers the keys in gaps from the history. An event is known to be its key's newest only if all later
-// events are readable, so fillGaps uses only the events after the last gap in the history itself. It reports the gaps
-// as losses, unless the history is complete and thus contains all their keys.
+// fillGaps recovers the keys in gaps from the history, which is a second copy of the recent writes, in revision order.
+// An event is known to be its key's newest only if all later events are readable, so fillGaps uses only the events
+// after the last gap in the history itself. It reports the gaps as losses, unless the history is complete and thus
+// contains all their keys.
 func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
+	// The first pass only finds the end of the last gap in the history. The second pass copies the events after it.
 	var intactFrom []byte
 	noteGap := func(resume []byte) { intactFrom = bytes.Clone(resume) }
 	if err := from.Rows(mvcc.KindHistory, func(_, _ []byte) error { return nil }, noteGap); err != nil {
@@ -305,8 +316,9 @@ func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
 		return mvcc.EachEventOf(block, copyEvent)
 	}, noteGap)
 
-	// meta.Purged does not show whether the history is complete, because a restored store has no events for the keys
-	// from its backup even before its first purge. meta.Compacted does, because such a store starts out compacted.
+	// The history is complete if it has no gap and was never compacted. Testing whether garbage collection has run
+	// (meta.Purged) would be wrong, because a restored store never had events for the keys from its backup. Such a
+	// store starts out compacted.
 	complete := s.knowsPosition && s.meta.Compacted <= 1 && intactFrom == nil
 	if err != nil || complete {
 		return err

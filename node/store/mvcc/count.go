@@ -18,6 +18,7 @@ func (s Reader) Count(lo, hi []byte) (int64, error) {
 	}
 
 	switch {
+	// The reader has no index of the regions, so it must scan all keys.
 	case s.index == nil:
 		n, _, err := s.countKeys(keys, math.MaxInt64)
 		return n, err
@@ -27,7 +28,8 @@ func (s Reader) Count(lo, hi []byte) (int64, error) {
 	return s.countPresent(keys)
 }
 
-// CountWith returns the number of keys that the span would contain after the batch's writes and the planned writes.
+// CountWith returns the number of keys that the span would contain after the batch's writes, and then the writes in
+// planned, which a transaction has not added to the batch yet.
 func (b *Batch) CountWith(planned *WriteSet, keys Span) (int64, error) {
 	n, err := b.Stored().Count(keys.Lo, keys.Hi)
 	if err != nil {
@@ -48,13 +50,15 @@ func (b *Batch) CountWith(planned *WriteSet, keys Span) (int64, error) {
 	return n, nil
 }
 
-// addedKeys returns 1 for a write that creates a key, -1 for a write that removes a key, and otherwise 0.
+// addedKeys returns 1 for a write that creates a key, -1 for a write that removes a key, and otherwise 0. Version is 0
+// for a key that does not exist, and positive otherwise.
 func addedKeys(before *Meta, after *KeyValue) int64 {
 	return min(after.Version, 1) - min(before.Version, 1)
 }
 
 // countPresent counts the keys in the span at the snapshot's newest revision, regardless of the reader's revision.
 func (s Reader) countPresent(keys Span) (int64, error) {
+	// s is a copy, so the caller's reader is unchanged.
 	s.at = Latest
 	first, beforeFirst := s.index.locate(keys.Lo)
 	head, err := s.countWithin(first, keys)
@@ -100,7 +104,9 @@ func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 		return lo
 	}
 
-	certain := s.index.liveKeys() // a lower bound for the number of keys below hi
+	// Count the keys in the regions that lie entirely below hi, and go back n keys from there. The keys in the region
+	// that contains hi are ignored, which can only make the scan start earlier.
+	certain := s.index.liveKeys()
 	if hi != nil {
 		_, certain = s.index.locate(hi)
 	}

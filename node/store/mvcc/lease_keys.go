@@ -111,7 +111,7 @@ func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Me
 		return f(key, newest)
 	}
 
-	// Merge the keys that the batch has attached with the stored keys.
+	// Merge two sorted lists: the keys that the batch has attached in memory (own), and the stored keys.
 	own := b.AttachedTo(id)
 	own = slices.DeleteFunc(own, func(key []byte) bool { return bytes.Compare(key, from) < 0 })
 	slices.SortFunc(own, bytes.Compare)
@@ -131,6 +131,7 @@ func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Me
 		}
 		attachedAgain := len(own) > 0 && bytes.Equal(own[0], key)
 		if attachedAgain {
+			// The key is in both lists, and the next visitOwn visits it.
 			return nil
 		}
 		return visit(key)
@@ -148,7 +149,8 @@ func (v *View) NewAttachedIter() *AttachedIter { return &AttachedIter{r: v.snap,
 // AttachedIter returns the batch's iterator over the keys of leases in the database. The caller must not close it.
 func (b *Batch) AttachedIter() *AttachedIter { return &b.lookup.attached }
 
-// attachedKeys are the keys that a batch has attached to leases, including keys that it has detached again.
+// attachedKeys are the keys that a batch has attached to leases, including keys that it has detached again. The keys of
+// each lease form a linked list inside one shared slice, from newest to oldest.
 type attachedKeys struct {
 	list []attachedKey
 	last map[int64]int32 // by lease ID: the index of the lease's newest key in list, plus 1
@@ -215,6 +217,7 @@ func AttachedRow(dst []byte, id int64, key []byte) []byte {
 }
 
 func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
+	// The kind byte and the lease ID take 9 bytes.
 	if len(key) <= 9 {
 		return 0, nil, fmt.Errorf("row %x of a lease's attached key: %w", key, engine.ErrCorrupt)
 	}

@@ -8,8 +8,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// A compaction must not cancel a watcher that keeps up. However, some events are read from the store a moment after
-// they were published, for example when the queue holds only a placeholder (a Large) for a big revision:
+// A compaction must not cancel a watcher that keeps up. However, even such a watcher may have to read events from the
+// store. For a big revision, its queue holds only a placeholder (a Large), and the goroutine that sends to the client
+// reads the events a moment later:
 //
 //	revision 7    deletes 600 keys    the watcher's queue gets a Large
 //	revision 8    a put
@@ -40,7 +41,8 @@ func (v *keptView) Close() error {
 }
 
 // keepHistory opens a snapshot if the batch c contains a compaction. It must be called before Hub.mu.compacted is
-// updated.
+// updated. It keeps nothing if disk space is low, or if the store was replaced by another member's state (c.Switched),
+// in which case the old history is already gone.
 func (h *Hub) keepHistory(c kv.Changes) {
 	before := h.compacted()
 	if c.Compacted <= before || c.Switched {
@@ -51,6 +53,8 @@ func (h *Hub) keepHistory(c kv.Changes) {
 	}
 
 	v := &keptView{History: h.opts.History(), compaction: c.Compacted, tick: h.ticks.Load()}
+	// The snapshot already reflects the compaction, but GC has not run yet. Uncompact makes the revisions from the
+	// previous compaction onward readable again.
 	v.Uncompact(before)
 	v.refs.Store(1)
 
@@ -74,6 +78,7 @@ func (h *Hub) KeepsHistory() bool {
 // maxKeptViews. If the hub is closed, it closes all of them.
 func (h *Hub) closeKept(upTo kv.Revision) {
 	h.mu.Lock()
+	// The list is sorted from oldest to newest, so the snapshots to close are a prefix of it.
 	var unused []*keptView
 	for i, v := range h.mu.kept {
 		withinBounds := h.ticks.Load()-v.tick <= keptTicks && len(h.mu.kept)-i <= maxKeptViews
@@ -90,15 +95,18 @@ func (h *Hub) closeKept(upTo kv.Revision) {
 	}
 }
 
-// releaseHistory closes the snapshots that no watcher can need.
+// releaseHistory closes the snapshots that no watcher can need. It runs in each iteration of the pump, the goroutine
+// that distributes events to the watchers' queues.
 func (p *pump) releaseHistory() {
 	h := p.hub
 	switch {
 	case h.watchers.Load() == 0:
 		h.closeKept(math.MaxInt64)
 	case h.behind.Load() == 0 && h.inStore.Load() == 0:
-		// A watcher that was created during this iteration may need revisions that were compacted after the iteration
-		// began, so the snapshots of those compactions stay open.
+		// No watcher is catching up (behind), and no queued item has to be read from the store (inStore). Two kinds of
+		// snapshot must still stay open. Those above p.synced.revision hold events that the pump has not distributed
+		// yet. Those above p.compacted were opened during this iteration, and a watcher that was just created may need
+		// them.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
 		// Some watcher may still need any of them. Close only those that exceed the limits.
@@ -106,8 +114,9 @@ func (p *pump) releaseHistory() {
 	}
 }
 
-// history returns a snapshot for reading from the revision from, or from as close to it as possible. If from is
-// compacted, the result may be a kept snapshot, which has no revisions written after that compaction.
+// history returns a snapshot for reading events from the revision from onward. If that revision is no longer readable,
+// the snapshot starts as early as possible. The result may be a kept snapshot, which ends at the time of its compaction
+// and so lacks the newest revisions. The caller must close it.
 func (h *Hub) history(from kv.Revision) History {
 	// A compaction happens in three steps: it becomes visible in the store, Publish keeps a snapshot, and then GC runs.
 	// To be safe at every step, open a new view first, and look for a kept snapshot second. If there is none yet, GC

@@ -43,6 +43,7 @@ const wireOverhead = 16
 // In both cases r is overwritten with the cancellation response, which the caller must send instead of the events. Any
 // other error means that the store cannot be read.
 func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
+	// Ask for the preceding revision too, which has the keys' previous versions, unless the watcher starts after it.
 	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
 	if r.Revision < view.Compacted() {
 		compacted := max(view.Compacted(), s.hub.compacted())
@@ -83,6 +84,7 @@ func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv
 		}
 
 		bytes += int64(wireOverhead + len(e.KV.Key) + len(e.KV.Value) + event.prevBytes())
+		// Fragment means that the client accepts a revision in several messages. A single event is always delivered.
 		if !w.Fragment && count > 0 && bytes > maxBytes {
 			return ErrTooLarge
 		}
@@ -131,6 +133,7 @@ func (s *Stream) abandon(r *Response, canceled Response) {
 		s.endLocked(w, canceled, false)
 		s.hub.enqueue(func(p *pump) { p.remove(w) })
 	}
+	// The address of a watcher's Request identifies its items in the queue.
 	for i := range s.mu.items {
 		if s.mu.items[i].Request == &w.Request {
 			s.mu.items[i].dropped = true

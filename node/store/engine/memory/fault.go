@@ -7,6 +7,11 @@ import (
 	"slices"
 )
 
+// This file injects faults into the in-memory storage engine. A Disk holds numbered databases, called generations, one
+// of which is current. A generation has several states, each a sorted list of rows (key-value pairs): the durable
+// state, and the later states that have not been flushed. The states share unchanged rows, so rows are compared by
+// pointer.
+
 // Op is a bit set of disk operations into which a fault can be injected.
 type Op uint8
 
@@ -130,6 +135,7 @@ func (d *Disk) Alter(rng *rand.Rand, change func(key, value []byte) []byte) (key
 	old := all[rng.IntN(len(all))]
 
 	value := change(old.key, old.value)
+	// Skip a row that has since been overwritten or deleted, because no read would see the change.
 	if value == nil || g.newest().get(old.key) != old {
 		return nil, false
 	}
