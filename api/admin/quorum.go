@@ -245,7 +245,7 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 //   - No silent member can be serving clients.
 //   - The voters that may still be working are too few for a majority.
 func (o Observation) excludesQuorum() bool {
-	mayServe := !o.Complete
+	mayServe := !o.Complete // whether a silent or unknown member may be serving clients
 	for _, m := range o.Members {
 		r := m.Report
 		if !o.Joined(r) {

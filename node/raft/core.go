@@ -71,13 +71,14 @@ type Core struct {
 
 	space           Space // free space of this member's own disk
 	clusterSpace    Space // the leader's latest decision, which determines the commands that it accepts
-	replicated      Index // the leader's Core.Replicated, from its last heartbeat
-	leaderCompacted Index // the leader's Core.CompactedByLeader, from its last heartbeat
-	stateCheck      stateCheck
-	placement       placement
+	replicated      Index // the index that all responsive members hold, according to the last heartbeat
+	leaderCompacted Index // the index up to which the leader has compacted, according to the last heartbeat
 
-	repair repair
-	out    Output
+	stateCheck stateCheck // recent checksums of the store, which members compare to detect divergence
+	placement  placement  // latency measurements, which steer the leadership to a fast member
+
+	repair repair // lost entries, and the requests for their content
+	out    Output // the work that the next Take returns
 }
 
 // leaderState holds the state that only a leader needs. It is zero on all other members.
@@ -158,7 +159,7 @@ func (c *Core) Tick() {
 	onlyVoter := c.isOnlyVoter()
 	switch {
 	case c.elapsed < c.timeout+c.campaignExtension() && !onlyVoter:
-		c.repeatPreVote()
+		c.repeatPreVote() // has an effect only in a campaign that began because the leader's process exited
 	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
 	case c.leader != 0:

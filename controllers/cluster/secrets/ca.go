@@ -89,8 +89,9 @@ func (s *Set) CheckCAs() error {
 // Pods that run as account. namespace is the operator's namespace. The certificates may be valid for up to
 // authority.PodCertificateLifetime.
 //
-// It returns ErrNoCAs if the CAs do not exist yet or the ServiceAccount has no grant yet (see pki.Grants). It returns
-// another error if the CA Secret cannot be read or has another owner.
+// It returns ErrNoCAs if the CAs do not exist yet, or if the ServiceAccount has no grant yet. A grant (pki.Grants) is
+// the record through which the ServiceAccount's certificates can later be revoked. PodIssuer returns another error
+// if the CA Secret cannot be read or has another owner.
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
 ) (*pki.CA, pki.Leaf, error) {

@@ -26,7 +26,9 @@ const (
 //
 //	BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.delta
 //
-// FIELDS is the base64 encoding of packedFields, followed by an optional signature.
+// FIRST and LAST are the revisions of the first and last event. FROM and UNTIL are the times of the earliest and latest
+// mark, which records the revision that was current at a given second. FIELDS is the base64 encoding of packedFields,
+// followed by an optional signature.
 type Delta struct {
 	// Version is the cluster version at the time the delta was created. It determines the layout of the name and the
 	// content.

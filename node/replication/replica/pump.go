@@ -70,8 +70,8 @@ func (r *Replica) send(msgs []raft.Message) {
 	}
 }
 
-// If in is nil, the core has not accepted a snapshot.
-// install queues the store's switch to a received snapshot. The log is updated after the store has switched.
+// install queues the store's switch to a received snapshot. The log is updated after the store has switched. If in is
+// nil, the core has not asked for a switch.
 func (r *Replica) install(in *raft.Install) {
 	if in == nil {
 		r.discardStale()
