@@ -28,8 +28,9 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 	var readAt time.Time
 
 	err := wait(t.Context(), waitLimit, what, func() error {
-		// Reading in every iteration would load the API server more than the operators do. The history cannot replace
-		// the read, because it lacks deletions, but a new entry in it triggers an early read.
+		// Reading in every iteration would load the API server more than the operators do. Instead, read once per
+		// second, and also whenever the suite's watch (c.suite.seen) has recorded a new status. The watch cannot
+		// replace the read, because it records no deletions.
 		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
 			writes = n
 			readAt = time.Now()

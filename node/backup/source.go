@@ -140,6 +140,8 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 		return nil, err
 	}
 
+	// Always include revision 0, which is in no history, so that the member sends a Description even if earlier is
+	// empty.
 	request := metadata.Pairs(MetadataBytesPerSecond, fmt.Sprint(s.BytesPerSecond), MetadataRevisions, "0")
 	for _, revision := range earlier {
 		request.Append(MetadataRevisions, strconv.FormatInt(revision, 10))

@@ -13,10 +13,13 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// The methods in this file generate the command logs that test limits, which are recorded for a new release (see script
-// in script_test.go). They contain no expectations, because the recorder stores whatever results the release produces.
+// The compatibility test records a log of commands with their results, and checks that later releases produce the same
+// results. The methods in this file generate the commands that test limits. They contain no expectations, because the
+// recorder stores whatever results the release produces.
+//
 // Each limit is approached from both sides, so that a build that counts differently produces different results.
-// addAtLimit searches for the exact limit at which a command starts to succeed.
+// addAtLimit searches for the exact value of the given limit at which a command starts to succeed. keep(key) is a put
+// that keeps the key's current value (IgnoreValue), and filler(n) is a string of n bytes.
 
 // work covers the limits on a transaction's work (the cost of its scans) and on its response size.
 func (s *script) work() {

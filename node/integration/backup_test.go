@@ -22,6 +22,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
+// These tests take backups of real clusters, and restore them. Repository.CheckRestore(request, want) restores into a
+// new store, and fails the test unless the store has the state want. An empty request selects the newest state.
+// CheckRestoreFails expects an error with the given text instead.
+//
+// A "branch" is one history of a cluster: after its volumes are rolled back, its next backup starts a new branch.
+
 // backedUpCluster is a cluster of two members with one verified backup, named "first". The backup contains revision 3,
 // with the key "k" and with the key "leased" on lease 7. One more key was written after the backup.
 type backedUpCluster struct {
@@ -219,6 +225,7 @@ func TestRestoreAndVerifyDetectDamagedBackup(t *testing.T) {
 		if missing {
 			want = "the object is missing"
 		}
+		// Both errors are one message: it states the cause, and recommends revision 1, which the first backup has.
 
 		r.CheckRestoreFails(restore.Request{}, want)
 		r.CheckRestoreFails(restore.Request{}, "to revision 1:")

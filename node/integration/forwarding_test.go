@@ -35,6 +35,7 @@ func dialAsMember(t *testing.T, cluster *nodetest.Cluster, from, to string) *grp
 // the methods that are forwarded, and does not forward a request a second time.
 func TestForwardingOverPeerPort(t *testing.T) {
 	t.Parallel()
+	// The advertised client URL is unreachable, so forwarding cannot work through the client port.
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.AdvertiseClient = []string{"http://127.0.0.1:1"}
 	}, "a", "b")
@@ -42,6 +43,7 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	follower := cluster.Follower()
 	ctx := nodetest.Context(t)
 
+	// The follower forwards lease renewals, lease queries and membership changes.
 	leases := pb.NewLeaseClient(cluster.Dial(follower))
 	if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 60}); err != nil {
 		t.Fatal(err)
@@ -57,17 +59,20 @@ func TestForwardingOverPeerPort(t *testing.T) {
 		t.Errorf("LeaseTimeToLive = %v, %v; want GrantedTTL 60", r, err)
 	}
 
+	// Only the leader can answer that member 1 does not exist.
 	_, err = pb.NewClusterClient(cluster.Dial(follower)).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
 	if !errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
 		t.Errorf("MemberRemove: error = %v, want ErrGRPCMemberNotFound", err)
 	}
 
+	// A follower rejects a request that arrives on its peer port, instead of forwarding it again.
 	peerPort := dialAsMember(t, cluster, leader, follower)
 	_, err = pb.NewLeaseClient(peerPort).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
 	if !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Errorf("request forwarded to a follower: error = %v, want ErrGRPCNotLeader", err)
 	}
 
+	// Methods that are never forwarded do not exist on the peer port.
 	for _, method := range []string{
 		pb.KV_Range_FullMethodName, pb.Lease_LeaseRevoke_FullMethodName, pb.Watch_Watch_FullMethodName,
 	} {

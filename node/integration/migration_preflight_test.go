@@ -17,6 +17,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// A migration copies a running etcd cluster, the source, into a new member. At its end, it "freezes" the source by
+// raising etcd's CORRUPT alarm. These tests check that an unsuitable source is rejected. checkAlarms checks that the
+// source has that alarm for exactly the given member IDs.
+
 // checkMigrationRejected checks that a migration fails before it copies anything, with an error that contains text.
 func checkMigrationRejected(t *testing.T, source etcdclient.Config, text string) {
 	t.Helper()

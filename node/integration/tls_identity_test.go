@@ -43,6 +43,8 @@ func peerChecksum(parts ...[]byte) []byte {
 
 // helloOf returns the first handshake message of the peer protocol, as m would send it (see package transport).
 func helloOf(m, to *nodetest.Member, kind byte) []byte {
+	// The message has a magic string, the kind of connection and the range of versions. The cluster ID, the IDs of the
+	// sender and the receiver, and the sender's incarnation follow.
 	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
 	for _, v := range []uint64{
 		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
@@ -170,6 +172,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	onlyServer := peer
 	onlyServer.Client = false
 
+	// Without Raftsman identities, the admin port accepts the same certificates as the peer port.
 	checkOnlyPortsServe(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
 	checkNoPortServes(t, cluster, "operator with another name", cluster.OperatorTLS)
 	checkNoPortServes(t, cluster, "expired peer", ca.Expired().Presenting(peer))

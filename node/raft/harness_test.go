@@ -79,7 +79,7 @@ func membershipOf(of ...Suffrage) Membership {
 // voters returns a membership of n voters.
 func voters(n int) Membership { return membershipOf(slices.Repeat([]Suffrage{SuffrageVoter}, n)...) }
 
-// sealed returns an entry with a valid checksum.
+// sealed returns an entry with a valid checksum, which Entry.Seal computes.
 func sealed(index Index, term Term, kind EntryKind, payload []byte) Entry {
 	e := Entry{Index: index, Term: term, Kind: kind, Payload: payload}
 	e.Seal()

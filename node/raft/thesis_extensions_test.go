@@ -127,7 +127,8 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	h.ack(2)
 	requireEqual(t, "commit index after an ack from a voter", h.commit, 2)
 
-	// Learner 4 now lacks three committed entries, which is one too many for a promotion.
+	// Reset the progress of learner 4, and commit entry 3 without it. It then lacks three committed entries, and
+	// CaughtUpLag allows only two.
 	h.cfg.CaughtUpLag = 2
 	h.peer(4).match = 0
 	h.propose("a")

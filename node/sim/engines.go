@@ -70,8 +70,8 @@ func (b backend) crash(w *World) backend {
 // their own checksum.
 func (b backend) alter(w *World) (key []byte, ok bool) {
 	row, ok := b.Alter(w.rng, func(key, row []byte) []byte {
-		// Only rows of key versions qualify. Skip those that are too short to hold a value, or that begin with a zero
-		// byte.
+		// Only rows of key versions with an inline value qualify. Such a row has four numbers followed by the value, so
+		// it has at least 5 bytes. A leading zero byte means that the value is stored in a separate row.
 		hasValue := key[0] == engine.VersionedKind && len(row) >= 5 && row[0] != 0
 		if !hasValue {
 			return nil

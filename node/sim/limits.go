@@ -10,9 +10,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// writeAtLimits proposes transactions whose work and response size limits are so tight that a single key decides
-// whether they are rejected. If members count differently, their stores diverge and the state checker fails the run.
-// Each transaction first puts a unique marker key, which must not exist if the transaction is rejected.
+// writeAtLimits proposes transactions with very tight limits on their work (about one unit per visited key) and on
+// their response size, so that a single key decides whether they are rejected. If members count differently, their
+// stores diverge and the state checker fails the run. Each transaction first puts a unique marker key, which must not
+// exist if the transaction is rejected.
 func (h *host) writeAtLimits() {
 	w := h.w
 	for range 1 + w.rng.IntN(6) {

@@ -5,6 +5,7 @@ import "raftsman.dev/node/raft"
 // injectTargetedFault injects faults at critical moments that random faults seldom hit: right after a member has voted
 // or started a campaign, right after a membership has become joint, and during a leadership transfer.
 func (h *host) injectTargetedFault(e raft.Event) {
+	// maybeInject takes a probability in parts per million, and the maximum delay of the fault in microseconds.
 	rate := h.w.plan.TargetedFault
 	switch e := e.(type) {
 	case raft.RoleChanged:

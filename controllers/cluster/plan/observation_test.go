@@ -56,8 +56,11 @@ func TestMembershipPrefersTheLeader(t *testing.T) {
 	}
 }
 
-// In every case the cluster now has one voter with an updated Pod. The cases differ in the counts of the previous
-// status, and in whether the member responds.
+// hasProgressed compares the current numbers of updated Pods, voters and learners with those in the previous status. A
+// member that merely stops or starts answering changes the observed number of voters, but that is not progress.
+//
+// In every case the cluster now has one voter with an updated Pod. The cases differ in the previous counts, and in
+// whether the member responds.
 func TestProgressCountsOnlyRealChanges(t *testing.T) {
 	membership := &admin.Membership{Members: []admin.Member{{ID: "m", Suffrage: admin.SuffrageVoter}}}
 	report := &admin.Status{State: admin.StateJoined, ClusterID: "c", Membership: membership}

@@ -10,7 +10,8 @@ import (
 )
 
 // TestUnsupportedUpgrade checks which versions the members may be updated to, given the cluster version and the
-// versions that they run.
+// versions that they run. The cluster version is the oldest release that can still read the data, and is raised only
+// when an upgrade is finalized. Members may run that version or the next minor or major version.
 func TestUnsupportedUpgrade(t *testing.T) {
 	for _, c := range []struct {
 		to      string
@@ -137,6 +138,7 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 
 	for _, minor := range []int{6, 5} {
 		w.setVersion(minor)
+		// The second argument makes the Pods of version 1.6 fail to start.
 		w.template(w.newID("r"), minor == 6)
 		for range 20 {
 			w.tick()
@@ -182,8 +184,9 @@ func TestEditedImageIsNotAdopted(t *testing.T) {
 	}
 }
 
-// If a cluster hibernates during its rollout, the other clusters keep waiting only if a member was down before the Pods
-// stopped.
+// Clusters that use the operator's default image are upgraded one at a time, and Rollout.Blocking makes the others
+// wait. If a cluster hibernates (scales to 0) during its rollout, the others keep waiting only if a member was down
+// before the Pods stopped.
 func TestHibernationDuringRollout(t *testing.T) {
 	for _, failed := range []bool{false, true} {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})

@@ -13,7 +13,14 @@ import (
 
 // This file chooses the branch to restore from. A branch is one history of a cluster, and a repository can contain many
 // branches of several clusters. If the user's request matches no branch or several branches, the restore fails with an
-// error that lists the choices. It never guesses.
+// error that lists the choices. It never guesses. The file uses these terms:
+//
+//   - A branch consists of backups (snapshots) and deltas (ranges of changes). It inherits those from before it
+//     diverged from an earlier branch, and the others are its "own". A "mark" in a delta records the revision at a
+//     given second.
+//   - A branch "replaces" another if that branch had ended when it began.
+//   - A cluster "abandons" another if it took its place through an in-place restore or a recovery.
+//   - A backup is "untrusted" if it is not signed by any of the user's public keys.
 
 // Point specifies the state to restore. The zero value selects the newest state, provided that all clusters in the
 // repository are related (see Lineage).
@@ -166,6 +173,7 @@ func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Bra
 	}
 
 	candidates := unreplaced(scope)
+	// If the user has specified a cluster that outlived its successors, choose that cluster.
 	if i := slices.IndexFunc(candidates, func(b *Branch) bool { return b.outlived(candidates, p.Cluster) }); i >= 0 {
 		candidates = candidates[i : i+1]
 	}

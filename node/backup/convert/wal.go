@@ -51,8 +51,8 @@ type logSummary struct {
 	lastIndex, lastTerm uint64
 	// commit is an index that is known to be committed, and snapshot is the index of the last snapshot.
 	commit, snapshot uint64
-	// requests lists the entries that change data or the membership. It includes database writes only after the index
-	// applied.
+	// requests lists the entries whose loss a client could notice. Writes that the database already contains, which are
+	// those up to the index applied, are omitted.
 	requests []request
 	applied  uint64
 }
@@ -206,6 +206,7 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 	want := uint32(record.number(2))
 	data := message(record.bytes(3))
 
+	// A message is an encoded protobuf, whose methods read a field by its number.
 	if kind == recordChecksum && *checksum == 0 { // the first file to be read provides the initial checksum
 		*checksum = want
 	}

@@ -55,6 +55,7 @@ func (w *logWriter) cut(firstIndex int) *logWriter {
 func (w *logWriter) record(kind int, data []byte) *logWriter {
 	w.checksum = crc32.Update(w.checksum, crc32.MakeTable(crc32.Castagnoli), data)
 	record := encode(kind, int(w.checksum), data)
+	// This is the distance to the next multiple of 8. The header's top byte holds it, together with the flag 0x80.
 	padding := -len(record) & 7
 
 	header := uint64(len(record))
@@ -116,6 +117,7 @@ func TestLastRequest(t *testing.T) {
 	grant := encodeRequest(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1}})
 	addUser := encodeRequest(t, &pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: "u"}})
 	login := encodeRequest(t, &pb.InternalRaftRequest{Authenticate: &pb.InternalAuthenticateRequest{Name: "u"}})
+	// etcd publishes a member's attributes with a v2 request to its own directory, /0.
 	publish := encode(1, "PUT", "/0/members/b/attributes")
 
 	const applied = 5

@@ -8,16 +8,21 @@
 //
 // # Replacing a store
 //
+// A "source" is something from which a new store can be built. There are two kinds:
+//
+//   - The member's own log, if it still begins at index 1.
+//   - Another member that has checked its whole store since it was asked, and can send a snapshot. It is not enough
+//     that it knows of no damage: three members with one bad block each would all give up their stores.
+//
 // A member gives up a damaged store only if all of these hold:
 //
-//   - There is a source from which to build a new store. The member's own log is a source if it still begins at index
-//     1. Another member is a source if it has checked its whole store since it was asked. It is not enough that the
-//     other member knows of no damage: three members with one bad block each would all give up their stores, and none
-//     could send a snapshot.
-//   - There is room for both stores, or another member is a source. In the second case, the member deletes the damaged
-//     store if it needs the space. This requires only one source, because two damaged members out of three could never
-//     get a quorum of intact stores.
-//   - It is this member's turn: no other member is replacing its store, and no member with a lower ID is about to.
+//  1. There is a source.
+//  2. If the only source is the member's own log, the disk has room for both the old and the new store.
+//  3. It is this member's turn: no other member is replacing its store, and no member with a lower ID is about to.
+//
+// The old store is moved aside ("quarantined"). If another member is a source, the old store may be deleted early to
+// make room. One such member is enough, because two damaged members out of three could never get a quorum of intact
+// stores.
 //
 // Until then, the member serves the data that it can read, and polls the other members once per election timeout
 // (raft.ReportStoreReplaceable). When the conditions hold, it restarts, and package storage replaces the store.
@@ -138,11 +143,13 @@ func (s *Service) awaitTurn(ctx context.Context) {
 		}
 
 		others := s.poll(ctx)
+		// OutBound is the free space below which the volume counts as full.
 		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
 
 		// The source for a new store is either another member, or this member's own complete log if both stores fit.
 		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
-		s.replaceable.Store(replaceable && !others.Denied) // a member that has to wait must not block the other member
+		// Answer uses this flag to make members with higher IDs wait. A member that is itself waiting must not set it.
+		s.replaceable.Store(replaceable && !others.Denied)
 
 		confirmations++
 		waited++
@@ -205,6 +212,8 @@ func (s *Service) Finish() error {
 //	one member (Supported)    once a snapshot has failed to fit, and no member with a lower ID is replacing its store
 func (s *Service) makeRoom(ctx context.Context) {
 	space := s.cfg.Disk.Space
+	// A snapshot is unfit if it was rejected for lack of space. The second condition anticipates that: at most half of
+	// the volume is usable free space.
 	isInTheWay := s.cfg.Runner.Stats().UnfitSnapshotBytes > 0
 	mayBeInTheWay := space.Free()-space.OutBound() <= space.Size()/2
 	if !s.isQuarantining() || (!isInTheWay && !mayBeInTheWay) {

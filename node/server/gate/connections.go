@@ -8,9 +8,13 @@ import (
 	"raftsman.dev/node/outcome"
 )
 
-// In the state Away, the member handles new connections in repeating rounds. For the first closingTime of a round it
-// closes them, so that clients with other endpoints move on. For the rest of the round it holds them unanswered, and at
-// the end it asks their clients to reconnect, which resets gRPC's backoff. The package doc explains why.
+// In the state Away, a member is unhealthy, and its clients should use other members. Simply closing new connections
+// would make gRPC clients back off for longer and longer, so that they would return late after a recovery. The member
+// therefore handles new connections in repeating rounds:
+//
+//  1. For the first closingTime of a round, it closes them, so that clients with other endpoints move on.
+//  2. For the rest of the round, it holds them unanswered.
+//  3. At the end, it asks their clients to reconnect, which resets gRPC's backoff.
 
 // The minimum and maximum length of a round. The first rounds are short, because a load balancer may not have noticed
 // the fault yet. Later rounds are longer, because each round costs two TLS handshakes per client. A round must be
@@ -36,7 +40,7 @@ func (g *Gate) AwaitAccept(ctx context.Context) error {
 	elapsed, left := roundAt(time.Since(g.mu.since))
 	g.mu.Unlock()
 
-	// The context of a signal is canceled while the signal is raised, so this means that connections are accepted.
+	// accepts is a context that is canceled while the member accepts connections. An error therefore means success.
 	if accepts.Err() != nil {
 		return nil
 	}

@@ -19,13 +19,14 @@ const (
 	readAheadBytes = 4 << 10
 )
 
-// meteredConn charges the memory for a request's headers to admission control while they are being read. This is needed
-// because parsed headers take up to twenty times their size, and admission.Handler only sees them if the client ever
-// completes them.
+// meteredConn charges the memory for a request's headers to admission control while they are being read. Parsed headers
+// take up to twenty times their size, so a client could otherwise use much memory by never completing them.
 //
-// Until the headers are complete, every byte that is read adds to the charge. After that, admission.Handler charges the
-// headers and the body. Only the end of the last read then stays charged here, because net/http may have read ahead
-// into the next request's headers.
+// The charge has two phases:
+//
+//   - While the headers are incomplete, every byte that is read adds to the charge.
+//   - Once they are complete, admission.Handler charges the headers and the body itself. meteredConn then charges only
+//     the last readAheadBytes that were read, because they may already belong to the next request's headers.
 type meteredConn struct {
 	net.Conn
 	account *admission.Account // if nil, nothing is charged
@@ -65,7 +66,8 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// holdLocked changes the charged memory to needed bytes. Only an increase can fail.
+// holdLocked changes the estimated memory to needed bytes, and charges or releases the difference. The first
+// includedBytes are free. Only an increase can fail.
 func (c *meteredConn) holdLocked(needed int64) error {
 	more := max(needed, includedBytes) - max(c.held, includedBytes)
 	switch {

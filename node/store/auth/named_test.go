@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// named returns a change that sets the operator's named users, which are managed users with freely chosen names.
+// named returns a change that sets the operator's named users, which are managed users with freely chosen names. The
+// operator's other users and roles have the prefix "s:". Each named user gets a role called NamedRolePrefix + name.
 func named(users ...NamedUser) Change {
 	return Change{Op: SetManaged, TokenKey: "k", Managed: Managed{Prefix: "s:", Enabled: true, Named: users}}
 }
@@ -23,6 +24,7 @@ func TestTokensOfNamedUsers(t *testing.T) {
 	s := mustApply(t, exampleState(t), named(shop("h1", "a")))
 	token := Caller{Name: "shop", Number: s.User("shop").Number}
 
+	// In each case, the state must match the change, and the unmanaged user "u" from exampleState must be untouched.
 	for name, c := range map[string]struct {
 		change Change
 		want   error
@@ -96,6 +98,8 @@ func TestInvalidNamedUsers(t *testing.T) {
 }
 
 func TestFormatOfNamedUsersIsFrozen(t *testing.T) {
+	// The bytes are: the operation, seven zeros for unused fields, the prefix "s:", Enabled, no roles, the token key
+	// "k", and one named user. That user is "shop", with the hash "h" and one permission to read from "a" to "b".
 	const want = "0c 00 00 00 00 00 00 00 02733a 01 00 016b 01 0473686f70 0168 01 01 0161 0162"
 	change := named(shop("h", "a"))
 

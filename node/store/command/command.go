@@ -17,9 +17,11 @@ type ID struct {
 	Seq         uint64
 }
 
-// Command is one command in the replicated log. A command may appear in the log several times, but is applied at most
-// once, which ID and Floor ensure. Floor is the lowest sequence number for which the proposer is still waiting for a
-// result. Commands below the highest Floor seen are rejected as duplicates.
+// Command is one command in the replicated log. A proposer may send a command again, so it may appear in the log
+// several times, but it is applied at most once: the store remembers the IDs that it has applied.
+//
+// Floor lets the store forget old IDs. It is the lowest sequence number for which the proposer is still waiting for a
+// result. The store rejects commands below the highest Floor that it has seen from that proposer as duplicates.
 type Command struct {
 	// Version selects the encoding. It is the cluster version that the proposing member had applied, and 0 stands for
 	// version.First. The command is executed under the cluster version at its log position, which may be later.
@@ -29,7 +31,8 @@ type Command struct {
 	// Caller is the client that has sent the command. It is set only while authentication is enabled.
 	Caller auth.Caller
 	Limits Limits
-	// At most one of these is set; then Txn is ignored. Open marks the cluster as open to clients.
+	// At most one of the following fields is set. If none is, the command is the transaction in Txn. Open marks the
+	// cluster as open to clients.
 	Open       bool
 	Compact    *Compaction
 	Grant      *Lease // only ID and TTL are used
@@ -49,10 +52,10 @@ type Limits struct {
 	// Work is the number of keys that a transaction's ranges may visit before it fails with limit.ErrWork. 0 stands for
 	// limit.DefaultWork with FreePass.
 	Work int
-	// FreePass exempts two things from Work: the keys in deleted ranges, and the first two scans of any key by compares
-	// and reads. Set it on the last attempt, together with the highest Work. This allows deleting a prefix of any size,
-	// and acquiring a lock after any number of earlier locks. Such a command may take as long as three scans of the
-	// store.
+	// FreePass makes two things cost no Work: the keys in deleted ranges, and the first two scans of any key by
+	// compares and reads. This allows operations that are large by nature, such as deleting a prefix of any size. Such
+	// a command may take as long as three scans of the store, so set FreePass only on the last attempt, together with
+	// the highest Work.
 	FreePass bool
 	// ResponseBytes limits the memory of the keys and values that a transaction returns. A larger response fails with
 	// limit.ErrResponseBytes. 0 means no limit.
@@ -71,9 +74,12 @@ type Compaction struct {
 // are deleted in one revision. If there is only one lease and it does not exist, the command fails with
 // ErrLeaseNotFound. If there are several, missing leases are skipped.
 //
-// Term is 0 for a client's request. When the leader revokes expired leases, Term is the leader's term, and AppliedIndex
-// is its applied index at the time of the decision. In a log entry of any other term, the command does nothing and
-// returns ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID, and is skipped.
+// Term is 0 for a client's request. When the leader revokes expired leases, it sets two fields that keep an outdated
+// decision from taking effect:
+//
+//   - Term is the leader's term. In a log entry of any other term, the command does nothing and returns ErrFenced.
+//   - AppliedIndex is the leader's applied index at the time of the decision. A lease that was granted after that index
+//     is a new lease with a reused ID, and is skipped.
 type Revocation struct {
 	Term, AppliedIndex uint64
 	Leases             []int64

@@ -17,8 +17,13 @@ import (
 // together with the name of the damaged file or row.
 var ErrCorrupt = errors.New("store is damaged")
 
-// The key of a versioned row starts with VersionedKind. Its prefix extends through the first PrefixEnd, and the rest of
-// the key identifies the version. For any other row, the whole key is the prefix. All rows are sorted bytewise by key.
+// The store keeps each version of a user's key in a "versioned" row. The key of such a row has two parts:
+//
+//	prefix     VersionedKind, the user's key (escaped), PrefixEnd
+//	version    the encoded revision
+//
+// All versions of one user's key thus share a prefix. For any other row, the whole key counts as the prefix. All rows
+// are sorted bytewise by key.
 const (
 	VersionedKind = 'k'
 	PrefixEnd     = "\x00\x01"

@@ -148,7 +148,9 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		v := s.View()
 		mustClose(t, v)
 		rounds++
-		if s.Work() <= before || s.Applied().Index != before { // Work counts the commits that have started
+		if s.Work() <= before || s.Applied().Index != before {
+			// S.Work() counts the commits that have started, one per entry here. Start counting again unless a commit
+			// is in progress and the applied index has not moved.
 			rounds = 0
 		}
 		if time.Now().After(deadline) {

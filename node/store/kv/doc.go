@@ -26,8 +26,9 @@
 //
 // # Row formats (cluster version 0.2)
 //
-// The state consists of rows (key-value pairs) in a storage engine. Package mvcc describes the rows that hold keys, and
-// explains the notation. The other rows are (rows.go):
+// The state consists of rows (key-value pairs) in a storage engine. Package mvcc describes the rows that hold keys. The
+// other rows follow (rows.go), with the row's key on the left and the fields of its value on the right. (8) means a
+// fixed size of 8 bytes, (s) means a signed varint, and other numbers are unsigned varints.
 //
 //	V                    cluster version. It is the first row, so the receiver of a snapshot checks it first
 //	m a                  cluster version, list of the members with their versions as in package command,

@@ -52,8 +52,9 @@ func TestFullDisk(t *testing.T) {
 	dir := func(path string) bool { return !strings.Contains(path, ".") && !manifest(path) }
 	full := func(d *fullDisk) { d.full.Store(true) }
 
-	// In each case, the operation op fails with err on the given files. The last case injects no error: it reports less
-	// free space than DiskFullPolicy.ReserveBytes, which the store must treat as a full disk.
+	// In each case, the operation op fails with err on the given files, once the function full has run. The last case
+	// injects no error: it reports less free space than DiskFullPolicy.ReserveBytes, which the store must treat as a
+	// full disk.
 	for _, c := range []struct {
 		name  string
 		op    errorfs.OpKind

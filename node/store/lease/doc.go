@@ -11,10 +11,9 @@
 //  1. The argument now comes from a monotonic clock of this process that is not faster than real time. It is read after
 //     the event that the call reports, such as the arrival of a keep-alive or the application of an entry.
 //  2. Renew is called for a request only after a ReadIndex round, started after the request arrived, has confirmed this
-//     member's leadership. The Lessor must also be up to date about the lease, so the caller uses Renew's result in
-//     only two cases. Either the store has applied everything that was committed at the time of that round. Or the
-//     store lags, but it already has the lease, and no unapplied entry revokes the lease. The second case keeps a
-//     lagging store from delaying normal renewals.
+//     member's leadership. The Lessor must also be up to date about the lease. That is so if the store has applied
+//     everything that was committed at the time of that round. So that a lagging store does not delay normal renewals,
+//     it is also enough that the store has the lease, and that no unapplied entry revokes it.
 //  3. BeginTerm is called after the term's no-op entry is applied, and ApplyChanges has received all earlier changes.
 //  4. The result of Work is proposed only by this member, and never forwarded. The command has no effect unless its
 //     entry has the term in which it was decided. It also has no effect on leases granted by entries that this member
@@ -28,18 +27,23 @@
 // returned the lease as expired would break the guarantee, so Renew returns ErrExpiring until the outcome of the
 // revocation is known.
 //
-// Across terms, let s be the time at which the next leader starts its timers. By condition 2, the old leader still had
-// a quorum after q, so s > q. There are two cases:
+// Across terms, the danger is a checkpoint that understates the remaining time. For example, a lease of 60 s is renewed
+// at time 0, and a checkpoint at time 50 saves a RemainingTTL of 10 s. If the leader confirmed another renewal at 51
+// and then failed, the next leader would expire the lease about 10 s later, instead of at 111.
+//
+// Renew therefore confirms nothing while the store holds a RemainingTTL for the lease, or while a checkpoint that sets
+// one is in flight. It returns ErrPending instead, and Work returns a checkpoint of 0, which resets the saved value.
+// Once the reset is applied, no entry of this or an older term can restore the smaller value.
+//
+// To see that this is enough, let s be the time at which the next leader starts its timers. By condition 2, the old
+// leader still had a quorum after q, so s > q. There are two cases:
 //
 //   - If the lease's RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL.
 //   - Otherwise RemainingTTL is some r, from a checkpoint that was decided at some time d < s when at most r was left
-//     (r is rounded up). Then d+r ≥ q+TTL for every renewal confirmed before d, and s+r is even later.
+//     (r is rounded up). No renewal was confirmed after d, so d+r ≥ q+TTL. The lease lives until s+r, which is later.
 //
-// That leaves renewals confirmed after d, which must not exist. Renew therefore confirms nothing while the store holds
-// a RemainingTTL for the lease, or while a checkpoint that sets one is in flight. It returns ErrPending instead, and
-// Work returns a checkpoint of 0, which resets the saved value. Once the reset is applied, no entry of this or an older
-// term can restore the smaller value. A deposed leader that does not know of its successor confirms only requests from
-// before s (condition 2), and its checkpoints and expiries have no effect (condition 4).
+// A deposed leader that does not know of its successor confirms only requests from before s (condition 2), and its
+// checkpoints and expiries have no effect (condition 4).
 //
 // The guarantee also holds if leadership was confirmed for a request in one term, and the same member renews the lease
 // in a later term, because the later term began after q.

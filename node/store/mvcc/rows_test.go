@@ -38,6 +38,8 @@ func TestGoldenForms(t *testing.T) {
 		Local:      Local{Purged: 7, UsedBytes: 99, swept: eventPosition{8, 1}, dropped: eventPosition{6, 2}},
 	}
 
+	// A "bare" row or block has only a reference to its value, which is stored in a separate row. The expected strings
+	// are the recorded output of the encoders.
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string
@@ -106,6 +108,7 @@ func TestRowsAreInOrder(t *testing.T) {
 		for i := range key {
 			key[i] = "\x00\x01\x02\xff"[rng.IntN(4)]
 		}
+		// Spread the revisions over all eight bytes of their encoding.
 		return key, Revision(1 + rng.IntN(3)<<(8*rng.IntN(8)))
 	}
 

@@ -212,6 +212,7 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 // empty value.
 func TestOneResponsePerRevision(t *testing.T) {
 	f := newFixture(t, Options{})
+	// The range from "\x00" to "\x00" means all keys. Watcher 1 ignores puts, and watcher 2 ignores deletions.
 	f.watch(Request{Key: []byte{0}, End: []byte{0}, PrevKV: true})
 	f.watch(Request{Key: []byte{0}, End: []byte{0}, PrevKV: true, NoPut: true})
 	f.watch(Request{Key: key(0), End: key(9), NoDelete: true})
@@ -278,6 +279,8 @@ func TestStartRevisions(t *testing.T) {
 	f.write(put(1, "d"))
 	f.wantUnordered("10@5 k001=d/5(c/4)", "13@5 k001=d/5(c/4)", "14@5 k001=d/5(c/4)", "15@5 k001=d/5(c/4)")
 
+	// At revision 6, watcher 16 starts too. All five remaining watchers get the event, and the progress response
+	// follows.
 	f.write(put(1, "e"))
 	if received := f.responses(); len(received) != 6 || received[5] != "-1@6" {
 		t.Errorf("got %q, want five events and then the progress that waited for the last watcher", received)

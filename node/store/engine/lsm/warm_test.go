@@ -10,8 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Warm reads as many tables as fit in its limit, starting with the key table ("k") and the newest value table ("v3").
-// The test has four tables of 1 MiB, and a limit of 2.5 MiB.
+// Warm loads tables into the page cache after a start. It reads as many tables as fit in its limit, starting with the
+// tables of keys (rows that begin with "k"), and then the newest tables of values (rows that begin with "v"). The test
+// has four tables of 1 MiB and a limit of 2.5 MiB, so only "k" and "v3" are read.
 func TestWarmReadsKeysAndNewestValues(t *testing.T) {
 	const mebibyte = 1 << 20
 
