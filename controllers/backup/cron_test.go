@@ -22,6 +22,9 @@ func utc(t *testing.T, text string) time.Time {
 
 // runs must return the latest missed run, and the next run. All times are in UTC, and an empty due means that no run is
 // due. Berlin is at UTC+1 in winter and UTC+2 in summer, and its clocks change on 2026-03-29 and 2026-10-25.
+//
+// Two rules explain the last cases. After a long pause, runs restarts its search from a point shortly before now, which
+// shifts an "@every" schedule. If last is more than a minute in the future, the clock was wrong, and a run is due now.
 func TestDueAndNextRun(t *testing.T) {
 	for _, c := range []struct {
 		name, schedule, zone string

@@ -225,7 +225,7 @@ func TestRestoreAndVerifyDetectDamagedBackup(t *testing.T) {
 		if missing {
 			want = "the object is missing"
 		}
-		// Both errors are one message: it states the cause, and recommends revision 1, which the first backup has.
+		// The error states the cause, and recommends revision 1, which the first backup has.
 
 		r.CheckRestoreFails(restore.Request{}, want)
 		r.CheckRestoreFails(restore.Request{}, "to revision 1:")

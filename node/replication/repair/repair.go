@@ -24,8 +24,8 @@
 // make room. One such member is enough, because two damaged members out of three could never get a quorum of intact
 // stores.
 //
-// Until then, the member serves the data that it can read, and polls the other members once per election timeout
-// (raft.ReportStoreReplaceable). When the conditions hold, it restarts, and package storage replaces the store.
+// Until the conditions hold, the member serves the data that it can read, and polls the other members once per
+// election timeout (raft.ReportStoreReplaceable). It then restarts, and package storage replaces the store.
 package repair
 
 import (

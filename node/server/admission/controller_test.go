@@ -24,7 +24,6 @@ import (
 //
 //   - Headroom. A reservation with a headroom of N must leave 1/N of its user's total free. With N = 8, 16 and 32, one
 //     user can fill 89 % of the memory with streams, 94 % with responses, and 97 % with arriving requests.
-//     89 % of the memory with streams, up to 94 % with responses, and up to 97 % with arriving requests.
 //   - Eviction. A user may evict connections of another user who holds more than twice as much. For this comparison,
 //     the usage of root counts 1/8, and the usage of unauthenticated clients counts 8 times.
 

@@ -230,8 +230,7 @@ func TestComparedValuesCount(t *testing.T) {
 	s := newTestStore(t)
 	s.wantLastError(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
 
-	// Just enough work for one scan and the values. One unit less must fail.
-	// Each of the ten values counts as 100 keys.
+	// Each of the ten values counts as 100 keys. The limit is just enough for them and one scan, so one less must fail.
 	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: command.SeekWork + 10*100, FreePass: true}}
 	c.Txn.Compares[0].Target = CompareValue
 	s.wantLastError(nil, c)
