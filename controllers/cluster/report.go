@@ -138,15 +138,15 @@ func podReference(c *api.RaftCluster, name string) runtime.Object {
 
 // recordOperationChange records events for the start of scaling, and for the start and the end of a rolling update.
 func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
-	was, is := before.Operation.Name(), c.Status.Operation.Name()
-	if was == is {
+	previous, current := before.Operation.Name(), c.Status.Operation.Name()
+	if previous == current {
 		return
 	}
 	record := func(reason, format string, args ...any) {
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, reason, step.Kind(), format, args...)
 	}
 
-	switch is {
+	switch current {
 	case api.OperationScaleOut:
 		record(api.EventScaleUp, "scaling out to %d members", c.DesiredReplicas())
 	case api.OperationScaleIn:
@@ -154,7 +154,7 @@ func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftC
 	case api.OperationRollingUpdate:
 		record(api.EventRollingUpdateStarted, "updating the Pods to the new revision one by one")
 	}
-	if was == api.OperationRollingUpdate && c.Status.UpdatedReplicas == c.Status.Replicas {
+	if previous == api.OperationRollingUpdate && c.Status.UpdatedReplicas == c.Status.Replicas {
 		record(api.EventRollingUpdateCompleted, "all Pods run the new revision")
 	}
 }

@@ -21,7 +21,7 @@ import (
 // the test if a result does not appear within waitLimit.
 
 // waitFor waits until the RaftCluster is in the expected state.
-func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) bool) *api.RaftCluster {
+func (c *cluster) waitFor(t *testing.T, what string, isReached func(*api.RaftCluster) bool) *api.RaftCluster {
 	t.Helper()
 	live := &api.RaftCluster{}
 	writes := 0
@@ -37,7 +37,7 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 			live = c.get(t)
 		}
 
-		if is(live) {
+		if isReached(live) {
 			return nil
 		}
 		return fmt.Errorf("status = %s", describe(live))

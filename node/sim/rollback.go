@@ -36,58 +36,58 @@ type peerRecord struct {
 
 // recordPeer records what a message reveals about its sender, in both host.peers and host.peerHistory.
 func (h *host) recordPeer(from transport.Identity, m raft.Message) {
-	s, history := h.peers[from.Member], h.peerHistory[from.Member]
-	b := h.replica.BasicStatus()
-	for _, seen := range []*transport.PeerRecord{&s.record, &history} {
+	current, history := h.peers[from.Member], h.peerHistory[from.Member]
+	status := h.replica.BasicStatus()
+	for _, seen := range []*transport.PeerRecord{&current.record, &history} {
 		seen.RecordRun(from.Incarnation, from.RunID)
 		if m.FromIncarnation == from.Incarnation {
-			seen.RecordMessage(&m, b.Commit, b.Term)
+			seen.RecordMessage(&m, status.Commit, status.Term)
 		}
 	}
-	s.incarnation = max(s.incarnation, from.Incarnation)
-	h.peers[from.Member], h.peerHistory[from.Member] = s, history
+	current.incarnation = max(current.incarnation, from.Incarnation)
+	h.peers[from.Member], h.peerHistory[from.Member] = current, history
 }
 
 // checkWithPeers compares the member's disk state with what the reachable peers have seen since they started. rejection
 // is the production code's verdict: the error that the peer handshake would return, or nil. mustDetect is the
 // simulator's own verdict: it is true if a peer has seen a later incarnation than the disk has.
-func (h *host) checkWithPeers(held transport.DiskState) (mustDetect bool, reason error) {
-	for _, p := range h.w.runningHosts() {
-		if p == h || h.w.now < p.pausedUntil || !h.w.net.connects(h, p) {
+func (h *host) checkWithPeers(disk transport.DiskState) (mustDetect bool, rejection error) {
+	for _, peer := range h.w.runningHosts() {
+		if peer == h || h.w.now < peer.pausedUntil || !h.w.net.connects(h, peer) {
 			continue
 		}
-		s := p.peers[h.id]
-		mustDetect = mustDetect || s.incarnation > held.Incarnation
-		if reason == nil {
-			reason = s.record.CheckRollback(h.identity(), held)
+		seen := peer.peers[h.id]
+		mustDetect = mustDetect || seen.incarnation > disk.Incarnation
+		if rejection == nil {
+			rejection = seen.record.CheckRollback(h.identity(), disk)
 		}
 	}
-	return mustDetect, reason
+	return mustDetect, rejection
 }
 
 // checkRollback is the last step of a process start. It returns an error, which aborts the start, if the volume was
 // rolled back. It also fails the simulation if the production code misses a rollback or raises a false alarm.
 // (World.fail only records the failure, and then returns.)
 func (h *host) checkRollback(restored raft.Restored) error {
-	held := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
-	mustDetect, reason := h.checkWithPeers(held)
+	disk := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
+	mustDetect, rejection := h.checkWithPeers(disk)
 	switch {
-	case mustDetect && reason == nil:
+	case mustDetect && rejection == nil:
 		h.w.fail("member %d incarnation %d runs on a rolled-back volume although a peer has seen a later incarnation",
 			h.id, h.incarnation)
-	case h.diskFault.rolledBack && reason != nil:
+	case h.diskFault.rolledBack && rejection != nil:
 		// When a start fails with damaged set, startFailed sets diskFault.dataLost. rollBack looks for that flag.
 		h.diskFault.damaged = true
-		return reason
+		return rejection
 	case h.diskFault.rolledBack:
 		return errRollbackUnknown
 	}
 
 	// The volume was not rolled back. No member may report a rollback, even with everything that it has ever seen.
-	for _, p := range h.w.hosts {
-		if err := p.peerHistory[h.id].CheckRollback(h.identity(), held); err != nil {
+	for _, peer := range h.w.hosts {
+		if err := peer.peerHistory[h.id].CheckRollback(h.identity(), disk); err != nil {
 			h.w.fail("member %d incarnation %d is reported as rolled back by member %d, "+
-				"but its volume is the newest: %w", h.id, h.incarnation, p.id, err)
+				"but its volume is the newest: %w", h.id, h.incarnation, peer.id, err)
 		}
 	}
 

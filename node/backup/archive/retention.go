@@ -91,19 +91,19 @@ func (r *retention) enforceBound(ctx context.Context) {
 		// Subtract the earlier spans from the limit. Then measure only the history that was compacted since the last
 		// check, and subtract that too.
 		bound := r.member.RetainBytes()
-		room := bound
-		after := released
+		bytesLeft := bound
+		measuredUpTo := released
 		for _, s := range measured {
-			room -= s.bytes
-			after = s.last
+			bytesLeft -= s.bytes
+			measuredUpTo = s.last
 		}
-		if after < purgeable {
-			more := span{last: purgeable, bytes: r.measure(ctx, after, purgeable, room)}
+		if measuredUpTo < purgeable {
+			more := span{last: purgeable, bytes: r.measure(ctx, measuredUpTo, purgeable, bytesLeft)}
 			measured = append(measured, more)
-			room -= more.bytes
+			bytesLeft -= more.bytes
 		}
 
-		if room < 0 {
+		if bytesLeft < 0 {
 			logging.Warn(r.member.Log,
 				"purging compacted history that may not be archived, because it takes too much disk space",
 				"archived", int64(released), "revision", int64(purgeable), "boundBytes", bound)

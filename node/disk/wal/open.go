@@ -169,25 +169,25 @@ func (r *replay) checkStart() (startRepair, error) {
 //	?   6@1   restart    terms never decrease, so 6@1 does not follow 5@2
 //	?   6@3   cut        if the commit index is at least 5, because only 5@2 is committed at 5; otherwise Open fails
 func (r *replay) repairAtStore() (startRepair, error) {
-	covered := r.l.opts.Covered.Position
-	from := r.firstKnown()
-	first := r.known.first()
+	store := r.l.opts.Covered.Position
+	firstKnown := r.firstKnown()
+	firstEntry := r.known.first()
 
 	switch {
-	case covered.Index > r.lastIndex:
+	case store.Index > r.lastIndex:
 		return restartAtStore, nil
-	case covered.Index >= from && r.known.atOrBefore(covered.Index).Term == covered.Term:
+	case store.Index >= firstKnown && r.known.atOrBefore(store.Index).Term == store.Term:
 		return cutAtStore, nil
-	case covered.Index >= from:
+	case store.Index >= firstKnown:
 		return restartAtStore, nil
-	case covered == r.start.Position: // only the membership is unknown, and the cut will record it
+	case store == r.start.Position: // only the membership is unknown, and the cut will record it
 		return cutAtStore, nil
 	// From here on, the entry at the store's position is unknown: these are the rows with "?" in the table.
-	case first == nil:
+	case firstEntry == nil:
 		return restartAtStore, nil
-	case first.Term == covered.Term || r.hard.Commit >= covered.Index:
+	case firstEntry.Term == store.Term || r.hard.Commit >= store.Index:
 		return cutAtStore, nil
-	case first.Term < covered.Term:
+	case firstEntry.Term < store.Term:
 		return restartAtStore, nil
 	default:
 		return keepStart, r.unknownErr

@@ -178,25 +178,25 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 	s := b.service
 	a, answered := seen.answers[listed.Address]
-	at := listed.Name + " at " + listed.Address
+	who := listed.Name + " at " + listed.Address
 	cause, incompatible := errors.AsType[transport.VersionError](seen.errors[listed.Address])
 
 	switch {
 	case incompatible:
 		return cause.Error()
 	case !answered:
-		return at + " does not answer: start it, or check its --listen-peer-urls and certificates"
+		return who + " does not answer: start it, or check its --listen-peer-urls and certificates"
 	case a.Name != listed.Name:
-		return fmt.Sprintf("%s answers with the name %s: correct --name or --initial-cluster", at, a.Name)
+		return fmt.Sprintf("%s answers with the name %s: correct --name or --initial-cluster", who, a.Name)
 	case listed.Name == s.Self.Name && a.Member != s.Self.ID:
-		return at + " is another process with the same name as this member: correct --name"
+		return who + " is another process with the same name as this member: correct --name"
 	case a.hasCluster() && a.Cluster != s.Local.Cluster():
 		return fmt.Sprintf("%s belongs to another cluster, %v: "+
-			"if you do not need its data, start it with an empty data directory", at, a.Cluster)
+			"if you do not need its data, start it with an empty data directory", who, a.Cluster)
 	case a.InitialCluster != b.InitialCluster.String():
 		return fmt.Sprintf("%s lists the members %q, but this member lists %q: "+
 			"give all members the same --initial-cluster",
-			at, a.InitialCluster, b.InitialCluster)
+			who, a.InitialCluster, b.InitialCluster)
 	}
 	return ""
 }
@@ -316,11 +316,11 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 
 	// Find this member's predecessor, which has the same name but no longer answers. Without one, this member is new,
 	// and the cluster may be expecting it at a wrong address.
-	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
+	predecessor := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
 		return x.Name == self.Name && !seen.answered(x.ID)
 	})
 	unassigned := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool { return x.Unassigned })
-	if i < 0 && unassigned >= 0 {
+	if predecessor < 0 && unassigned >= 0 {
 		x := newest.membership.Members[unassigned]
 		return newObstacle("this member is empty, and the cluster expects a new member at another peer URL: "+
 			"if that URL is a mistake, correct it with the command; otherwise add this member too",
@@ -329,7 +329,7 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 			"command", etcdctl+b.updateArguments(x.ID),
 			"otherwise", etcdctl+b.addArguments(self, self.PeerAddress))
 	}
-	if i < 0 {
+	if predecessor < 0 {
 		return newObstacle("this member is empty, and its peers belong to a cluster: to add it, run the command",
 			"cluster", newest.Cluster.String(),
 			"member", self.ID.String(),
@@ -338,7 +338,7 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 
 	// A replacement must be added at its predecessor's address. If that address is just another name for this member's
 	// address, use it. If it is an outdated address, update it first.
-	old := newest.membership.Members[i]
+	old := newest.membership.Members[predecessor]
 	command := etcdctl + b.addArguments(self, old.PeerAddress)
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
 		command = etcdctl + b.updateArguments(old.ID) + " && " + etcdctl + b.addArguments(self, self.PeerAddress)

@@ -244,45 +244,47 @@ func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err
 //	result:  a@9, d@5, and unknown keys after a and before d
 func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 	var gaps []Loss
-	var open *Loss     // the gap that the scan is currently in
-	var resumed []byte // the row key at which the scan resumed after the last gap
-	var last []byte    // the last row that was copied
+	var openGap *Loss     // the gap that the scan is currently in
+	var resumed []byte    // the row key at which the scan resumed after the last gap
+	var lastCopied []byte // the last row that was copied
 
 	// engine.Split cuts the revision off a row key. What remains identifies the user's key, and sorts before all its
 	// versions. If it sorts before resumed, the key's newest version may have been in the gap.
-	hasLastKey := func(row []byte) bool { return last != nil && bytes.HasPrefix(row, last[:engine.Split(last)]) }
+	hasLastKey := func(row []byte) bool {
+		return lastCopied != nil && bytes.HasPrefix(row, lastCopied[:engine.Split(lastCopied)])
+	}
 	onGap := func(resume []byte) {
 		resumed = bytes.Clone(resume)
-		if open != nil || hasLastKey(resume) { // within the last copied key, only older versions are lost
+		if openGap != nil || hasLastKey(resume) { // within the last copied key, only older versions are lost
 			return
 		}
-		open = &Loss{Kind: LostKeys}
-		if last != nil {
-			open.Key = bytes.Clone(mvcc.KeyOf(last))
+		openGap = &Loss{Kind: LostKeys}
+		if lastCopied != nil {
+			openGap.Key = bytes.Clone(mvcc.KeyOf(lastCopied))
 		}
 	}
 
 	err := from.Rows(mvcc.KindVersion, func(row, value []byte) error {
-		at, err := mvcc.RevisionOf(row)
+		revision, err := mvcc.RevisionOf(row)
 		beginsInGap := bytes.Compare(row[:engine.Split(row)], resumed) < 0
 		if err != nil || beginsInGap || hasLastKey(row) {
 			return err
 		}
 
-		copied, err := s.copyVersion(row, value, at)
+		copied, err := s.copyVersion(row, value, revision)
 		if !copied {
 			return nil
 		}
-		last = append(last[:0], row...)
-		if open != nil {
-			open.End = bytes.Clone(mvcc.KeyOf(row))
-			gaps, open = append(gaps, *open), nil
+		lastCopied = append(lastCopied[:0], row...)
+		if openGap != nil {
+			openGap.End = bytes.Clone(mvcc.KeyOf(row))
+			gaps, openGap = append(gaps, *openGap), nil
 		}
 		return err
 	}, onGap)
 
-	if open != nil {
-		gaps = append(gaps, *open)
+	if openGap != nil {
+		gaps = append(gaps, *openGap)
 	}
 	if err != nil || len(gaps) == 0 {
 		return err
