@@ -29,13 +29,14 @@ func (m *Member) forceNewCluster() error {
 		return nil
 	}
 
-	// Do nothing while a conversion from etcd is unfinished, because any imported data may be outdated. findEtcd
-	// decides whether the flag is acceptable in that case.
+	// Do nothing if the directory still has etcd's files. Their conversion is then unfinished, and any data that was
+	// already imported may be outdated. findEtcd decides whether the flag is acceptable in that case.
 	if files, err := datadir.FindEtcd(vfs.OS(), cfg.DataDir); err != nil || files != (datadir.EtcdFiles{}) {
 		return err
 	}
 
-	// A removed member may be forced too, because its disk may be the only one left.
+	// A member without a cluster has nothing to recover. A removed member is not excluded, because its disk may be the
+	// only one left.
 	old := datadir.PeekIdentity(vfs.OS(), cfg.DataDir)
 	if old.Cluster == 0 {
 		return nil

@@ -24,7 +24,12 @@ import (
 //  4. Back up the current data, so that the restore can be undone.
 //  5. Request the restore from the operator, and follow its progress.
 //
-// A branch is one history of the cluster in the backup location. Each restore starts a new branch.
+// Backups consist of full backups and of the archive, which is a continuous record of all changes. A branch is one
+// history of the cluster in the backup location, and each restore starts a new branch.
+//
+// Two checks of kube.Cluster appear below. Restorable fails if the cluster's state rules out a restore, for example
+// while it is paused. MayServe is true unless the cluster's Available condition is False, that is, unless the cluster
+// is known to be down.
 
 // stateFlags holds the flags that select which state to restore from a cluster's backups.
 type stateFlags struct {
@@ -63,7 +68,8 @@ func (o *stateFlags) String() (flags string) {
 
 // source converts the flags to the options for restoring from c's backups.
 func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOptions, error) {
-	// Reject empty values, so that an unset variable in a script does not silently select the latest state.
+	// Reject empty values, so that an unset variable in a script does not silently select the latest state. Reject a
+	// negative revision too.
 	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
 		f := cmd.Flags().Lookup(name)
 		if f.Changed && (f.Value.String() == f.DefValue || o.revision < 0) {
@@ -99,7 +105,8 @@ func withStatusHint(err error, c kube.Cluster) error {
 	return fmt.Errorf("%w\nFollow the cluster with: kubectl raft status -n %s %s -w", err, c.Namespace, c.Name)
 }
 
-// awaitMembers prints the progress until a restored or recovered cluster is serving with all its members.
+// awaitMembers prints the progress until a restored or recovered cluster is serving with all its members. It also
+// refreshes the caller's c.Status, because kube.Cluster embeds a pointer to the RaftCluster.
 func awaitMembers(cmd *cobra.Command, c kube.Cluster) error {
 	ready, err := c.AwaitMembers(cmd.Context(), progressOf(cmd, c.Name))
 	if err != nil {
@@ -128,7 +135,7 @@ type restoreOptions struct {
 	acceptDataLoss bool
 	// undo is the message that explains how to undo the restore, or empty if it cannot be undone.
 	undo string
-	// provenRevision is the revision that the trial restored, or 0 if there was no trial.
+	// provenRevision is the revision that the trial has proved to be restorable, or 0 if there was no trial.
 	provenRevision int64
 }
 
@@ -203,6 +210,7 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 	if err := c.Restorable(); err != nil {
 		return err
 	}
+	// Restoring the latest state is pointless for a cluster that still has it.
 	if o.state.selectsNewest(c) && c.MayServe() {
 		return fmt.Errorf("%s serves clients: set --to-time, --to-revision or --backup", c.Name)
 	}
@@ -259,6 +267,7 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 	fmt.Fprintf(out, "Trying the restore in the temporary cluster %s, without changing %s. "+
 		"If there is no room for it, use --skip-trial.\n", manifest.Name, c.Name)
 	trial, err := c.CreateClone(ctx, manifest, progressOf(cmd, manifest.Name))
+	// CreateClone may fail after it has created the clone, which must then be deleted too.
 	if trial.UID != "" {
 		defer func() { err = errors.Join(err, trial.DeleteClone(context.WithoutCancel(ctx))) }()
 	}
@@ -361,6 +370,7 @@ func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 		switch {
 		case last.Revision > revision:
 			return fmt.Sprintf("%s has the newer revision %d, %s", m.Name, last.Revision, keep)
+		// Estimate the member's newest revision by counting one revision for each uncommitted entry.
 		case last.Revision+uncommitted > revision:
 			return fmt.Sprintf("%s may have newer writes in the last %d entries of its log, %s",
 				m.Name, uncommitted, keep)
@@ -372,6 +382,7 @@ func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 // prepareUndo takes a backup if the cluster is serving, and prints the command that undoes the restore.
 func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 	var undo stateFlags
+	// c is the cluster from before the trial and the confirmation, which may have taken minutes, so read it again.
 	now, err := o.cluster(cmd.Context(), c.Name)
 	switch {
 	case err != nil:

@@ -22,9 +22,10 @@ func Claim(c *api.RaftCluster, member string, size quantity.Quantity) *corev1.Pe
 	return WithRetention(c, &template)
 }
 
-// HasClass reports whether a claim or claim template matches the StorageClass in the spec. A claim also matches if it
-// was created with that class and an admission webhook changed it. If the spec has no class, HasClass reports whether
-// the claim was created without one.
+// HasClass reports whether a claim or claim template matches the StorageClass in the spec. Kubernetes or an admission
+// webhook may change a claim's class at creation, so an annotation records the class that was requested. The claim
+// matches if either the requested or the actual class is the class in the spec. If the spec has no class, the claim
+// matches if none was requested.
 func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 	want := c.Spec.Storage.StorageClassName
 	requested, hasRequested := claim.Annotations[api.AnnotationRequestedClass]

@@ -11,7 +11,10 @@ import (
 // announces it in heartbeats. There are two levels of shortage:
 //
 //	low  commands that can grow the data are rejected
-//	out  the disk is nearly full, and only commands that repair the cluster are accepted (Proposal.Repairs)
+//	out  the disk is nearly full, and only repair commands are accepted (Proposal.Repairs)
+//
+// A repair command adds no data, and comes from the root user, the operator or the leader. An example is a deletion by
+// root. In Core, c.space is the state of this member's own disk, and c.clusterSpace is the state of the cluster.
 type Space struct {
 	// Low is also set when Out is.
 	Low, Out bool
@@ -122,6 +125,7 @@ func (c *Core) lacksSpaceFor(a Append) bool {
 	if !c.space.Out || c.clusterSpace.Out {
 		return false
 	}
+	// Ignore only an append that would make the log longer, and that is more than a few internal entries.
 	return a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index && !internalOnly(a.Entries)
 }
 

@@ -193,7 +193,9 @@ func (c *Core) findMajorityHash() {
 		}
 	}
 
-	reported := sc.suspected > sc.agreed.Index // report only once, since all later checksums differ too
+	// Every checksum has lost. Once stores differ, all their later checksums differ too, so emit the event only if this
+	// is the first suspicion since a majority last agreed.
+	reported := sc.suspected > sc.agreed.Index
 	sc.suspected = sc.requested.Index
 	if !reported {
 		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: sc.suspected})

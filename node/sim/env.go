@@ -11,9 +11,16 @@ import (
 // This file implements replica.Env for a simulated host. In production, package runner runs the log writer, the applier
 // and the transport on their own goroutines. Here each of them is a scheduled event with a random delay, in
 // microseconds of virtual time.
+//
+// h.later schedules such an event, and h.stepLater also lets the replica process its result. h.w is the simulated
+// world. h.w.count only collects statistics, and h.w.fail fails the run but still returns. The probabilities in
+// h.w.plan are in parts per million.
 
 // maybeCrash is a crash point. It reports whether the process has crashed in the middle of its work, in which case the
 // caller must drop its side effect. With FaultPlan.CrashAnywhere, any call may trigger such a crash.
+//
+// A crash point only sets h.stopped, and h.pump ends the process later. If h.killed is set too, only the process dies,
+// and its unsynced writes survive. Otherwise the host loses power.
 func (h *host) maybeCrash() bool {
 	if !h.stopped && !h.w.noFaults && h.w.chance(h.w.plan.CrashAnywhere) {
 		h.stopped = true
@@ -61,6 +68,7 @@ func (h *host) write() {
 		return
 	}
 
+	// Seq is 0 if the writer had nothing to write.
 	if w.Seq != 0 {
 		h.w.checker.checkWrite(h)
 	}
@@ -140,6 +148,7 @@ func (h *host) apply() {
 	if h.stoppedBy(err) {
 		return
 	}
+	// An Index of 0 means that there was nothing to apply.
 	if result.Index == 0 {
 		h.applying = false
 		return
@@ -199,8 +208,11 @@ func (h *host) CompactLog(start raft.LogStart) {
 	h.later(h.w.between(millisecond, 10*millisecond)+h.diskDelay, func() { h.compactLog(start) })
 }
 
-// compactLog compacts the log up to start and reports the result to the replica. It tries again a second later if the
-// store has no space to flush, or if an altered store makes the old entries indispensable.
+// compactLog compacts the log up to start and reports the result to the replica. It tries again a second later in two
+// cases:
+//   - The store has no space to flush.
+//   - The simulator has silently altered a voter's store. That store cannot be the source of a snapshot, so the old
+//     entries must stay available.
 func (h *host) compactLog(start raft.LogStart) {
 	err := h.storage.PrepareCompaction(start, h.w.plan.KeepEntries)
 	mustKeep := err == nil && h.w.mustKeepLogs()
@@ -276,6 +288,7 @@ func (h *host) stoppedBy(err error) bool {
 		return true
 	}
 
+	// The error may have interrupted a write, so the checker cannot know whether that write has reached the disk.
 	h.checked.log.uncertain = true
 	h.crash()
 	h.afterDiskFault()

@@ -17,12 +17,13 @@ type durableLog struct {
 	start   raft.Index // the log begins after this index
 	entries []logEntry
 	hard    raft.HardState
-	// proven is the last index that a later write has recorded as durable, and provenTerm is the same for the hard
-	// state's term. Damage up to that index must be detected. Damage to later entries looks like an interrupted write.
+	// proven is the last index that is known on disk to be durable, because a later write has followed it. provenTerm
+	// is the same for the hard state's term. The log must detect damage up to that index, whereas damage to later
+	// entries looks like an interrupted write.
 	proven     raft.Index
 	provenTerm raft.Term
-	// restarting is set if the store has switched to a snapshot at restartAt, and the log has not been restarted there
-	// yet.
+	// To "restart" a log is to discard its entries and begin again after a snapshot. restarting is set if the store has
+	// switched to a snapshot at restartAt, and the log has not been restarted there yet.
 	restarting bool
 	restartAt  raft.Index
 	// uncertain is set if the process crashed during a write, which may or may not have reached the disk.
@@ -84,7 +85,8 @@ func (l *durableLog) compact(start raft.Index) {
 	}
 }
 
-// durableLogOf converts a log that was read from disk into a durableLog.
+// durableLogOf converts a log that was read from disk into a durableLog. found.Entries may omit commands that have the
+// same term as the entry before them, and durableLogOf fills in these gaps.
 func durableLogOf(found raft.Restored) durableLog {
 	log := durableLog{start: found.LogStart.Position.Index, hard: found.Hard}
 	for before, e := range withPredecessors(found) {
@@ -96,8 +98,8 @@ func durableLogOf(found raft.Restored) durableLog {
 	return log
 }
 
-// withPredecessors iterates over found.Entries, and yields each entry with the position that precedes it. The preceding
-// entry may be a command that was omitted from found.Entries.
+// withPredecessors iterates over found.Entries, and yields each entry with the position that precedes it. For example,
+// if found.Entries holds entry 5 of term 2 and then entry 9 of term 3, entry 9 is yielded with index 8 and term 2.
 func withPredecessors(found raft.Restored) iter.Seq2[raft.Position, raft.Entry] {
 	return func(yield func(raft.Position, raft.Entry) bool) {
 		term := found.LogStart.Position.Term
@@ -159,7 +161,8 @@ func (c *stateChecker) readBack(h *host) {
 		return
 	}
 
-	// If the log has not become shorter, the appended entries begin no earlier than this, even if they replaced others.
+	// Find the first entry to reread. Appended entries may have replaced old entries. For example, if the log ended at
+	// 10 and 3 entries were appended, they begin between 8 and 11, unless the log has become shorter.
 	from := max(log.start+1, before-min(before, appended)+1)
 	if stats.Repaired != log.repaired {
 		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread

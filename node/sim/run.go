@@ -101,6 +101,7 @@ func (w *World) grow(learners []raft.Member) bool {
 		voters, _ := s.Membership.Voters()
 		if len(voters) < w.plan.Members && w.now-requested > second {
 			requested = w.now
+			// The first request adds all learners, and the later requests promote those that have caught up.
 			change := raft.Change{AddLearners: learners}
 			if len(s.Membership.Members) > 1 {
 				change = raft.Change{Promote: w.caughtUpLearners(s)}
@@ -234,15 +235,19 @@ func (w *World) heal() {
 	w.healed = true
 	w.net.heal()
 	for _, h := range w.hosts {
+		// A size of 0 makes the disk unlimited.
 		h.disk.SetSize(0)
+		// Damage of this kind must keep the member from starting. Check that before the fault is cleared below.
 		if h.diskFault.damaged && !h.diskFault.dataLost && !h.up() {
 			h.start() // this start must fail
 		}
+		// Clear the disk fault, except on a host that has no data directory.
 		if !h.diskFault.dataLost && h.diskFault.kind != notStarted {
 			h.diskFault = diskFault{}
 		}
 
 		if h.up() {
+			// Set without arguments removes all injected errors, here from the file system and from the store's engine.
 			h.faulty.Set()
 			h.backend().Set()
 			h.diskDelay = 0

@@ -9,6 +9,15 @@ import (
 // This file defines how much damage the cluster must survive. Before the simulator destroys a member's data, log
 // entries or store, it checks here that enough intact copies remain on other voters. Without these limits, a run could
 // fail merely because the data no longer exists anywhere.
+//
+// There are three kinds of damage:
+//   - A host loses all its data (host.losesData).
+//   - A log entry is "lost": its content is unreadable, but its index and term are known. A peer's copy repairs it.
+//   - A store is damaged, either by corruption or by an "alteration", which is a silently changed row. A peer's
+//     snapshot rebuilds it.
+//
+// host.checked.log is the simulator's record of a host's durable log. That log begins after the index log.start.
+// log.restarting means that the log is about to be replaced, because the store has switched to a snapshot.
 
 // voters holds the voting hosts of a membership. A joint membership has two halves, the new and the old voters.
 // Otherwise the second half is empty.

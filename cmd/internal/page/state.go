@@ -39,6 +39,7 @@ func newCurrentState(o *observation, now time.Time) *currentState {
 	for _, member := range o.cluster.Members {
 		switch {
 		case member.isHalted():
+			// The process is known to be frozen or stopped.
 			member.Probe = admin.ProbeStopped
 		case o.sourceError != nil: // the probe is out of date
 			member.Probe = admin.ProbeUnknown
@@ -123,6 +124,7 @@ func (p *currentState) find(id string) *memberState {
 
 	for i := range p.members {
 		m := &p.members[i]
+		// A zero m.received means that the member has never responded.
 		if m.status().MemberID == id || (m.received.IsZero() && m.Name == p.name(id)) {
 			return m
 		}

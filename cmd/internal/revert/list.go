@@ -19,6 +19,9 @@ import (
 
 // This file lists the recent changes under a prefix, so that the user can find the revision to revert to. It reads the
 // history with a watch that starts at a past revision.
+//
+// Normally each revision is listed as one change. However, a script that deletes keys one by one would fill the whole
+// list. Such a series of single-key deletions is called a "run", and is listed as one change.
 
 const (
 	// searchedRevisions is how many revisions are searched by default. The search is limited because a watch transfers
@@ -97,7 +100,9 @@ func (h *history) add(e *mvccpb.Event) {
 	}
 }
 
-// endRevision moves the current change to the run or to the lists.
+// endRevision files the current change. A single-key deletion is held back in h.run, and any other change goes into the
+// lists. If the run has ended, it is listed first: as one change if it is long, and otherwise as its individual
+// deletions.
 func (h *history) endRevision() {
 	c := h.current
 	if h.run.endsBefore(c.revision) {
@@ -174,6 +179,7 @@ func (h *history) read(ctx context.Context, s *store, first int64, out *printer)
 			return 0, fmt.Errorf("the watch was canceled: %s", r.CancelReason)
 		case r.Created:
 			go requestProgress(ctx, stream)
+		// A response without events is a progress notification. This one shows that the history is complete.
 		case len(r.Events) == 0 && r.GetHeader().GetRevision() >= s.revision:
 			return 0, nil
 		}
@@ -204,6 +210,7 @@ func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
 // list prints the latest and the largest changes, to help the user choose a revision.
 func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) error {
 	first := cmp.Or(o.since, max(s.revision-searchedRevisions+1, 1))
+	// earlier completes the message about the revisions before first.
 	earlier := "were not searched. To include them, run:\n  " + next.base + " --since-revision 1"
 	h := history{limit: o.limit}
 

@@ -9,6 +9,11 @@ import (
 	"text/tabwriter"
 )
 
+// This file prints the status of a cluster as text. A verdict states whether the cluster serves clients.
+// Cluster.Recorded is the verdict that the operator has stored in the RaftCluster, which may be outdated, and
+// Cluster.Verdict is the current verdict. A finding is a check whose result is worth printing, usually because the
+// check has not passed.
+
 // labelWidth is the minimum width of the labels in the header lines.
 const labelWidth = len("certificates")
 
@@ -56,6 +61,7 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 
 	var findings []Check
 	for _, check := range c.Checks {
+		// The quorum check is printed even if it has passed, if the header shows an outdated verdict.
 		correctsHead := check.Topic == TopicQuorum && c.Recorded != nil && c.Recorded.String() != c.Verdict.String()
 		// One missing source of information leaves many checks undetermined. Print only the cause, not these checks.
 		isConsequence := check.Result == Undetermined && check.Topic != TopicQuorum

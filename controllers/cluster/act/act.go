@@ -268,6 +268,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 // UID, and the IDs of the abandoned clusters.
 func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.AnnotateClaim) error {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: step.Claim.Name}}
+	// In a JSON merge patch, null removes the annotation. The UID in the patch acts as a precondition.
 	abandoned := "null"
 	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
 		abandoned = strconv.Quote(strings.Join(ids, ","))

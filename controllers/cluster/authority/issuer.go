@@ -81,6 +81,7 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 		return nil
 	}
 
+	// Create a new successor if one is requested, if there is none yet (parsing then fails), or if it is unusable.
 	next, err := pki.ParseCA(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
 	if requested || err != nil || !usable(next.Certificate) {
 		if next, err = newCA(in, purpose); err != nil {
@@ -117,14 +118,18 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 	return certificate{Cert: pair.Cert, Key: pair.Key, Request: request}, err
 }
 
-// choose is like renew, for a certificate that may come from a user-provided Secret. If that Secret stays unusable
-// until the last certificate taken from it expires, the issuer takes over, because no peer accepts an expired
-// certificate.
+// choose is like renew, but prefers the certificate in provided, a Secret that the user may have specified. It returns
+// the first of these that applies:
+//
+//  1. The provided certificate, once its CA is established. It is used earlier if current also came from the user, and
+//     cannot wait any longer.
+//  2. current, if it came from the user and is still valid, and the user still specifies a Secret.
+//  3. A certificate from the operator's own CA. This also covers a Secret that stays unusable until current expires,
+//     because no peer accepts an expired certificate.
 func (i issuer) choose(
 	in Input, current certificate, leaf pki.Leaf, trust bundle, provided userSecret,
 ) (certificate, error) {
-	// The operator can renew only a certificate that it has issued itself. Switch to the user's certificate once its CA
-	// is trusted everywhere, or earlier if the previous user-provided certificate is about to expire.
+	// The operator can renew only a certificate that it has issued itself.
 	renewable := current.Request != ""
 	if provided.usable() {
 		established := provided.verify(trust.established().PEM(), in.Now) == nil

@@ -29,9 +29,16 @@ type Edit struct {
 }
 
 // objects detects drift: it compares the existing objects with the objects that the spec yields at the current replica
-// count and volume size. It records each object that is missing, was applied from a different spec, or has been edited
-// by another field manager (see package ownership). It also records the fields that admission changed when the operator
-// applied them.
+// count and volume size. An object can differ in four ways:
+//   - It is missing.
+//   - It was applied from a different spec, which its checksum annotation shows.
+//   - It has an "edit": another field manager, such as kubectl, has added, changed or removed a field. The object's
+//     managedFields show that.
+//   - Admission changed a field when the operator applied it. The operator still manages that field, but the value
+//     differs.
+//
+// In the first three cases, the object is recorded as outdated, so that it is applied again. The last case is only
+// reported.
 func (o Observer) objects(ctx context.Context, s *Observation) error {
 	budget := &policyv1.PodDisruptionBudget{}
 	if _, err := o.read(ctx, s, "PodDisruptionBudget", client.ObjectKeyFromObject(s.Cluster), budget); err != nil {
@@ -104,9 +111,8 @@ func (o Observer) read(
 	return true, nil
 }
 
-// compare explains why the existing object have must be applied again, or returns "" if it is up to date. If a field
-// has a different value than the operator applied, admission has changed it. Such a field is recorded in
-// ChangedByAdmission, and is not reverted.
+// compare explains why the existing object have must be applied again, or returns "" if it is up to date. It also
+// records edits in s.Edits, and changes by admission in s.Seen.ChangedByAdmission.
 func (s *Observation) compare(kind string, have, want client.Object) (string, error) {
 	switch want := want.(type) {
 	case *appsv1.StatefulSet:
@@ -121,6 +127,8 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	if err != nil {
 		return "", err
 	}
+	// edit.Field is empty if there is no edit. edit.Manager is empty if a field is gone and no manager has taken it
+	// over.
 	edit, err := ownership.Edit(have, fields, resource.FieldOwner)
 	if err != nil {
 		return "", err
@@ -144,6 +152,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		return "the desired configuration has changed", nil
 	}
 
+	// The spec is unchanged and there is no edit, so any remaining difference comes from admission.
 	have.SetManagedFields(nil) // when converted, they would take more memory than all other fields
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(have)
 	if err != nil {
@@ -188,7 +197,8 @@ func missingField(have, want any, path string) string {
 	return ""
 }
 
-// missingElement is missingField for lists.
+// missingElement is missingField for lists. For each element of want, it sets i to the index of the matching element of
+// have, or to -1 if there is none.
 func missingElement(have, want []any, path string) string {
 	for i, w := range want {
 		name := nameOf(w)

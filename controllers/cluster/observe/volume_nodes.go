@@ -33,8 +33,9 @@ func (o Observer) preflight(ctx context.Context, s *Observation) {
 	}
 }
 
-// volumeNodes finds the members whose volume no usable node can reach, and records them in s.Seen.VolumeNodes. Any
-// error comes from the API server.
+// volumeNodes finds the stranded members, and records them in s.Seen.VolumeNodes. A member is stranded if its volume,
+// such as a local or zonal disk, can be attached only to nodes that cannot run new Pods. Any error comes from the API
+// server.
 func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
 	list := &corev1.NodeList{}
 	if err := o.Live.List(ctx, list); err != nil || len(list.Items) == 0 {
@@ -52,6 +53,8 @@ func (o Observer) volumeNodes(ctx context.Context, s *Observation) error {
 		if node, stranded := leastUnusable(reaching); stranded {
 			seen.Stranded[c.Pod] = node
 		} else if c.Pod == s.Want.Pod(0) && !c.Terminating {
+			// An in-place restore writes to the first member's volume, so one node must reach both that volume and the
+			// backups.
 			if seen.BackupsElsewhere, err = o.backupsElsewhere(ctx, s, reaching); err != nil {
 				return err
 			}
@@ -105,7 +108,8 @@ func (o Observer) nodesOfClaim(
 }
 
 // leastUnusable returns the node that would be easiest to make usable. allUnusable is false if any node is already
-// usable.
+// usable. NodeProblem values increase with the difficulty of the fix, starting at NodeUsable. If nodes is empty, the
+// problem is NodeMissing.
 func leastUnusable(nodes []corev1.Node) (least plan.UnusableNode, allUnusable bool) {
 	least.Problem = plan.NodeMissing
 	for i := range nodes {

@@ -35,6 +35,9 @@ func (s Step) Housekeeping() bool {
 
 // RetryKey identifies the change that s makes to objects or users, regardless of the step's reason. A step with the
 // same key is repeated only after a delay. The key is empty for steps that may be repeated immediately.
+//
+// The steps that have a key are the housekeeping steps and ScaleStatefulSet. Scaling is delayed too, but the planner
+// never pretends that it has succeeded.
 func (s Step) RetryKey() string {
 	switch a := s.Action.(type) {
 	case ApplyObjects:
@@ -74,6 +77,7 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 	switch a := p.Step.Action.(type) {
 	case ApplyObjects:
 		o.Outdated = nil
+		// A nil MinAvailable means that there was no PodDisruptionBudget, so the step has created it.
 		if o.MinAvailable == nil {
 			o.MinAvailable = &a.MinAvailable
 		}
@@ -87,6 +91,8 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 		attributes := &claim(a.Claim.UID).Attributes
 		*attributes = VolumeAttributes{Requested: a.AttributesClass, Initial: attributes.Initial}
 	case CreateClaim:
+		// The operator creates a claim itself if the claim template lacks the metadata from the spec. Pretend that the
+		// template is up to date, so that the StatefulSet creates the claim instead.
 		set := *o.StatefulSet
 		set.OtherClaimMetadata = false
 		o.StatefulSet = &set

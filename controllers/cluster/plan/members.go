@@ -9,7 +9,11 @@ import (
 )
 
 // This file has rules that need a leader with a quorum (see quorumRules in next.go). They complete the creation of a
-// cluster, remove members, and transfer leadership. In all of them, m is the leader's membership.
+// cluster, remove members, and transfer leadership. A rule returns the next step and true if it applies. In all of
+// them, m is the leader's membership, and seen.Persisted is the state that is stored in the RaftCluster's status.
+//
+// A member is "desired" if its ordinal is below spec.replicas. It "keeps up" if it has responded to the leader recently
+// and has caught up. It is "healthy" if it keeps up and does not report a problem of its own.
 
 // awaitMembershipChange is the rule that waits for a membership change in progress. The leader completes a joint
 // consensus change by itself, even if it was elected in the middle of the change.
@@ -67,12 +71,14 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	}, true
 }
 
-// openToClients is the rule that tells the members to start serving clients, once the cluster is initialized.
+// openToClients is the rule that tells the members to start serving clients, once the cluster is initialized. After an
+// in-place restore, it also waits until the cluster has all its voters (awaitsVoters).
 func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized || leader.Report.Open || awaitsVoters(want, seen, m) {
 		return Step{}, false
 	}
-	// updateAccess will correct the permissions. Until then, let the later rules replace lost members.
+	// Do not open the cluster while clients could get more access than the spec allows. The rule updateAccess will
+	// correct the permissions. Until then, let the later rules replace lost members.
 	if exceedsAccess(want, seen, leader) {
 		return Step{}, false
 	}
@@ -161,6 +167,7 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 
 		ids := m.ids(func(e admin.Member) bool { return e.Name == p.Name })
 		if len(ids) == 0 {
+			// The member has already been removed, so its claim and Pod can be deleted.
 			return s, true
 		}
 
@@ -192,8 +199,12 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 }
 
 // removeMembers is the rule that starts a scale-in. It removes the members with the highest ordinals in one membership
-// change. If one of them is the leader, it transfers leadership first. Remaining learners that have caught up are
-// promoted in the same change.
+// change. Remaining learners that have caught up are promoted in the same change. Over several reconciles, the rule:
+//
+//  1. Waits until the voters before and after the change both have a quorum.
+//  2. Raises the PodDisruptionBudget, if it does not protect both of these quorums.
+//  3. Transfers leadership, if the leader is to be removed.
+//  4. Changes the membership.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, additional := newLearners(want, seen, m)
@@ -219,6 +230,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 				"but too few of the remaining members are healthy: restoring %d Pods first",
 				seen.StatefulSet.Replicas, n)
 		}
+		// A pending Pod update may be what an unhealthy member needs, so it takes precedence over waiting.
 		return orUpdateOfUnhealthy(want, seen, leader, s), true
 	}
 
@@ -238,10 +250,11 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 }
 
 // transferLeadership turns s into a leadership transfer to the best of the candidates, or into a wait if none is
-// suitable. It prefers a Pod with the newest revision, and then the lowest ordinal.
+// suitable. It prefers a Pod with the newest StatefulSet revision, and then the lowest ordinal.
 //
-// A slow member is chosen only if no candidate is healthy and clients lose nothing by it, because the current leader is
-// unhealthy too or the cluster is not open to clients yet.
+// Normally only healthy candidates are considered. If there are none, a candidate that merely keeps up is accepted,
+// provided that clients lose nothing by it: the current leader is unhealthy too, or the cluster is not open to clients
+// yet.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
 	if len(healthy) > 0 || (!leader.isImpaired() && leader.Report.Open) {

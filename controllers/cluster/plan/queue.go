@@ -6,18 +6,23 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Upgrading the operator changes the default image of all clusters that do not set spec.image. To keep a bad image from
-// reaching all of them, the clusters take turns. A cluster keeps its old image until it has written status.rollout, and
-// it may write that field only while no other cluster's rollout is blocking. For example, with four clusters:
+// Upgrading the operator changes the default image of all clusters that do not set spec.image (Spec.FollowsOperator).
+// To keep a bad image from reaching all of them, the clusters take turns. A cluster starts its turn by writing the new
+// image to status.rollout, and keeps its old image until then.
 //
-//	cluster   state before   status.image   status.rollout
-//	a         healthy        new                               done
-//	b         unhealthy      old            new                its health says nothing about the image
-//	c         healthy        old            new, blocking      rolls, or has failed
-//	d         any            old                               waits for c, and is managed as usual
+// A cluster that is healthy at the start marks its rollout as blocking, and no other cluster may start until that
+// rollout has finished. The rollout of an unhealthy cluster does not block, because its health says nothing about the
+// image. For example, with four clusters:
 //
-// A rollout blocks only rollouts of the same image, so c delays neither a rollback nor a corrected release. However, c
-// does delay the automatic finalization of the upgrade of a, because the remedy for c may be to roll back the operator.
+//	cluster   state before   status.image   status.rollout   meaning
+//	a         healthy        new            -                has finished
+//	b         unhealthy      old            new              is updating, and blocks no other cluster
+//	c         healthy        old            new, blocking    is updating, or has failed
+//	d         any            old            -                waits for c, and is otherwise managed as usual
+//
+// A rollout blocks only rollouts of the same image, so c delays neither a rollback nor a corrected release. However,
+// cluster a does not finalize its upgrade automatically while c blocks. Finalizing cannot be undone, and the remedy for
+// c may be to roll back the operator.
 
 // BlockingCluster is another cluster whose rollout of the operator's image must finish first. The zero value means that
 // there is none.
@@ -54,9 +59,11 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 		return s
 	}
 
-	// A cluster that is busy with another operation may turn out to be healthy, so it must not start a non-blocking
-	// rollout. A cluster that is down, for example while its nodes are starting, must not start either, because
-	// deleteDeadPods would give all its members the untried image at once.
+	// Do not start in two cases:
+	//   - The cluster is busy with another operation. It looks unhealthy now, so its rollout would not block, although
+	//     the cluster may turn out to be healthy.
+	//   - The cluster is down, for example while its nodes are starting. The rule deleteDeadPods would then give all
+	//     its members the untried image at once.
 	busy := s.Operation != "" && s.Stalled == ""
 	if busy || !seen.Available() {
 		return s
@@ -88,7 +95,9 @@ func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	return seen.Persisted.Image, seen.Persisted.Rollout
 }
 
-// checkQueue reports what a queued image change is waiting for. A healthy cluster stays ready in the meantime.
+// checkQueue reports what a queued image change is waiting for. The finding that it returns amends the planned step:
+// detail is appended to the step's message, whereas reason and message replace those of the step. A healthy cluster
+// stays ready in the meantime.
 func checkQueue(s *situation) finding {
 	if s.step.Acts() || !s.seen.IsQueued(s.want) {
 		return finding{}

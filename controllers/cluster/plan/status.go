@@ -250,6 +250,7 @@ func conditions(
 	shouldServe := seen.Persisted.Initialized && !stopped
 	isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
 	switch {
+	// The cluster has a quorum, but has not been opened to clients yet.
 	case seen.Available() && !isOpen:
 		set(api.ConditionAvailable, false, step.Reason, step.Message)
 	case seen.Available():
@@ -313,8 +314,15 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 }
 
 // degradedCondition combines all problems into the Degraded condition. The condition has only one reason, which is the
-// first that applies of: an alarm, a damaged store, failed or missing voters, low disk space, and too many voters on
-// one node or in one zone.
+// first of these that applies:
+//
+//  1. An alarm is active.
+//  2. A store is damaged.
+//  3. Voters have failed or are missing.
+//  4. Disk space is low.
+//  5. Too many voters are on one node or in one zone.
+//
+// The code determines 3 to 5 first, and then lets 2 and 1 override the reason and prepend their messages.
 func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
@@ -405,6 +413,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 		}
 	}
 
+	// These voters keep up with the leader, but the operator may have no report from them.
 	answers := func(id string) bool {
 		_, ok := seen.podOfMember(id)
 		return ok
@@ -444,8 +453,9 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 		}
 	}
 
-	// Kubernetes may notice a failure before the leader does, and it also notices a frozen disk. Ignore Pods on a node
-	// that is not ready, because that node may have lost only its kubelet.
+	// Also report a voter that the leader still counts as keeping up, although it does not answer the operator and its
+	// probe shows that it serves no clients. Kubernetes may notice a failure before the leader does, and it also
+	// notices a frozen disk. Ignore Pods on a node that is not ready, because that node may have lost only its kubelet.
 	for _, e := range leader.membership().Members {
 		p, _ := seen.pod(e.Name)
 		failsSilently := p.Report == nil && !p.probe().MayServe() && !p.NodeNotReady && leader.Report.Open

@@ -97,13 +97,16 @@ const leadershipInterval = 200 * time.Millisecond
 type Archiver struct {
 	cfg    Config
 	member Member
-	// marks holds the recent marks until they are uploaded, retention keeps unarchived history in the store, boundary
-	// makes a delta end at the revision of a backup, and verdicts caches which objects have been verified.
-	marks     markLog
+	// marks holds the recent marks until they are uploaded.
+	marks markLog
+	// retention keeps unarchived history in the store.
 	retention retention
-	boundary  boundary
-	verdicts  catalog.Verdicts
-	// end is the latest result of readEnd since the member lost its leader.
+	// boundary makes a delta end at the revision of a backup.
+	boundary boundary
+	// verdicts caches which objects have been verified.
+	verdicts catalog.Verdicts
+	// end describes where the archive ends. A member without a leader reads that from the location itself (see
+	// readEnd).
 	end atomic.Pointer[admin.ArchiveEnd]
 
 	mu struct {
@@ -118,7 +121,8 @@ type Archiver struct {
 // archiveState is the archive status that the leader reports.
 type archiveState struct {
 	admin.Archive
-	// untilRecorded is the moment of Until on the monotonic clock. It is zero unless this process recorded that mark.
+	// untilRecorded is Archive.Until, the time of the newest archived mark, on the monotonic clock. It is zero unless
+	// this process recorded that mark.
 	untilRecorded time.Time
 }
 
@@ -181,6 +185,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 		u.iterate(ctx)
 
 		select {
+		// A backup that was running in the background has ended.
 		case result := <-u.base.result:
 			u.backupEnded(result)
 		case <-next.C:

@@ -45,10 +45,12 @@ func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 	return u.uploadRest(ctx)
 }
 
-// seekEnd positions the uploader at the end of the archive's newest branch (history), if the store provably includes
-// that end and has further changes. Otherwise it leaves u.branch at 0, so that nothing is uploaded. It never starts a
-// new branch, because without a read barrier, a lagging store cannot be distinguished from a store that was rolled
-// back.
+// seekEnd positions the uploader at the end of the archive's newest branch. A branch is one history of the cluster in
+// the backup location.
+//
+// If the store has nothing to add, or cannot prove that it includes the end of that branch, seekEnd leaves u.branch at
+// 0, and uploadRest then uploads nothing. seekEnd never starts a new branch, because without a read barrier, a lagging
+// store cannot be distinguished from a store that was rolled back.
 func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.repository, err = u.openRepository(); err != nil {
 		return err
@@ -60,6 +62,8 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 
 	view := u.member.Store.View()
 	defer view.Close()
+	// head summarizes the store's history: its current position, and its digest at the end of the newest branch. Place
+	// returns the branch that this history continues, if any.
 	head, err := catalog.HeadOf(ctx, view, c.NewestEnd())
 	if err != nil {
 		return err
@@ -68,6 +72,7 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if b == nil || !head.Includes(b.End.Position) {
 		return nil
 	}
+	// Changes to users and roles create no revision, so compare their version too.
 	if head.Position == b.End.Position && head.AuthVersion == b.End.AuthVersion {
 		return nil
 	}
@@ -75,6 +80,8 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.cursor, err = findCursor(ctx, view, []*catalog.Branch{b}, 0); err != nil {
 		return err
 	}
+	// A mark records which revision was current at a given time. Skip the marks that are already archived, and those
+	// from before the archive's last gap, which could not be restored.
 	u.nextMark = u.firstNewMark(u.cursor, kv.Revision(u.repository.RunStart(b, int64(u.revision))))
 	u.branch = b.Number
 	return nil

@@ -17,6 +17,10 @@ import (
 // delete markers. The user may also have specified a directory just above or below the right one. This file searches
 // for such data, so that the error can tell the user where it is, and so that an empty cluster is not started by
 // mistake.
+//
+// A repository is a location with one directory for each cluster ID, and a Catalog lists the objects of one cluster. A
+// backup consists of a snapshot and a manifest. A delta is an object of the archive, with the changes in a range of
+// revisions.
 
 const (
 	// searchDepth is the number of directory levels that are searched below a location. It matches the operator's
@@ -35,8 +39,8 @@ var (
 	objectPattern = regexp.MustCompile(`(^|/)[0-9a-f]{16}/(backups|data|archive)/[^/]+$`)
 )
 
-// ExplainNoBackup returns the error to report if none of the catalogs has a branch. The error describes what the
-// location contains instead. It wraps ErrUnreachable if the object store failed.
+// ExplainNoBackup returns the error to report if none of the catalogs has anything to restore. The error describes what
+// the location contains instead. It wraps ErrUnreachable if the object store failed.
 func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 	for _, c := range all {
 		if err := r.explainUnusable(c); err != nil {
@@ -136,12 +140,13 @@ func (c *Catalog) describeLeftovers() []string {
 	return found
 }
 
-// searchAbove checks whether the location is inside a repository. Unrelated repositories may be nested, so it searches
-// only as far up as these common mistakes require:
+// searchAbove checks whether the user has specified a directory inside a repository. Unrelated repositories may be
+// nested, so it searches only as far up as these common mistakes require:
 //
-//	REPOSITORY/CLUSTER, REPOSITORY/anything
-//	REPOSITORY/CLUSTER/backups
-//	NAMESPACE/NAME/NAMESPACE/NAME            the prefix already contains what the operator appends
+//	specified location                   levels up
+//	REPOSITORY/anything                  1
+//	REPOSITORY/CLUSTER/backups           2
+//	NAMESPACE/NAME/NAMESPACE/NAME        2; the prefix already contains what the operator appends
 func (r Repository) searchAbove(ctx context.Context) (string, error) {
 	dirs := []string{".."}
 	names := strings.Split(strings.TrimRight(r.Store.String(), "/"), "/")

@@ -11,8 +11,12 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// This file applies a backup schedule's retention policy. Pruning must never delete an object that a retained state
-// needs, so it builds a complete plan before it deletes anything:
+// This file applies a backup schedule's retention policy. A backup consists of a snapshot and a manifest. The archive
+// consists of deltas, which hold the changes between backups. A branch is one history of a cluster, and a restore or a
+// rollback starts a new branch that replaces the old one. A backup is Suspect if its snapshot is missing or damaged.
+//
+// Pruning must never delete an object that a retained state needs, so it builds a complete plan before it deletes
+// anything:
 //
 //  1. findSeries (prune_series.go) finds the branches (histories) to prune: the current branch, and the branches that
 //     it has replaced.
@@ -82,9 +86,10 @@ func (p Pruned) Describe(r Repository, err error) string {
 // expired backups, the leftovers of failed backups, and the deltas that precede the oldest remaining backup of any
 // schedule. It deletes each manifest before its snapshot, so that an interruption never leaves an incomplete backup.
 //
-// Branches that newest's branch has replaced are pruned as if they were its older part. This includes earlier clusters
-// of the lineage, but only after the current cluster has two backups of the schedule and the earlier cluster has missed
-// one. By then, an earlier cluster that is still running has uploaded new data, and no longer counts as replaced.
+// The branches that newest's branch has replaced are pruned as if they were its older part. They may belong to an
+// earlier cluster, from which the current cluster was restored. However, the current cluster might be only a test
+// restore of a cluster that is still in use. An earlier cluster is therefore pruned only after the current cluster has
+// two backups of the schedule, and the earlier cluster has missed a backup and uploaded no new data.
 //
 // Prune is conservative about objects that it cannot read:
 //   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
@@ -96,6 +101,8 @@ func (p Pruned) Describe(r Repository, err error) string {
 // If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
 // of one object, Prune still deletes the other objects.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
+	// catalogs[0] lists newest's cluster, and series[0] is newest's branch. The other elements are those that they
+	// replaced.
 	catalogs, series, err := r.findSeries(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
@@ -141,6 +148,7 @@ func (r Repository) planVerified(
 		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
 	}
 
+	// If a backup that the plan relies on fails verification, verifyAnchors flags it as Suspect, and the plan is outdated.
 planning:
 	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())

@@ -79,8 +79,8 @@ func (c *Catalog) laterReleaseError() error {
 	return c.laterDeltasErr
 }
 
-// withLaterRelease takes the error for a point that was not found. If the repository has objects from a later release,
-// it adds that those objects were not searched.
+// withLaterRelease takes the error for a restore target that was not found. If the repository has objects from a later
+// release, it adds that those objects were not searched.
 func withLaterRelease(err error, all []*Catalog) error {
 	for _, c := range all {
 		if later := c.laterReleaseError(); later != nil && !version.IsUnsupported(err) {
@@ -113,6 +113,7 @@ func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 	for i, m := range backups {
 		reads.Go(func() error {
 			errs[i] = r.probeSnapshot(ctx, m)
+			// IsLost means that only this snapshot is unusable, which must not abort the other probes.
 			if IsLost(errs[i]) {
 				return nil
 			}
@@ -139,6 +140,7 @@ func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 	}
 
 	for _, m := range slices.Backward(c.Branches[len(c.Branches)-1].intactBackups()) {
+		// Stop at the first snapshot that opens (err is nil), or if the object store itself fails.
 		if err := r.probeSnapshot(ctx, m); !IsLost(err) {
 			return err
 		}

@@ -28,7 +28,7 @@ type Summary struct {
 	Revision kv.Revision
 	// Members holds the JSON record of each member. etcd 3.4 and 3.5 may leave records of removed members.
 	Members []string
-	// Checksum is the CRC-32 of all lease, user and role records.
+	// Checksum is the CRC-32 of all lease, user and role records, and of the authentication settings.
 	Checksum uint32
 	// CorruptAlarm is set if the CORRUPT alarm is active.
 	CorruptAlarm bool
@@ -69,7 +69,8 @@ func (s *Summary) read(f *File, tx *bbolt.Tx) error {
 		return err
 	}
 
-	// Consider the compacted revision too, because a compaction removes the newest record if it is a deletion.
+	// Consider the compacted revision too, which readMeta has stored in f.Contents.Revision. A compaction removes the
+	// newest record if it is a deletion.
 	lastKey, _ := keys.Cursor().Last()
 	newest, _, _ := decodeRevision(lastKey)
 	s.Revision = max(1, newest, f.Contents.Revision)

@@ -16,8 +16,9 @@ import (
 // hashTimeout is the time limit for a HashKV request, which reads all of a member's data.
 const hashTimeout = 5 * time.Minute
 
-// preflight returns an error if the source cluster cannot be migrated. It adds a finding to the status for anything
-// else that the user should know before the cut-over.
+// preflight returns an error if the source cluster cannot be migrated. Anything else that the user should know before
+// the cut-over is added to the status as a finding, which is a warning that does not stop the migration. m.in imports
+// the data into the new member's store.
 func (m *migration) preflight(ctx context.Context) error {
 	members, err := m.readMembers(ctx)
 	if err != nil {
@@ -131,6 +132,7 @@ func (m *migration) readAlarms(ctx context.Context) (frozen bool, err error) {
 		switch {
 		case alarm.GetAlarm() != pb.AlarmType_CORRUPT:
 			m.addFinding("the source has the alarm %s, which is not copied", alarm.GetAlarm())
+		// A migration raises the alarm under the ID of its new member.
 		case alarm.GetMemberID() == uint64(m.in.Member):
 			frozen = true
 		default:

@@ -128,6 +128,7 @@ func (v *volume) makeRoom(bytes int64) error {
 	unflushed := bytes + v.store.Unflushed()
 	compaction := v.store.Unmerged() + unflushed
 	pendingBytes := unflushed + max(compaction-v.space.FlushBound(), 0)
+	// Return if the measurement has failed, or if everything fits, in which case err is nil.
 	if spaceErr, err := v.measureShortfall(pendingBytes); err != nil || spaceErr == nil {
 		return err
 	}

@@ -43,7 +43,7 @@ type entry struct {
 
 const entryBytes = 16
 
-// reset empties the buffer, and limits its size to 7/8 of the sort's memory.
+// reset empties the buffer, and limits its size to 7/8 of the sort's memory: 3/4 for data, and 1/8 for entries.
 func (b *buffer) reset(memoryBytes int) {
 	b.maxData = memoryBytes / 4 * 3
 	b.maxEntries = memoryBytes / 8 / entryBytes

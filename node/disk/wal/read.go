@@ -9,8 +9,12 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file has the in-memory index that maps log indexes to locations on disk, and the reads that use it. An entry is
-// "lost" if its content is damaged on this disk, and a "fill" is a later record that restores that content from a peer.
+// This file has the in-memory index that maps log indexes to locations on disk, and the reads that use it. The log
+// consists of numbered files, called segments, and a segment consists of records. A record of kindEntries holds
+// consecutive entries.
+//
+// An entry is "lost" if its content is damaged on this disk, and a "fill" is a later record that restores that content
+// from a peer. In a Log, l.mu embeds the index.
 
 // index maps entries to their locations on disk, as a list of runs. Records are never rewritten, so a run may cover
 // only part of its records:
@@ -238,14 +242,16 @@ func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
 		return 0
 	}
 
-	// Find the oldest segment that must stay: the oldest of the newest keep segments, or the one that the entry after
-	// limit needs. The result is the end of the last run before that segment. Runs are also sorted by origin.
+	// Find the oldest segment that must stay. That is the oldest of the newest keep segments, unless the entry after
+	// limit needs an even older segment. For example, if segment 7 is the newest and keep is 2, segments 6 and 7 stay.
 	newest := runs[len(runs)-1].origin
 	needed := newest + 1 - min(uint64(keep), newest)
 	if at := l.mu.find(limit + 1); at < len(runs) {
 		needed = min(needed, runs[at].origin)
 	}
 
+	// The result is the end of the last run before that segment. A binary search works, because runs are also sorted by
+	// origin.
 	at, _ := slices.BinarySearchFunc(runs, needed, func(r run, n uint64) int { return cmp.Compare(r.origin, n) })
 	if at == 0 {
 		return 0

@@ -50,9 +50,10 @@ type lineage struct {
 	// this data came from, newest first. See kv.Origin.
 	Inherited int64            `json:"inherited"`
 	Ancestors []raft.ClusterID `json:"ancestors"`
-	// Established is true once the cluster has replaced its ancestors, which happens at its first successful start.
-	// Until then, the new cluster is the one that must yield (see checkNoSecondCluster). Otherwise a user who restores
-	// a backup in order to repair one member would stop the healthy members, and roll the clients back to the backup.
+	// Established decides whether this cluster or its ancestor must stop if both are running. It is false until this
+	// cluster's first successful start, and during that time this cluster yields (see checkNoSecondCluster). Otherwise
+	// a user who restores a backup in order to repair one member would stop the healthy members, and roll the clients
+	// back to the backup. Once it is true, the members of the ancestor isolate themselves.
 	Established bool `json:"established"`
 }
 
@@ -93,8 +94,9 @@ func (b *Bootstrapper) lineage() lineage {
 	return l
 }
 
-// loadEstablished initializes lineage.Established, before the startup checks have run. As in etcd, --force-new-cluster
-// takes effect even if the other members are running.
+// loadEstablished initializes lineage.Established, before the startup checks have run. The cluster is already
+// established if it has started successfully before, or if it has several members. It is also established under
+// --force-new-cluster, because, as in etcd, that flag takes effect even if the other members are running.
 func (b *Bootstrapper) loadEstablished() error {
 	s := b.service
 	if s.Managed {
@@ -114,8 +116,9 @@ func (b *Bootstrapper) checkOtherClusters(ctx context.Context) error {
 		return nil
 	}
 
-	// Skip this check while a larger etcd cluster is being converted, because the other members may still belong to the
-	// cluster from an earlier attempt.
+	// A restore creates a single-member cluster. If --initial-cluster lists further members, check that they do not
+	// serve a second cluster. Skip this check while an etcd cluster with several members is being converted to
+	// Raftsman, because the other members may still belong to the cluster from an earlier attempt.
 	staysAlone := len(s.Members().Members) == 1 && (b.Etcd == nil || b.Etcd.isAlone())
 	if staysAlone && len(b.InitialCluster) > 1 {
 		if err := b.checkNoSecondCluster(b.survey(ctx)); err != nil {
@@ -156,6 +159,7 @@ func (b *Bootstrapper) establish() {
 func (b *Bootstrapper) WatchOtherClusters(ctx context.Context) {
 	s := b.service
 	var fault logging.Fault
+	// listed holds the other clusters at the --initial-cluster addresses, which are checked only every few rounds.
 	var listed map[string]answer
 
 	for round := 0; wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil; round++ {

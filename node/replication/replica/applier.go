@@ -24,7 +24,8 @@ type Applier struct {
 }
 
 // takenEntries are entries that were removed from the queue but are not applied yet. The fields are the arguments for
-// kv.Store.Apply.
+// kv.Store.Apply. config and membership are the index and the payload of the last membership entry that was taken, if
+// there is one.
 type takenEntries struct {
 	entries    []kv.Entry
 	config     uint64

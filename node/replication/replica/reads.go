@@ -92,6 +92,7 @@ func (r *readRounds) begin(now uint64) (ref uint64, ok bool) {
 // grant sets the read index for a round's barriers, and completes them if the store has applied that index.
 func (r *readRounds) grant(g raft.ReadGrant, applied raft.Index) {
 	for _, b := range r.rounds[g.Ref].barriers {
+		// With skipApply, index stays 0, so serve completes the barrier immediately.
 		if !b.skipApply {
 			b.index = g.Index
 		}

@@ -53,10 +53,14 @@ func (r Reservation) Release() {
 
 // ReserveFor reserves the disk space that c needs in the log and the store.
 //
-// Each command has a room, which is the part of the free space that it may use. It is admitted if the room holds its
-// own size, the reservations of the other commands in flight, and a headroom that large commands must leave for smaller
-// ones. A command is also admitted if no other reservation exists, or if mayExceedRoom exempts it. Large deletions and
-// other commands are counted separately, so that neither can starve the other.
+// Each command has a "room", which is the part of the free space that it may use. The command is admitted if its room
+// holds the sum of:
+//   - its own size,
+//   - the reservations of the other commands in flight, and
+//   - a headroom, which large commands must leave for smaller commands.
+//
+// A command is also admitted if no other reservation exists, or if mayExceedRoom exempts it. There are two counters of
+// reserved bytes, for large deletions and for all other commands, so that neither kind can starve the other.
 //
 // For example, with three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
 //
@@ -126,12 +130,14 @@ func (d *Disk) measureDemand(ctx context.Context, c *command.Command, cluster Cl
 		isRepairingDeletion: isRepair && deletesMany,
 	}
 
-	// A leader that is low on space rejects commands that add data, but accepts all others. Check their size here.
+	// Reject a command that is too large for its room even on its own. A command that adds data (Grows) is not checked
+	// here, because the leader rejects it when space is low.
 	if commandBytes > max(need.room, smallCommand) && !c.Grows() {
 		return demand{}, outcome.ErrNoSpace
 	}
 
-	// The allowance for expiries (see measureDeletion) starts over whenever the cluster has space.
+	// Space.expired sums up the bytes that lease expiries have written while the cluster is out of space (see
+	// measureDeletion). Reset it whenever the cluster has space.
 	if !cluster.Space.Out {
 		d.Space.expired.Store(0)
 	}

@@ -9,8 +9,11 @@ import (
 )
 
 // A description is a member's account of its own state, which any dialer may request. Package membership defines the
-// content and uses it mainly to bootstrap a cluster. This file also remembers the addresses of certain dialers (see
-// Callers and Inquirers), from which a member without a cluster can learn where other members are.
+// content and uses it mainly to bootstrap a cluster.
+//
+// This file also remembers the addresses of two kinds of dialers, from which a member without a cluster can learn where
+// other members are. A "caller" belongs to an existing cluster, and has tried to send Raft messages to this address. An
+// "inquirer" has no cluster either, and has requested this member's description.
 
 // maxCallers is the maximum number of addresses that Callers and Inquirers each return.
 const maxCallers = 16
@@ -79,7 +82,7 @@ func (t *Transport) Callers() []string {
 	return slices.Clone(t.mu.callers)
 }
 
-// recordCaller records the address of a refused dialer for Callers.
+// recordCaller records the address of a refused dialer for Callers. in is the dialer's handshake message.
 func (t *Transport) recordCaller(in hello) {
 	if in.Cluster == t.cfg.Self().Cluster || in.kind != kindMessages || in.Cluster == 0 || in.Address == "" {
 		return

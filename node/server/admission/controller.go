@@ -36,14 +36,16 @@ type Config struct {
 	Log         logr.Logger
 }
 
-// Controller holds a member's three admission queues and the accounts of all client connections. Controller and Account
-// are safe for concurrent use.
+// Controller holds a member's three admission queues, for memory, processors and writes, and the accounts of all client
+// connections. A queue shares its resource fairly between users, and a ticket records how much of the resource one
+// holder has taken. Controller and Account are safe for concurrent use.
 type Controller struct {
 	cfg        Config
 	memory     *fair.Queue
 	processors *fair.Queue
 	writes     *fair.Queue
-	// events holds the memory of queued watch events, and applier holds the applier's processor.
+	// events accounts for the memory of queued watch events. applier accounts for the processor of the goroutine that
+	// applies log entries to the store.
 	events  *fair.Ticket
 	applier *fair.Ticket
 
@@ -105,7 +107,8 @@ func (c *Controller) MaxEventBytes() int64 { return c.Limit() / 4 }
 // leave the queues.
 func (c *Controller) ChargeEvents(bytes int64) { c.events.Add(bytes) }
 
-// RoomForEvents reports whether more watch events may be queued. A small amount is always allowed, so that a user who
+// RoomForEvents reports whether more watch events may be queued. That is the case while at least 1/16 of the request
+// memory is free (headroomResponse). In addition, events may always take 1/64 of it (headroomSmall), so that a user who
 // fills the memory cannot stop all watchers.
 func (c *Controller) RoomForEvents() bool {
 	return c.events.Held() <= c.Limit()/headroomSmall || c.Limit()-c.Used() >= c.Limit()/headroomResponse

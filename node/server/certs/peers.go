@@ -33,8 +33,13 @@ func (n Names) check(c *x509.Certificate) error {
 }
 
 // verifyRole verifies that the other side of a peer or admin connection has the role that the port requires: member or
-// operator. Its certificate normally states the cluster and the role in a pki.Identity. If the policy allows it, an
-// ordinary certificate, which has no identity, counts as a member's.
+// operator. Its certificate normally states the cluster and the role in a URI, its pki.Identity. A certificate without
+// an identity is called "ordinary".
+//
+// Two settings of the policy relax or tighten the check:
+//   - With p.ordinary, an ordinary certificate counts as a member's.
+//   - p.asInEtcd means that the port is configured only with etcd's flags. etcd's checks, of the key usage and of
+//     p.names, then also apply to certificates with an identity.
 func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was presented")
@@ -45,7 +50,8 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 		return p.verifyOrdinary(chain, at)
 	}
 
-	// If this member's own certificate is ordinary, there is no cluster name to compare with, so check only the role.
+	// p.cluster comes from this member's own certificate, and is empty if that certificate is ordinary. Any cluster
+	// name is then accepted, and only the role is checked.
 	want := pki.Identity{Cluster: p.cluster, Role: p.port.role()}
 	if p.ordinary {
 		want.Cluster = cmp.Or(p.cluster, id.Cluster)

@@ -68,6 +68,7 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 		Active: r.GetAction() == pb.AlarmRequest_ACTIVATE,
 	}
 
+	// res.Succeeded is true only if a command was proposed and has changed the alarm.
 	var res kv.Result
 	if change.Active != slices.Contains(s.services.Status().Alarms, change.Alarm) {
 		err := s.services.Serving()

@@ -89,6 +89,8 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 
+	// A slot is a permit to use a CPU, and slot.Run holds it while a function runs. Long scans of the view call
+	// slot.Step regularly, which gives other requests a turn.
 	slot := slotOf(ctx)
 	v := s.services.View().Within(ctx, kv.Budget{Step: slot.Step})
 	defer v.Close()
@@ -151,6 +153,8 @@ func (s *leaseServer) LeaseTimeToLive(
 	withoutKeys := &pb.LeaseTimeToLiveRequest{ID: r.GetID()}
 	local := func() (*pb.LeaseTimeToLiveResponse, error) { return s.timeToLive(ctx, withoutKeys) }
 	remote := remoteCall(withoutKeys, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	// serveOrForward calls local on the leader, and remote on a follower. The request only reads, so it may be
+	// repeated.
 	out, err := serveOrForward(ctx, s.leader, repeatable, local, remote)
 	// A granted TTL of 0 means that the lease does not exist.
 	if err != nil || !r.GetKeys() || out.GetGrantedTTL() == 0 {
@@ -189,6 +193,7 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 		})
 	}
 
+	// Measure the keys first, so that the memory for the response can be reserved before it is built.
 	count, size := 0, 0
 	err = eachKey(func(key []byte) {
 		count++

@@ -113,7 +113,7 @@ func needsLogin(r *watch.Response, openedWithAuth bool) bool {
 	return !r.Created && auth.IsRefusal(r.Err) && !lostPermission
 }
 
-// watchAuthorizer returns the function that checks the caller's permission for a watcher; see watch.Request.Authorize.
+// watchAuthorizer returns the function that checks the caller's permission to watch a key range.
 //
 // Setting a password normally invalidates the user's tokens. However, configuration tools set the same password on
 // every run, so a watch stream stays authorized as long as the password hash is unchanged.
@@ -169,6 +169,8 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := fromWatchCreate(r)
 	q.Authorize = w.authorize
 
+	// If the watcher is denied, ConfirmDenial catches up with the log and tries again, in case a permission was just
+	// granted.
 	err := intercept.ConfirmDenial(ctx, w.services, func() error { return w.add(ctx, q) })
 	if errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
@@ -228,6 +230,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 	if errors.Is(r.Err, watch.ErrTooLarge) {
 		r.Err = grpclimit.Account(stream.Context()).LogRejection(r.Err)
 	}
+	// The events of a very large revision are not in r. sendLarge reads them from the store.
 	if r.Large != nil {
 		return s.sendLarge(stream, w, new(*r)) // copy r, so that it does not escape to the heap in the common case
 	}
@@ -237,6 +240,8 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		maximum = s.limits.RequestBytes
 	}
 
+	// Each fragment is encoded by hand. It consists of head, which has the fields before the events, then the events,
+	// and then the fragment flag, which takes at most flagBytes.
 	head := appendHead(make([]byte, 0, headBytes), s.services.Header(), r)
 	events := r.Events
 	for {
@@ -263,6 +268,7 @@ func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, 
 		switch {
 		case !r.PrevKV:
 			size = eventBytes(&e.Event, nil)
+		// The previous version is not in memory, and only its size is known. appendEvents reads it from the store.
 		case e.DeferredBytes > 0:
 			size = eventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
 		default:

@@ -42,7 +42,10 @@ type Options struct {
 }
 
 // Listener is a net.Listener that limits its open connections, and returns each connection only after its handshake.
-// The package doc explains which connections are evicted when it is full.
+//
+// Each open connection occupies one of Options.MaxConnections slots. A connection is untrusted until its handshake has
+// authenticated the client. If all slots are taken, a new connection evicts an untrusted connection. If there is none,
+// it waits until a connection ends or has been idle for Options.Idle.
 type Listener struct {
 	addresses []string
 	sockets   []net.Listener // one for each address

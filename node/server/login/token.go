@@ -10,6 +10,15 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
+// This file issues and verifies auth tokens. Both of etcd's token types are JWTs here:
+//   - A "simple" token is signed with a key that is derived from the replicated auth state. Each use extends its
+//     lifetime, but only in the cache of verified tokens, s.tokens, on the member that receives it.
+//   - A "jwt" token is signed with a configured private key, and has a fixed lifetime.
+//
+// The auth revision counts changes to users and roles. A user's Number is the auth revision at which that user's tokens
+// were last invalidated, for example by a password change. A token that is issued here carries the Number as its
+// revision.
+
 // ErrNewer means that a token may have been issued in a later auth state than this member has. It may become valid once
 // the member has caught up.
 var ErrNewer = errors.New("the token is newer than this member's state")
@@ -116,7 +125,9 @@ func (s *Service) keyFor(state *auth.State, h holder) (any, error) {
 		return nil, auth.ErrInvalidToken
 	case !s.signer.simple:
 		return s.signer.public, nil
-	case !state.Enabled(): // auth.Enable sets the token key without incrementing the revision
+	// Authentication is disabled here, but this member may not have applied the command that enables it. The revision
+	// cannot show that, because auth.Enable sets the token key without incrementing the revision.
+	case !state.Enabled():
 		return nil, ErrNewer
 	case state.TokenKey() == "" || u.Hash == "":
 		return nil, auth.ErrInvalidToken

@@ -9,8 +9,10 @@ import (
 // user as managed, because etcd's snapshot format has no other place for such a flag.
 const NamedRolePrefix = "raftsman:user:"
 
-// NamedUser is a user that the Kubernetes operator manages under a freely chosen name, rather than under
-// Managed.Prefix. It replaces any existing user with that name.
+// NamedUser is a user that the Kubernetes operator manages under a freely chosen name. The operator's other users are
+// recognized by a name prefix (Managed.Prefix), whereas a named user is recognized by a role of its own. For example,
+// the user "app" gets the role "raftsman:user:app", which holds its permissions. A NamedUser replaces any existing user
+// with that name.
 type NamedUser struct {
 	Name string
 	// Hash is the bcrypt hash of the password; "" if the user has none.
@@ -68,7 +70,8 @@ func (s *State) namedUsers() (all []NamedUser, intact bool) {
 }
 
 // replaceNamed replaces the named users and their roles with wanted. A user whose password and roles are unchanged
-// keeps its User.Number, so its tokens stay valid. The root user cannot be deleted, and loses its password instead.
+// keeps its tokens. Any other user gets the current auth revision as its User.Number, which invalidates its tokens. The
+// root user cannot be deleted, and loses its password instead.
 func (s *State) replaceNamed(wanted []NamedUser) {
 	before, _ := s.namedUsers()
 	removed := map[string]bool{} // keyed by role name

@@ -8,6 +8,9 @@ import (
 
 // Compress compresses the command's large values, which AppendTo then encodes in compressed form. All members store
 // them in that form, so each value is compressed only once. The values must not be modified afterwards.
+//
+// A value that would shrink by a factor of more than maxExpansion (16) stays uncompressed, because the size of a log
+// entry must bound the memory and work needed to apply it.
 func (c *Command) Compress() {
 	c.Txn.All(func(op *Op) bool {
 		if op.Put == nil {

@@ -26,6 +26,7 @@ func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 	alarms := b.meta.alarms
 	i := slices.Index(alarms, c.Alarm)
 	switch {
+	// The alarm is already in the requested state.
 	case c.Active == (i >= 0):
 		return false, nil
 	case !c.Active:
@@ -36,6 +37,7 @@ func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 		b.meta.alarms = append(slices.Clip(alarms), c.Alarm)
 	}
 
+	// Include the change in the state checksum that members compare.
 	b.meta.hashRow(&b.buf, rowApplied(), command.AppendAlarms(nil, b.meta.alarms))
 	return true, nil
 }
@@ -58,12 +60,14 @@ func (m *meta) hasAlarm(t command.AlarmType) bool {
 	return slices.ContainsFunc(m.alarms, func(a command.Alarm) bool { return a.Type == t })
 }
 
-// passesFreeze reports whether c is applied even while the CORRUPT alarm freezes the store. A migration freezes its
-// source cluster, and the new cluster continues with the next revision. A later change to the source would be lost, and
-// might use the same revision as a write in the new cluster:
+// passesFreeze reports whether c is applied even while the CORRUPT alarm freezes the store.
 //
-//	source        put@7  frozen  expiry@8     a watcher receives 8 here,
-//	new cluster   put@7          put@8        resumes here at 9, and never receives the put
+// A migration to a new cluster raises this alarm in its source cluster, and the new cluster continues with the next
+// revision. A later change to the source would be lost, and could make a watcher miss an event. For example:
+//
+//  1. The source is frozen at revision 7, but a lease expiry still creates revision 8 there. A watcher receives it.
+//  2. In the new cluster, a put creates a different revision 8.
+//  3. The watcher resumes in the new cluster at revision 9, and never receives the put.
 //
 // A command is therefore allowed only if the new cluster does not need its effect. Lease checkpoints are allowed
 // because renewals wait for them. The operator's user changes are allowed because they follow from its spec, and
@@ -72,7 +76,9 @@ func passesFreeze(c *command.Command) bool {
 	return c.Kind() == command.KindAlarm || (c.IsInternal() && !c.IsExpiry())
 }
 
-// noteRejectedExpiry records the leases that the rejected expiry r would have revoked, for Changes.RejectedExpiries.
+// noteRejectedExpiry records the leases that the rejected expiry r would have revoked, for Changes.RejectedExpiries. An
+// expiry has no effect if the leader of another term decided it. It also skips a lease that was granted after the
+// decision, which is a new lease with a reused ID.
 func (b *batch) noteRejectedExpiry(r *command.Revocation) {
 	if r.Term != b.meta.Term {
 		return

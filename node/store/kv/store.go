@@ -109,6 +109,10 @@ func (o *Options) setDefaults() {
 
 // Store is the state machine of one member. Apply, Switch and Close must be called from a single goroutine, the
 // applying goroutine. All other methods are safe for concurrent use, unless documented otherwise.
+//
+// The data lives in a generation, which is a numbered, reference-counted database. A received snapshot is loaded into a
+// new generation, which then replaces the current one. After each commit, the applying goroutine stores the new state
+// in published for the other goroutines. They call pin to keep its generation open while they use it.
 type Store struct {
 	dir       string // the store's name in messages
 	opts      Options
@@ -121,6 +125,7 @@ type Store struct {
 	gen         *generation // the current database; nil once the store is closed
 	meta        meta
 	leaseCounts leaseCounts
+	// windows records, for each member, which of its commands have been applied, so that duplicates are skipped.
 	windows     map[uint64]window
 	leases      map[int64]Lease
 	keys        *mvcc.Store
@@ -163,6 +168,7 @@ func Open(dir string, opts Options) (*Store, error) {
 	}
 
 	s.batch = batch{s: s, windows: map[uint64]window{}}
+	// A new store has no current generation, and starts with generation 1.
 	number, exists, err := opts.Engine.Current()
 	if err != nil {
 		return nil, err
@@ -247,7 +253,8 @@ func (s *Store) adopt(gen *generation) error {
 	return nil
 }
 
-// readMeta reads the row with the applied index. A database without that row is new and empty, at revision 1.
+// readMeta reads the row with the applied index, which is the only row from rowApplied up to rowOrigin. A database
+// without that row is new and empty, at revision 1.
 func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error), supported version.Range) (meta, error) {
 	m := newMeta()
 	err := engine.EachRow(newIter, "the applied row", rowApplied(), rowOrigin(), func(_, value []byte) (err error) {

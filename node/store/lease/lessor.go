@@ -9,6 +9,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// This file holds the state of the Lessor, which decides on the leader when leases expire. The Lessor proposes nothing
+// itself: its method Work returns expiries and checkpoints for the caller to propose. They are "in flight" until
+// ApplyChanges or Failed reports the outcome. All times are readings of the caller's monotonic clock.
+//
+// A checkpoint saves a lease's remaining TTL in the log, so that a new leader does not start the lease over. A renewal
+// makes that value too small. For example, if a lease of 60 s is checkpointed at 20 s and then renewed, a new leader
+// would expire it after 20 s. The renewal is therefore confirmed only after a "reset", which is a checkpoint of 0 that
+// clears the saved value.
+
 // Errors that Renew returns in addition to outcome.ErrNotLeader and kv.ErrLeaseNotFound. After either of them, the
 // caller should retry following each ApplyChanges, Failed and change of leadership.
 var (
@@ -51,7 +60,7 @@ type Lessor struct {
 	// State of the current leadership term. All fields are zero while the member is not the leader.
 	term                uint64 // 0 if this member does not lead
 	clock               clock
-	queue               queue    // all leases except the expiring ones
+	queue               queue    // heap by wake time, of all leases except the expiring ones
 	resets              []*lease // leases whose checkpoint must be reset to 0 for a renewal
 	dueCheckpoints      []*lease // leases whose remaining TTL must be saved
 	expiriesInFlight    int
@@ -67,7 +76,7 @@ type lease struct {
 	kv.Lease
 	expiry         time.Duration
 	nextCheckpoint time.Duration // time of the next checkpoint; never if none is needed
-	queueIndex     int32         // index in the queue, whose entry is never later than Lessor.wake
+	queueIndex     int32         // position in Lessor.queue, or notQueued
 	state          state
 }
 
@@ -142,6 +151,7 @@ func (le *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
 		case c.Revoked:
 			le.revoked(l)
 		default:
+			// A change to an existing lease is a checkpoint or a reset.
 			l.Lease = c.Lease
 			le.checkpointDone(l)
 		}
@@ -185,8 +195,10 @@ func (le *Lessor) checkpointDone(l *lease) {
 // queueReset schedules a reset of the checkpoint that blocks l's renewal, unless there is no such checkpoint any more.
 func (le *Lessor) queueReset(l *lease) {
 	switch {
+	// No checkpoint is stored or in flight, so the renewal no longer has to wait.
 	case l.RemainingTTL <= 0 && !l.is(checkpointing):
 		l.state &^= renewed
+	// Queue the reset, unless it is queued already, or a checkpoint or an expiry of the lease is still in flight.
 	case !l.is(checkpointing | queued | expiring):
 		l.state |= queued
 		le.resets = append(le.resets, l)
@@ -199,7 +211,9 @@ func (le *Lessor) queueReset(l *lease) {
 func (le *Lessor) BeginTerm(term uint64, now time.Duration) {
 	le.EndTerm()
 	le.term = term
-	le.clock = clock{now: now, resumed: addSaturating(now, le.opt.Pause)} // a Pause for clients to find the leader
+	// Treat the first Options.Pause of the term like a pause of the process, because clients must find the new leader
+	// before they can renew.
+	le.clock = clock{now: now, resumed: addSaturating(now, le.opt.Pause)}
 	le.queue = make(queue, 0, len(le.leases))
 	for _, l := range le.leases { // the heap's order does not depend on the map's order
 		l.begin(now, seconds(l.storedTTL()), le.opt.CheckpointInterval)

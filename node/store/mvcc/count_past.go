@@ -10,9 +10,16 @@ import (
 )
 
 // Every page of a paginated list reports the number of remaining keys at the list's revision. However, the key counts
-// that the store keeps for each region (see region.go) describe only the newest revision. A past count is therefore the
-// present count, corrected by the events since that revision. If there are many such events, only the first page reads
-// them, and its count is cached. A later page takes the cached count and subtracts the keys that it has skipped.
+// that the store keeps for each region (a contiguous key range) describe only the newest revision. This file has three
+// ways to count the keys at an earlier revision:
+//
+//  1. Correct the present count by the events since that revision. If a span has 100 keys now, and 7 were deleted and 2
+//     created since, it had 105. This is cheap if there are few events.
+//  2. Start from the cached count of an earlier page. If [a, z) had 105 keys, and a scan of [a, f) finds 10, then [f,
+//     z) had 95.
+//  3. Scan all keys in the span.
+//
+// In a Reader, s.at is the revision that is being read, and s.revision is the newest revision.
 
 // fewEvents is the number of events up to which a count simply reads them all, without using the cache.
 const fewEvents = 256
@@ -44,7 +51,7 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	// The budget of events is the estimated cost of the alternative, a scan of the keys.
+	// Give up on the events once they cost more than a scan. A scan would visit the present keys and the deleted keys.
 	lost, ok, err := s.netDeletions(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
 	if ok || err != nil {
 		return now + lost, err

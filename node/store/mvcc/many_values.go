@@ -37,6 +37,7 @@ func (s Reader) FetchAll(kvs []KeyValue) error {
 				work += kvs[n].fetchWork()
 			}
 		}
+		// work is 0 only if none of the remaining values is separated, so there is nothing left to read.
 		if err := s.meter.add(work); err != nil || work == 0 {
 			return err
 		}
@@ -118,6 +119,7 @@ func (p *valuePass) flush() error {
 
 	rest := p.rows
 	for _, kv := range p.versions {
+		// ref.stored is the size of the value's row, or 0 if the value is not separated.
 		if size := kv.ref.stored; size > 0 {
 			if err := kv.setValue(rest[:size], &p.value); err != nil {
 				return err

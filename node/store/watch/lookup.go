@@ -51,8 +51,8 @@ func (s *Stream) complete(r *Response) error {
 
 	s.releaseCachedBytes(r)
 
-	// Only a response with a single revision can be too large, because revisions are joined only while the response is
-	// small.
+	// A watcher that accepts no fragments must receive each revision in one message. Check only responses with a single
+	// revision, because several revisions are joined only while the response is small. A single event is always sent.
 	indivisible := len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
 	if indivisible && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
 		s.abandon(r, Response{Err: ErrTooLarge})
@@ -140,6 +140,7 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	}
 
 	e.Prev, l.err = previous.read(e)
+	// If the stream has no memory to keep the previous version, record only its size. It is read again when it is sent.
 	size := e.prevBytes()
 	if !h.mayCache(s.cachedBytes.Add(int64(size))) {
 		s.cachedBytes.Add(-int64(size))

@@ -8,7 +8,11 @@ import (
 	"syscall"
 )
 
-// memFile is an open file of a Mem. It stays usable after the file is renamed or removed.
+// memFile is an open file of a Mem, which is an in-memory disk that can simulate a power loss. It stays usable after
+// the file is renamed or removed.
+//
+// A write changes node.data, which reads see, and is also recorded in node.pending. Sync applies the pending writes to
+// node.durable, which is certain to survive a power loss. A memWrite without data sets the file size.
 type memFile struct {
 	disk      *Mem
 	node      *memNode
@@ -41,6 +45,8 @@ func (f *memFile) WriteAt(b []byte, at int64) (int, error) {
 	}
 	defer f.disk.mu.Unlock()
 
+	// Write as much as the disk has space for. Record a separate write for each sector, because a power loss keeps or
+	// loses each sector independently.
 	fits := int(min(int64(len(b)), max(0, f.limit()-at)))
 	for rest := slices.Clone(b[:fits]); len(rest) > 0; {
 		n := min(int64(len(rest)), sector-at%sector)

@@ -1,7 +1,8 @@
 // Package fair divides a limited resource fairly between users. Package admission has one Queue each for memory,
 // processors and writes.
 //
-// A request that fits is admitted immediately. Other requests wait in a flow, which is a FIFO queue that belongs to one
+// A request that fits is admitted immediately, and its cost is added to a Ticket, which records how much of the
+// resource the caller holds. Other requests wait in a flow, which is a FIFO queue that belongs to one
 // user. Among the flows whose first request fits, the flow with the least recent usage is served next. Usage is
 // measured on a virtual clock, as in self-clocked fair queueing (Golestani, 1994). A request's virtual finish time is
 // the finish time of the previous request in its flow plus its own cost, and the earliest finish time is served first.
@@ -152,8 +153,10 @@ type kind struct {
 //	fraction of the capacity   1/4096 to 1/256   to 1/16   to 1/8   to 1/4   to 1/2
 //	size class                 -2                -1        1        2        3
 func (q *Queue) kindOf(r Request) kind {
+	// For 1/16 of the capacity or more, the class is 1 + log2(cost in sixteenths of the capacity).
 	size := bits.Len64(uint64(16 * r.Cost / q.capacity))
 	if size == 0 {
+		// For a smaller cost, count how often the capacity must be halved to reach it. Four halvings are one class.
 		halvings := bits.Len64(uint64(q.capacity/max(r.Cost, 1))) - 1
 		size = -halvings / 4
 	}
@@ -268,6 +271,7 @@ func (q *Queue) dispatchLocked() {
 			return
 		}
 
+		// Advance the clock to this finish time, but never move it backward.
 		q.mu.clock += max(0, q.finishTimeLocked(next)-q.mu.clock)
 		next.clock = q.mu.clock
 		next.lastProgress = time.Now()
@@ -343,6 +347,7 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 	}
 	q.mu.Lock()
 
+	// The request may have been admitted after the wait ended and before the lock was taken, so check again.
 	select {
 	case <-w.admitted:
 		if !t.closed {

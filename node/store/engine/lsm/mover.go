@@ -13,6 +13,9 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
+// The store keeps large values in rows of their own, apart from their keys. The first byte of a row's key is its kind,
+// and a flush writes separate tables (SSTables) for each kind. A "value table" is a table that holds only large values.
+
 const (
 	// minMovedBytes is the minimum size of the value tables of a flush for them to be moved. Smaller tables should be
 	// merged instead, or an idle store would accumulate thousands of them.
@@ -216,6 +219,7 @@ func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
 	// Level 0 is merged into the first level that has tables.
 	base := 1 + slices.IndexFunc(sizes[1:], func(l pebble.LevelMetrics) bool { return l.TablesCount > 0 })
 	if base == 0 {
+		// IndexFunc has returned -1: all lower levels are empty.
 		return 0
 	}
 
