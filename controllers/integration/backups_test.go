@@ -24,6 +24,9 @@ import (
 
 // The operator takes a backup by running a Job for each RaftBackup, and a RaftBackupSchedule creates RaftBackups. The
 // Jobs run no program here: waitJob returns a Job's Pod, and endJob ends it with a result that the test chooses.
+//
+// The RaftCluster is named "demo". newCluster with an empty spec does not create it yet. A parameter named quote is a
+// text that the condition's message must contain.
 
 // backupSpec holds the required fields of a RaftBackup's spec.
 const backupSpec = "clusterName: demo, target: " + bucketOne

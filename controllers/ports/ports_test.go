@@ -68,7 +68,8 @@ func TestAuthorizer(t *testing.T) {
 		check("Basic reader", http.StatusUnauthorized)
 		check("Bearer other", http.StatusForbidden)
 		check("Bearer reader", http.StatusOK)
-		// Use up the rest of the burst for unknown tokens. The next unknown token is rejected without a review.
+		// The tokens "other" and "reader" have taken two reviews from the burst for unknown tokens. Use up the rest.
+		// The next unknown token is rejected without a review.
 		for i := range reviewBurst - 2 {
 			check(fmt.Sprint("Bearer ", i), http.StatusUnauthorized)
 		}

@@ -88,7 +88,8 @@ func (s *script) addEncoded(encoded []byte) {
 // s.limits.
 func (s *script) addAtLimit(title string, limit *int, c command.Command) {
 	const most = 1 << 20
-	// Search for the lowest limit that is enough. A limit of 0 would mean "no limit", so the search tries n+1.
+	// Search for the lowest limit that is enough. A limit of 0 would mean "no limit", so the search tries n+1. Its
+	// result is therefore one less than the lowest sufficient limit.
 	tooLow := sort.Search(most, func(n int) bool {
 		*limit = n + 1
 		return s.accepts(c)

@@ -176,6 +176,7 @@ func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 		nodetest.NoError(t, cluster.SetAccess("a", authDisabled))
 	}
 
+	// checkKey takes the two results of a call. Where a call returns no response, a label takes its place.
 	checkKey("the AuthEnable of StartAuthCluster", nil)
 	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
 	checkKey("operator", cluster.SetAccess("a", authEnabled))

@@ -198,6 +198,7 @@ func TestBootstrapInEveryOrder(t *testing.T) {
 			t.Parallel()
 			g := newStaticCluster(t)
 			g.start(order[:2])
+			// Each letter of order is a member. The first two both report the third.
 			g.awaitWaitingLog(order[:1], order[2:]+` at \S+ does not answer`)
 			g.awaitWaitingLog(order[1:2], order[2:]+` at \S+ does not answer`)
 

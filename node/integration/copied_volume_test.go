@@ -125,7 +125,8 @@ func TestCopiedVolumeIsReportedToOperator(t *testing.T) {
 	id, err := newcluster.FromSurvivor(newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.AdvertisePeer,
-		Bump:        1000,
+		// Bump raises the new cluster's revision. Its value does not matter here.
+		Bump: 1000,
 	})
 	nodetest.NoError(t, err)
 

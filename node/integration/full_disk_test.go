@@ -117,6 +117,7 @@ func TestFullDisksRejectPutsUntilVolumesGrow(t *testing.T) {
 	nodetest.Put(t, kvs["a"], "small", "value")
 	acked := fillUntilNoSpace(t, cluster, kvs[cluster.Leader()])
 	t.Logf("%d puts of 64 KiB fit into 64 MiB", acked)
+	// 300 puts are about 19 MiB. The volume also holds the log, and a reserve of free space.
 	if acked < 300 {
 		t.Errorf("%d puts of 64 KiB fit into 64 MiB, want at least 300", acked)
 	}

@@ -140,6 +140,7 @@ func (s slowStore) upload(ctx context.Context, bytes int64) error {
 }
 
 func (s slowStore) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
+	// counted.N decreases by the number of bytes that are read.
 	counted := &io.LimitedReader{R: content, N: math.MaxInt64}
 	if err := s.Store.Put(ctx, name, counted, maxBytes); err != nil {
 		return err

@@ -251,6 +251,7 @@ func testUnrelatedClusterIsOnlyReported(t *testing.T) {
 	g, _ := newCrashedCluster(t)
 	g.wipe("a")
 	g.setList("a", config.Alone("a"))
+	// Member a founds an unrelated cluster, and then recovers from it.
 	g.start("a")
 	g.Stop("a")
 	g.setForce("a", true) // now a's cluster has an ancestor, but not the cluster of b and c

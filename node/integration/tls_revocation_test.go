@@ -182,6 +182,8 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 		"of another cluster": clientWithGrant(t, own, foreign.Of("removed")),
 		"without a grant":    clientOf(t, own),
 	}
+	// A client trusts only the CA that has issued its certificate, but the member's certificate comes from the other
+	// CA.
 	clients["withdrawn"].RootCAs = clients["kept"].RootCAs
 
 	// Open a watch for each client.

@@ -44,7 +44,8 @@ func TestAssignmentIsConfirmedFromItsCommitUntilThePromotion(t *testing.T) {
 	h.input(func(c *Core) { c.ChangeMembership(1, assignmentOf(4, 40)) })
 	wantVerdict("before the commit", 40, VerdictNo)
 
-	// The acks of voter 2 commit it. Only directory 40 may take the ID.
+	// Voter 2 acknowledges the log, which commits the assignment, and learner 4 catches up. Only directory 40 may take
+	// the ID.
 	h.ack(2, 4)
 	wantVerdict("after the commit", 40, VerdictYes)
 	wantVerdict("after the commit", 41, VerdictNo)

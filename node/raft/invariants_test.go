@@ -7,7 +7,8 @@ import (
 )
 
 // violatedInvariant returns a description of the first invariant that the core's fields violate, or "" if all hold. The
-// cluster tests (see world) call it after every Take.
+// description states the rule that should have held. The cluster tests (see world) call it each time they have
+// collected the core's output with Take.
 func (c *Core) violatedInvariant() string {
 	rules := []struct {
 		holds bool
@@ -104,7 +105,8 @@ func (c *Core) lostAreListed() bool {
 			return false
 		}
 	}
-	// An entry in memory has no content if and only if it is listed as unknown.
+	// An entry in memory has no content if and only if it is listed as unknown. unknownAfter(i) returns the first
+	// unknown index after i.
 	for _, e := range c.log.entries {
 		if e.Lost() != (c.unknownAfter(e.Index-1) == e.Index) {
 			return false

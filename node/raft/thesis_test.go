@@ -12,7 +12,15 @@ import (
 // The tests drive a single core through a harness (see harness_test.go) and play the role of its peers: h.step(from,
 // term, body) delivers a message. Usually the core is member 1 of three voters. Its log begins with the committed
 // membership entry 1@1 (index 1, term 1; in code Position{1, 1}), followed by one command for each term that is passed
-// to newHarness. commands(n, terms...) likewise returns one entry for each term, starting at index n+1.
+// to newHarness. For example, newHarness(t, 1, voters(3), 2, 4) has the log 1@1 2@2 3@4, and is in term 4. commands(n,
+// terms...) likewise returns one entry for each term, starting at index n+1.
+//
+// The other helpers are:
+//   - h.campaign makes the member a candidate in the next term, and h.winElection makes it the leader.
+//   - h.grantVotes(true) grants all pre-votes, and h.grantVotes(false) all real votes.
+//   - h.ack(2, 3) makes the members 2 and 3 acknowledge the leader's whole log.
+//   - onlySent[B](h, 2) returns the only message of type B that was sent to member 2 since h.takeSent.
+//   - h.holdWrites keeps writes from becoming durable until h.flush. h.restart returns a copy without those writes.
 
 // ---- Figure 3.1, AppendEntries: receiver
 
@@ -215,6 +223,7 @@ func TestFigure31MajorityWins(t *testing.T) {
 		yes, no []MemberID
 		want    Role
 	}{
+		// The member is one of five voters, and votes for itself. The denials arrive before the grants.
 		{nil, nil, RoleCandidate}, {[]MemberID{2}, nil, RoleCandidate}, {[]MemberID{2, 2, 2}, nil, RoleCandidate},
 		{[]MemberID{2, 3}, nil, RoleLeader}, {[]MemberID{2, 3}, []MemberID{4, 5}, RoleLeader},
 		{nil, []MemberID{2, 3}, RoleCandidate}, {nil, []MemberID{2, 3, 4}, RoleFollower},

@@ -7,9 +7,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestNoFaultsAfterChaosPhase checks that faults that were scheduled during the chaos phase are dropped once the
-// recovery phase has begun, because nothing would heal them. Some faults strike shortly after a trigger, such as a vote
-// or a write, so they can still be pending when the phase ends.
+// TestNoFaultsAfterChaosPhase checks that no fault outlives the chaos phase. A simulation injects faults during its
+// chaos phase, and then calls w.heal to begin the recovery phase. Some faults strike shortly after a trigger, such as a
+// vote or a write, so they can still be scheduled at that time. They must be dropped, because nothing would heal them.
 func TestNoFaultsAfterChaosPhase(t *testing.T) {
 	const always = 1_000_000 // probabilities are in parts per million
 	plan := FaultPlan{

@@ -16,8 +16,12 @@ import (
 
 // These tests run Next in a simulated cluster with three members and one client (see world_test.go). w.settle runs the
 // operator until nothing changes, and w.runFor does that while time passes. Both fail the test as soon as any TLS
-// connection in the cluster would fail, so some tests need no further checks. w.down is the number of members that are
-// down, and w.stored is the operator's state, including its CAs.
+// connection in the cluster would fail, so some tests need no further checks. w.wantOnlyNewCAs(old) checks that no
+// rotation is in progress, and that no CA from the directory old is trusted any more.
+//
+// w.down is the number of members that are down, and w.stored is the operator's state, including its CAs. w.Directory
+// holds the files in the members' Secret, w.Published the clients' Secrets, and w.client the files that the client has
+// loaded.
 //
 // The durations in the tests follow from the defaults:
 //
@@ -466,6 +470,7 @@ func TestUnusableUserSecretsAreRejected(t *testing.T) {
 		"larger than":            {keyCA: bytes.Repeat(good[keyCA], 200)},
 		"shop.demo/member":       other,
 		"valid only from":        w.newUserSecret(member, time.Second),
+		// This certificate expires in a second, so the message states its period of validity.
 	} {
 		before := w.stored
 		w.Cluster.Spec.TLS.MemberSecretName, w.UserSecrets["m"] = "m", data

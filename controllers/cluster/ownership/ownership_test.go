@@ -84,6 +84,7 @@ func TestEditFindsChangesByOtherManagers(t *testing.T) {
 			},
 			"",
 		},
+		// A field that the operator still owns has the operator's value, even if another manager shares it.
 		{"the same field owned by two", []string{ours, entry("velero", "", `{"f:spec": {"f:replicas": {}}}`)}, ""},
 		{
 			"a field added",
@@ -103,6 +104,7 @@ func TestEditFindsChangesByOtherManagers(t *testing.T) {
 			},
 			"vpa has changed spec.template.spec.containers[name=member].resources.requests.cpu",
 		},
+		// Load balancer controllers set this field, so it is exempt.
 		{
 			"the address of a load balancer",
 			[]string{ours, entry("kube-vip", "", `{"f:spec": {"f:loadBalancerIP": {}}}`)},

@@ -8,7 +8,8 @@ import (
 )
 
 // The user sets storage.size back to 1Gi while the claim template has 2Gi. Volumes never shrink, so the needed size
-// depends on how far the expansion has come. Each claim is written as REQUEST/CAPACITY.
+// stays at 2Gi if all volumes have already reached it, and otherwise returns to 1Gi. Each claim is written as
+// REQUEST/CAPACITY.
 func TestSizeIsAMinimum(t *testing.T) {
 	for _, x := range []struct {
 		name, claims, needed string

@@ -12,6 +12,10 @@ import (
 // This file does for the simulated cluster (see world_test.go) what package observe does for a real cluster: it turns
 // the world's true state into the planner's input. That input hides what a real operator could not know. For example,
 // an unreachable member has no report, and a follower may report an old membership.
+//
+// The world's arrays are indexed by the Pod's ordinal, n. w.claims[n] holds the state of that Pod's volume, including
+// the member on it and the volume's node. A group is a simulated Raft cluster, and minor is the minor version of a
+// release.
 
 // snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may act on it after
 // the world has changed. The arrays are the storage for the slices and pointers in seen.

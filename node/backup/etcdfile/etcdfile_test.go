@@ -173,9 +173,11 @@ func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	return f, all
 }
 
-// A state survives being exported and read again. The file is a B+tree, and the sizes cover a single leaf, one branch
-// node, and two levels of branch nodes. bbolt must also accept the file, and must be able to delete its keys, as a
-// compaction in etcd does.
+// A state survives being exported and read again. The file is a B+tree, and the three sizes produce a single leaf, one
+// branch node, and two levels of branch nodes. For the last, the values are so large that there are more leaves than
+// the fanOut children of one branch node.
+//
+// bbolt must also accept the file, and must be able to delete its keys, as a compaction in etcd does.
 func TestRoundTrip(t *testing.T) {
 	for _, size := range []struct{ keys, maxValue int }{{0, 1}, {5000, 100}, {(fanOut + 20) * 2, leafBytes + 50_000}} {
 		want := sample(t, size.keys, size.maxValue)

@@ -51,6 +51,7 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 		},
 		"remove": func(x *corruptedLog, s byteRange, _ *rand.Rand) { delete(x.files, segmentName(s.segment)) },
 		"unreadable": func(x *corruptedLog, s byteRange, _ *rand.Rand) {
+			// A hole is a range that cannot be read. Round it outward to whole pages.
 			x.holes = append(x.holes, byteRange{
 				s.segment, s.from / pageBytes * pageBytes, (s.to-1)/pageBytes*pageBytes + pageBytes,
 			})
@@ -104,6 +105,7 @@ func TestCorruption(t *testing.T) {
 
 // randomCovered returns the position of a random entry in the final log, for use as Options.Covered.
 func (r *recording) randomCovered(rng *rand.Rand) raft.LogStart {
+	// r.states holds the log's content after each write, by the number in that write's header.
 	w := r.states[r.writes[len(r.writes)-1].head.number]
 	if len(w.entries) == 0 {
 		return w.start
@@ -141,6 +143,7 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 	disk := x.disk(t)
 	opts := Options{SegmentBytes: 4096, Covered: covered, Salt: testSalt}
 	l, got, err := Open(disk, "log", opts)
+	// Open must fail if and only if the reference expects that, and only with ErrCorrupt or ErrMissing.
 	if want.damaged || err != nil {
 		if !want.damaged || (!errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing)) {
 			t.Fatalf("%s: Open error = %v, want a corruption error = %v", what, err, want.damaged)
@@ -185,6 +188,7 @@ func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfstest.Faulty, l *Lo
 
 	half := len(fills) / 2
 	last := w.last()
+	// The first, empty batch only reopens the log.
 	for step, b := range []raft.Batch{
 		{}, {Repairs: fills[half:]}, {Repairs: fills[:half]}, {
 			Entries: []raft.Entry{entry(int(last.Index)+1, int(last.Term)+1, "after")},

@@ -94,6 +94,7 @@ func (o *workload) loseWrite(t *testing.T) image {
 
 	must(t, l.Seal(), l.Close())
 	im := imageOf(t, disk)
+	// Flip a bit inside the second write, which lies between the offsets from and to.
 	im[segmentName(1)][from+(to-from)*2/3] ^= 4
 	o.markLostRange(3, 6)
 	return im
@@ -135,6 +136,7 @@ func TestPowerLoss(t *testing.T) {
 				o.checkRecovery(t, disk.Crash(rand.New(rand.NewPCG(seed, outcome))), seed, after)
 			}
 
+			// The session has completed without a power loss, so every operation has been tried.
 			if err == nil {
 				if after < steps {
 					t.Fatalf("seed %d: power was lost at %d operations, want at least %d", seed, after, steps)

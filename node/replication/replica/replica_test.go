@@ -102,6 +102,7 @@ func TestWithoutQuorum(t *testing.T) {
 func TestTimedOutProposalIsNotProposed(t *testing.T) {
 	w := newCluster(t, 4, 3, Tuning{})
 	l := w.leader()
+	// put() returns a command that writes the key "k".
 	p, err := l.replica.Register(put(), l.replica.Now())
 	l.must(err)
 	if o := w.outcome(p); !errors.Is(o.Err, outcome.ErrNoLeader) {

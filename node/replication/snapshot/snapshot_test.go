@@ -114,6 +114,7 @@ func TestBitFlipsAndTruncationsAreDetected(t *testing.T) {
 func TestChunkOrder(t *testing.T) {
 	whole := sample(t)
 	const one, two = 8 + len("one"), 8 + len("two")
+	// first is the offset of the first chunk: before the footer of 8 bytes and the two chunks.
 	first := len(whole) - 8 - two - one
 	head := whole[:first]
 	a := whole[first : first+one]

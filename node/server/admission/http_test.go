@@ -15,6 +15,10 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
+// To "charge" a request is to count its memory against the request memory. newController takes the size of that memory
+// and the maximum number of connections. open opens a connection's account, which is charged ConnectionBytes, and every
+// HTTP request is charged at least httpOverhead.
+
 // TestHTTPRequestsAreCharged checks that requests without a body are charged too, because HTTP/2 allows many concurrent
 // requests on one connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {

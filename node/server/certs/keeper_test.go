@@ -32,6 +32,9 @@ func must[T any](v T, err error) T {
 
 // fixture is a Keeper for a fresh set of certificates from Create, with a fake clock and a captured log. The
 // certificates are valid for one hour. A second fixture serves as a cluster with other CAs.
+//
+// A Keeper loads a member's TLS files, and performs the handshakes on its ports. If the files have changed, it pauses
+// (Keeper.settle) and reads them again, in case they are still being written. The tests replace that pause with during.
 type fixture struct {
 	*Keeper
 	t     *testing.T

@@ -30,6 +30,7 @@ func filledStore(t testing.TB, o Options, n, size int) *Store {
 	t.Helper()
 	s := mustOpen(t, "filled", o)
 	const batchSize = 20
+	// 7919 is prime, so multiplying by it permutes the key numbers.
 	key := func(i uint64) string { return fmt.Sprintf("%08d", i*7919%uint64(n)) }
 	for i := uint64(1); i <= uint64(n); i += batchSize {
 		mustApply(t, s, puts(i, min(i+batchSize-1, uint64(n)), key, string(noise(size))))
@@ -52,7 +53,8 @@ func TestExportFromEveryChunk(t *testing.T) {
 	}
 
 	for i := range complete {
-		// Overwrite a key and flush. The view must not notice.
+		// Overwrite a key and flush. The view must not notice. The store has applied 900 entries, so the next index is
+		// 901.
 		mustApply(t, s, puts(uint64(901+i), uint64(901+i), func(i uint64) string {
 			return fmt.Sprintf("%08d", i%900)
 		}, "other"))
@@ -159,6 +161,7 @@ func TestImportOfManyTables(t *testing.T) {
 	if err := v.Export(in.Add); err != nil {
 		t.Fatal(err)
 	}
+	// The import builds the store's second database (generation), and collects its tables in this directory first.
 	if names, err := fs.List("s/gen-0000000000000002-tables"); err != nil || len(names) < 10 {
 		t.Fatalf("tables of the import = %q (error %v), want at least 10", names, err)
 	}

@@ -18,6 +18,7 @@ func TestLoadWritesALargeRevisionInParts(t *testing.T) {
 		maxBatch   = 2 << 20
 	)
 
+	// The store calls MakeRoom with the size of each batch before it writes it. The values take about 20 MiB in total.
 	largestBatch := 0
 	noteBatch := func(bytes int) error {
 		largestBatch = max(largestBatch, bytes)

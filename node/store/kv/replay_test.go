@@ -28,6 +28,7 @@ func testReplay(t *testing.T, g testEngine) {
 			model:  newModel(),
 		}
 
+		// extend adds random entries to the model only. Load the model's state after the first 40 into the store.
 		p.extend(40)
 		s := p.open(fmt.Sprint("replay", seed))
 		base := p.model.revision
@@ -103,6 +104,7 @@ func (p *modelTest) comparePast(s *Store) {
 
 // Replay rejects events that do not follow from the loaded state, in which the key a has version 1 at revision 2.
 func TestReplayChecksEvents(t *testing.T) {
+	// event returns an event with the given create revision, mod revision and version. Version 0 is a deletion.
 	event := func(key string, create, mod Revision, version int64) KeyValue {
 		return KeyValue{Key: []byte(key), CreateRevision: create, ModRevision: mod, Version: version}
 	}
@@ -114,10 +116,15 @@ func TestReplayChecksEvents(t *testing.T) {
 			[]KeyValue{event("a", 0, 3, 0), event("a", 3, 3, 1), event("a", 3, 4, 2)},
 			nil,
 		},
-		"a gap":              {[]KeyValue{event("a", 2, 4, 2)}, ErrMalformed},
-		"a missing put":      {[]KeyValue{event("a", 2, 3, 3)}, ErrMalformed},
+		// Revision 3 is missing.
+		"a gap": {[]KeyValue{event("a", 2, 4, 2)}, ErrMalformed},
+		// The version jumps from 1 to 3.
+		"a missing put": {[]KeyValue{event("a", 2, 3, 3)}, ErrMalformed},
+		// The deleted key b does not exist.
 		"a missing creation": {[]KeyValue{event("b", 0, 3, 0)}, ErrMalformed},
+		// The key a is created although it exists.
 		"a missing deletion": {[]KeyValue{event("a", 3, 3, 1)}, ErrMalformed},
+		// Creating and deleting b in the same revision must not hide the version jump of a.
 		"a missing put, beside a rewrite": {
 			[]KeyValue{event("b", 3, 3, 1), event("b", 0, 3, 0), event("a", 2, 3, 3)},
 			ErrMalformed,

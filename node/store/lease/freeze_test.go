@@ -14,6 +14,10 @@ import (
 
 // The CORRUPT alarm freezes the store: it rejects writes and lease expiries until the alarm is cleared. These tests
 // check how leases behave across such a freeze.
+//
+// The Manager's decisions are the commands that the leader should propose: expiries, and checkpoints, which save a
+// lease's remaining TTL. decisionAt fails the test unless the next decision comes at exactly the given time, so it is
+// the main assertion. RenewAhead renews a lease, and returns its TTL in seconds, or 0 on failure.
 
 // storeLeader is a leader whose manager receives the changes of a real store.
 type storeLeader struct {

@@ -123,16 +123,22 @@ func (i countedIterator) NextPrefix() bool {
 }
 
 // Garbage collection leaves the rows that the example in the package doc shows. In the expected strings, "h3" is the
-// history block of revision 3, "a@6" is a version row, and "v2" is the value row of revision 2.
+// history block of revision 3, "a@6" is the version of key a at revision 6, and "v2" is the row with the large value of
+// revision 2.
+//
+// A compaction at revision r keeps the history blocks from r on. Of each key, it keeps the later versions, and the
+// version that is current at r, unless that version is a deletion from before r.
 func TestExampleOfGC(t *testing.T) {
 	s := newTestStore(t, 4)
 	a, b := []byte("a"), []byte("b")
+	// These writes create the revisions 2 to 6. Revision 5 deletes b.
 	s.write("large value", a)
 	s.write("x", b)
 	s.write("y", a)
 	s.write("", b)
 	s.write("z", a)
 
+	// These are the rows after compactions at 3, 4, 5 and 6.
 	for i, want := range []string{
 		"h3 h4 h5 h6 a@6 a@4 a@2 b@5 b@3 v2",
 		"h4 h5 h6 a@6 a@4 b@5 b@3",
@@ -145,6 +151,8 @@ func TestExampleOfGC(t *testing.T) {
 		must(t, engine.EachRow(s.db.NewIter, "all", nil, nil, func(row, _ []byte) error {
 			switch row[0] {
 			case KindHistory, KindValue:
+				// The row key is the kind followed by a big-endian revision of 8 bytes, so row[8] is the revision's low
+				// byte.
 				rows = append(rows, fmt.Sprintf("%c%d", row[0], row[8]))
 			case KindVersion:
 				at, _ := RevisionOf(row)
@@ -167,6 +175,7 @@ func TestInvariantsFindMissingRows(t *testing.T) {
 		append([]byte{KindRegion}, numbered(4)...),
 	} {
 		s := newTestStore(t, 4)
+		// Revision 2 puts 20 keys, and revision 3 deletes one. With 4 keys per region, a region begins at key 4.
 		s.write("large value", keysOf(0, 20)...)
 		s.write("", numbered(0))
 		must(t, s.view().CheckInvariants())

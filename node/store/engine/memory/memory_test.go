@@ -13,6 +13,9 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
+// A Disk is an in-memory storage engine for tests. It holds numbered databases, called generations. A committed batch
+// is visible at once, but is durable only after a flush. Disk.Crash returns the disk as it would be after a power loss.
+
 // formatState returns the rows in [lo, hi) as text, or the message of the read error.
 func formatState(t *testing.T, newIter func(lo, hi []byte) (engine.Iterator, error), lo, hi []byte) string {
 	t.Helper()
@@ -214,6 +217,7 @@ func TestRules(t *testing.T) {
 	d, model := New(), map[string]string{}
 	b := open(t, d, 1, false)
 	// The second and third flush fail (OpSpace), and so does the fourth read.
+	// After is the number of matching operations that succeed first, and Times is the number that then fail.
 	d.Set(Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, Rule{Ops: OpRead, After: 3, Times: 1, Err: broken})
 
 	// Reads of a clone do not count towards the rule for reads.
