@@ -11,8 +11,8 @@ import (
 //
 //   - The run methods simulate the storage driver.
 //   - modifyClaim, expandClaim and orphanPods perform the planner's steps, and record a violation if a step is wrong.
-// The faults are the methods of the form func(n int) bool. They receive a random Pod ordinal, and report whether they
-// could be injected (see fault).
+//     at is the observation from which the step was planned.
+//   - The methods of the form func(n int) bool inject faults, and report whether that was possible (see fault).
 
 // These classes provide no volumes. The operator can detect that only for missingClass.
 const (

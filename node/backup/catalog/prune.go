@@ -148,7 +148,7 @@ func (r Repository) planVerified(
 		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
 	}
 
-	// If a backup that the plan relies on fails verification, verifyAnchors flags it as Suspect, and the plan is outdated.
+	// If a backup that the plan relies on fails verification, verifyAnchors flags it as Suspect, and planning restarts.
 planning:
 	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())

@@ -108,7 +108,8 @@ func (l *lease) scheduleCheckpoint(t, interval time.Duration) {
 	}
 }
 
-// wake returns the time at which l must next be examined, for its expiry or a checkpoint.
+// wake returns the time at which l must next be examined, for its expiry or a checkpoint. The time in l's queue entry
+// may be earlier, for example after a renewal, but is never later.
 func (le *Lessor) wake(l *lease) time.Duration { return le.roundUp(min(l.expiry, l.nextCheckpoint)) }
 
 // roundUp rounds a time up to a multiple of Granularity.

@@ -15,8 +15,8 @@ import (
 //
 //  1. Correct the present count by the events since that revision. If a span has 100 keys now, and 7 were deleted and 2
 //     created since, it had 105. This is cheap if there are few events.
-//  2. Start from the cached count of an earlier page. If [a, z) had 105 keys, and a scan of [a, f) finds 10, then [f,
-//     z) had 95.
+//  2. Start from the cached count of an earlier page. If [a, z) had 105 keys, and a scan of [a, f) finds 10, then
+//     [f, z) had 95.
 //  3. Scan all keys in the span.
 //
 // In a Reader, s.at is the revision that is being read, and s.revision is the newest revision.

@@ -2,11 +2,12 @@
 // processors and writes.
 //
 // A request that fits is admitted immediately, and its cost is added to a Ticket, which records how much of the
-// resource the caller holds. Other requests wait in a flow, which is a FIFO queue that belongs to one
-// user. Among the flows whose first request fits, the flow with the least recent usage is served next. Usage is
-// measured on a virtual clock, as in self-clocked fair queueing (Golestani, 1994). A request's virtual finish time is
-// the finish time of the previous request in its flow plus its own cost, and the earliest finish time is served first.
-// A new flow starts at the finish time of the most recently admitted request.
+// resource the caller holds. Other requests wait in a flow, which is a FIFO queue that belongs to one user. Among the
+// flows whose first request fits, the flow with the least recent usage is served next.
+//
+// Usage is measured on a virtual clock, as in self-clocked fair queueing (Golestani, 1994). A request's virtual finish
+// time is the finish time of the previous request in its flow plus its own cost, and the earliest finish time is served
+// first. A new flow starts at the finish time of the most recently admitted request.
 //
 //	alice queues three requests of cost 4    their finish times are 4, 8 and 12
 //	her first request is admitted            the clock advances to 4
