@@ -321,15 +321,15 @@ func (o *restoreOptions) confirmWithoutTrial(cmd *cobra.Command, c kube.Cluster,
 // confirm explains what the restore will lose, and asks for confirmation. restored is the revision to be restored, or 0
 // if it is unknown.
 func (o *restoreOptions) confirm(cmd *cobra.Command, c kube.Cluster, restored int64) error {
-	now, err := o.cluster(cmd.Context(), c.Name)
+	current, err := o.cluster(cmd.Context(), c.Name)
 	if err != nil {
 		return err
 	}
-	if err := o.checkSurvivors(cmd, now, restored); err != nil {
+	if err := o.checkSurvivors(cmd, current, restored); err != nil {
 		return err
 	}
 
-	if _, archiving := now.Archive(); !archiving && now.MayServe() {
+	if _, archiving := current.Archive(); !archiving && current.MayServe() {
 		warn(cmd, c.Name+" has no working archive, so undoing this restore cannot recover the writes between the "+
 			"last backup and the outage. To avoid that gap, stop your clients before you confirm.")
 	}
@@ -383,25 +383,25 @@ func describeNewerSurvivor(c kube.Cluster, revision int64) string {
 func (o *restoreOptions) prepareUndo(cmd *cobra.Command, c kube.Cluster) error {
 	var undo stateFlags
 	// c is the cluster from before the trial and the confirmation, which may have taken minutes, so read it again.
-	now, err := o.cluster(cmd.Context(), c.Name)
+	current, err := o.cluster(cmd.Context(), c.Name)
 	switch {
 	case err != nil:
 		return err
-	case now.Status.ClusterID != c.Status.ClusterID || now.Status.RestoreInPlace.InProgress():
+	case current.Status.ClusterID != c.Status.ClusterID || current.Status.RestoreInPlace.InProgress():
 		return withStatusHint(kube.ErrOtherRestore, c)
-	case now.MayServe() && o.state.selectsNewest(c):
+	case current.MayServe() && o.state.selectsNewest(c):
 		return errors.New("it serves clients again")
-	case o.skipBackup || !now.MayServe():
+	case o.skipBackup || !current.MayServe():
 		fmt.Fprintln(cmd.OutOrStdout(), "The current data is not backed up before this restore.")
 	default:
-		if undo.backup, err = backUp(cmd, now); err != nil {
+		if undo.backup, err = backUp(cmd, current); err != nil {
 			return err
 		}
 	}
 
 	// Prefer the archive for the undo. Clients keep writing after the backup, and the archive contains those writes
 	// too, up to the moment when the members stop.
-	if archive, _ := now.Archive(); archive.Branch != "" && !o.state.selectsNewest(c) {
+	if archive, _ := current.Archive(); archive.Branch != "" && !o.state.selectsNewest(c) {
 		undo = stateFlags{branch: archive.Branch}
 	}
 	if undo != (stateFlags{}) {

@@ -51,10 +51,10 @@ func (c *cluster) waitCondition(
 	t.Helper()
 	err := wait(t.Context(), waitLimit, name+" has the reason "+reason+": "+quote, func() error {
 		c.exists(t, name, o)
-		is := meta.FindStatusCondition(*list, kind)
-		if is == nil || is.ObservedGeneration != o.GetGeneration() || is.Reason != reason ||
-			!strings.Contains(is.Message, quote) {
-			return fmt.Errorf("condition %s = %+v", kind, is)
+		got := meta.FindStatusCondition(*list, kind)
+		if got == nil || got.ObservedGeneration != o.GetGeneration() || got.Reason != reason ||
+			!strings.Contains(got.Message, quote) {
+			return fmt.Errorf("condition %s = %+v", kind, got)
 		}
 		return nil
 	})

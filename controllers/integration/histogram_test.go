@@ -136,9 +136,9 @@ func TestQuantiles(t *testing.T) {
 		}
 
 		for _, q := range []float64{0.5, 0.99, 1} {
-			if is := exactQuantile(late, q); h.quantile(q) < is || h.quantileLowerBound(q) >= is {
+			if exact := exactQuantile(late, q); h.quantile(q) < exact || h.quantileLowerBound(q) >= exact {
 				t.Fatalf("seed=%d: quantile %v of %v is reported as (%v, %v], want that range to contain %v",
-					seed, q, late, h.quantileLowerBound(q), h.quantile(q), is)
+					seed, q, late, h.quantileLowerBound(q), h.quantile(q), exact)
 			}
 		}
 	}

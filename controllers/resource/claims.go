@@ -72,9 +72,9 @@ func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *cor
 
 // InstanceLabelRestored reports whether the instance label was added to the claim again after the operator removed it.
 func InstanceLabelRestored(claim *corev1.PersistentVolumeClaim) bool {
-	now, is := claim.Labels[api.LabelInstance]
-	removed, was := claim.Annotations[api.AnnotationRemovedInstanceLabel]
-	return is && was && now == removed
+	current, hasLabel := claim.Labels[api.LabelInstance]
+	removed, wasRemoved := claim.Annotations[api.AnnotationRemovedInstanceLabel]
+	return hasLabel && wasRemoved && current == removed
 }
 
 // Owner returns an owner reference that makes Kubernetes delete an object together with the RaftCluster. It is not a

@@ -228,12 +228,12 @@ func TestOneFullDisk(t *testing.T) {
 		})
 
 		// Write through a member whose disk is not full.
-		at := "c"
-		if victim == at {
-			at = follower
+		through := "c"
+		if victim == through {
+			through = follower
 		}
 
-		kv := cluster.KV(at)
+		kv := cluster.KV(through)
 		for i := range 60 {
 			nodetest.Eventually(t, "a put while "+victim+" is full", func() error {
 				return tryPut(kv, fmt.Sprint(victim, i))

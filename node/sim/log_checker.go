@@ -145,11 +145,11 @@ func (c *stateChecker) readBack(h *host) {
 	log := &h.checked.log
 	stats := h.log.Stats()
 	appended := raft.Index(stats.Entries - log.appended)
-	before := log.end()
+	oldEnd := log.end()
 
 	log.appended = stats.Entries
 	// This write proves that the previous one was durable.
-	log.proven = before
+	log.proven = oldEnd
 	log.provenTerm = log.hard.Term
 
 	if c.hasLogRestarted(h) {
@@ -163,7 +163,7 @@ func (c *stateChecker) readBack(h *host) {
 
 	// Find the first entry to reread. Appended entries may have replaced old entries. For example, if the log ended at
 	// 10 and 3 entries were appended, they begin between 8 and 11, unless the log has become shorter.
-	from := max(log.start+1, before-min(before, appended)+1)
+	from := max(log.start+1, oldEnd-min(oldEnd, appended)+1)
 	if stats.Repaired != log.repaired {
 		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread
 		// everything.
@@ -175,7 +175,7 @@ func (c *stateChecker) readBack(h *host) {
 	}
 
 	c.readEntries(h, from)
-	if log.end() < before { // the log was truncated, so the new entries may begin anywhere
+	if log.end() < oldEnd { // the log was truncated, so the new entries may begin anywhere
 		c.readEntries(h, log.start+1)
 	}
 }
@@ -228,24 +228,24 @@ func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 			found.Hard.Term, found.Hard.Vote, synced.Term, synced.Vote)
 	}
 
-	now := durableLogOf(found)
-	if now.start < s.log.start && now.end() < s.log.start {
-		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", now.end(), s.log.start)
+	restored := durableLogOf(found)
+	if restored.start < s.log.start && restored.end() < s.log.start {
+		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", restored.end(), s.log.start)
 	}
 
 	// A committed entry must always survive. An uncommitted entry may be gone in two cases. The process may have
 	// crashed in a write that replaced it. Or the log may conflict with an installed snapshot, in which case it is
 	// discarded.
-	overruled := s.log.restarting && !s.log.holds(now.start, c.committedTerm(now.start))
+	overruled := s.log.restarting && !s.log.holds(restored.start, c.committedTerm(restored.start))
 	mayBeGone := s.log.uncertain || overruled
 
-	for i := max(s.log.start, now.start) + 1; i <= s.log.end(); i++ {
+	for i := max(s.log.start, restored.start) + 1; i <= s.log.end(); i++ {
 		was, _ := s.log.at(i)
 		committed := c.committedTerm(i) == was.term
-		if !now.holds(i, was.term) && (committed || !mayBeGone) {
+		if !restored.holds(i, was.term) && (committed || !mayBeGone) {
 			return fmt.Errorf(
 				"restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)",
-				now.end(), i, was.term, committed)
+				restored.end(), i, was.term, committed)
 		}
 	}
 

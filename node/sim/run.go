@@ -140,20 +140,20 @@ func (w *World) converge() {
 // runUntilConverged retries a write until it is acknowledged, and then waits for hasConverged. It returns false if that
 // takes longer than healTime.
 func (w *World) runUntilConverged() bool {
-	var last *replica.Proposal
+	var proposal *replica.Proposal
 	written := false
 	return w.runUntil(w.now+healTime, func() bool {
-		if last == nil {
+		if proposal == nil {
 			// After an error, last stays nil and the write is retried.
-			last, _ = w.propose(command.Command{Txn: command.Txn{Success: put("last", "word")}})
+			proposal, _ = w.propose(command.Command{Txn: command.Txn{Success: put("last", "word")}})
 			return false
 		}
 
 		select {
-		case o := <-last.Done():
+		case o := <-proposal.Done():
 			written = o.Err == nil
 			if !written {
-				last = nil
+				proposal = nil
 			}
 		default:
 		}

@@ -161,9 +161,9 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	for _, key := range []string{"status", "apiVersion", "kind"} { // cached objects lack apiVersion and kind
 		delete(fields, key)
 	}
-	if at := missingField(content, fields, ""); at != "" {
+	if path := missingField(content, fields, ""); path != "" {
 		s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission,
-			fmt.Sprintf("%s of %s %s", at, kind, want.GetName()))
+			fmt.Sprintf("%s of %s %s", path, kind, want.GetName()))
 	}
 	return "", nil
 }

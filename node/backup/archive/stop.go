@@ -55,7 +55,7 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.repository, err = u.openRepository(); err != nil {
 		return err
 	}
-	c, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
+	listing, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
 	if err != nil {
 		return err
 	}
@@ -64,25 +64,25 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	defer view.Close()
 	// head summarizes the store's history: its current position, and its digest at the end of the newest branch. Place
 	// returns the branch that this history continues, if any.
-	head, err := catalog.HeadOf(ctx, view, c.NewestEnd())
+	head, err := catalog.HeadOf(ctx, view, listing.NewestEnd())
 	if err != nil {
 		return err
 	}
-	b := c.Place(head).Branch
-	if b == nil || !head.Includes(b.End.Position) {
+	branch := listing.Place(head).Branch
+	if branch == nil || !head.Includes(branch.End.Position) {
 		return nil
 	}
 	// Changes to users and roles create no revision, so compare their version too.
-	if head.Position == b.End.Position && head.AuthVersion == b.End.AuthVersion {
+	if head.Position == branch.End.Position && head.AuthVersion == branch.End.AuthVersion {
 		return nil
 	}
 
-	if u.cursor, err = findCursor(ctx, view, []*catalog.Branch{b}, 0); err != nil {
+	if u.cursor, err = findCursor(ctx, view, []*catalog.Branch{branch}, 0); err != nil {
 		return err
 	}
 	// A mark records which revision was current at a given time. Skip the marks that are already archived, and those
 	// from before the archive's last gap, which could not be restored.
-	u.nextMark = u.firstNewMark(u.cursor, kv.Revision(u.repository.RunStart(b, int64(u.revision))))
-	u.branch = b.Number
+	u.nextMark = u.firstNewMark(u.cursor, kv.Revision(u.repository.RunStart(branch, int64(u.revision))))
+	u.branch = branch.Number
 	return nil
 }

@@ -112,9 +112,9 @@ func TestTimedOutProposalIsNotProposed(t *testing.T) {
 	// Propose it late. Once a later write is applied, the first one would have been applied too.
 	l.replica.Propose([]*Proposal{p})
 	l.replica.Pump()
-	in, err := l.put("after", "v")
+	later, err := l.put("after", "v")
 	l.must(err)
-	if o := w.outcome(in); o.Err != nil {
+	if o := w.outcome(later); o.Err != nil {
 		t.Fatal(o.Err)
 	}
 

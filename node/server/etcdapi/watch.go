@@ -55,14 +55,14 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	defer w.Close()
 
 	openedWithAuth := s.services.AuthState().Enabled()
-	all := watchers{
+	streamWatchers := watchers{
 		Stream:    w,
 		services:  &s.services,
 		authorize: s.services.watchAuthorizer(intercept.CallerOf(ctx)),
 		account:   grpclimit.Account(ctx),
 	}
 	go func() {
-		if err := s.receive(ctx, all, stream); err != nil {
+		if err := s.receive(ctx, streamWatchers, stream); err != nil {
 			cancel(err)
 		}
 	}()
@@ -80,7 +80,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		}
 		// If more events are already queued for this watcher, add them to the same message.
 		if err == nil && r.HasSuccessor() {
-			w.Extend(&r, batches.nextLimit(all.account.SpareBytes()))
+			w.Extend(&r, batches.nextLimit(streamWatchers.account.SpareBytes()))
 		}
 		if err == nil {
 			err = s.send(stream, w, &r)

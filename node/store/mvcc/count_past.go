@@ -47,14 +47,14 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 		return s.countAfter(earlier, keys)
 	}
 
-	now, err := s.countPresent(keys)
+	present, err := s.countPresent(keys)
 	if err != nil {
 		return 0, err
 	}
 	// Give up on the events once they cost more than a scan. A scan would visit the present keys and the deleted keys.
-	lost, ok, err := s.netDeletions(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
+	netDeleted, ok, err := s.netDeletions(keys, present+eventsPerDeletedKey*s.deletedSince(keys))
 	if ok || err != nil {
-		return now + lost, err
+		return present + netDeleted, err
 	}
 
 	n, _, err := s.countKeys(keys, math.MaxInt64)
@@ -86,13 +86,13 @@ const pageKeys = 1 << 14
 // between the two start keys or the events since the revision, whichever are fewer. Neither number is known in advance,
 // so it tries both with a doubling limit.
 func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
-	for most := int64(pageKeys); ; most *= 2 {
-		passed, ok, err := s.countKeys(Span{earlier.Lo, keys.Lo}, most)
+	for limit := int64(pageKeys); ; limit *= 2 {
+		skipped, ok, err := s.countKeys(Span{earlier.Lo, keys.Lo}, limit)
 		if ok || err != nil {
-			return earlier.n - passed, err
+			return earlier.n - skipped, err
 		}
 
-		if n, ok, err := s.countByEvents(keys, most); ok || err != nil {
+		if n, ok, err := s.countByEvents(keys, limit); ok || err != nil {
 			return n, err
 		}
 	}
@@ -101,13 +101,13 @@ func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 // countByEvents corrects the present count by the events since the reader's revision. ok is false if there are more
 // than maxEvents.
 func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err error) {
-	lost, ok, err := s.netDeletions(keys, maxEvents)
+	netDeleted, ok, err := s.netDeletions(keys, maxEvents)
 	if !ok {
 		return 0, false, err
 	}
 
-	now, err := s.countPresent(keys)
-	return now + lost, true, err
+	present, err := s.countPresent(keys)
+	return present + netDeleted, true, err
 }
 
 // netDeletions returns the number of deletions minus the number of creations in the span after the reader's revision.
