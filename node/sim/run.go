@@ -144,7 +144,7 @@ func (w *World) runUntilConverged() bool {
 	written := false
 	return w.runUntil(w.now+healTime, func() bool {
 		if proposal == nil {
-			// After an error, last stays nil and the write is retried.
+			// After an error, proposal stays nil and the write is retried.
 			proposal, _ = w.propose(command.Command{Txn: command.Txn{Success: put("last", "word")}})
 			return false
 		}
