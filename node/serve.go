@@ -121,7 +121,8 @@ func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probe
 
 	routes := admin.NewHandler(node)
 	if !m.cfg.Managed {
-		// Without an operator, a member either runs fully or exits.
+		// Without an operator, a member exits if it cannot run fully. It is therefore always a running member here, and
+		// m.adminNode can be used in place of node.
 		routes = adminport.Standalone(m.adminNode(), m.cfg.TLS().Files(certs.Client).Enabled())
 	}
 	m.servers.http.Serve(m.ports.Admin, adminport.Protect(routes, m.cfg.KnownHosts(certs.Admin), m.cfg.Log))

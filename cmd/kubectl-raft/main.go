@@ -128,6 +128,7 @@ func reportUnknownCommands(root *cobra.Command) {
 	showStatus := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		err := showStatus(cmd, args)
+		// An ExitCode is the status command's verdict on a cluster that it has found, so the name was no typo.
 		if _, isVerdict := errors.AsType[output.ExitCode](err); err == nil || isVerdict || len(args) == 0 {
 			return err
 		}
@@ -152,6 +153,7 @@ func (p plugin) onCluster(cmd *cobra.Command, run action) *cobra.Command {
 	cmd.ValidArgsFunction = p.completeCluster
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name := ""
+		// If the arguments begin with --, they belong to another program, and there is no cluster name.
 		if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
 			name, args = args[0], args[1:]
 		}

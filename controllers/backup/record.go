@@ -47,6 +47,7 @@ func recordOf(b *api.RaftBackup) (record, bool) {
 // unscheduled is used only when the record is created.
 func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unscheduled bool) error {
 	r, exists := recordOf(b)
+	// The record is written twice: when it is created, and when the backup has finished.
 	if exists && (r.Status != nil || isUnfinished(*b)) {
 		return nil
 	}

@@ -24,11 +24,13 @@ const (
 	retryInterval     = 200 * time.Millisecond
 )
 
-// Reconciler reconciles RaftClusters, one step at a time.
+// Reconciler reconciles RaftClusters, one step at a time. In each reconcile, Observer collects the cluster's state, the
+// planner (plan.Next) chooses a step from it, and Actor performs that step.
 type Reconciler struct {
 	Observer observe.Observer
 	Actor    act.Actor
 	Events   events.EventRecorder
+	// Rollouts lets only one cluster at a time roll out the operator's default image.
 	Rollouts *RolloutQueue
 	// Steps is called with every planned step.
 	Steps func(plan.Step)
@@ -48,6 +50,7 @@ type Reconciler struct {
 // list of remaining steps, and continues after a crash in the same way as after any step.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	c := &api.RaftCluster{}
+	// An operator manages only the clusters that it has adopted, by recording its namespace in their status.
 	if err := r.Observer.Objects.Get(ctx, request.NamespacedName, c); err == nil && !r.manages(c) {
 		return r.tryAdoption(ctx, c)
 	}
@@ -65,6 +68,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 
+	// A cluster that is in line for the default image needs to know which other cluster's rollout it is waiting for.
 	if observed.Seen.DependsOnOthers(observed.Want) {
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
@@ -92,7 +96,8 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	}
 	err := r.perform(ctx, observed, step)
 
-	// A PatchStatus writes the status itself, and the observation is outdated afterwards.
+	// A PatchStatus step has written the status itself, and the observation is outdated afterwards. Only after other
+	// steps is the status written again, to report their result.
 	if !writesStatus(step) {
 		step, err = r.handleResult(ctx, observed, step, err)
 		err = errors.Join(err, r.report(ctx, observed, step))
@@ -115,6 +120,7 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
 
+	// A status write that starts a rollout or finalizes an upgrade is allowed only while no other cluster blocks it.
 	var err error
 	if patch, _ := step.Action.(plan.PatchStatus); patch.UnlessBlocked {
 		err = r.Rollouts.unlessBlocked(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
@@ -140,7 +146,9 @@ func (r *Reconciler) handleResult(
 ) (plan.Step, error) {
 	log := logr.FromContextOrDiscard(ctx)
 
-	// Back off after a success, too, because another controller may keep reverting the write.
+	// Steps that write objects or users have a RetryKey, and are repeated only after a delay. That includes successful
+	// steps, because another controller may keep reverting the write. ErrChanged only means that the observation was
+	// outdated, and needs no delay.
 	backsOff := step.RetryKey() != "" && !errors.Is(err, act.ErrChanged)
 	if backsOff {
 		r.backoff.add(observed.Cluster, step, err, time.Now())
@@ -172,11 +180,12 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 	}
 }
 
-// next plans the next step. It skips steps that are waiting for their backoff delay, and steps that would delete an
-// object that Kubernetes would refuse to create again.
+// next plans the next step. The planner performs no I/O, so it does not know of two obstacles. If next finds one, it
+// adds that fact to s and plans again:
 //
-// Usually the planner runs once. A dry run needs the planned step, however, and the planner performs no I/O. If the dry
-// run fails, the rejection is therefore added to the observation, and the planner runs again.
+//   - The step deletes an object, and a dry run shows that Kubernetes would refuse to create it again. TryRecreation
+//     records the refusal in s.
+//   - The step is a housekeeping write, which disrupts no member, and is waiting for its backoff delay.
 func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
 	const maxPlans = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()

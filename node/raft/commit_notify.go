@@ -18,11 +18,20 @@ func (c *Core) notifyCommit(p *progress) {
 // heartbeat sends a regular heartbeat, to which the peer replies. The heartbeat always carries the commit index, in
 // case an earlier message was lost.
 //
-// Unlike the paper's empty AppendEntries, a heartbeat has no Prev, so the follower cannot check that the logs agree.
-// The commit index is therefore limited to match, here and in notifyCommit:
+// Unlike the paper's empty AppendEntries, a heartbeat has no previous entry, so the follower cannot check that the logs
+// agree. The commit index is therefore limited to p.match, here and in notifyCommit. In this example, 2@1 is the entry
+// with index 2 and term 1:
 //
 //	leader      1@1 2@2    commit 2
 //	follower    1@1 2@1    match 1; with commit 2 it would apply 2@1
+//
+// Heartbeats and their replies also carry the data of other mechanisms:
+//
+//	Read                   the ReadIndex round that the reply confirms
+//	Space                  whether disk space is short: in the cluster, or in a reply on the follower
+//	StateHash, Diverged    a checksum of the applied state, to detect a member whose state differs
+//	Replicated, Compacted  how much of the log the followers should keep for members that lag
+//	Delay                  how slow the follower would be as the leader
 func (c *Core) heartbeat(p *progress) {
 	commit := min(c.commit, p.match)
 	at, diverged := c.hashToCompare(p)

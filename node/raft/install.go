@@ -1,5 +1,10 @@
 package raft
 
+// This file installs snapshots and shortens the log. The core runs no I/O. It returns requests in an Output, which its
+// caller collects with Take. Three indexes matter here: c.commit, c.applying (entries up to there were handed to the
+// store), and c.applied (the store has finished them). An entry is "lost" if its content on this member's disk is
+// damaged.
+
 // SnapshotReceived notifies the core that a complete, verified snapshot from a peer is ready to be installed. The core
 // either requests the installation in Output.Install, or ignores the snapshot because it is unnecessary or implausible.
 // A leader always ignores it, because the leader's log holds all committed entries. A snapshot contains only committed
@@ -13,11 +18,13 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 		return
 	}
 
+	// c.log.holds(at) means that the log has an entry with the snapshot's index and term.
 	at := start.Position
 	switch {
 	// A leader needs no snapshot.
 	case c.role == RoleLeader:
 	case c.log.holds(at) && c.snapshotRepairs(at.Index):
+		// The log matches the snapshot, but the store cannot get there by applying it.
 		c.keepLog(start)
 	case at.Index <= c.commit: // nothing new, and the store must not go back
 	case c.log.holds(at):
@@ -26,6 +33,7 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 		// 5.3).
 		c.advanceCommit(at.Index)
 	default:
+		// The log ends before the snapshot, or conflicts with it.
 		c.restartLog(start)
 	}
 
@@ -107,6 +115,8 @@ func (c *Core) trim() {
 		upTo = min(c.commit, c.writer.durable)
 	}
 
+	// Each call drops entries up to an index, but keeps a tail of the given size. The second call keeps a much smaller
+	// tail of the entries that all responsive members already have.
 	c.log.trim(upTo, c.cfg.TailBytes)
 	c.log.trim(min(applied, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
 }
@@ -118,6 +128,6 @@ func (c *Core) appliesFromDisk() bool {
 }
 
 // replicatedTailShare divides TailBytes while no follower lags, so that by default only 1 MiB instead of 32 MiB of
-// applied entries stays in memory. These entries let a follower catch up after a short interruption, and memlog.differs
-// compares their checksums.
+// applied entries stays in memory. These entries let a follower catch up after a short interruption. They also let the
+// log compare the checksums of entries that it receives again (memlog.differs).
 const replicatedTailShare = 32

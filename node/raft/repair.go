@@ -28,6 +28,9 @@ const snapshotTimeoutElections = 2
 // lost entry are still known, so everything that needs only positions continues to work: votes, log matching, and acks
 // up to the commit index. Acknowledging uncommitted entries, applying entries and leading need the content, and wait
 // for the repair.
+//
+// A lost entry starts in both lost and unknown. When a peer supplies its content, it moves from unknown to repairs. It
+// leaves lost only once that content is durable on this member's disk.
 type repair struct {
 	lost     []Index // lost entries whose content is not durable here yet, ascending
 	unknown  []Entry // lost entries whose content has not arrived yet, ascending; not limited to memlog.entries
@@ -67,6 +70,9 @@ func (c *Core) findLost(restored []Entry) {
 }
 
 // rebuilding reports whether the store ends before the log begins. It must then be rebuilt from a snapshot.
+//
+// c.applied is the index that the store has reached. c.applying, which the next functions use, is the index up to which
+// the core has handed entries or a snapshot to the store.
 func (c *Core) rebuilding() bool { return c.applied < c.log.start.Position.Index }
 
 // awaitsSnapshot reports whether the store must be rebuilt and no snapshot has been accepted for it yet. It becomes
@@ -162,6 +168,7 @@ func (c *Core) requestEntries(peer MemberID) {
 		r.requestWaitTicks = c.cfg.ElectionTicks // all peers have been asked without success
 	}
 
+	// The request counts as failed until a reply repairs an entry, which resets the counter.
 	r.failedRequests++
 	c.send(peer, RepairRequest{From: from, To: to})
 }
@@ -180,10 +187,12 @@ func (c *Core) requestSnapshot() {
 	}
 }
 
-// snapshotNeeded returns the lowest index that a useful snapshot must cover, and whether a snapshot is needed at all. A
-// store that must be rebuilt needs a snapshot at the log's start or later. For a lost entry, copying a whole store is
-// the last resort. It is used only after some peer has compacted the entry, and every peer has been asked for the entry
-// and has had time to reply.
+// snapshotNeeded returns the lowest index that a useful snapshot must cover, and whether a snapshot is needed at all.
+// There are two cases:
+//
+//   - The store must be rebuilt. It needs a snapshot at the log's start or later.
+//   - An entry is lost. Copying a whole store is the last resort for that. Some peer must have compacted the entry, and
+//     every peer must have been asked for it and have had time to reply.
 func (c *Core) snapshotNeeded() (Index, bool) {
 	if c.awaitsSnapshot() {
 		return c.log.start.Position.Index, true
@@ -274,8 +283,9 @@ func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	case c.repairEntries(reply.Entries):
 		c.requestEntries(from)
 	case reply.First > first && !c.repair.compactedOnPeer:
-		// The peer has compacted the entry. Ask the other peers once more before falling back to a snapshot, because
-		// they may have been down earlier.
+		// The peer's log starts after the entry, so the peer has compacted it. Restart the count, with this request as
+		// the first, so that the other peers are asked once more before falling back to a snapshot. They may have been
+		// down earlier.
 		c.repair.compactedOnPeer, c.repair.failedRequests = true, 1
 	}
 }

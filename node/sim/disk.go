@@ -9,6 +9,10 @@ import (
 	"raftsman.dev/node/store/engine/memory"
 )
 
+// This file injects faults into the disk of a host (one simulated machine). Faults have two targets, each with its own
+// kind of rule: h.faulty fails the file operations of the log and the data directory, and h.backend() fails the
+// operations of the store's engine. Set replaces all rules, so Set without arguments clears them.
+
 // diskFault describes the current fault on a host's disk, if any. It survives process restarts.
 type diskFault struct {
 	// kind is the name of the fault, or "" if the disk is healthy.
@@ -118,12 +122,13 @@ func (w *World) fileFaults() []diskFault {
 	}
 }
 
-// endDiskFault ends a temporary fault.
+// endDiskFault ends a temporary fault, unless another kind of fault has replaced it or the data is lost.
 func (h *host) endDiskFault(kind string) {
 	if h.diskFault.kind == kind && !h.losesData() {
 		h.diskFault = diskFault{}
 		h.faulty.Set()
 		h.backend().Set()
+		// The size 0 removes the disk's size limit.
 		h.disk.SetSize(0)
 	}
 }
@@ -186,6 +191,7 @@ func (h *host) startFailed(err error) {
 	if h.dir != nil {
 		h.closeDir()
 	}
+	// A host that still runs the previous release cannot start after an upgrade was finalized, so upgrade it.
 	if h.isTooOld(err) {
 		h.upgraded = true // for the next start
 		h.backends = h.crashBackends(w)

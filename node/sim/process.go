@@ -1,5 +1,9 @@
 package sim
 
+// This file injects faults into the process of a host, which is one simulated machine. All times are virtual. h.w.after
+// schedules an event, and inThisRun drops the event if the process has ended by then. h.later also defers the event
+// while the process is paused. w.count only collects statistics.
+
 // pause freezes the host's process for up to a minute. Events that are due during the pause run when it ends.
 func (h *host) pause() {
 	h.w.count("process paused")
@@ -16,7 +20,8 @@ func (h *host) pauseFor(length int64) {
 	h.w.after(length, h.inThisRun(h.resume))
 }
 
-// resume resumes a paused process if its pause is over.
+// resume runs the events that were deferred during a pause, if the pause is over. It stops early if one of them ends
+// the process or pauses it again.
 func (h *host) resume() {
 	runID := h.runID
 	for h.runID == runID && h.up() && h.w.now >= h.pausedUntil && len(h.deferred) > 0 {
@@ -49,7 +54,8 @@ func (h *host) slowProcess() {
 	}))
 }
 
-// kill ends the process without a power loss, so even its unsynced writes survive.
+// kill ends the process without a power loss, so even its unsynced writes survive. crash simulates a power loss unless
+// h.killed is set.
 func (h *host) kill() {
 	h.killed = true
 	h.crash()

@@ -11,6 +11,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// This file opens and damages the key-value store of a host, which is one simulated machine. The simulator damages a
+// store in two ways: it "corrupts" data so that reading it fails, or it "alters" a row silently so that the member's
+// state diverges. A member that detects either records the damage. Its next start then "quarantines" the store, which
+// means moving it aside and starting with an empty one.
+//
+// h.w is the simulated world. w.fail marks the whole run as failed but returns normally, and w.count only collects
+// statistics.
+
 // openStorage opens the host's log and store with the production code, which replaces a damaged store with an empty
 // one.
 func (h *host) openStorage() (raft.Restored, error) {
@@ -40,14 +48,14 @@ func (h *host) openStorage() (raft.Restored, error) {
 	return restored, nil
 }
 
-// openStore opens the store on its storage backend.
+// openStore opens the store on its backend, the simulated storage that keeps the store's data across restarts.
 func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 	if err := h.openBackend(); err != nil {
 		return nil, err
 	}
 
-	// Damage that is found during Open is returned as its error. Callbacks from the store of an earlier process are
-	// ignored.
+	// Damage that is found during Open is returned as its error, so OnCorruption ignores it. h.runID changes with every
+	// start and crash, which lets the callbacks recognize and ignore the store of an earlier process.
 	runID, opening := h.runID, true
 	opts := h.backend().options(h.w.plan.Pebble)
 
@@ -67,6 +75,7 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 		}
 	}
 
+	// Inject the current disk fault, if any, into the backend.
 	h.backend().Set(h.diskFault.store)
 	store, err := kv.Open("store", opts)
 	opening = false
@@ -121,6 +130,7 @@ func (h *host) storeFailed(err error) {
 
 	h.w.count("store found damaged while running")
 	h.w.trace(h.id, "the store is damaged: %v", err)
+	// Afterwards the damage must be on record, unless a disk fault or a simulated power loss has prevented the write.
 	recorded := storage.RecordDamage(h.dir, err)
 	reason, _ := h.dir.StoreDamage()
 	if reason == "" && !h.diskFault.explains(recorded) && !errors.Is(recorded, errPower) {
@@ -150,7 +160,8 @@ func (h *host) killSoon() {
 	h.w.after(0, h.inThisRun(h.crash))
 }
 
-// coveredByStore returns the log position up to which a stopped host's intact store has applied entries.
+// coveredByStore returns the log position up to which a stopped host's intact store has applied entries. It opens a
+// copy of the backend as a power loss would leave it, so the host's own data does not change.
 func (h *host) coveredByStore() (raft.LogStart, error) {
 	store, err := kv.Open("store", h.backend().crash(h.w).options(h.w.plan.Pebble))
 	if err != nil {
@@ -160,9 +171,14 @@ func (h *host) coveredByStore() (raft.LogStart, error) {
 	return start, errors.Join(err, store.Close())
 }
 
-// corruptStore corrupts either rows in the host's store, or the record that identifies the store's current generation.
-// Damaged rows are detected only when they are read. A damaged generation record is detected at the next start, so the
-// process is stopped first, and the simulator knows from then on that this store must be rebuilt.
+// corruptStore corrupts the host's store in one of two ways, chosen at random:
+//
+//   - It damages some rows. The member detects that only when it reads them.
+//   - It damages the generation record, which specifies which of the store's databases is current. Every start reads
+//     this record, so the process is stopped first, and the damage is certain to be detected (corruptionKnown).
+//
+// It does nothing if the run uses real Pebble, if the host already has a fault, or if the cluster could not survive the
+// damage.
 func (h *host) corruptStore() {
 	w := h.w
 	inRecord := w.rng.IntN(2) == 0
@@ -192,8 +208,9 @@ func (h *host) corruptStore() {
 	w.trace(h.id, "damaged: %s", kind)
 }
 
-// isLogComplete reports whether the host's log opens without lost entries even if the store is empty. Otherwise the
-// store is hiding damage in the log, which corrupting the store would expose.
+// isLogComplete reports whether the host's log would open without lost (damaged) entries even if the store were empty.
+// A damaged entry normally does not matter once the store has applied it, but corrupting the store would make it matter
+// again.
 func (h *host) isLogComplete() bool {
 	log, found, err := h.openLog(h.disk.Clone(), raft.LogStart{})
 	if err != nil {

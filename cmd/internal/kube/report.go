@@ -55,6 +55,7 @@ func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) 
 	}
 
 	archive := zip.NewWriter(w)
+	// add keeps its first error in the named result err, and does nothing after that.
 	add := func(name string, content []byte) {
 		if len(content) == 0 || err != nil {
 			return
@@ -188,7 +189,8 @@ func redactedYAML(objects any) ([]byte, error) {
 	return yaml.Marshal(tree)
 }
 
-// redactFields redacts decoded JSON in place. parent is the name of the field that contains tree.
+// redactFields redacts decoded JSON in place. parent is the name of the field that contains tree. It hides the
+// annotations of other programs, the values of environment variables, and the key prefixes in spec.access.
 func redactFields(tree any, parent string) {
 	switch node := tree.(type) {
 	case []any:
@@ -210,8 +212,11 @@ func redactFields(tree any, parent string) {
 	}
 }
 
-// These patterns match key names in JSON log lines. keyField matches the log fields that can contain a key.
-// quotedKeyJSON matches a quoted key or store row inside an error message, whose quotes JSON has escaped a second time.
+// These patterns match key names in JSON log lines. keyField matches a log field that can contain a key. quotedKeyJSON
+// matches a quoted key or store row inside an error message, where JSON has escaped the quotes. For example:
+//
+//	keyField        "key":"/users/ann"
+//	quotedKeyJSON   key \"/users/ann\"
 var (
 	keyField      = regexp.MustCompile(`"(key|prefix|target|request)":"(\\.|[^"\\])*"`)
 	quotedKeyJSON = regexp.MustCompile(`\b(keys?|row) \\"(\\\\\\.|\\\\[^\\]|[^"\\\n])*(\\")?`)

@@ -23,7 +23,8 @@ type row struct {
 	Level level  `json:"level"`
 	// Note describes anything unusual about the member.
 	Note string `json:"note"`
-	// Stale is set if the member does not respond. The fields below then hold the last known values.
+	// Stale is set if the member does not respond to the page's own requests. The fields below then hold the last known
+	// values.
 	Stale bool `json:"stale"`
 	// Answered is the time of the member's last response.
 	Answered time.Time `json:"answered,omitzero"`
@@ -64,6 +65,7 @@ func (p *currentState) row(m *memberState) row {
 	}
 
 	id := p.idOf(m)
+	// progress is the leader's view of the member, which is available even if the page cannot reach the member.
 	if progress, ok := p.progress(id); ok {
 		// On a new leader, Match is 0 until the member has replied.
 		matched := max(progress.Match, status.Commit)
@@ -99,7 +101,8 @@ func (p *currentState) row(m *memberState) row {
 }
 
 // idOf returns the member's ID, or "" if neither the member nor the membership has provided it. During a replacement,
-// the membership has two IDs for one name. In that case, the ID that is up belongs to the running process.
+// the membership has two IDs for one name. In that case, the ID that is up (takes part in the cluster) belongs to the
+// running process.
 func (p *currentState) idOf(m *memberState) string {
 	id := m.status().MemberID
 	for _, member := range p.membership.Members {
@@ -136,7 +139,9 @@ func (p *currentState) describeAnswering(m *memberState) (level, string) {
 	return levelOK, ""
 }
 
-// describeSilent returns the level and the note for a member that does not respond to the page.
+// describeSilent returns the level and the note for a member that does not respond to the page. That need not be
+// critical, because the member may work while only the page cannot reach it. isUp and isDown report what is known from
+// other sources, mainly the leader. Both are false if nothing is known.
 func (p *currentState) describeSilent(m *memberState, id string) (level, string) {
 	switch {
 	case m.isHalted():

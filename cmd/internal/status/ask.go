@@ -18,8 +18,11 @@ import (
 )
 
 // This file queries the members. The kubectl plugin knows their addresses, and calls Ask directly. `raftsman status`
-// has only a list of endpoints, which may be incomplete or wrong, and calls Discover. A "row" is an element of
-// Cluster.Members.
+// has only a list of endpoints, which may be incomplete or wrong, and calls Discover.
+//
+// A "row" is an element of Cluster.Members. Discover uses two Cluster values. Its result has one row per member. The
+// temporary value named asked has one row per queried URL, and that row's Name is the URL. Cluster.Silent returns the
+// members that have not responded, and Cluster.Add adds a remark to the output.
 
 // Ask requests a status report from all members concurrently, and waits until they have responded or ctx is done.
 // baseURL returns the URL of a member's metrics port, or "" to skip the member. If a request fails and the caller has
@@ -84,8 +87,7 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 		return nil, err
 	}
 
-	// Query all known and guessed URLs. Until the responses are matched to members, asked has one row per URL, and the
-	// row's Name is that URL.
+	// Query all known and guessed URLs.
 	guessed := guessURLs(first)
 	urls := slices.Clone(endpoints.URLs)
 	for _, base := range guessed {
@@ -117,7 +119,8 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 		c.checkEndpoints(asked, endpoints.URLs)
 	}
 
-	// The other commands use only the first default endpoint. Tell the user if that would not reach this cluster.
+	// The other commands use only the first default endpoint. If that was dropped above although all members respond,
+	// tell the user that those commands would not reach this cluster.
 	isFirstURL := func(m Member) bool { return m.Name == endpoints.URLs[0] }
 	if len(c.Silent()) == 0 && !slices.ContainsFunc(asked.Members, isFirstURL) {
 		c.Add(topicEndpoints, Note, "", "this cluster was found at %s, not at the default endpoint", first.base)

@@ -21,7 +21,11 @@ import (
 // maxPlainTextClients is the maximum length of status.tls.plainTextClients.
 const maxPlainTextClients = 32
 
-// Describe summarizes the stored state s for the planner and for the RaftCluster's status. s may be nil.
+// Describe summarizes the stored TLS state s for the planner and for the RaftCluster's status. s may be nil.
+//
+// A change reaches the members in stages. The operator stores it in s and writes it to the members' Secret, and each
+// member later reports that it has loaded the new files. The client TLS mode therefore has three values: wanted by the
+// spec, published in the Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
 func Describe(s *State, in Input) plan.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
 	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
@@ -44,7 +48,7 @@ func Describe(s *State, in Input) plan.TLS {
 	}
 
 	// Report the change as pending until the members present the user's server certificate, because clients may depend
-	// on it. A user who has set trustDelay, however, expects the old certificate to stay for a while.
+	// on it. The exception is a user who has set trustDelay, and so expects the old certificate to stay for a while.
 	presented := bytes.Equal(s.Server.Cert, provided.server.Cert) && s.delivered(in)
 	if provided.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
 		t.Pending = fmt.Sprintf("the members do not present the certificate of Secret %s yet: %s",
@@ -55,6 +59,7 @@ func Describe(s *State, in Input) plan.TLS {
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
+	// Warn about a user's Secret once all its CAs are overdue, which means in the last sixth of their lifetime.
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
 	for _, o := range []userSecret{provided.member, provided.server, provided.clientCA} {
 		if o.usable() && !slices.ContainsFunc(o.cas, notOverdue) {
@@ -106,11 +111,12 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		}
 
 		// This member has not loaded the current files, so it may still use the last certificates that all members
-		// confirmed.
+		// confirmed. Their expiry matters only if it is in the future, and not later than the earliest one so far.
 		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(first) {
 			continue
 		}
 		first = s.ConfirmedExpiry
+		// As with overdue, warn in the last sixth of the lifetime.
 		if first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
 			t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node",
 				p.Name, formatTime(first)))
@@ -122,7 +128,11 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 }
 
 // rotation returns the earliest rotation step that any CA is in, and a message that explains what the step is waiting
-// for. Both are empty if no rotation is in progress.
+// for. Both are empty if no rotation is in progress. A CA rotation has three steps:
+//
+//  1. Trusting: the new CA is delivered to members and clients, who get a delay to load it. It is then Established.
+//  2. Issuing: the old CA is Replaced, and its certificates are exchanged for new ones. UnusedAt marks the end.
+//  3. Retiring: the old CA stays trusted for a while, and is then removed.
 func (s *State) rotation(in Input) (api.RotationStep, string) {
 	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
 	for _, r := range all {

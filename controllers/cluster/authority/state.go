@@ -13,11 +13,13 @@ import (
 // State holds the CAs, certificates, password hashes and client TLS mode of one cluster. It is stored as JSON in a
 // Secret, so do not change the JSON field names.
 type State struct {
+	// The two issuers hold the CAs that the operator signs with. Shared is an optional client CA whose key is given to
+	// another program.
 	MemberIssuer issuer   `json:"memberIssuer"`
 	ClientIssuer issuer   `json:"clientIssuer"`
 	Shared       sharedCA `json:"shared,omitzero"`
-	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify
-	// members with ServerCA.
+	// These are the sets of trusted CAs. Members and the operator verify each other with MemberCA. Members verify
+	// clients with ClientCA. Clients verify members with ServerCA.
 	MemberCA bundle `json:"memberCA"`
 	ClientCA bundle `json:"clientCA"`
 	ServerCA bundle `json:"serverCA"`
@@ -31,10 +33,11 @@ type State struct {
 	Clients map[string]certificate `json:"clients"`
 	// RevocationList is the last usable list of revoked client certificates.
 	RevocationList []byte `json:"revocationList,omitempty"`
-	// Grants determine which client certificates are valid. The map and the slice in it are shared between clones of
+	// Grants determine which client certificates are valid. Each holder of a certificate has a numbered grant, and
+	// removing the grant revokes the holder's certificates. The map and the slice in it are shared between clones of
 	// the State, so replace them instead of modifying them.
 	Grants pki.Grants `json:"grants"`
-	// Revoking is true from the end of a grant until all running members have reported the new files.
+	// Revoking is true from the removal of a grant until all running members have loaded the files without it.
 	Revoking bool `json:"revoking,omitempty"`
 	// Passwords are the password hashes for spec.access, keyed by user. Like Grants, the map must be replaced instead
 	// of modified.

@@ -85,7 +85,8 @@ func (c Claim) hasEarlierAttributes(want Spec) bool {
 }
 
 // checkVolumeAttributes keeps the cluster from being reported as ready until all volumes have the spec's
-// VolumeAttributesClass, and reports a class that the storage driver rejects.
+// VolumeAttributesClass, and reports a class that the storage driver rejects. Its result, a finding, only adds to the
+// status of the step that the planner has chosen. An empty finding adds nothing.
 func checkVolumeAttributes(s *situation) finding {
 	claims := s.seen.unmodifiedClaims(s.want)
 	class := s.want.AttributesClass

@@ -10,7 +10,11 @@ import (
 )
 
 // Each member reports its own health (see admin.Unhealthy). The leader cannot judge it, because a follower with a
-// frozen disk still responds to heartbeats.
+// frozen disk still responds to heartbeats. This file distinguishes three degrees:
+//
+//   - unhealthy: the member reports any problem, even that it is still starting.
+//   - impaired: it is unhealthy, and not just starting.
+//   - failing: it is unhealthy, and has therefore stopped serving clients.
 //
 // While any member is unhealthy, the operator disrupts no healthy member. However, a spec change may be the remedy, so
 // it must be able to reach the unhealthy members. The table shows which of three voters may be restarted, depending on
@@ -35,8 +39,8 @@ func (p Pod) isImpaired() bool {
 	return p.unhealthy() != nil && p.unhealthy().Cause != admin.CauseStarting
 }
 
-// isHealthy reports whether the member with the given ID keeps up with the leader and does not report itself as
-// unhealthy.
+// isHealthy reports whether the member with the given ID keeps up with the leader (responds and has caught up), and
+// does not report itself as unhealthy.
 func (o Observation) isHealthy(leader Pod, id string) bool {
 	p, _ := o.podOfMember(id)
 	return keepsUp(leader, id) && p.unhealthy() == nil
@@ -80,9 +84,11 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	// same resource as the target, because the quorum gets no slower by relying on it.
 	failed := o.memberIDs(func(p Pod) bool { return p.Terminating || (p.isFailing() && !sharesBottleneck(p, target)) })
 	remaining := countKeepingUp(leader, voters, append(failed, disrupted...))
-	// If the target is itself unhealthy and enough other voters remain, the other impaired members are tolerated.
+	// If the target is itself unhealthy and the remaining voters satisfy the PodDisruptionBudget, the other impaired
+	// members are tolerated.
 	dispensable := !healthy && remaining >= budget(len(voters))
 
+	// Collect the other members that are not tolerated. describeUnhealthy skips the healthy ones among them.
 	var obstacles []Pod
 	for _, p := range o.Pods {
 		isOther := p.joined() && m.has(p.Report.MemberID) && !slices.Contains(disrupted, p.Report.MemberID)

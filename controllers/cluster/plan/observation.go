@@ -106,7 +106,8 @@ type Observation struct {
 	ChangedByAdmission []string
 	// Deferred are the housekeeping steps that are waiting for their retry (see AssumeDone).
 	Deferred []DeferredStep
-	// Refused holds the API server's error for each Recreation whose dry run has failed.
+	// Refused holds the API server's error for each Recreation (objects that a step would delete and create again)
+	// whose dry run has failed.
 	Refused map[Recreation]string
 	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
@@ -263,8 +264,8 @@ type Pod struct {
 	// DataDir is the member's data directory in its container.
 	DataDir string
 	// Report is the member's status. It is nil if the member did not respond, and UnreachableReason then explains why.
-	// UnreachableReason is left empty if a finding already gives the reason: for a node that is not ready, and for the
-	// first Pod in Observation.Blocked.
+	// UnreachableReason is left empty if the status already gives the reason elsewhere: for a node that is not ready,
+	// and for the first Pod in Observation.Blocked.
 	Report            *admin.Status
 	UnreachableReason string
 }

@@ -12,6 +12,9 @@ import (
 // is lost, or it needs another StorageClass. The steps are always the same. beginReplacement removes the member from
 // the membership, deleteReplacedMember deletes its claim and its Pod, and a new member with the same name then joins as
 // a learner.
+//
+// A rule compares the spec (want) with the observed state (seen), and returns a step and true if it applies. The
+// operator keeps no record of a replacement in progress, so deleteReplacedMember derives the cause again.
 
 // These phrases describe the cause of a replacement in messages.
 const (
@@ -112,8 +115,9 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 	return Step{}, false
 }
 
-// recreationOfVolume returns the Recreation that deleteVolumeThenPod starts for p. Once the claim is being deleted, it
-// returns the zero value, because withholding the step could no longer save the volume.
+// recreationOfVolume returns the objects of p that the step deletes and expects to be created again. The step is
+// withheld if a dry run shows that Kubernetes would reject them. Once the claim is being deleted, the result is empty,
+// because withholding the step could no longer save the volume.
 func recreationOfVolume(seen Observation, p Pod) Recreation {
 	if c, _ := seen.claim(p.Name); c.Terminating {
 		return Recreation{}
@@ -132,8 +136,10 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 	case want.ReplaceMember != "" && c.MemberID == want.ReplaceMember:
 		return causeRequest
 	case !hasTwoCopies(leader):
+		// The two causes below are not the user's explicit request, so they need a second copy of the data.
 		return ""
 	case want.nodeLossExpired(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
+		// The claim is already being deleted, or is known to hold nothing but this cluster's data.
 		return causeNodeLoss
 	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
 		return causeClass

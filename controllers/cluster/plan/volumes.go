@@ -9,9 +9,12 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file has the rules that maintain and expand the members' claims. An expansion first raises the size of every
-// claim (expandVolumes). Once all volumes have grown, it recreates the StatefulSet, because the size in its claim
-// template is immutable (recreateStatefulSet).
+// This file has the rules that maintain and expand the members' claims (PersistentVolumeClaims). A rule compares the
+// spec (want) with the observed state (seen), and returns a step and true if it applies. The planner tries the rules in
+// a fixed order, and the first one that applies wins.
+//
+// An expansion first raises the size of every claim (expandVolumes). Once all volumes have grown, it recreates the
+// StatefulSet, because the size in its claim template is immutable (recreateStatefulSet).
 
 // claimsInUse returns the claims of the StatefulSet's Pods, including Pods that are stopped for hibernation or for a
 // Job. Retained claims of removed members are not in use.
@@ -20,6 +23,7 @@ func (o Observation) claimsInUse(want Spec) []Claim {
 }
 
 func (o Observation) isInUse(want Spec, c Claim) bool {
+	// While the Pods are stopped, the StatefulSet's replica count does not show how many claims will be needed again.
 	stopped := o.Persisted.HibernatedReplicas
 	if o.Persisted.stoppedForJob() {
 		stopped = max(stopped, want.Replicas)
@@ -44,9 +48,10 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// createClaims is the rule that creates missing claims instead of the StatefulSet, while the immutable claim template
-// has the metadata of an earlier spec. An admission policy that requires a newer label would reject claims from that
-// template. If the StatefulSet creates the claim first, setClaimOwners corrects it.
+// createClaims is the rule that creates a missing claim before the StatefulSet controller does. It applies only while
+// the immutable claim template still has the labels and annotations of an earlier spec, because an admission policy
+// that requires a newer label would reject claims from that template. If the controller wins the race, setClaimOwners
+// corrects the claim.
 func createClaims(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	if !set.OtherClaimMetadata || !seen.providesClass() {
@@ -110,6 +115,8 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := !set.Terminating && set.Storage.Cmp(want.Storage) < 0
+	// The new StatefulSet takes its whole template from the spec. The rest of the spec must therefore be acceptable,
+	// and a pending change of the VolumeAttributesClass must have reached all volumes.
 	if !seen.Persisted.Initialized || !tooSmall || !seen.canApplyStatefulSet(want) || seen.awaitsAttributes(want) {
 		return Step{}, false
 	}
@@ -214,8 +221,10 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 		return Step{}, false
 	}
 
+	// What remains is the deletion of the StatefulSet. If its template already has the desired size, no expansion is in
+	// progress, and the rule applies only while the StatefulSet is being deleted for some other reason.
 	s.Message = "waiting for the deletion of the old StatefulSet before recreating it; its Pods keep running"
-	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // any deletion has another cause than an expansion
+	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 {
 		s.Reason, s.Operation = api.ReasonApplyingObjects, ""
 		return s, seen.StatefulSet.Terminating
 	}

@@ -32,6 +32,8 @@ type mark struct {
 	recorded time.Time
 	// repeated is set if this process has already marked this second or a later second.
 	repeated bool
+	// revision and auth are the store's revision and its users and roles. Consecutive marks share one auth.State until
+	// the users or roles change.
 	revision kv.Revision
 	auth     *auth.State
 }
@@ -109,7 +111,7 @@ type clockWatch struct {
 // reading is one moment, as seen by the wall clock and by the monotonic clock.
 type reading struct{ wall, monotonic time.Time }
 
-// stepSince returns how far the wall clock has jumped since the earlier reading.
+// stepSince returns how far the wall clock has jumped since the earlier reading. A forward jump is positive.
 func (r reading) stepSince(earlier reading) time.Duration {
 	return r.wall.Sub(earlier.wall) - r.monotonic.Sub(earlier.monotonic)
 }
@@ -118,6 +120,7 @@ func (r reading) stepSince(earlier reading) time.Duration {
 // for the next call. A rejected reading does not, so a forward jump is rejected until the reference is older than
 // clockSettleTime.
 func (w *clockWatch) steady() bool {
+	// Round(0) strips Go's monotonic reading, so that differences of wall use the wall clock.
 	now := reading{wall: w.clock().Round(0), monotonic: time.Now()}
 	step := now.stepSince(w.accepted)
 	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < clockSettleTime }
@@ -162,6 +165,7 @@ func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
 	}
 
 	m := mark{time: second.Unix(), recorded: began, revision: a.member.Store.Revision(), auth: a.member.Store.Auth()}
+	// Discard the mark if the state was read too late to count for that second, or if the clock has jumped back.
 	delay := a.member.Clock().Sub(second)
 	if delay < 0 || delay > format.MarkTolerance {
 		return

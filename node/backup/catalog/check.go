@@ -18,6 +18,11 @@ import (
 	"raftsman.dev/node/backup/progress"
 )
 
+// This file checks a backup location for damage. A Catalog lists the objects of one cluster, grouped into branches
+// (histories of that cluster). A backup consists of a snapshot and a manifest that describes it. A delta is an archive
+// object with the changes in a range of revisions. An object is "suspect" if the listing shows a wrong size for it, or
+// if it has failed verification.
+
 // Findings is the result of Check.
 type Findings struct {
 	// Problems has a sentence for each object that is missing, damaged or inaccessible.
@@ -61,6 +66,7 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 		return Findings{}, err
 	}
 
+	// The download overrides the listing: an object that looked suspect, but was read intact, is no longer suspect.
 	lost := map[string]bool{}
 	for i, o := range selected {
 		lost[o.path] = errs[i] != nil
@@ -109,6 +115,7 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	if c.unknownDelta.Name != "" {
 		f.Warnings = append(f.Warnings, c.describeUnknownDelta())
 	}
+	// An orphan is an object in the snapshot directory that belongs to no manifest.
 	for _, o := range c.orphans {
 		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
 			format.BackupOfData(o.Name), c.Cluster)

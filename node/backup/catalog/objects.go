@@ -32,9 +32,12 @@ func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m f
 	return m, err
 }
 
-// PutDelta encodes the draft and uploads it to the given cluster and branch. previous is the delta that the draft
-// continues, or nil. PutDelta returns an error if a recipient is invalid or the object store fails. Uploading the same
-// delta twice is not an error.
+// PutDelta encodes the draft and uploads it to the given cluster and branch. A delta is an archive object with the
+// changes in a range of revisions, and a draft is a delta that is not encoded yet. previous is the delta that the draft
+// continues, or nil.
+//
+// PutDelta returns an error if an encryption recipient is invalid or the object store fails. Uploading the same delta
+// twice is not an error.
 func (r Repository) PutDelta(
 	ctx context.Context, cluster string, branch int, previous *format.Delta, draft *format.Draft,
 ) (format.Delta, error) {
@@ -132,6 +135,7 @@ func (r Repository) FetchAll(ctx context.Context, deltas []format.Delta) iter.Se
 		// started but not yet consumed.
 		started, held := 0, int64(0)
 		for i, d := range deltas {
+			// Start as many downloads as the limits allow. Delta i is always started, however large it is.
 			for ; started < min(i+parallelReads, len(deltas)); started++ {
 				size := int64(deltas[started].Bytes)
 				if started > i && held+size > readAheadBytes {

@@ -9,21 +9,25 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Deleting a backup is only safe if the neighboring backups that are kept are intact, because they take over the states
-// that the deleted objects could restore. These neighbors are called anchors. Pruning verifies only the anchors,
-// because downloading all backups would be too expensive. If an anchor is damaged, pruning keeps the nearest usable
-// backup as a substitute, together with the deltas after it:
+// Pruning deletes expired backups, and the deltas (archived changes) that precede the oldest kept backup. That is only
+// safe if the neighboring backups that are kept are intact, because restores will start from them instead. These
+// neighbors are called anchors. Pruning verifies only the anchors, because downloading all backups would be too
+// expensive. If an anchor is damaged, pruning keeps the nearest usable backup as a substitute, together with the deltas
+// after it:
 //
 //	backup        A        B        C       D     E
 //	by its age    expired  expired  kept    kept  kept    C is the anchor
 //	C is intact   deleted  deleted  kept    kept  kept    D need not be verified: C and the deltas can replace it
 //	C is damaged  deleted  kept     kept    kept  kept    B is needed to restore the states between C and D
 
-// verifyAnchors verifies the plan's anchors in c, and adds any necessary substitutes to the plan. outdated is true if
-// the plan counted a backup as intact that turned out to be unusable, in which case the caller must plan again.
-// verifyAnchors returns an error if the object store fails.
+// verifyAnchors verifies the plan's anchors in c, and adds any necessary substitutes to the plan. It returns an error
+// if the object store fails.
+//
+// outdated is true if the plan counted a backup as intact that turned out to be unusable. That backup is then flagged
+// in c, and the caller must plan again. In the second round the anchor is known to be damaged, and gets substitutes.
 func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog) (outdated bool, _ error) {
 	for _, b := range c.Branches {
+		// p.series holds the branches (histories) that this plan prunes.
 		if !slices.Contains(p.series, b) {
 			continue
 		}
@@ -56,7 +60,7 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 	return false, nil
 }
 
-// anchors returns the indexes of the anchors in b.Backups. There are two kinds:
+// anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. There are two kinds:
 //
 //   - The first kept backup after a deleted backup or after deleted deltas.
 //   - The last kept backup before a deleted backup, if the deltas can lead from it to the deleted backup's state.
@@ -94,7 +98,8 @@ func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool 
 		}
 	}
 
-	// A flipped bit in a signature looks like a forgery. If it really is a forgery, the only cost is one extra backup.
+	// An untrusted manifest has an invalid signature. That may be a flipped bit, so it counts as unreadable too. If it
+	// really is a forgery, the only cost is one extra backup.
 	return slices.ContainsFunc(c.untrusted, func(u format.Manifest) bool { return isRetained(u.Stored) })
 }
 

@@ -14,6 +14,10 @@ import (
 	"raftsman.dev/node/replication/membership"
 )
 
+// This file reads the member list from an etcd data directory that is being converted. etcd keeps the list in up to
+// three places: its bbolt database, the snapshot files of its old v2 store, and the membership changes in its
+// write-ahead log, which logSummary describes. message(b) reads protobuf fields from b by their numbers.
+
 // v2Snapshot is a snapshot of etcd's v2 store, which holds the member list up to etcd 3.5. The zero value means that
 // there is no snapshot.
 type v2Snapshot struct {
@@ -134,8 +138,8 @@ func followV2Store(
 		members[id] = record
 	}
 
-	// A ConfChange has a type (field 2) and a member ID (field 3). If etcd rejected an addition, the member is not in
-	// the database.
+	// Apply the committed membership changes that follow the snapshot. Each is a ConfChange, with a type (field 2) and
+	// a member ID (field 3). If etcd rejected an addition, the member is not in the database, and is skipped.
 	const removal = 1
 	for _, r := range log.requests {
 		if r.change == nil || r.index <= snapshot.index || r.index > max(log.commit, log.applied) {

@@ -11,8 +11,14 @@ import (
 )
 
 // This file writes a bbolt database as a stream, which the bbolt library cannot do. Each bucket is a B+tree that is
-// built bottom-up from sorted records: first all leaves, then each level of branches, and the root last. The package
-// documentation describes the page layout.
+// built bottom-up from sorted records: first all leaves, then each level of branches, and the root last.
+//
+// A node takes one or more consecutive pages. It consists of a header, one fixed-size "element" for each record or
+// child, and then the keys and values to which the elements point.
+//
+// The meta pages at the start of the file must specify the file's size and its root page before the trees are written.
+// The size is therefore an upper bound that is computed in advance (extent.maxPages), and the root goes on the last
+// page, after any unused pages.
 
 // Constants of bbolt's file format.
 const (

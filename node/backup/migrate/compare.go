@@ -22,6 +22,9 @@ const (
 
 // comparison tracks the comparison of the local copy with the source cluster, which proceeds one page of keys at a time
 // while the source keeps changing. Once a page is equal it stays equal, because both sides apply the same events.
+//
+// The code uses etcd's convention for open ranges: allKeys ("\x00") is the smallest key as a start key, and means "no
+// upper bound" as an end key.
 type comparison struct {
 	next  []byte // the first key of the next page; nil for the first page
 	done  bool

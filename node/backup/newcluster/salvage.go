@@ -19,12 +19,13 @@ import (
 
 // Salvaging is the last resort if a damaged data directory holds the only copy of the data. If the write-ahead log is
 // complete from its first entry, the state is rebuilt from the log alone. Otherwise, all readable data is copied from
-// the store, and the readable log entries are applied up to the first gap. Every loss is reported to the user, and
-// summarized for the backup manifest.
+// the store, and the readable log entries are applied up to the first gap.
+//
+// Losses go to two places. The report callback shows each loss to the user. Stopped.Salvage holds a summary, which is
+// stored in the manifest of the backup that is made from the result.
 
-// Salvage is like OpenStopped for a data directory that may be damaged anywhere. It applies the log up to the first
-// gap, and calls report for everything that the result lacks (see kv.Salvager). Stopped.Salvage summarizes these
-// reports. scratch must have space for the log and the store.
+// Salvage is like OpenStopped for a data directory that may be damaged anywhere. It calls report for everything that
+// the result lacks. The directory scratch must have space for copies of the log and the store.
 //
 // If the store is damaged, the result may be a state that the cluster never had. The result's Identity therefore has a
 // new cluster ID and no ancestors. As a consequence, a restore never prefers it to the old cluster's backups, never
@@ -55,8 +56,9 @@ func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
 	return s, nil
 }
 
-// lossCounter records the store's losses for the manifest, and forwards every loss to next. It only counts the lost
-// keys, because their number is unbounded and their names may be secret.
+// lossCounter summarizes the store's losses in record, and forwards every loss to next. It only counts the lost keys,
+// because their number is unbounded and their names may be secret. Lost log entries are summarized by recordLostWrites
+// instead.
 type lossCounter struct {
 	record *format.Salvage
 	next   func(kv.Loss)
@@ -110,6 +112,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	if err != nil {
 		return err
 	}
+	// The salt is the secret that the log's checksums depend on. It is normally stored in the identity file.
 	salt := dir.LogSalt()
 	if salt == 0 { // the identity file is lost
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
@@ -230,7 +233,8 @@ func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path stri
 }
 
 // salvageLog passes the readable log entries that the store lacks to the salvager, and records which entries were not
-// applied.
+// applied. The salvager applies an entry only if nothing that the entry may depend on is missing, and applies none
+// after the first one that it skips. Its Position is therefore the last entry that the result contains.
 func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report func(kv.Loss)) (err error) {
 	stored, known := to.Position()
 	storeEnd := raft.Position{Index: raft.Index(stored.Index), Term: raft.Term(stored.Term)}
@@ -263,7 +267,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 		s.recordLostWrites("the later writes (log entries %d to %d)", last+1, end)
 	}
 
-	// Count the applied entries that were not known to be committed.
+	// Count the applied entries that were not known to be committed. The cluster may have discarded those.
 	included := log.Restored
 	included.Entries = slices.DeleteFunc(slices.Clone(included.Entries), func(e raft.Entry) bool {
 		return e.Index > last

@@ -5,14 +5,17 @@ import (
 	"fmt"
 )
 
-// CheckInvariants verifies that the in-memory index is consistent, and returns the first violation. The index is a list
-// of runs, each of which locates consecutive entries on disk. An entry is "lost" if its content is damaged, and a
-// "fill" is the record that has repaired it. The invariants are:
+// CheckInvariants verifies that the in-memory index is consistent, and returns the first violation.
+//
+// The index is a list of runs, each of which locates consecutive entries in a segment (log file). An entry is "lost" if
+// its content is damaged. Its run then holds a placeholder with the entry's position. A "fill" is a later record that
+// has repaired a lost entry. The invariants are:
 //
 //   - The runs cover every index from the log start to the last index, without gaps or overlaps.
 //   - A lost or filled entry has a run of its own.
-//   - No entry that the store contains (Options.Covered) is lost.
-//   - The segments that a run needs exist, and its oldest one (run.origin) is not older than that of the previous run.
+//   - No entry that the store has already applied (Options.Covered) counts as lost.
+//   - The segments that a run needs exist.
+//   - run.origin, the oldest segment that a run needs, never decreases from one run to the next.
 //
 // CheckInvariants does not read from disk. Only the writing goroutine may call it. It returns nil for a log that has
 // failed or is closed.

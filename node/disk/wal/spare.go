@@ -17,10 +17,12 @@ var ErrNoSpace = errors.New("no space for another segment")
 // ignores a spare file that an earlier process has left, and Reserve replaces it.
 const spareName = "spare"
 
-// Reserve preallocates the next segment, so that a full disk is detected while the current segment still has room for
-// writes. It first frees some disk space by calling Release. Call it from the writing goroutine, after a write. The log
-// stays usable after ErrNoSpace.
+// Reserve preallocates the next segment (log file) as the "spare", so that a full disk is detected while the current
+// segment still has room for writes. It does nothing if there already is a spare. Call it from the writing goroutine,
+// after a write. The log stays usable after ErrNoSpace, but any other error stops it (see fail).
 func (l *Log) Reserve() error {
+	// The space of compacted segments is not freed at once. They stay open as "unreleased" files. Release frees a part
+	// of them, and releaseAll frees them all.
 	if _, err := l.Release(); err != nil || l.spare != nil {
 		return err
 	}
@@ -69,6 +71,7 @@ func (d *directory) createFile(name string, size int64) (vfs.File, error) {
 	}
 
 	err = file.Preallocate(size)
+	// If compacted segments still take up space, free it and try once more.
 	if err != nil && len(d.unreleased) > 0 {
 		err = errors.Join(d.releaseAll(), file.Preallocate(size))
 	}

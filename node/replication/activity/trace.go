@@ -21,8 +21,11 @@ const (
 )
 
 // tracer traces one log entry at a time on the leader. It records when the entry became durable on each member, and
-// when it was committed and applied. Everything that the main loop learns in one iteration is timestamped with the
-// start of that iteration.
+// when it was committed and applied. Each of these steps is stored as the time since the proposal, where 0 means that
+// it has not happened yet.
+//
+// The member's main loop calls beginIteration before it passes messages to the Raft core, and endIteration afterwards.
+// Everything that happens in one iteration is timestamped with the start of that iteration.
 type tracer struct {
 	self         raft.MemberID
 	tickInterval time.Duration
@@ -34,6 +37,7 @@ type tracer struct {
 	last           raft.Index // the last log index before this iteration
 	iterationBegan time.Time  // zero unless this iteration may start or continue a trace
 
+	// current is the trace in progress, or nil. current.Copies has one element for each member's copy of the entry.
 	current *admin.Trace
 	members []raft.MemberID // the member for each element of current.Copies
 }
@@ -76,6 +80,7 @@ func (t *tracer) noteAcknowledgements(messages []raft.Message) {
 }
 
 func (t *tracer) endIteration(status *raft.BasicStatus, applied raft.Index, membership raft.Membership) {
+	// A zero iterationBegan means that no trace is running or due.
 	switch {
 	case t.iterationBegan.IsZero():
 	case t.current != nil:
@@ -142,7 +147,8 @@ func (t *tracer) noteDurable(member raft.MemberID) {
 	}
 }
 
-// note records the time of a step, unless the step was already recorded in an earlier iteration.
+// note records the time of a step, unless the step was already recorded in an earlier iteration. It records at least a
+// nanosecond, because 0 means that the step has not happened.
 func (t *tracer) note(step *time.Duration) {
 	if *step == 0 {
 		*step = max(t.iterationBegan.Sub(t.current.Proposed), time.Nanosecond)

@@ -56,13 +56,13 @@ func (l *Local) changeDir(change func(*datadir.Dir) error) error {
 	return change(l.dir)
 }
 
-// takeID calls datadir.Dir.TakeID under the lock.
+// takeID replaces the member's ID on disk with the ID that the cluster has assigned to it.
 func (l *Local) takeID(id raft.MemberID) error {
 	return l.changeDir(func(dir *datadir.Dir) error { return dir.TakeID(id) })
 }
 
-// isEtcdLockedOut calls datadir.Dir.IsEtcdLockedOut under the lock, so that it never sees a change that is still in
-// progress and may not be durable yet.
+// isEtcdLockedOut reports whether a data directory that was converted from etcd has been made unusable for etcd. It
+// takes the lock, so that it never sees a change that is still in progress and may not be durable yet.
 func (l *Local) isEtcdLockedOut() (bool, error) {
 	l.joining.Lock()
 	defer l.joining.Unlock()

@@ -20,10 +20,12 @@ import (
 // proposed in that case.
 var ErrCannotFinalize = errors.New("cannot finalize the upgrade")
 
-// Finalize raises the cluster version to the given version, unless it is already that high. Every member must be
-// connected to this member and support the version. The versions recorded in the store are not enough, because a member
-// that is down may be in the middle of a rollback to the previous release, and could then never rejoin. The error
-// matches ErrCannotFinalize or comes from runner.Runner.Propose.
+// Finalize raises the cluster version to the given version, unless it is already that high. The error matches
+// ErrCannotFinalize or comes from runner.Runner.Propose.
+//
+// Every member must be connected to this member and support the version. The store also records each member's versions,
+// but that record is not enough: a member that is down may be in the middle of a rollback to the previous release, and
+// could then never rejoin.
 func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	now, err := s.SettledMembers(ctx)
 	if err != nil {
@@ -101,10 +103,12 @@ func (s *Service) finalizeNew(ctx context.Context) error {
 		return nil
 	}
 
-	// The cluster is not new if it is already open, which a lagging store may not have applied yet.
+	// A cluster is new only until it has been opened to clients. The barrier ensures that this member's store has
+	// applied such an opening.
 	if err := s.Runner.Barrier(ctx); err != nil || s.Store.OpenToClients() {
 		return err
 	}
+	// ErrCannotFinalize is not a failure here. Any other result, including nil, is returned.
 	if err := s.Finalize(ctx, highest); !errors.Is(err, ErrCannotFinalize) {
 		return err
 	}

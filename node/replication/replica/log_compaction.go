@@ -7,14 +7,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file decides how much of the log to retain. Every byte of the log takes disk space on each member and is read at
-// each start, so applied entries are kept only for members that may still need them. With the default settings and 64
-// MiB segments, the log retains:
+// This file decides how much of the log to retain. The log consists of files called segments, and a compaction drops
+// its oldest entries. Every byte of the log takes disk space on each member and is read at each start, so applied
+// entries are kept only for members that may still need them. With the default settings and 64 MiB segments, the log
+// retains:
 //
 //	all members are up to date             10,000 to 20,000 entries, but at most 256 MiB
 //	a member lags or receives a snapshot   the entries that it lacks, up to 2 GiB or the store size if that is larger
 //	a member is down                       the same, but beyond 10,000 entries only up to the store size
-//	the disk is short of space             see disk_space.go
+//	the disk is short of space ("no room") only a small reserve for followers that nearly keep up
 
 // ordinarySegments is the maximum number of segments that the log keeps while no member is known to need them. The
 // newest segment may be almost empty. The other three cover a few seconds of peak load, which is the time that a new
@@ -23,8 +24,10 @@ const ordinarySegments = 4
 
 // maybeCompactLog starts a log compaction if one is due.
 func (r *Replica) maybeCompactLog() {
-	// Only one operation at a time may move the start of the log, and installing a snapshot moves it too. A compaction
-	// must also not overtake a queued repair, because the log rejects a repair for an entry that it no longer has.
+	// Only one operation at a time may move the start of the log, and switching to a snapshot moves it too. A
+	// compaction must also not overtake the queued repair of a damaged entry, because the log rejects a repair for an
+	// entry that it no longer has. written and repaired are the numbers of the newest durable write and of the newest
+	// repair.
 	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
 		return
 	}
@@ -68,8 +71,9 @@ func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	return min(r.applied-keep, r.compactionLimit())
 }
 
-// endOfExcessSegments returns the last index in the applied segments that the log should drop, or 0. These are the
-// segments beyond keepSegments, and the segments beyond ordinarySegments that no member needs.
+// endOfExcessSegments returns the last index in the applied segments that the log should drop, or 0. There are two
+// limits. Segments beyond keepSegments, the hard limit, are dropped even if a member needs them. Segments beyond
+// ordinarySegments, the soft limit, are dropped only if no member needs them.
 func (r *Replica) endOfExcessSegments() raft.Index {
 	segments := r.log.Stats().Segments
 	if most := r.keepSegments(); segments > most {
@@ -125,8 +129,9 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // compacted up to 800 while a snapshot at 500 is in transit, the peer would need another snapshot right after
 // installing the first.
 //
-// Nothing is kept for other members beyond keepSegments, and only little if the log has no room, because one follower
-// must not make the whole cluster reject writes. That follower gets a snapshot instead.
+// One follower must not fill the disk and make the whole cluster reject writes. The needs of other members are
+// therefore ignored once the log exceeds keepSegments, and mostly ignored if the disk is short of space. Such a
+// follower gets a snapshot instead.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 
@@ -167,6 +172,7 @@ func (r *Replica) keepsLogFor(p raft.Progress) bool {
 		return false
 	}
 	if p.Active {
+		// If space is short, keep the log only for a follower that is a few segments behind at most.
 		return r.logHasRoom() || !r.lagsBeyondReserve(p.Match)
 	}
 

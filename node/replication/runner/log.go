@@ -56,8 +56,10 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 		return kv.Result{}, err
 	}
 
+	// Abandon does not withdraw the proposal. It only tells the store that no client needs the response any more.
 	defer p.Abandon()
 
+	// The inbox passes the proposal to the main loop, which is the goroutine that runs the Raft core.
 	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })
 	select {
 	case o := <-p.Done():
@@ -74,8 +76,7 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 }
 
 // Barrier waits until this member has applied everything that was committed at the time of the call, so that a
-// subsequent read from the store is linearizable (ReadIndex, Raft thesis §6.4). Client reads use it through
-// ClientBarrier. Startup, probes, leases and the admin endpoint call it directly.
+// subsequent read from the store is linearizable (ReadIndex, Raft thesis §6.4).
 //
 // After a timeout, the error is outcome.ErrNoLeader if there is no leader, and outcome.ErrUnknown otherwise. Barrier
 // may also return outcome.ErrStopped or the context's error.
@@ -136,7 +137,8 @@ func (r *Runner) request(
 	return o.At, cmp.Or(err, o.Err)
 }
 
-// ReportDelay converts delay to ticks and passes it to raft.Core.ReportDelay. It does not block.
+// ReportDelay tells the Raft core how much this member would delay a write if it were the leader. The core uses that to
+// move leadership to a faster member. ReportDelay does not block.
 func (r *Runner) ReportDelay(delay time.Duration) {
 	ticks := int(delay.Round(r.cfg.TickInterval) / r.cfg.TickInterval)
 	r.inbox.call(func(x *replica.Replica) { x.ReportDelay(ticks) })

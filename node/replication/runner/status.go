@@ -93,6 +93,7 @@ func (r *Runner) Committed() (raft.Index, raft.Term) {
 // publish stores a new Status after an iteration, if anything has changed. Only the main loop and New call it.
 func (r *Runner) publish() {
 	last := r.status.Load()
+	// r.state holds the fields that the main loop maintains itself, such as Membership and LastTick.
 	next := r.state
 	next.BasicStatus = r.replica.BasicStatus()
 	next.Applied = r.replica.Applied()
@@ -101,6 +102,7 @@ func (r *Runner) publish() {
 		return
 	}
 
+	// Keep LeaderContext while the leader stays the same. Otherwise create a new one, and cancel the old one below.
 	endLast := func() {}
 	if last != nil && next.Leader == last.Leader {
 		next.LeaderContext = last.LeaderContext

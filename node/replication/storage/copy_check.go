@@ -31,6 +31,8 @@ func (d *Disk) openUnlessCopy() (raft.Restored, error) {
 		return raft.Restored{}, err
 	}
 
+	// The log is needed to recognize a copy, so an error from opening it is held back until after that check. If the
+	// membership already lists the new address, the cluster knows of the move.
 	restored, err := d.openStoreAndLog()
 	announced := err == nil && d.membershipHasAddress(restored)
 	if !announced && !d.isOriginal(recorded) {

@@ -7,8 +7,9 @@ import (
 	"io"
 )
 
-// Handshake messages, questions, answers and descriptions are not sent as frames. Each of them ends with a CRC-32C
-// checksum instead. This file has the helpers that write and verify it.
+// Raft messages are sent as frames, but three other things are not: handshake messages, the questions and answers with
+// which members poll each other, and a member's description of itself. Each of them ends with a CRC-32C checksum. This
+// file has the helpers that write and verify it.
 
 const (
 	sumSize = 4

@@ -9,7 +9,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// handshaker performs the handshake on new connections:
+// handshaker performs the handshake on new connections. The two sides first exchange hellos, which carry their
+// identities. They then exchange "last-seen" messages, to detect a member whose volume was rolled back to an older
+// copy:
 //
 //	dialer                                      acceptor
 //	                            hello       ->  checkHello, checkIncarnation
@@ -18,8 +20,15 @@ import (
 //	CheckRollback,          <-  last-seen
 //	Supersedes
 //
-// A last-seen message contains the sender's PeerRecord of the receiver. CheckRollback compares this member's volume
-// with the record received from the peer. Supersedes compares the peer's identity with this member's record of it.
+// An inquiry is a connection that only asks a member to identify or describe itself.
+//
+// A last-seen message contains the sender's PeerRecord, which is the newest state that the sender has seen of the
+// receiver. That includes the receiver's incarnation, a number that grows with every start. The message also carries
+// the sender's run ID, a random number that distinguishes two processes with the same incarnation. Each side then
+// checks both members:
+//
+//   - CheckRollback: has the peer seen a newer state of this member than this member's volume holds?
+//   - Supersedes: has this member seen a later incarnation of the peer, or another process with the same incarnation?
 //
 // Invariant: no Raft message is exchanged before both sides have checked the last-seen messages. Otherwise a member on
 // a restored volume could vote a second time in a term before it is detected.
@@ -63,9 +72,12 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	return answer, c.SetDeadline(time.Time{})
 }
 
-// answer replies to the dialer's hello, given the results r and mayJoin of checkHello. It also sets the dialer's run ID
-// in in. After an error, the caller must not read from the connection. The error matches ErrRolledBack if the dialer
-// has seen a newer state of this member.
+// answer is the acceptor's side of the handshake, after it has read and checked the dialer's hello, in. r is the reason
+// to refuse the dialer, or notRefused. mayJoin is set if this member has no cluster yet, and may join the dialer's.
+// answer also sets in.RunID.
+//
+// After an error, the caller must not read from the connection. The error matches ErrRolledBack if the dialer has seen
+// a newer state of this member.
 func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) error {
 	answer := hello{
 		kind:     kindAccepted,
@@ -97,6 +109,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) erro
 // joinCluster makes this member, which has no cluster yet, join the dialer's cluster if a quorum of that cluster
 // confirms that the member was added. If the poll finds no other member to ask, the member trusts the dialer and joins.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
+	// ok is false if the poll did not run because another one is in progress. The dialer will then try again.
 	result, ok := h.poll(cluster, raft.Question{Report: raft.ReportAdded})
 	if !result.Confirmed && !result.alone {
 		if ok {
@@ -128,6 +141,7 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 		return err
 	}
 	if theirs.Refusal != notRefused {
+		// Treat a refusal at this stage like a refusal in the hello, which checkAnswer converts to an error.
 		answer.kind, answer.refusal = kindRefused, theirs.Refusal
 		return checkAnswer(*answer, self, h.cfg.Versions(), answer.Member)
 	}

@@ -26,6 +26,10 @@ const (
 
 // receiver reads Raft messages from one accepted connection.
 //
+// Anyone who can connect could pretend to be a member. The sender is therefore "verified" only once this member has
+// itself dialed the sender's known address, and has found the same incarnation (run of the member) there. Messages from
+// an unverified sender are delivered, but are not used as evidence of that member's durable state.
+//
 // Handler.Receive only queues messages, so a fast sender could exhaust memory. The receiver therefore stops reading
 // until the handler has caught up, and TCP propagates this backpressure to the sender. Large frames must also acquire
 // their size from a memory budget that all receivers share. For example, for three frames in a row:
@@ -48,7 +52,7 @@ type receiver struct {
 
 	verified      bool       // whether we have reached this incarnation of the sender at a known address
 	seen          PeerRecord // the durable state shown by the messages on this connection
-	confirmedTerm raft.Term  // the highest term that a poll has confirmed
+	confirmedTerm raft.Term  // the highest term that checkJumps has accepted after polling the other members
 	unhandled     int64      // bytes read since the last Handler.AwaitReceived
 	reserved      int64      // bytes acquired from the transport's budget
 }
@@ -134,6 +138,7 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 			return nil, err
 		}
 
+		// known is false for a frame that is not a Raft message. Pings are answered, and other such frames are ignored.
 		m, known, err := r.dec.message(kind, body)
 		if err != nil {
 			return nil, err
@@ -204,8 +209,9 @@ func (r *receiver) deliver(batch []raft.Message) error {
 	return err
 }
 
-// checkAndRecord validates the incarnations and terms in a batch, and records the durable state that the messages show
-// (see PeerRecord).
+// checkAndRecord validates the incarnations and terms in a batch. It also records what the messages show about the
+// sender's durable state, such as its term. If a later handshake finds less than that on the sender's disk, the
+// sender's volume was rolled back.
 func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	var committed raft.Index
 	var term raft.Term
@@ -246,6 +252,8 @@ func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 		return nil
 	}
 
+	// Accept the term if any member confirms it. If the poll has run (ok) but nobody has an opinion, accept a term
+	// below maxUnconfirmedTerm.
 	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Report: raft.ReportTerm, Term: m.Term})
 	plausible := ok && !result.Denied && m.Term < maxUnconfirmedTerm
 	if result.Supported || plausible {

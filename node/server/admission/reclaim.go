@@ -10,9 +10,12 @@ import (
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// This file frees memory for requests that do not fit. First it ends stalled streams, whose clients have stopped
-// reading or sending. If that is not enough, it evicts (closes) connections of a user who holds far more than the
-// requesting user. Eviction also enforces the connection limit. See "When memory is short" in the package doc.
+// All clients share a fixed amount of "request memory". Each connection has an Account that tracks its part, and
+// belongs to a user. This file frees memory for requests that do not fit.
+//
+// First it ends stalled streams, whose clients have stopped reading or sending. If that is not enough, it evicts
+// (closes) connections of a user who holds far more than the requesting user. Eviction also enforces the connection
+// limit.
 
 const (
 	// reclaimInterval is how often memory is reclaimed during a shortage.
@@ -20,8 +23,8 @@ const (
 	// stalledAfter is how long a stream must have made no progress before it may be ended to free its memory.
 	stalledAfter = 3 * time.Second
 	// evictAfter delays evictions for a waiting request, because the other user's responses are probably being sent and
-	// will free memory soon. The delay grows with the request: it is one second plus evictAfter times the request's
-	// fraction of the request memory. For example, a request for a quarter of the memory waits 1 s + 2.5 s.
+	// will free memory soon. The delay grows with the request: it is RequestTimeout (1 s) plus evictAfter times the
+	// request's fraction of the request memory. For example, a request for a quarter of the memory waits 1 s + 2.5 s.
 	evictAfter = 10 * time.Second
 )
 
@@ -127,6 +130,7 @@ func (c *Controller) stalls() (all []StalledStream) {
 // cover at least half. The memory of queued watch events counts towards that half, because any of the streams may be
 // keeping those events in memory.
 func (c *Controller) endStalls(stalls []StalledStream, missing int64) (rest []StalledStream, covered bool) {
+	// Count the streams that are needed. Afterwards, missing is the part that they do not cover.
 	count, half := 0, missing/2
 	for ; count < len(stalls) && missing > 0; count++ {
 		missing -= stalls[count].Bytes
@@ -145,12 +149,14 @@ func (c *Controller) memoryLimit() error {
 	return fmt.Errorf("the request memory of %d MiB is used up", c.Limit()>>20)
 }
 
-// evictFor evicts connections until the request fits, and reports whether it reserved the request's memory.
+// evictFor evicts connections immediately, for a request that cannot wait. It reports whether it reserved the request's
+// memory.
 func (a *Account) evictFor(r fair.Request) bool {
 	c := a.controller
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// A closed account has no list element.
 	if a.element == nil {
 		return false
 	}
@@ -174,8 +180,8 @@ func (a *Account) evictFor(r fair.Request) bool {
 }
 
 // mayBeAdministrator reports whether the account may evict other connections of its own user in order to get more
-// bytes. This is allowed for a small connection of root, or of an unauthenticated client that may be about to log in as
-// root.
+// bytes. This keeps an overloaded member reachable for its administrator. It is allowed for a small connection in one
+// of the two classes other than Normal: root, or an unauthenticated client that may be about to log in as root.
 func (a *Account) mayBeAdministrator(more int64) bool {
 	return a.User().Class != fair.Normal && a.memory.Held()+more <= smallBytes
 }
@@ -183,7 +189,8 @@ func (a *Account) mayBeAdministrator(more int64) bool {
 func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 
 // largerUserLocked chooses the user to evict connections from, when requester needs more units of a resource. holds
-// returns a user's current usage. The result is the user with the highest usage, weighted by class.
+// returns a user's current usage. The result is the user with the highest weighted usage. Each lower priority class
+// multiplies the usage by eight.
 //
 // Users with similar loads must wait for each other instead of disconnecting each other. The result is therefore nil
 // unless that usage is more than twice what requester would hold.

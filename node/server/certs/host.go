@@ -32,9 +32,10 @@ const lookupTimeout = 4 * time.Second
 //	outgoing     be valid for the dialed host; with DialsByIP, a DNS name of that IP address is enough
 //	incoming     contain the caller's IP address, a DNS name of that address, or no host at all
 //
-// With a TLS directory or under the operator, a certificate with a pki.Identity needs no host check, because its CA
-// signs for a single cluster.
+// A certificate with a pki.Identity names its cluster, and comes from a CA that signs for that cluster alone. It needs
+// no host check, unless TLS was configured with etcd's flags (p.asInEtcd).
 func (o Options) verifyHost(ctx context.Context, c *conn, p *policy) error {
+	// Only the peer and admin ports require a role. The other ports have no host check.
 	if p.port.role() == "" {
 		return nil
 	}

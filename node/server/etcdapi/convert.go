@@ -75,6 +75,7 @@ func fromDelete(r *pb.DeleteRangeRequest) (*command.DeleteRequest, error) {
 // fromTxn converts a transaction, including nested transactions. remaining is the maximum number of operations. As in
 // etcd, a nested transaction may use whatever part of that limit its parent has not used.
 func fromTxn(r *pb.TxnRequest, remaining int) (t command.Txn, err error) {
+	// As in etcd, a transaction's size is that of its longest list, not the sum of the three.
 	ops := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
 	if ops > remaining {
 		return t, rpctypes.ErrGRPCTooManyOps
@@ -134,7 +135,8 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []command.Op, err error) {
 //	EQUAL             unknown   succeeds                     dropped
 //	other             unknown   fails                        version == -1
 func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
-	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // version != 0 means the key exists
+	// The result operator is unknown: the first two rows of the table.
+	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known {
 		exists := command.Compare{
 			Key:    c.GetKey(),
 			End:    c.GetRangeEnd(),
@@ -163,7 +165,7 @@ func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 		q.Value = c.GetValue()
 	case pb.Compare_LEASE:
 		q.Number = c.GetLease()
-	default: // version == -1 always fails
+	default: // the target is unknown: the last two rows. Result's zero value is CompareEqual
 		return command.Compare{
 			Key:    q.Key,
 			End:    q.End,

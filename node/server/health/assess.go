@@ -15,10 +15,14 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// This file turns periodic measurements into a health verdict. The central measurement is the member's "wait": the age
-// of its oldest unfinished probe read or log write. A member whose wait is too long is unhealthy. If other voters
-// report much shorter waits, it first becomes unready, and later sends its clients away, which makes them fail over to
-// those voters. The package doc has examples.
+// This file turns periodic measurements into a health verdict. A member continuously probes itself in two ways. A probe
+// "read" is a linearizable read, which needs an answer from the leader and then a store that has caught up. A
+// "confirmation" needs only the leader's answer. The central measurement is the member's "wait": the age of its oldest
+// unfinished probe read or log write.
+//
+// A member whose wait is too long is unhealthy. That alone does not affect its clients. If other voters report much
+// shorter waits, two further stages follow. First the member becomes unready, so that it gets no new clients. Later it
+// "sends its clients away", which makes its existing clients fail over to those voters.
 
 // These durations are in periods. A period is the election timeout, but at least one second.
 const (
@@ -49,7 +53,8 @@ type Verdict struct {
 	// ReachesLeader is true if a leader answers this member in time, which is all that lease renewals need. It stays
 	// true during a leadership transfer. It is false on a leader for which OthersServe is true.
 	ReachesLeader bool
-	// RenewElsewhere is true if no leader answers in time, and other members do better or might do better.
+	// RenewElsewhere is true if clients should renew their leases at another member: no leader answers this member in
+	// time, and other members do better or might do better.
 	RenewElsewhere bool
 
 	unready  string        // why the member should get no new clients; "" if it is ready
@@ -121,7 +126,7 @@ type assessor struct {
 	caughtUp    bool          // from the previous observation
 	commit      raft.Index    // from the previous observation
 	uncommitted time.Duration // how long the entry after commit has been waiting to be committed
-	// How long other members have been serving better while this one is slow; see decideOnClients.
+	// outperformed is how long other members have been serving better while this one is slow; see decideOnClients.
 	outperformed time.Duration
 	last         Verdict
 }
@@ -164,8 +169,10 @@ func (a *assessor) assess(o observation) Verdict {
 		expected:      max(wait, o.lastRead),
 	}
 
-	// If all links are slow, no follower has a wait below one period. Use a looser threshold for renewals, because a
-	// follower that reaches the leader in time can still save a lease.
+	// Renewals should move to peers whose wait is less than half of this member's pending confirmation, and short
+	// enough to count as reaching the leader. This is looser than the threshold of one period in decideOnClients. If
+	// all links are slow, no follower has a wait below one period, but a follower that reaches the leader in time can
+	// still save a lease.
 	muchShorter := min(o.confirmation/2, a.period*recentPeriods)
 	v.RenewElsewhere = !v.ReachesLeader && (a.othersAreBetter(o, muchShorter) || a.silentPeersAreQuorum(o))
 
@@ -173,7 +180,8 @@ func (a *assessor) assess(o observation) Verdict {
 		v.expected = transport.MaxWait // the wait may be short only because the member has just started
 	}
 
-	// The wait for the first read after startup says nothing about later reads, so it needs no recovery time.
+	// An unhealthy member keeps its last diagnosis until its wait has been short for recentPeriods. That does not apply
+	// to a member that was merely starting, because the wait for the first read says nothing about later reads.
 	recovering := a.caughtUp && a.last.Unhealthy != nil && a.fastFor < recentPeriods*a.period
 	switch {
 	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
@@ -202,24 +210,25 @@ func (a *assessor) assess(o observation) Verdict {
 }
 
 // decideOnClients decides whether an unhealthy member with the given wait is ready, and whether it sends its clients
-// away.
+// away. It sets v.unready, v.OthersServe and v.Unhealthy.SendsClientsAway.
 //
-// Sending clients away fails their running requests, so it is worthwhile only if the fault lasts and other members do
-// better. The timer a.outperformed measures how long that has been the case. For example, with a period of 1 s, a
-// stalled disk and healthy peers:
+// For example, with a period of 1 s, a stalled disk and healthy peers:
 //
 //	wait   timer   result
 //	3 s    starts  the member is unready, so it gets no new clients
-//	7 s    4 s     the timer has reached unreadyPeriods, and the member sends its clients away
+//	7 s    4 s     the grace time (unreadyPeriods) is over, and the member sends its clients away
 //
-// Both results last until the timer is back at 0.
+// Sending clients away fails their running requests, so it is worthwhile only if the fault lasts and other members do
+// better. The timer, a.outperformed, measures how long that has been the case. Both results last until the timer is
+// back at 0.
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
 	isVoter := o.voters().Has(o.status.Self)
+	// Either the peers report short waits, or a quorum of them is out of contact and might be serving without us.
 	othersServe := a.othersAreBetter(o, a.period)
 	othersMayServe := o.caughtUp && wait >= a.limit() && a.silentPeersAreQuorum(o)
 
-	// One fast read ends a fault, so that short faults do not add up. However, once other members have taken over the
-	// clients, this member does not take them back until it is healthy.
+	// One fast read ends a fault and resets the timer, so that short faults do not add up. The exception is that other
+	// members have already taken over the clients. This member then does not take them back until it is healthy.
 	stillSlow := v.expected >= a.period || a.last.OthersServe
 
 	// Start counting only when the wait reaches the limit. A member that is still recovering from one stall then gets
@@ -245,6 +254,7 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 	startsSendingAway := graceIsOver && wait >= a.limit()
 	v.Unhealthy.SendsClientsAway = a.outperformed > 0 && (startsSendingAway || a.last.SendsClientsAway())
 	v.OthersServe = v.Unhealthy.SendsClientsAway && othersServe
+	// A member whose reads outlast a client's timeout is unready even if no other member does better.
 	if a.outperformed > 0 || o.read >= a.timeout() {
 		v.unready = v.Unhealthy.Message
 	}

@@ -40,7 +40,7 @@ const (
 	DeleteRole                     // Role
 	GrantPermission                // Role, Permission
 	RevokePermission               // Role, Permission without Access
-	SetManaged                     // Managed, TokenKey; needs no user, as only the admin port proposes it
+	SetManaged                     // Managed (the users that the operator maintains), TokenKey; only the admin port proposes it
 )
 
 // Change is one modification of the users, roles or permissions.

@@ -57,7 +57,7 @@ func checkLeaseCount(n int) error {
 	return nil
 }
 
-// countTrue returns the number of true conditions. It accepts at most eight.
+// countTrue returns the number of true conditions. It accepts at most eight. With one condition, it returns 0 or 1.
 func countTrue(conditions ...bool) int { return bits.OnesCount8(codec.Flags(conditions...)) }
 
 // Check returns an error if the transaction is invalid regardless of the store's state. The error matches ErrMalformed,
@@ -67,10 +67,11 @@ func (t *Txn) Check() error {
 	return err
 }
 
-// shape holds the operation counts of a transaction, including both branches and all nested transactions.
+// shape holds the operation counts of a transaction, including both branches and all nested transactions. Txn.IsSmall
+// uses them to recognize cheap transactions.
 type shape struct {
 	operations int // number of operations and compares
-	unbounded  int // number of those whose cost depends on the store's contents
+	unbounded  int // number of those whose cost depends on the stored data, such as range scans and reads of values
 }
 
 // shape validates the transaction like Check, and returns its operation counts.

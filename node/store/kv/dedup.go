@@ -18,7 +18,9 @@ import (
 const MaxInFlight = 1 << 16
 
 // window records which commands of one origin were applied: all below floor, and those at or above floor whose bit is
-// set. It takes at most 8 KiB. The store keeps the window of every member that ever proposed a command, because a
+// set. For example, with floor 70 and only command 72 applied, bits[0] covers the numbers 64 to 127, and has bit 8 set.
+//
+// A window takes at most 8 KiB. The store keeps the window of every member that ever proposed a command, because a
 // delayed message from a removed member may still arrive.
 type window struct {
 	incarnation, floor uint64
@@ -35,6 +37,7 @@ func (w *window) admit(id command.ID, floor uint64) bool {
 		*w = window{incarnation: id.Incarnation}
 	}
 
+	// A command's floor is capped at its own sequence number, so that the command cannot exclude itself.
 	w.raise(min(floor, id.Seq))
 	if id.Seq < w.floor || id.Seq-w.floor >= MaxInFlight {
 		return false

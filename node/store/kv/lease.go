@@ -34,12 +34,14 @@ func eachLease(r engine.Reader, f func(Lease) bool) error {
 	return engine.WithoutStop(err)
 }
 
-// leaseChanges collects the lease changes of a batch. It avoids allocations, because leases are granted and revoked by
-// the thousand.
+// leaseChanges collects the lease changes of a batch, which is a group of log entries that are committed together.
+// Store.leases is updated only after that commit. leaseChanges avoids allocations, because leases are granted and
+// revoked by the thousand.
 type leaseChanges struct {
 	changes []LeaseChange   // in order
 	latest  map[int64]int32 // by lease ID: the index of the lease's newest entry in changes, plus 1
 
+	// rejectedExpiries holds the IDs of expired leases whose revocation was rejected, for Changes.RejectedExpiries.
 	rejectedExpiries []int64
 }
 
@@ -57,7 +59,8 @@ func (c *leaseChanges) clear() {
 	c.rejectedExpiries = nil
 }
 
-// lease returns the lease with the given ID as of the batch's changes, and whether it exists.
+// lease returns the lease with the given ID as of the batch's changes, and whether it exists. The stored form of a
+// lease lacks the field NonRenewable, which withRenewability derives.
 func (b *batch) lease(id int64) (Lease, bool) {
 	if at := b.leases.latest[id]; at > 0 {
 		c := &b.leases.changes[at-1]
@@ -67,7 +70,8 @@ func (b *batch) lease(id int64) (Lease, bool) {
 	return b.meta.withRenewability(l), ok
 }
 
-// setLease records that l was granted, changed or deleted, and adds the change to the state hash.
+// setLease records that l was granted, changed or deleted. It also adds the change to the state hash, the checksum by
+// which members detect that their states have diverged.
 func (b *batch) setLease(l Lease, deleted bool) {
 	if before, existed := b.lease(l.ID); existed {
 		b.leaseCounts.addLeases(before.Owner, -1)
@@ -78,6 +82,7 @@ func (b *batch) setLease(l Lease, deleted bool) {
 
 	b.leases.changes = append(b.leases.changes, LeaseChange{Lease: l, Revoked: deleted})
 	b.leases.latest[l.ID] = int32(len(b.leases.changes))
+	// Hash the lease's row. The scratch buffer holds the row's key in [:n], and its value in [n:].
 	b.row = rowLease(b.row[:0], l.ID)
 	n := len(b.row)
 	if !deleted {
@@ -103,11 +108,14 @@ func (b *batch) grant(l *Lease, caller auth.Caller, limits command.Limits) error
 	return nil
 }
 
-// revoke deletes leases with their keys. A missing lease is an error only if it is the only one.
+// revoke deletes leases with their keys. A missing lease is an error only if r lists no other lease.
 //
-// If r has a term, it is that leader's decision that the leases have expired. The decision may be outdated by the time
-// it is applied. It is therefore rejected if its entry has another term, and it skips leases that were granted after
-// r.AppliedIndex, the last entry that the leader had seen.
+// A client's revocation has no term. If r has a term, it is that term's leader's decision that the leases have expired.
+// Such a decision may be outdated by the time it is applied, in two ways:
+//
+//   - The command was committed in another term. It is then rejected with ErrFenced.
+//   - A lease ID was granted again after r.AppliedIndex, the last entry that the leader had seen. That lease is
+//     skipped. Lease.Granted is the log index of the grant.
 func (b *batch) revoke(r *command.Revocation) (deletedKeys int64, err error) {
 	if r.Term != 0 && r.Term != b.meta.Term {
 		return 0, fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)

@@ -27,6 +27,10 @@ type Contents struct {
 // Loader fills an empty store from a backup or from etcd. It writes the source's state and then its later events at
 // their original revisions, bypassing the log. It reads no clock, so no lease expires while it works.
 //
+// Store.Load writes the state, Replay adds the later events one by one, and Finish adds the users and leases. Replay
+// collects the events of one revision in pending, and writes them together when the next revision begins. A revision
+// that deletes very many keys is written in several parts instead.
+//
 // A load consists of many batches. After an error, or a crash before Finish has returned, the store is incomplete and
 // the caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and an error from
 // package limit if the input exceeds a limit, which ImportCheck can detect beforehand. Only the applying goroutine may
@@ -37,8 +41,11 @@ type Loader struct {
 	pendingBytes int           // memory of the deletions among them; see mvcc.RemovalBytes
 	partial      *txnExecution // writes the next revision, if that is partly written; otherwise nil
 
-	// nonRenewable has the IDs of the leases that were non-renewable in the loaded Contents, and still are. Events do
-	// not record grants, but a put cannot use a non-renewable lease. So a put proves that the ID has a new lease:
+	// A lease is non-renewable if it dates from before an earlier restore or recovery: it can only expire. nonRenewable
+	// has the IDs of the leases that were non-renewable in the loaded Contents, and still are.
+	//
+	// Events do not record grants, but a put cannot use a non-renewable lease. A put therefore proves that the ID has a
+	// new lease:
 	//
 	//	Contents     x has the non-renewable lease 7
 	//	revision 8   delete x           lease 7 has ended
@@ -101,9 +108,10 @@ func (l *Loader) Close() { l.b.end() }
 
 // writeVersion writes kv as the only version of its key. newest is the revision of the loaded state.
 //
-// Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. A full
-// batch is normally committed. That is possible only between revisions, because the events of one revision are numbered
-// within one batch. Within a revision, the writes go to the database ahead of the commit instead.
+// Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. Between
+// two revisions, a full batch is committed. That is not possible within a revision, because its events are numbered
+// within one batch. There, WritePartial moves the writes to the database ahead of the commit instead. BeforeDeletion
+// does the same when deletions have used too much memory.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
@@ -130,6 +138,7 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 		return err
 	}
 
+	// Separate moves a large value into a row of its own.
 	b.keys.Separate(&kv, nil)
 	b.meta.hashKey(&b.buf, &kv)
 
@@ -183,6 +192,7 @@ func (l *Loader) Revision() Revision {
 // revisions. Events at or before Revision are skipped, so two histories may overlap if Commit is called between them.
 // The store takes ownership of the event. The error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
+	// An event of any other revision ends the pending one. Writing that revision advances l.Revision().
 	if kv.ModRevision != l.Revision()+1 {
 		if err := l.writePending(); err != nil {
 			return err
@@ -368,10 +378,10 @@ type Completion struct {
 	// Leases must have distinct IDs, and include every lease that has keys. Their fields Granted and NonRenewable are
 	// ignored, because the Loader derives from the Contents and the events which leases are non-renewable.
 	Leases []Lease
-	// RaiseTo raises the revision, compacts the store there, and makes all leases non-renewable (see raise.go). It has
-	// no effect unless it is above the newest revision.
+	// RaiseTo raises the revision, compacts the store there, and makes all leases non-renewable. It has no effect
+	// unless it is above the newest revision.
 	RaiseTo Revision
-	// Ancestors are recorded in the store's Origin.
+	// Ancestors are the IDs of the clusters that the data comes from. They are recorded in the store's Origin.
 	Ancestors []uint64
 	// Open opens the store to clients.
 	Open bool
@@ -391,7 +401,8 @@ func (l *Loader) Finish(c Completion) error {
 	b, s := l.b, l.b.s
 	for _, lease := range c.Leases {
 		lease.Granted = b.meta.Index
-		if l.nonRenewable[lease.ID] { // it counts as granted before the first entry of the new log
+		// A lease is non-renewable if it was granted before the log index renewableFrom.
+		if l.nonRenewable[lease.ID] {
 			lease.Granted = 0
 			b.meta.renewableFrom = 1
 		}

@@ -12,27 +12,34 @@ import (
 )
 
 // A small transaction can scan very many keys. No other command is applied meanwhile, and a member repeats the work
-// when it replays its log. The planner (plan.go) therefore counts the keys that it visits, and rejects the transaction
-// at Limits.Work.
+// when it replays its log. Before a transaction writes anything, the planner (plan.go) therefore runs its reads, counts
+// their "work" in units of one visited key, and rejects the transaction if that exceeds Limits.Work.
 //
-// Invariant: all members count the same work. A scan therefore counts only the keys that it visits on every member,
-// regardless of garbage collection (GC) and of how a member divides the key space into regions (see package mvcc):
+// Invariant: all members count the same work, or they would disagree about the rejection. However, members differ in
+// which deleted keys a scan has to step over. That depends on garbage collection (GC), and on how a member divides the
+// key space into regions, the contiguous ranges whose live keys it counts. A scan therefore counts only the keys that
+// it visits on every member. For example, in a store that is compacted at revision 5:
 //
-//	compacted at 5           a: put@2   b: put@3 delete@4   c: put@3 delete@7
-//	a scan of the present    counts a. It skips c or not, depending on the member's regions
-//	a scan at revision 6     counts a and c. GC may have removed b on one member and not on another
+//	key   history            scan of the present               scan at revision 6
+//	a     put@2              counted                           counted
+//	b     put@3 delete@4     not counted                       not counted: GC may have removed it
+//	c     put@3 delete@7     not counted: regions may skip it  counted
 //
-// The uncounted deleted keys take time as well, so the number of passes over them is limited instead. Ranges that do
-// not overlap form one pass, and each pass after the second costs command.PassWork.
+// The uncounted deleted keys take time as well, so repeated scans of the same keys cost extra. Scans whose ranges do
+// not overlap form one "pass". The first two passes are "plain" and cost nothing extra. Each further pass costs up to
+// command.PassWork.
+//
+// With Limits.FreePass, which a proposer sets on its last attempt, the keys in plain passes and in deleted ranges are
+// "free": they are not counted at all.
 //
 // A page (a range with a limit) visits only its first keys, and gets the number of remaining keys from the regions'
-// counters. Because regions differ between members, it is charged for the worst case. For example, a page with a limit
-// of 1 in a range of 30,000 keys costs:
+// counters. Because regions differ between members, it is charged for the worst case of 1,024 keys in a region. For
+// example, a page with a limit of 1 in a range of 30,000 keys costs:
 //
 //	begin the scan                                                                        100
 //	visit two keys; the second shows that there are more                                    2
 //	count 29,998 keys, of which at most two regions are scanned                        2,048
-//	after the second pass: the deleted keys of five regions, instead of PassWork       5,120
+//	only after the second pass: the deleted keys of five regions, instead of PassWork  5,120
 
 // countedRegions is how many regions a count scans: one at each end of its range.
 const countedRegions = 2
@@ -51,8 +58,9 @@ func (p *planner) addWork(work int) error {
 	return nil
 }
 
-// addToPass adds s to the first pass that it does not overlap. plain reports whether that is one of the first
-// command.PlainPasses passes, which are not charged for deleted keys. Any other pass is charged up to deletedWork.
+// addToPass adds the span s to the first pass that it does not overlap, and reports whether that is a plain pass.
+// Otherwise it charges deletedWork, the caller's estimate for the deleted keys in s, as long as the pass's total stays
+// within command.PassWork.
 func (p *planner) addToPass(s mvcc.Span, deletedWork int) (plain bool, err error) {
 	i := slices.IndexFunc(p.passes, func(other pass) bool { return !other.keys.Overlaps(s) })
 	if i < 0 {
@@ -92,8 +100,12 @@ func (p *planner) addKept(bytes int) error {
 	return p.addWork(command.KeyWork(bytes))
 }
 
-// plannedState is the state that a writing transaction reads during its plan phase. It counts the work of each read.
-// Single-key reads at the newest revision are free, because the request size bounds their number.
+// plannedState is the state that a writing transaction reads while it is being planned. It counts the work of each
+// read. Single-key reads at the newest revision cost nothing, because the request size bounds their number.
+//
+// The transaction's earlier writes are only noted at this point, in the embedded planner: written holds its puts and
+// single-key deletions, and deleted holds its deleted ranges. indexWrites brings written up to date. A KeyValue with
+// Version 0 is a deletion or a missing key.
 type plannedState struct {
 	*planner
 	// at is the revision to read. 0 or less means the newest state, including the writes that the planner has noted.
@@ -140,6 +152,7 @@ func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 
 	kv, err := s.b.keys.VersionAt(key, s.at)
 	if err == nil && kv.Version == 0 { // the lookup may have stepped over many removed versions
+		// Treat the lookup as a scan of the range that contains only key.
 		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)}, command.PassWork)
 	}
 	return kv, kv.Version > 0, err
@@ -161,7 +174,8 @@ func (s *plannedState) canCount(keys mvcc.Span) bool {
 
 // scanFirst calls f for the first n keys in the span, and returns the number of remaining keys.
 func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
-	// The scan may find nothing in its first region, and then each key in another region.
+	// Bound the number of regions that the call may scan: a first region without any live key, then one region for each
+	// of the n keys, and those of the count.
 	regions := 1 + int(min(n, command.PassWork)) + countedRegions
 	free, err := s.beginScan(keys, regions*command.RegionWork)
 	if err == nil {
@@ -174,6 +188,8 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 		return 0, err
 	}
 
+	// Visit the first n keys. After the last of them, move keys.Lo just past it, and stop the scan with ErrStop. If the
+	// scan ends in any other way, it has either failed or left no keys to count.
 	if n > 0 {
 		err := s.visitKeys(keys.Lo, keys.Hi, free, func(kv KeyValue) error {
 			n--
@@ -197,6 +213,7 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 
 // visitKeys scans [lo, hi) after beginScan has been called. It charges for each key unless free is set.
 func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
+	// Keys in the ranges that this transaction has deleted are still stored. They are charged, but not passed to f.
 	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
 	// Skip, without a charge, the deleted keys that another member may not visit: all of them in a scan of the present,
 	// and those that GC may have removed in a scan of the past.
@@ -233,7 +250,8 @@ func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) erro
 
 // beginScan charges for the start of a scan, and reports whether Limits.FreePass exempts the scan's keys.
 func (s *plannedState) beginScan(keys mvcc.Span, deletedWork int) (free bool, err error) {
-	if err := s.addWork(command.SeekWork); err != nil || s.deleting { // the deleted spans do not overlap
+	// The scan for a range deletion joins no pass, because a transaction deletes each key only once.
+	if err := s.addWork(command.SeekWork); err != nil || s.deleting {
 		return s.limits.FreePass, err
 	}
 	plain, err := s.addToPass(keys, deletedWork)

@@ -3,12 +3,18 @@ package mvcc
 import "raftsman.dev/node/store/engine"
 
 // Batch collects writes on top of the newest snapshot, and commits them atomically. Reads through the batch see these
-// writes. If deletions take too much memory, the batch writes them to the database early, as a "partial batch" (see
-// partial.go). The store has a single Batch, which it reuses.
+// writes. The store has a single Batch, which it reuses.
+//
+// A put is stored as up to four things: a version row (a row is a key-value pair of the storage engine), a separate
+// value row if the value is large, an event in the history that watchers read, and a row that attaches the key to its
+// lease.
+//
+// If deletions take too much memory, the batch writes them to the database ahead of the commit, as a "partial batch"
+// (see partial.go).
 type Batch struct {
 	s     *Store
 	state *State
-	index indexEdit // the per-region key counts of the database, including partial batches
+	index indexEdit // the number of live keys in each region (contiguous key range), including partial batches
 
 	writes     WriteSet
 	rows       []byte // the encoded version rows, concatenated
@@ -66,7 +72,7 @@ func (b *Batch) dropWrites() {
 }
 
 // writeOverhead is the approximate memory of a write in a batch, including its event and rows but not its key and
-// value. It is large enough that a batch reaches its byte limit before it has maxReused writes.
+// value. It is large enough that a full batch has fewer than maxReused writes, so that the WriteSet's memory is reused.
 const writeOverhead = 640
 
 // Bytes returns the approximate memory used by the batch's writes.
@@ -129,8 +135,8 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 	return event
 }
 
-// AwaitDiskSpace calls Options.MakeRoom with the size of the batch. It first closes the batch's iterators, which would
-// otherwise pin the tables that engine.DB.Reclaim tries to free.
+// AwaitDiskSpace waits until the disk has space for the batch (Options.MakeRoom). It first closes the batch's
+// iterators, which would otherwise keep the engine from freeing obsolete tables.
 func (b *Batch) AwaitDiskSpace() error {
 	b.lookup.close()
 	return b.s.opts.MakeRoom(b.Bytes())
@@ -211,7 +217,8 @@ func (b *Batch) Commit(fill func(*engine.Writer)) (*Snapshot, error) {
 	return b.s.snapshotLocked(*b.state, b.index.root), nil
 }
 
-// writeRowsLocked moves the writes to the database, and updates the regions and both caches.
+// writeRowsLocked moves the writes to the database, and updates the regions' key counts. It then updates the two
+// caches: the cache of range reads, and the cache of each key's newest version.
 func (b *Batch) writeRowsLocked(fill func(*engine.Writer)) error {
 	touched, err := b.index.addWrites(&b.writes, b.ScanAll)
 	if err != nil {
@@ -248,7 +255,8 @@ func (s *Store) cacheWrites(b *Batch) {
 	}
 }
 
-// newRows starts an engine batch that is sized for b's rows. stored holds the history blocks to be written.
+// newRows starts an engine batch that is sized for b's rows. stored holds the history blocks to be written. The size is
+// only an estimate, which allows 96 bytes for each row's key.
 func (b *Batch) newRows(stored []block) engine.Writer {
 	size := len(b.rows) + 96*(len(b.writes.list)+len(b.writes.older)) + 1024
 	for i := range b.values {

@@ -2,12 +2,13 @@ package mvcc
 
 import "slices"
 
-// history encodes a batch's events into blocks, in two forms. Watchers need the plain form, which includes all values.
-// On disk, however, a large value is separated into its own row, and the event only refers to it; that is the bare
-// form.
+// history encodes a batch's events into blocks, in two forms. Watchers need the "plain" form, which includes all
+// values. On disk, however, a large value is "separated": it is stored in its own row, and the event only refers to it.
+// That is the "bare" form.
 //
-// To avoid encoding every event twice, the plain blocks are also stored on disk up to the first event with a separated
-// value. That event and all later events are stored in bare blocks. In this example, only event 3 has a large value:
+// The two forms are the same for events with small values. To avoid encoding those twice, the plain blocks are also
+// stored on disk up to the first event with a separated value. That event and all later events are stored in bare
+// blocks. In this example, only event 3 has a large value:
 //
 //	plain, for watchers   [1 2] [3 with its value] [4]
 //	bare                        [3 4]
@@ -18,7 +19,8 @@ type history struct {
 	last        eventPosition // of the newest event
 }
 
-// add appends an event. The events of a batch must come in order.
+// add appends an event. The events of a batch must come in order. An event's position is its revision, and its number
+// (sub) within that revision.
 func (h *history) add(e *Event) {
 	if h.last.revision == e.KV.ModRevision {
 		h.last.sub++
@@ -79,7 +81,7 @@ type block struct {
 // blocks is a sequence of blocks under construction, in either the plain or the bare form.
 type blocks struct {
 	list  []block // events are appended to the last block
-	spare []byte  // buffer for the first block
+	spare []byte  // an unused buffer, which the next new block takes
 	hint  int     // expected block size: the size of the previous batch's largest block
 }
 
@@ -89,6 +91,7 @@ const eventOverhead = 64
 // addWithValue appends e together with its separated value, in a block of its own. In a growing block, the large value
 // would be copied several times.
 func (b *blocks) addWithValue(e Event, at eventPosition) {
+	// Without the reference to the value's row, AppendEvent encodes the value itself. e is a copy.
 	e.KV.ref = valueRef{}
 	room := make([]byte, 0, len(e.KV.Key)+len(e.KV.Value)+eventOverhead)
 	b.list = append(b.list, block{events: AppendEvent(room, 0, &e), last: at, single: true})
@@ -119,7 +122,8 @@ func (b *blocks) add(e *Event, at eventPosition) {
 	open.last = at
 }
 
-// clear removes all blocks. If handedOver is set, another component now owns the blocks, so their memory is not reused.
+// clear removes all blocks, but keeps a buffer and a size hint for the next batch. If handedOver is set, another
+// component now owns the blocks, so their memory is not reused.
 func (b *blocks) clear(handedOver bool) {
 	if n := len(b.list); n > 0 {
 		last := b.list[n-1].events

@@ -32,7 +32,8 @@ func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
 	}
 }
 
-// put returns a tree that contains s, replacing any region with the same start key.
+// put returns a tree that contains s, replacing any region with the same start key (Lo). If the insertion gives a child
+// a higher priority than its parent, a rotation moves that child up.
 func (t *regionTree) put(s *region, priority uint64) *regionTree {
 	if t == nil {
 		return &regionTree{region: s, priority: priority, live: s.live}
@@ -83,6 +84,8 @@ func joinTrees(first, second *regionTree) *regionTree {
 
 // locate returns the region that contains a key, and the number of live keys in the regions before it.
 func (t *regionTree) locate(key []byte) (found *region, before int64) {
+	// The result is the last region that starts at or before key. passed is the number of live keys to the left of the
+	// subtree t.
 	passed := int64(0)
 	for t != nil {
 		if bytes.Compare(key, t.region.Lo) < 0 {

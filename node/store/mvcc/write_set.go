@@ -6,7 +6,7 @@ import (
 )
 
 // WriteSet holds writes that are not in the database yet, so that later reads of the same batch or transaction see
-// them. A batch spans several revisions, and may write a key in each:
+// them. A batch spans several revisions, and may write a key in each. Here, a@2 is key a at revision 2:
 //
 //	database   a@2
 //	writes     put b@5, put a@6, put b@7, put a@8, delete a@8
@@ -155,6 +155,8 @@ func (w *WriteSet) inOrder() []int32 {
 	}
 
 	added := slices.Clone(w.sorted[unmoved:]) // the merge overwrites this part
+	// Insert the new keys from the largest to the smallest. smaller is the number of new keys that are still to come,
+	// for which gaps must be left.
 	for smaller, index := range slices.Backward(added) {
 		at, _ := slices.BinarySearchFunc(w.sorted[:unmoved], index, compare)
 		copy(w.sorted[at+smaller+1:], w.sorted[at:unmoved])

@@ -9,8 +9,16 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// watcher is one watch on a stream. The pump (the goroutine that distributes events) owns it, except for the fields
-// that the stream's lock guards.
+// This file implements the client's side of the watch hub, which serves all watches of a member. One goroutine of the
+// hub, the "pump", reads the store's events and appends responses to each stream's queue. A sender goroutine for each
+// stream takes the responses out. Streams never touch the pump's state directly, but pass it functions with
+// Hub.enqueue.
+//
+// The queues are limited in bytes, both for each stream and in total. A watcher whose queue is full is "blocked" until
+// the sender has made room, and then catches up from the store's history. Queued responses have consecutive sequence
+// numbers.
+
+// watcher is one watch on a stream. The pump owns it, except for the fields that the stream's lock guards.
 type watcher struct {
 	Request // immutable
 	stream  *Stream
@@ -20,6 +28,8 @@ type watcher struct {
 
 	compactedAtStart kv.Revision // the compact revision when the watcher was created
 
+	// The pump serves watchers in groups that have reached the same revision. A watcher is in its group's index by key,
+	// or in the heap watcherGroup.later while it starts at a revision that the group has not reached.
 	next    kv.Revision   // lower revisions have been queued or are not requested
 	group   *watcherGroup // nil: the watcher waits for a group or for room in its stream
 	bucket  *bucket       // its entry in the group's index; nil while it is in watcherGroup.later
@@ -68,15 +78,16 @@ type item struct {
 type Stream struct {
 	hub *Hub
 	mu  struct {
-		sync.Mutex        // taken before the hub's lock if both are needed
-		watchers          map[int64]*watcher
-		nextID            int64
-		items             []item
-		first             uint64   // sequence number of items[0]; numbers start at 1
-		bytes             int      // total size of the events in items
-		sending           Response // the response taken last; charged as queued until the next is taken
-		movedAt           int64    // Hub.ticks when items[0] reached the head of the queue
-		joined            [2]int64 // how many responses Extend joined to sending, and to its predecessor
+		sync.Mutex // taken before the hub's lock if both are needed
+		watchers   map[int64]*watcher
+		nextID     int64
+		items      []item
+		first      uint64   // sequence number of items[0]; numbers start at 1
+		bytes      int      // total size of the events in items
+		sending    Response // the response taken last; charged as queued until the next is taken
+		movedAt    int64    // Hub.ticks when items[0] reached the head of the queue
+		// How many queued responses Extend has merged into sending [0], and into the response before it [1].
+		joined            [2]int64
 		controls          int
 		ahead             readAhead
 		blocked           set[*watcher] // watchers that wait for room in the queue
@@ -280,6 +291,7 @@ func (s *Stream) Next(ctx context.Context) (Response, error) {
 func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil
+		// DeferredBytes is nonzero only if the previous version was left to be read from the store.
 	}
 
 	previous := previousReader{hub: s.hub}
@@ -294,6 +306,7 @@ func (s *Stream) take() (Response, bool, error) {
 		return r, false, err
 	}
 
+	// complete reads the values and previous versions that the queued events lack.
 	if err := s.complete(&r); err != nil {
 		s.fail(err) // no event may be skipped
 		return Response{}, false, err
@@ -370,6 +383,7 @@ func (s *Stream) requestResumeLocked() {
 		return
 	}
 
+	// If the hub's total limit is reached, each stream may still queue a small guaranteed amount.
 	maxBytes := s.hub.streamBytes()
 	if !s.hub.hasRoom() {
 		maxBytes = min(maxBytes, s.hub.limits.reservedBytes)
@@ -400,8 +414,9 @@ func (s *Stream) awaitControlRoom(ctx context.Context) error {
 		}
 	}
 
+	// The caller takes one slot. If another one is free, or if the stream has ended, pass the signal on.
 	if s.mu.err != nil || s.mu.controls < maxControls-1 {
-		wake(s.controlRoom) // for other waiting callers
+		wake(s.controlRoom)
 	}
 	if err := s.mu.err; err != nil {
 		s.mu.Unlock()

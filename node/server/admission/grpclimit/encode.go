@@ -13,14 +13,20 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
+// This file encodes gRPC responses within the member's memory limit. The memory for a response is reserved from
+// ("charged to") the client's account before the response is sent, and is released once its bytes are written. The
+// encoder therefore avoids memory beyond that reservation: it does not hold a large message and its whole encoding at
+// the same time, and it leaves little unused capacity in its buffers.
+
 // outgoing is a response together with the memory that is reserved for it.
 type outgoing struct {
-	call     *call
-	message  proto.Message   // nil once the message has been encoded
-	encoded  mem.BufferSlice // set by SendEncoded instead of message
-	size     int             // size of the encoded message, or of its buffer
+	call    *call
+	message proto.Message   // nil once the message has been encoded
+	encoded mem.BufferSlice // set by SendEncoded instead of message
+	size    int             // size of the encoded message, or of its buffer
+	// reserved is the number of bytes that are charged to the call's account for this response.
 	reserved int64
-	slot     *admission.Slot // held until the message has been encoded; may be nil
+	slot     *admission.Slot // the request's admission slot, held until the message has been encoded; may be nil
 }
 
 // codec is the server's gRPC codec. It encodes outgoing messages, passes incoming messages to their calls undecoded,
@@ -47,7 +53,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	c.traffic.sent.Add(uint64(chunks.Len()))
 
-	// The encoded message is smaller than the structs that it was built from, so release the difference.
+	// The encoded message is smaller than the structs that it was built from, so release the difference. The gRPC
+	// stream, or the HTTP call for a request through the JSON gateway, releases the rest once it is written.
 	kept := min(out.reserved, out.call.cost(out.size))
 	out.call.account.Release(out.reserved - kept)
 	if out.call.stream != nil {
@@ -77,6 +84,8 @@ type encoder struct {
 	left   int    // bytes of the message that are not yet in chunks
 }
 
+// message appends the encoding of m, whose encoded size is size. Of a large message, it first encodes and removes the
+// large parts one by one. The library then encodes what remains.
 func (e *encoder) message(m proto.Message, size int) (err error) {
 	if size > chunkBytes {
 		if page, ok := m.(*pb.RangeResponse); ok && size >= len(page.Kvs)*largeValueBytes {
@@ -173,8 +182,9 @@ func (e *encoder) field(number protowire.Number, m proto.Message) error {
 	return e.message(m, size)
 }
 
-// makeRoom ensures that the buffer has room for the given number of bytes. A new buffer is sized for a whole number of
-// such parts and their tags, because the next parts probably have a similar size.
+// makeRoom ensures that the buffer has room for a part of the given size. The next parts probably have a similar size,
+// so a new buffer holds a whole number of such parts: as many as fit into chunkBytes, and at least one. It is never
+// larger than the rest of the message.
 func (e *encoder) makeRoom(bytes int) {
 	if bytes <= cap(e.buffer)-len(e.buffer) {
 		return

@@ -11,6 +11,12 @@ import (
 )
 
 // db implements engine.DB for an open generation (one database) on the simulated disk.
+//
+// A generation is a series of immutable states, each a sorted list of all rows: the durable state, followed by one
+// unflushed state for each later batch. Reads use the newest state, a flush makes it durable, and a simulated power
+// loss falls back to an earlier one.
+//
+// Operations that change the disk go through Disk.doLocked, which applies the faults that a test has injected.
 type db struct {
 	d            *Disk
 	g            *generation
@@ -229,6 +235,7 @@ type batch struct {
 	rows []*row
 }
 
+// Set copies the key and the value into a single allocation. The copied value is never nil, even if it is empty.
 func (b *batch) Set(key, value []byte) error {
 	own := make([]byte, len(key)+len(value))
 	copy(own[copy(own, key):], value)
@@ -267,7 +274,8 @@ func (l loader) Finish() error {
 	return l.db.Flush()
 }
 
-// add records the state after a batch. If there are more than maxStates, it drops every other state.
+// add records the state after a batch. To bound memory, it drops every second state once there are more than maxStates.
+// A power loss then merely has fewer states to fall back to.
 func (g *generation) add(s rows) {
 	g.unflushed = append(g.unflushed, s)
 	if len(g.unflushed) <= maxStates {
@@ -276,7 +284,7 @@ func (g *generation) add(s rows) {
 
 	kept := g.unflushed[:0]
 	for i, s := range g.unflushed {
-		if i%2 == 0 { // the newest state has an even index
+		if i%2 == 0 { // maxStates is even, so this keeps the newest state
 			kept = append(kept, s)
 		}
 	}
