@@ -111,8 +111,8 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 }
 
 func writesStatus(step plan.Step) bool {
-	_, is := step.Action.(plan.PatchStatus)
-	return is
+	_, ok := step.Action.(plan.PatchStatus)
+	return ok
 }
 
 // perform performs step with the cluster's credentials. If it succeeds, perform logs it and records its events.

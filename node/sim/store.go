@@ -131,10 +131,10 @@ func (h *host) storeFailed(err error) {
 	h.w.count("store found damaged while running")
 	h.w.trace(h.id, "the store is damaged: %v", err)
 	// Afterwards the damage must be on record, unless a disk fault or a simulated power loss has prevented the write.
-	recorded := storage.RecordDamage(h.dir, err)
+	recordErr := storage.RecordDamage(h.dir, err)
 	reason, _ := h.dir.StoreDamage()
-	if reason == "" && !h.diskFault.explains(recorded) && !errors.Is(recorded, errPower) {
-		h.w.fail("member %d does not record the damage of its store: %w", h.id, recorded)
+	if reason == "" && !h.diskFault.explains(recordErr) && !errors.Is(recordErr, errPower) {
+		h.w.fail("member %d does not record the damage of its store: %w", h.id, recordErr)
 	}
 
 	h.killSoon()

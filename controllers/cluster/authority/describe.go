@@ -101,7 +101,7 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		}
 	}
 
-	first, digest := expiry(slices.Collect(maps.Values(inUse))...), pki.Digest(s.Directory())
+	earliest, digest := expiry(slices.Collect(maps.Values(inUse))...), pki.Digest(s.Directory())
 	for _, p := range in.Seen.Pods {
 		if p.Report == nil || p.Report.TLS == nil || Uses(p, digest) {
 			continue
@@ -112,18 +112,18 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 
 		// This member has not loaded the current files, so it may still use the last certificates that all members
 		// confirmed. Their expiry matters only if it is in the future, and not later than the earliest one so far.
-		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(first) {
+		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(earliest) {
 			continue
 		}
-		first = s.ConfirmedExpiry
+		earliest = s.ConfirmedExpiry
 		// As with overdue, warn in the last sixth of the lifetime.
-		if first.Sub(in.Now) < Lifetime(in.Cluster)/6 {
+		if earliest.Sub(in.Now) < Lifetime(in.Cluster)/6 {
 			t.Warn(fmt.Sprintf("%s still uses certificates that expire at %s: check the kubelet of its node",
-				p.Name, formatTime(first)))
+				p.Name, formatTime(earliest)))
 		}
 	}
-	if !first.IsZero() {
-		t.Status.CertificateExpirationTime = new(metav1.NewTime(first))
+	if !earliest.IsZero() {
+		t.Status.CertificateExpirationTime = new(metav1.NewTime(earliest))
 	}
 }
 

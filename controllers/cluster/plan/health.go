@@ -78,7 +78,7 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	m := leader.membership()
 	voters := m.Voters()
 	target, _ := find(o.Pods, func(p Pod) bool { return p.joined() && slices.Contains(disrupted, p.Report.MemberID) })
-	healthy := slices.ContainsFunc(disrupted, func(id string) bool { return o.isHealthy(leader, id) })
+	targetIsHealthy := slices.ContainsFunc(disrupted, func(id string) bool { return o.isHealthy(leader, id) })
 
 	// Count the voters that would remain. A member that has stopped serving clients still counts if it is short of the
 	// same resource as the target, because the quorum gets no slower by relying on it.
@@ -86,7 +86,7 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	remaining := countKeepingUp(leader, voters, append(failed, disrupted...))
 	// If the target is itself unhealthy and the remaining voters satisfy the PodDisruptionBudget, the other impaired
 	// members are tolerated.
-	dispensable := !healthy && remaining >= budget(len(voters))
+	dispensable := !targetIsHealthy && remaining >= budget(len(voters))
 
 	// Collect the other members that are not tolerated. describeUnhealthy skips the healthy ones among them.
 	var obstacles []Pod

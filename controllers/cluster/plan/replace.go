@@ -25,8 +25,8 @@ const (
 
 // replaceMember is the rule that starts to replace the member that the user has specified in an annotation.
 func replaceMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
-	e, member := m.Find(want.ReplaceMember)
-	if !member {
+	e, isMember := m.Find(want.ReplaceMember)
+	if !isMember {
 		return Step{}, false
 	}
 	return beginReplacement(want, seen, leader, e, causeRequest)
@@ -184,12 +184,12 @@ func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
 
 // pendingReplacement is the rule that explains why the member that the user wants replaced is still in the membership.
 func pendingReplacement(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
-	e, member := m.Find(want.ReplaceMember)
+	e, isMember := m.Find(want.ReplaceMember)
 	return Step{
 		Action:    Wait{},
 		Reason:    api.ReasonReplacingMember,
 		Operation: api.OperationReplaceMember,
 		Message: fmt.Sprintf("the annotation raftsman.dev/replace-member requests the replacement of %s, "+
 			"which needs at least two other voters, all of them healthy", e.Name),
-	}, member && seen.Persisted.Initialized
+	}, isMember && seen.Persisted.Initialized
 }

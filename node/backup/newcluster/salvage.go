@@ -258,19 +258,19 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	end, readErr := applyReadableEntries(log, after, to, report)
 
 	applied, _ := to.Position()
-	last := raft.Index(applied.Index)
+	lastApplied := raft.Index(applied.Index)
 	switch {
 	case !known: // the salvager has already reported that it applies no entries
 	case log.EndUnknown:
-		s.recordLostWrites("any later writes (the log after entry %d)", last)
-	case last < end:
-		s.recordLostWrites("the later writes (log entries %d to %d)", last+1, end)
+		s.recordLostWrites("any later writes (the log after entry %d)", lastApplied)
+	case lastApplied < end:
+		s.recordLostWrites("the later writes (log entries %d to %d)", lastApplied+1, end)
 	}
 
 	// Count the applied entries that were not known to be committed. The cluster may have discarded those.
 	included := log.Restored
 	included.Entries = slices.DeleteFunc(slices.Clone(included.Entries), func(e raft.Entry) bool {
-		return e.Index > last
+		return e.Index > lastApplied
 	})
 	s.Uncommitted, err = countUncommitted(included, storeEnd.Index, s.Identity.Member)
 	return errors.Join(readErr, err)

@@ -78,8 +78,8 @@ func (d *directory) createFile(name string, size int64) (vfs.File, error) {
 	if err == nil {
 		return file, nil
 	}
-	if left := errors.Join(file.Close(), d.fs.Remove(name)); left != nil {
-		return nil, errors.Join(left, err)
+	if cleanupErr := errors.Join(file.Close(), d.fs.Remove(name)); cleanupErr != nil {
+		return nil, errors.Join(cleanupErr, err)
 	}
 
 	return nil, noSpace(err)

@@ -16,16 +16,16 @@ type Batch struct {
 	state *State
 	index indexEdit // the number of live keys in each region (contiguous key range), including partial batches
 
-	writes     WriteSet
-	rows       []byte // the encoded version rows, concatenated
-	values     []separatedValue
-	valueBytes int // total size of the separated values, before compression
-	history    history
-	attached   attachedKeys
+	writes     WriteSet         // the new versions, indexed by key
+	rows       []byte           // the encoded version rows, concatenated
+	values     []separatedValue // the large values, which get rows of their own
+	valueBytes int              // total size of the separated values, before compression
+	history    history          // the events, encoded in blocks
+	attached   attachedKeys     // the keys that were attached to leases
 	counts     WriteCounts
 
-	deletionBytes int // memory used by deletions since the last partial batch
-	lookup        lookup
+	deletionBytes int    // memory used by deletions since the last partial batch
+	lookup        lookup // reads from the database, and keeps its iterators open between reads
 	buf           []byte // scratch
 }
 

@@ -193,7 +193,8 @@ func (e *encoder) makeRoom(bytes int) {
 	const tagBytes = 16
 	e.endChunk()
 	part := bytes + tagBytes
-	e.buffer = make([]byte, 0, min(max(1, chunkBytes/part)*part, max(e.left, bytes)))
+	partsPerChunk := max(1, chunkBytes/part)
+	e.buffer = make([]byte, 0, min(partsPerChunk*part, max(e.left, bytes)))
 }
 
 // endChunk appends the buffer to the chunks. A buffer that is not nearly full is copied first, because its unused

@@ -238,7 +238,8 @@ type batch struct {
 // Set copies the key and the value into a single allocation. The copied value is never nil, even if it is empty.
 func (b *batch) Set(key, value []byte) error {
 	own := make([]byte, len(key)+len(value))
-	copy(own[copy(own, key):], value)
+	copy(own, key)
+	copy(own[len(key):], value)
 	b.rows = append(b.rows, &row{own[:len(key):len(key)], own[len(key):]})
 	return nil
 }
