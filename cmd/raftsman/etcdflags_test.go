@@ -161,6 +161,7 @@ func TestUsersOfEtcd(t *testing.T) {
 				if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.wantText) {
 					t.Errorf("error = %v, want one that contains %q", err, c.wantText)
 				}
+				// If remove is empty, this inserts add at the front, before the leading space.
 				settings = strings.Replace(" "+settings, c.remove, c.add, 1)
 			}
 

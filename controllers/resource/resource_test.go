@@ -252,6 +252,7 @@ func TestKeepSecretsPreservesExistingSecrets(t *testing.T) {
 		desired, live, merged *corev1.ServiceAccount
 		complete              bool
 	}{
+		// In the last case nothing is desired, so the field stays unset.
 		{list("ours"), list("theirs"), list("theirs", "ours"), false},
 		{list("ours"), list("ours", "theirs"), list("ours", "theirs"), true},
 		{list("ours"), list(), list("ours"), false},

@@ -44,6 +44,7 @@ func (w *world) choosePolicy(seed uint64) {
 		KeepFor:         promisedPeriod + restoreTime,
 		PruneInterval:   7 * time.Second,
 	}
+	// A world with a volume size writes bulky values, so scale the limit to their size.
 	if w.volumeBytes > 0 {
 		w.policy.MinReplayBytes = 6 * bulkyValueBytes
 	}

@@ -29,6 +29,9 @@ import (
 
 // Most of these tests use nodetest.AuthCluster. It has the users root and u, and its contexts Root and User carry their
 // tokens. User u has the role r, which may read and write the keys from "a" up to but excluding "c".
+//
+// nodetest.Expect(t, want) returns a function, often named ok or denied, that takes a call's two results and fails the
+// test unless the error matches want.
 
 // While authentication is disabled, the Auth service responds as etcd does. Clients with a configured user depend on
 // that, because they always authenticate first.
@@ -156,7 +159,8 @@ func testEveryMethodRequiresAuthorization(t *testing.T) {
 	w := nodetest.OpenWatch(anonymous, t, cluster.Dial("a"))
 	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a")}), -1, rpctypes.ErrGRPCUserEmpty)
 
-	w = nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")) // GHSA-xg4h-6gfc-h4m8
+	// An open-ended range exceeds the user's keys (etcd's advisory GHSA-xg4h-6gfc-h4m8).
+	w = nodetest.OpenWatch(cluster.User, t, cluster.Dial("a"))
 	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte{0}}), -1,
 		rpctypes.ErrGRPCPermissionDenied)
 }

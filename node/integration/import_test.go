@@ -18,6 +18,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// An import creates the data directory of a new single-member cluster from the contents of a snapshot.
+// nodetest.Expect(t, want) returns a function that takes a call's two results, and fails the test unless the error
+// matches want.
+
 // saveSnapshot saves a member's snapshot to a file and opens it. It also checks the metadata of each stream message.
 func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	t.Helper()
@@ -42,6 +46,7 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { f.Close() })
 
+	// As in etcd, the file ends with a SHA-256 checksum, which RemainingBytes does not count.
 	const sumBytes = 32
 	remaining := len(file) - sumBytes
 

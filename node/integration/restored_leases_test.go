@@ -25,6 +25,9 @@ import (
 // A restore or a recovery rolls a cluster back to an earlier state, so clients may believe that they hold locks which
 // the restored state does not show. To end their sessions, a rollback that raises the revision (the bump) makes all
 // restored leases non-renewable: they keep their keys until they expire, but no keep-alive extends them.
+//
+// PutLeased(member, key, id) grants the lease id with a TTL that outlasts the test, and attaches the key to it.
+// nodetest.Expect(t, want) checks that the error of the call in the following parentheses matches want.
 
 // rollback replaces the data of the stopped member that cfg describes with a saved state, as a new cluster.
 type rollback func(cfg *node.Config, bump newcluster.Bump)

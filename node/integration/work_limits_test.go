@@ -45,7 +45,8 @@ func TestScansAreBounded(t *testing.T) {
 		}
 	}
 
-	// Each comparison scans all 51,200 keys. 60 nested transactions with 60 comparisons each make 3600 scans.
+	// Each comparison (version > 0) scans all 51,200 keys. 60 nested transactions with 60 comparisons each make 3600
+	// scans.
 	compares := &pb.TxnRequest{}
 	for range 60 {
 		compares.Compare = append(compares.Compare, &pb.Compare{
@@ -284,6 +285,7 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 	checkOneEntry("a put that keeps 1.2 MB", txnOf(keep))
 
 	create := txnOf(nodetest.OpPut("large1", "small"))
+	// The comparison is version == 0, which fails because the key exists.
 	create.Compare = []*pb.Compare{{Key: []byte("large1")}}
 	create.Failure = []*pb.RequestOp{nodetest.OpGet("large1")}
 	checkOneEntry("a conflict that returns 1.2 MB", create)

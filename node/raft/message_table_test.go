@@ -129,7 +129,8 @@ func declaredKinds(t *testing.T) map[string]bool {
 	return kinds
 }
 
-// declaredInputs returns the names of Core's input methods, other than Tick and Step.
+// declaredInputs returns the names of Core's input methods, other than Tick and Step. These are all exported methods
+// except the ones listed here.
 func declaredInputs() map[string]bool {
 	inputs := map[string]bool{}
 	for method := range reflect.TypeFor[*Core]().Methods() {
@@ -365,6 +366,8 @@ func peerTable() []tableRow {
 	return []tableRow{
 		// A follower and a leader ignore campaigns for a higher term, unless they are part of a leadership transfer.
 		{"VoteRequest", "lower", inAllRoles("answers no")},
+		// The follower has a leader, and the candidate and the leader have voted for themselves. Only the pre-candidate
+		// still has a vote to give in term 5.
 		{"VoteRequest", "same", [4]string{"answers no", "votes for it, answers yes", "answers no", "answers no"}},
 		{"VoteRequest", "higher", [4]string{
 			"ignored",
@@ -406,6 +409,7 @@ func peerTable() []tableRow {
 		}},
 		{"VoteReply pre", "lower", inAllRoles("ignored")},
 		{"VoteReply pre", "same", inAllRoles("ignored")},
+		// A pre-vote is granted for the next term, so this reply completes the pre-candidate's quorum.
 		{
 			"VoteReply pre",
 			"higher",
@@ -538,7 +542,8 @@ func peerTable() []tableRow {
 	}
 }
 
-// inputTable lists the expected effects of each input method, with the same columns as peerTable.
+// inputTable lists the expected effects of each input method, with the arguments from passInput. The columns are
+// follower, pre-candidate, candidate and leader.
 func inputTable() []tableRow {
 	return []tableRow{
 		{

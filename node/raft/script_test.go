@@ -99,7 +99,7 @@ func (s *script) text() string {
 		})
 	}
 
-	// Member IDs are printed as 16 hex digits.
+	// Member IDs are printed as 16 hex digits. Find each such word, and strip its leading zeros.
 	id := regexp.MustCompile(`\b0*([0-9a-f]+)\b`)
 	return regexp.MustCompile(`\b[0-9a-f]{16}\b`).ReplaceAllStringFunc(strings.Join(lines, "\n"),
 		func(hex string) string {

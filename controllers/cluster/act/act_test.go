@@ -127,7 +127,8 @@ func TestNoStepForAnOutdatedRaftCluster(t *testing.T) {
 }
 
 // Each case changes one object on the API server, while the cache still shows the observed object. The actions that
-// depend on that object must fail without sending anything.
+// depend on that object must fail without sending anything. The first and the last case need no change, because their
+// actions already contradict the fixture, in which the claim is bound and the StatefulSet exists.
 func TestNoStepForAChangedObject(t *testing.T) {
 	type actions = []plan.Action
 	needPod := actions{evictPod, deletePod, deleteUsedClaim}

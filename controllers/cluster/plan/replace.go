@@ -13,8 +13,8 @@ import (
 // the membership, deleteReplacedMember deletes its claim and its Pod, and a new member with the same name then joins as
 // a learner.
 //
-// A rule compares the spec (want) with the observed state (seen), and returns a step and true if it applies. The
-// operator keeps no record of a replacement in progress, so deleteReplacedMember derives the cause again.
+// A rule compares the spec (want) with the observed state (seen), and returns a step and true if it applies. The cause
+// of a replacement is not stored, so deleteReplacedMember derives it again.
 
 // These phrases describe the cause of a replacement in messages.
 const (

@@ -10,7 +10,9 @@ import (
 // requests: bootstrapping, opening to clients, leadership transfers and membership changes. A request that a real
 // member would reject is ignored. A request that the planner should never have sent is recorded as a violation.
 //
-// In these functions, at is the observation from which the step was planned. It may be older than the world.
+// In these functions, at is the observation from which the step was planned. It may be older than the world. A group is
+// one Raft cluster, and w.serving is the group that has been opened to clients. A member's state is stored with its
+// volume claim (claimState). A cluster version is represented by its minor number.
 
 // receiver returns the state of the member that receives a request sent to the Pod to, or nil if the request is lost.
 func (w *world) receiver(to Pod) *claimState {
@@ -177,6 +179,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 
 		c := w.claims[w.ordinal(e.Name)]
 		lost := c == nil || c.member != id || c.corrupt || c.removed
+		// The member is replaced if another member with its name is a voter after this change.
 		replaced := slices.ContainsFunc(g.membership.Members, func(o admin.Member) bool {
 			return o.ID != id && o.Name == e.Name &&
 				((votesInNew(o) && !slices.Contains(change.Remove, o.ID)) || slices.Contains(change.Promote, o.ID))

@@ -14,6 +14,9 @@ import (
 // can go wrong in two ways. If package act or the API server would reject the step as outdated, the function simply
 // returns, because that is normal. If the step takes effect and does harm, for example by causing quorum loss or
 // deleting a member's data, the function records a violation, which fails the test.
+//
+// w.persisted is the RaftCluster's status. A group is one Raft cluster, and w.serving is the group that has been opened
+// to clients, or nil. w.pods and w.claims are indexed by ordinal, and a claim also holds its member's state.
 
 // reconcile runs one complete reconcile of the operator, and returns its step.
 func (w *world) reconcile() Step { return w.reconcileOrCrash(false) }
@@ -60,6 +63,7 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 // resumeOldOperator performs a step for an operator process that was suspended after it made its observation. As with
 // the real API server, the step is rejected if the RaftCluster has been written in the meantime.
 func (w *world) resumeOldOperator() {
+	// w.snapshots holds recent observations. Wait until it has been filled.
 	if w.snapshotCount < len(w.snapshots) {
 		return
 	}
@@ -413,6 +417,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 		return
 	}
 
+	// The plan either named the Pod that uses the claim, or assumed that no Pod does. That must still be true.
 	p := w.pods[n]
 	unused := p == nil && w.statefulSet != nil && int32(n) >= w.statefulSet.Replicas
 	samePod := a.Pod != nil && p != nil && p.uid == a.Pod.UID && p.terminating == a.Pod.Terminating

@@ -16,12 +16,14 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
-// addDelta(first, last, marks...) stores a delta with a range of revisions. wantBackups checks the names of the
-// remaining backups.
+// These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, which
+// consists of a manifest and a snapshot. The schedule "" means a manual backup, which is never pruned. addDelta(first,
+// last, marks...) stores a delta, the archived changes in a range of revisions. A mark maps a time to a revision.
+// prune(newest, n) keeps n backups, and wantBackups checks the names of those that remain.
 //
-// wantRoutes maps each restore request to a part of the expected error, or to the expected route. For example, "c1-2:
-// a+3=30" means branch 2 of cluster c1, backup a, and 3 deltas to reach revision 30.
+// wantRoutes maps each restore request (Point) to a part of the expected error, or to the expected route. The empty
+// Point is the default restore, to the newest state. The route "a+3=30" means backup a, and 3 deltas to reach revision
+// 30.
 
 var errCold = fmt.Errorf("in cold storage: %w", objectstore.ErrInaccessible)
 
@@ -315,6 +317,8 @@ func TestUnusedDetectsARollbackFromALowerRevision(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.addBackup("first", "", 10, 2*day)
+		// A backup's time equals its revision. The second backup is therefore later than the delta's mark (second 15
+		// against 11), but has a lower revision than the delta's end (15 against 20).
 		f.addDelta(11, 20, markAt(11, 11))
 		f.addBackup("second", "", 15, test.age)
 

@@ -20,8 +20,12 @@ import (
 )
 
 // The tests in this file use a workload (model_test.go), which applies random operations both to a log and to an
-// in-memory model of its content. A "write" is a group of records that are synced together, and starts with a head
-// record. An entry is "lost" if its content is damaged but its position and checksum are known. A "fill" repairs it.
+// in-memory model of its content. An image is a copy of the log's files, which are called segments. entry(i, t, p) is
+// the entry with index i, term t and payload p.
+//
+// A "write" is a group of records that are synced together, and starts with a head record. The next head proves that
+// the write was complete, and Seal adds such a head after the last write. An entry is "lost" if its content is damaged
+// but its position and checksum are known. A "fill" repairs it.
 
 // TestModel compares the log with a simple model over random workloads and clean restarts.
 func TestModel(t *testing.T) {
@@ -125,6 +129,7 @@ func inMemory(number uint64, data []byte) *segment {
 }
 
 // corruptWrite returns a copy of intact with one bit flipped in a random write that is not the last one in its segment.
+// Damage in the log's last write could be taken for a torn write.
 func (o *workload) corruptWrite(intact image) image {
 	im := intact.clone()
 	names := slices.Sorted(maps.Keys(im))
@@ -275,8 +280,8 @@ func TestMissingLogIsAnErrorWithoutCreate(t *testing.T) {
 	}
 }
 
-// TestGolden pins the bytes of a log that contains records of every kind. To get a fill, it damages the first two
-// entries and repairs them. A snapshot at index 9 then replaces the log.
+// TestGolden pins the bytes of a log that contains records of every kind. To get a fill, it damages the write with the
+// first two entries, which loses both, and repairs them. A snapshot at index 9 then replaces the log.
 func TestGolden(t *testing.T) {
 	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true, Salt: testSalt})

@@ -6,7 +6,9 @@ import (
 	"testing"
 )
 
-// The naive reference functions below enumerate every subset of the voters. They are slow, but obviously correct.
+// The naive reference functions below enumerate every subset of the voters. They are slow, but obviously correct. A
+// Joint configuration has two halves, the Incoming and the Outgoing voters. Outgoing is empty unless a membership
+// change is in progress.
 
 // subsets calls visit with every subset of ids.
 func subsets(ids []int, visit func(set map[int]bool)) {

@@ -17,7 +17,8 @@ func TestAnswersMatchRequests(t *testing.T) {
 	_, l := singleMember(t, 27, Tuning{})
 	r := l.replica
 
-	// Start one request of each kind.
+	// Register one request of each kind without passing it to the core. The test supplies the core's answers itself,
+	// with r.answer(accepted, refused). A read is called a barrier, and 1000 is its deadline.
 	p, err := r.Register(put(), r.Now())
 	l.must(err)
 	r.proposals.recordAttempt([]*Proposal{p})

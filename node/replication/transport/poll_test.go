@@ -14,6 +14,9 @@ import (
 
 // A member does not act on a single peer's report about it, such as "you were removed". It first polls the members at
 // all known addresses, which are those from the membership or from discovery. Each answers yes, no or unknown.
+//
+// The tests run real transports. start returns a testMember, which replies to every poll with the value in its field
+// answer. Its channels, such as connected and received, deliver the transport's callbacks.
 
 func votersOf(ids ...raft.MemberID) (m raft.Membership) {
 	for _, id := range ids {
@@ -88,7 +91,9 @@ func TestPoll(t *testing.T) {
 	}
 }
 
-// The empty data directory with ID 9 expects to be assigned member ID 4, and asks voters 1 and 2 of three to confirm.
+// A member can be added before it runs, and the cluster later assigns that member's ID to one empty data directory, the
+// assignee. Here the directory with ID 9 expects to be assigned member ID 4 in cluster 7. It asks voters 1 and 2 of
+// three to confirm, so it needs both. Voter 1 always agrees, and the cases vary the answer of voter 2.
 func TestAssignmentNeedsAQuorum(t *testing.T) {
 	answer := func(verdict raft.Verdict, assigned raft.MemberID) *raft.Answer {
 		m := votersOf(1, 2, 3)
@@ -129,6 +134,7 @@ func TestTermJump(t *testing.T) {
 		a.Send([]raft.Message{{To: 2, Term: term, Body: raft.Heartbeat{}}})
 	}
 
+	// b receives only the second heartbeat, although its term is even higher.
 	send(raft.VerdictNo, 2*raft.MaxTermJump)
 	await(t, "the end of the connection", a.unreachable)
 	send(raft.VerdictYes, 1<<50)

@@ -24,9 +24,13 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
-// These tests cover serveOrForward, with which a follower passes a request to the leader. The follower is a fake whose
-// view of the leader the test sets. Tests that need real connections run gRPC servers as leaders. The others use
-// addresses such as 127.0.0.1:1, where nothing listens, only to identify a leader.
+// These tests cover serveOrForward, with which a follower passes a request to the leader. It first calls the function
+// local, and calls remote on a connection to the leader if local returns ErrNotLeader. A "repeatable" request, such as
+// a lease renewal, is safe to send twice. It is retried at the next leader, and it stays with the last known leader
+// while no leader is known.
+//
+// The follower is a fake whose view of the leader the test sets. Tests that need real connections run gRPC servers as
+// leaders. The others use addresses such as 127.0.0.1:1, where nothing listens, only to identify a leader.
 
 // fakeFollower is a fake member that knows only the leader's address.
 type fakeFollower struct {

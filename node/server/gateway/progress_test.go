@@ -43,7 +43,7 @@ func TestMessageIsOneChunk(t *testing.T) {
 }
 
 // TestSlowReader checks that a large write continues as long as the client keeps reading, and fails one timeout after
-// the client stops.
+// the client stops. meter wraps a connection so that its write deadline is renewed after every progressBytes.
 func TestSlowReader(t *testing.T) {
 	const partsRead, pause = 10, testTimeout / 2
 

@@ -121,7 +121,8 @@ func TestBytesOfUntrustedConnections(t *testing.T) {
 				slow = append(slow, beginHandshake(t, l, "127.0.0.1", "trusted"))
 			}
 
-			// The attacker has only five connections, but together they exceed minUntrustedBytes.
+			// The attacker has only five connections, but at 32 KiB each they exceed the limit of 128 KiB
+			// (minUntrustedBytes).
 			first := beginHandshake(t, l, "127.0.0.2", text)
 			for range minUntrustedBytes / maxHandshakeBytes {
 				beginHandshake(t, l, "127.0.0.2", text)

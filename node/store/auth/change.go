@@ -40,7 +40,7 @@ const (
 	DeleteRole                     // Role
 	GrantPermission                // Role, Permission
 	RevokePermission               // Role, Permission without Access
-	SetManaged                     // Managed (the users that the operator maintains), TokenKey; only the admin port proposes it
+	SetManaged                     // Managed, TokenKey; sets the operator's users, through the admin port only
 )
 
 // Change is one modification of the users, roles or permissions.

@@ -66,7 +66,8 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		t.Fatalf("later puts read the database %d times, want 0", *lookups-first)
 	}
 
-	// Every key was put three times. The deleted keys have restarted at version 1, and were then put once more.
+	// A key that was never deleted was put three times, by the three loops over all keys. Each deleted key (7, 100 to
+	// 199, and 300) was created again at version 1, and was then put once more by the last loop.
 	for i, version := range map[int]int64{
 		0:   3,
 		7:   2,

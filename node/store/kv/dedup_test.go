@@ -10,7 +10,9 @@ import (
 )
 
 // To apply each command at most once, the store keeps a window for each origin (proposing member): a bitmap of the
-// applied sequence numbers above a floor, below which all commands count as applied.
+// applied sequence numbers above a floor, below which all commands count as applied. The window spans MaxInFlight
+// numbers, and a command beyond it is rejected. Each command carries a floor, which can raise the window's floor but
+// never lowers it. An incarnation is one run of the origin.
 
 // A window admits the same commands as a plain set of all applied sequence numbers, and survives encoding and decoding.
 func TestWindowAgainstASet(t *testing.T) {
@@ -166,7 +168,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	if a, b := hashOf(t, s), hashOf(t, received); a != want || b != want {
 		t.Fatalf("hash after the restart = %s, and after the snapshot = %s; want %s", a, b, want)
 	}
-	// Nine of the steps put a key, and the store began at revision 1.
+	// Nine of the steps put a key (five in before, and four in after), and the store began at revision 1.
 	if v := fmt.Sprint(s.Revision(), received.Revision()); v != "10 10" {
 		t.Fatalf("revisions after the restart and the snapshot = %s, want 10 10", v)
 	}

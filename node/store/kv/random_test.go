@@ -16,6 +16,10 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
+// This file tests the store against a reference model (model_test.go), a simple in-memory implementation of the same
+// commands. Start reading at TestAgainstModel. A generator produces the random commands and reads. Before each use, it
+// is told the model's revision (now) and compacted revision (old), so that it picks revisions near them.
+
 // show formats a result for comparison. As on the wire, nil and empty slices are equal.
 func show(r *Result) string {
 	var b strings.Builder
@@ -281,6 +285,7 @@ func (p *modelTest) compareHistory(s *Store) {
 		p.fatalf("BareEvents(%d), compacted at %d: error = %v, want %v", from, p.model.compacted, err, wantErr)
 	}
 
+	// For each event, both texts also have the key's previous version.
 	// The model's previous version is expected only if its revision is not compacted.
 	for _, e := range p.model.events {
 		if err == nil && e.KV.ModRevision >= from {
@@ -421,7 +426,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 	}
 }
 
-// TestCheckWritesAgainstModel compares CheckWrites with a naive implementation, on random transactions.
+// TestCheckWritesAgainstModel compares CheckDuplicateWrites with a naive implementation, on random transactions.
 func TestCheckWritesAgainstModel(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		g := newGenerator(seed)

@@ -74,6 +74,7 @@ func TestPastPages(t *testing.T) {
 	}
 	mustApply(t, s, changes)
 
+	// The two lists start at the middle and at the first key. read is how many keys each has read so far.
 	for read := 0; read < keys/2; read += page {
 		for _, first := range []int{keys/2 + read, read} {
 			r := &RangeRequest{Key: numbered(first), End: []byte{0}, Limit: page, Revision: at}
@@ -102,7 +103,8 @@ func TestFirstPageBeforeDeletions(t *testing.T) {
 		mustApply(t, s, []Entry{w.entry(Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + 10)}})})
 	}
 
-	// Neither bound allows a step for each deleted key.
+	// The table maps the number of keys in the range to the allowed steps. Neither bound allows a step for each deleted
+	// key.
 	for end, maxSteps := range map[int]int{keys: keys / 4, 5: keys / 20} {
 		res, steps := readCounted(t, s, &RangeRequest{Key: numbered(0), End: numbered(end), Limit: 1, Revision: at})
 		if res.Count != int64(end) || steps > maxSteps {
@@ -159,7 +161,8 @@ func TestEmptyReadsStopWhenCanceled(t *testing.T) {
 func TestPastCountsAreKeptApart(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
-	mustApply(t, s, w.keys(0, 2*fewEvents)) // key i at revision i+2
+	// Key i is created at revision i+2, so revision at has the first at-1 keys.
+	mustApply(t, s, w.keys(0, 2*fewEvents))
 
 	for _, at := range []Revision{21, 11} {
 		for _, end := range []int{30, 15, 5} {

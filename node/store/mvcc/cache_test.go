@@ -113,6 +113,7 @@ func TestCacheKeepsKeysThatFit(t *testing.T) {
 		c.put(numbered(i), hashes.Uint64(), Meta{Version: 1})
 	}
 
+	// Restart the generator with the same seed, so that each key gets the same hash as above.
 	hashes, lost := rand.New(rand.NewPCG(1, 2)), 0
 	for i := range keys {
 		if _, ok := c.get(numbered(i), hashes.Uint64()); !ok {

@@ -6,8 +6,9 @@ import "testing"
 // sent in fewer messages. The hub normally joins small responses already when it queues them. These tests turn that off
 // with joinBytes = 0, so that each revision is queued as a separate response.
 
-// wantExtended takes the next response, extends it to at most maxEvents small events, and compares it with want. The
-// format is "watcherID@revision key=value/modRevision(previousValue/modRevision) ...". The ID -1 denotes progress.
+// wantExtended takes the next response, extends it to at most maxEvents small events, and compares it with want. For
+// example, "0@4 k001=b/4(a/2)" is a response to watcher 0 at revision 4. Its event puts b at revision 4, and has the
+// previous value a from revision 2. The watcher ID -1 denotes a progress notification.
 func (f *fixture) wantExtended(maxEvents int, want string) {
 	f.Helper()
 	f.runUntilIdle()
@@ -28,6 +29,7 @@ func TestExtendJoinsUpToProgress(t *testing.T) {
 	f.watch(Request{Key: key(2)})
 	f.wantResponses("0@1 created", "1@1 created")
 
+	// The store starts at revision 1. Key 1 is written at revisions 2, 4 and 6, and key 2 at 3, 5 and 7.
 	for _, value := range []string{"a", "b", "c"} {
 		f.write(put(1, value))
 		f.write(put(2, value))

@@ -12,7 +12,9 @@ import (
 )
 
 // The mover moves flushed tables of large values (keys that start with "v") out of Pebble's level 0 without rewriting
-// them. See mover.go.
+// them. It moves only tables of at least minMovedBytes. Without it, Pebble would rewrite level 0 once that has
+// level0Tables tables. If the mover's queue exceeds its backlog limit, flushes wait for it, each for up to
+// maxFlushDelay.
 
 // Flushed values leave level 0 without being rewritten. A few deletions do not cause a rewrite either, but many
 // deletions free their space.
@@ -109,7 +111,8 @@ func TestFlushDelayIsLimited(t *testing.T) {
 		d := openOn(t, slowOpenFS{vfs.NewMem(), time.Hour})
 		defer d.Close()
 
-		// The first table does not count towards the backlog, because the stalled move has dequeued it.
+		// The first table does not count towards the backlog, because the stalled move has dequeued it. The backlog is
+		// therefore exceeded only after backlog+2 flushes.
 		undelayed := d.mover.backlog + 2
 		for i := range undelayed {
 			if got := timeFlush(t, d, i); got != 0 {
@@ -136,6 +139,7 @@ func TestCloseWhileTheMoverIsStalled(t *testing.T) {
 		if err := d.Close(); err != nil {
 			t.Error(err)
 		}
+		// The mover's compaction may also start only after the database was closed.
 		compactUnlessClosed(t.Context(), d.DB, []byte("v"), []byte("w"))
 	})
 }
