@@ -63,9 +63,9 @@ func (c *cluster) recreateAndCheckIDs(t *testing.T, kept bool, id string, origin
 		t.Errorf("cluster ID = %s after %s, want the same ID: %t", now, id, kept)
 	}
 
-	for name, is := range c.suite.sim.memberIDs(c.namespace) {
-		if (originalIDs[name] == is) != kept {
-			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, is, originalIDs[name], kept)
+	for name, memberID := range c.suite.sim.memberIDs(c.namespace) {
+		if (originalIDs[name] == memberID) != kept {
+			t.Errorf("member ID of %s = %s after %s, want the same ID: %t", name, memberID, originalIDs[name], kept)
 		}
 	}
 }

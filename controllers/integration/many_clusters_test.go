@@ -273,8 +273,8 @@ func (w *manyClusters) waitReady(t *testing.T) {
 		firstNotReady := ""
 		for i := range list.Items {
 			r := &list.Items[i]
-			is := condition(r, api.ConditionReady)
-			if is.Status == metav1.ConditionTrue && is.ObservedGeneration == r.Generation &&
+			ready := condition(r, api.ConditionReady)
+			if ready.Status == metav1.ConditionTrue && ready.ObservedGeneration == r.Generation &&
 				r.Status.ReadyReplicas == r.DesiredReplicas() {
 				n++
 			} else if firstNotReady == "" {

@@ -244,8 +244,9 @@ func (s *script) cluster() {
 
 	w := emptyWorld(s.t, 1, tuning)
 	w.keepEntries = Index(s.number("keep", 0))
-	of := slices.Repeat([]Suffrage{SuffrageVoter}, s.number("voters", 3))
-	w.populate(membershipOf(append(of, slices.Repeat([]Suffrage{SuffrageLearner}, s.number("learners", 0))...)...))
+	voting := slices.Repeat([]Suffrage{SuffrageVoter}, s.number("voters", 3))
+	learning := slices.Repeat([]Suffrage{SuffrageLearner}, s.number("learners", 0))
+	w.populate(membershipOf(append(voting, learning...)...))
 	for range s.number("empty", 0) {
 		w.add(MemberID(len(w.ids)+1), Restored{})
 	}
@@ -325,10 +326,10 @@ func (s *script) messages() {
 	w := s.w
 	from := s.id("from")
 	to := s.id("to")
-	of := s.word("kind")
+	wantKind := s.word("kind")
 
 	for _, m := range slices.Clone(w.inflight) {
-		if (from != 0 && m.From != from) || (to != 0 && m.To != to) || (of != "" && kind(m.Body) != of) {
+		if (from != 0 && m.From != from) || (to != 0 && m.To != to) || (wantKind != "" && kind(m.Body) != wantKind) {
 			continue
 		}
 

@@ -80,22 +80,23 @@ func (w *world) resumeOldOperator() {
 func (w *world) checkStatus(s *snapshot, step Step) {
 	status := &api.RaftClusterStatus{}
 	Describe(status, 1, s.want, s.seen, step, w.now)
-	is := map[string]bool{}
+	isTrue := map[string]bool{}
 	for _, c := range status.Conditions {
-		is[c.Type] = c.Status == "True"
+		isTrue[c.Type] = c.Status == "True"
 	}
 
-	ready := is[api.ConditionReady]
+	ready := isTrue[api.ConditionReady]
+	reconcilingOrStalled := isTrue[api.ConditionReconciling] || isTrue[api.ConditionStalled]
 	switch {
-	case ready && (is[api.ConditionReconciling] || is[api.ConditionStalled] || is[api.ConditionProgressing]):
+	case ready && (reconcilingOrStalled || isTrue[api.ConditionProgressing]):
 		w.violation("Ready together with Reconciling, Stalled or Progressing: %v", status.Conditions)
 	case ready && step.Reason != api.ReasonHibernated &&
 		(status.UpdatedReplicas != s.want.Replicas || status.VotingMembers != s.want.Replicas):
 		w.violation("Ready with %d voters and %d updated of %d",
 			status.VotingMembers, status.UpdatedReplicas, s.want.Replicas)
-	case is[api.ConditionAvailable] && !s.seen.Available():
+	case isTrue[api.ConditionAvailable] && !s.seen.Available():
 		w.violation("Available although no member answers")
-	case !ready && !is[api.ConditionReconciling] && !is[api.ConditionStalled] && !s.want.Paused:
+	case !ready && !reconcilingOrStalled && !s.want.Paused:
 		w.violation("neither Ready nor Reconciling nor Stalled: %s", step)
 	}
 }

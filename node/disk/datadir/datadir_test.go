@@ -490,12 +490,12 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 		for seed := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(seed, uint64(cut))))
 			for _, file := range []string{"/log/1", "/store/current"} {
-				_, here := after.Open("data/member" + file)
-				_, there := after.Open(quarantined + file)
-				if (here == nil) == (there == nil) {
+				_, oldPathErr := after.Open("data/member" + file)
+				_, newPathErr := after.Open(quarantined + file)
+				if (oldPathErr == nil) == (newPathErr == nil) {
 					t.Fatalf("power lost after %d operations, seed %d: %s must be in exactly one place, "+
 						"but opening the old path gives %v and the new path gives %v",
-						cut, seed, file, here, there)
+						cut, seed, file, oldPathErr, newPathErr)
 				}
 			}
 
@@ -525,7 +525,7 @@ func TestErrorMessagesReportTheActualCause(t *testing.T) {
 		_, err := Open(faulty, "data", "a", 0, seededRandom(1))
 		return err
 	}
-	_, name := Open(disk, "data", "b", 0, seededRandom(1))
+	_, wrongName := Open(disk, "data", "b", 0, seededRandom(1))
 	_, missing := OpenStopped(disk, "none")
 
 	for _, c := range []struct {
@@ -535,7 +535,7 @@ func TestErrorMessagesReportTheActualCause(t *testing.T) {
 		{denied(vfstest.OpLock), fmt.Sprintf("user ID %d", syscall.Geteuid()), "in use"},
 		{denied(vfstest.OpLock), "fsGroup", "another process"},
 		{denied(vfstest.OpOpen), "fsGroup", "damaged"},
-		{name, `belongs to member "a", not "b"`, "damaged"},
+		{wrongName, `belongs to member "a", not "b"`, "damaged"},
 		{missing, "none holds no member", "foreign"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.want) || strings.Contains(c.err.Error(), c.unwanted) {
@@ -543,8 +543,8 @@ func TestErrorMessagesReportTheActualCause(t *testing.T) {
 		}
 	}
 
-	if !errors.Is(name, ErrForeign) || !errors.Is(name, ErrCorrupt) {
-		t.Errorf("Open with another name: error = %v, want both ErrForeign and ErrCorrupt for the operator", name)
+	if !errors.Is(wrongName, ErrForeign) || !errors.Is(wrongName, ErrCorrupt) {
+		t.Errorf("Open with another name: error = %v, want both ErrForeign and ErrCorrupt for the operator", wrongName)
 	}
 }
 

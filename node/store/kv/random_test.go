@@ -430,7 +430,7 @@ func testAgainstModel(t *testing.T, g testEngine) {
 func TestCheckWritesAgainstModel(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		g := newGenerator(seed)
-		rejected, both := 0, 0
+		rejected, putAndDeleted := 0, 0
 		for range 20_000 {
 			x := g.txn(0, false)
 			rewrites, err := x.CheckDuplicateWrites(t.Context())
@@ -440,13 +440,13 @@ func TestCheckWritesAgainstModel(t *testing.T) {
 			if err != nil {
 				rejected++
 			} else if rewrites {
-				both++
+				putAndDeleted++
 			}
 		}
 
-		if rejected < 1000 || both < 20 {
+		if rejected < 1000 || putAndDeleted < 20 {
 			t.Errorf("seed %d: coverage: %d were rejected and %d put and delete a key, want at least 1000 and 20",
-				seed, rejected, both)
+				seed, rejected, putAndDeleted)
 		}
 	}
 }
