@@ -21,6 +21,11 @@ import (
 // This file reconciles RaftBackupSchedules. A schedule creates a RaftBackup whenever one is due, and deletes old
 // RaftBackup objects. It has two conditions: Ready reports whether the schedule is valid, and BackingUp reports whether
 // its backups succeed.
+//
+// A RaftBackup is unfinished until it is complete or has failed. An unfinished RaftBackup is "pending" if something
+// blocks it from running, and otherwise it is running. Its "record" is an annotation with its original identity,
+// creation time and final status. The record survives when a tool such as Velero restores the object without its
+// status.
 
 // The number of finished RaftBackup objects that are kept per schedule. Deleting one does not delete the stored backup.
 const (
@@ -138,6 +143,7 @@ func (c *Controller) runIfDue(
 	newestFirst []api.RaftBackup,
 	now time.Time,
 ) metav1.Condition {
+	// due is the latest scheduled time that has passed since the last run, or zero if no backup is due.
 	s.Status.NextScheduleTime = nil
 	due, next, err := runs(s.Spec, lastRun(s), now)
 	if err != nil {
@@ -148,8 +154,9 @@ func (c *Controller) runIfDue(
 	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 
-	// A due backup waits for an earlier backup that is still running. It does not wait for a pending backup, which it
-	// replaces.
+	// A due backup waits for an earlier backup that is still running. It does not wait for a pending backup, which
+	// failReplaced marks as failed once a newer backup exists. A running backup with the due backup's own name is not
+	// an earlier backup: a previous reconcile has created it, but has not updated the status.
 	running := slices.IndexFunc(newestFirst, func(b api.RaftBackup) bool { return isUnfinished(b) && !isPending(&b) })
 	switch {
 	case running >= 0 && !due.IsZero() && newestFirst[running].Name != backupName(s, due):
@@ -224,11 +231,12 @@ func hasScheduledName(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasPrefix && err == nil
 }
 
-// isOldRun reports whether b is an old RaftBackup that was applied again without its record. That is the case if b is
-// the schedule's last successful backup, or is older than it. Names sort by time, so they can be compared.
+// isOldRun reports whether b is an old RaftBackup that was applied again without its record, rather than a new run.
+// That is the case if b is the schedule's last successful backup, or if it is older than both that backup and the
+// schedule's last run. Names end with a timestamp, so they sort by time.
 //
-// After the schedule is edited, however, its newest run may have an earlier time than the last success. To count as
-// old, b must therefore be older than the schedule's last run too.
+// Both comparisons are needed because, after the schedule is edited, a new run may have an earlier time than the last
+// successful backup.
 func isOldRun(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))
@@ -377,6 +385,8 @@ func listBackups(
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), strings.Compare(b.Name, a.Name))
 	})
 
+	// A backup's status lists the older backups that it has pruned. The newest come first, so pruned is complete by the
+	// time that the loop reaches those backups.
 	var pruned []string
 	complete, failed := 0, 0
 	for _, b := range list.Items {

@@ -66,6 +66,8 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 		return Created{}, err
 	}
 	m := r.newManifest(req, cluster, member)
+	// ErrMissing is the normal case: no backup has this name yet. Any other result ends the call, either with the
+	// manifest of an earlier attempt or with an error.
 	if earlier, err := r.earlierAttempt(ctx, m); !errors.Is(err, catalog.ErrMissing) {
 		return Created{Manifest: earlier}, err
 	}
@@ -130,10 +132,12 @@ func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.
 	return earlier, nil
 }
 
-// upload uploads the snapshot, and fills in the remaining fields of m. For diverged, see Created.Diverged.
+// upload uploads the snapshot, and fills in the remaining fields of m. diverged is true if the backup starts a new
+// branch (a separate history of the cluster) in the repository.
 func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) (diverged bool, err error) {
-	// List before taking the snapshot. The snapshot then includes every listed write, unless the cluster was rolled
-	// back.
+	// List the repository before taking the snapshot. The snapshot then includes every write that the listing shows,
+	// unless the cluster was rolled back. PlaceBackup below relies on this to detect a rollback, for which the source
+	// also reports its history at the last revision in the listing (NewestEnd).
 	c, err := r.RecentCatalog(ctx, m.ClusterID)
 	if err != nil {
 		return false, err
@@ -223,7 +227,9 @@ func (r creator) publish(ctx context.Context, m format.Manifest) (format.Manifes
 		return m, err
 	}
 
-	// The name exists. Either this request was retried, or a concurrent backup has taken the name.
+	// A manifest of this name already exists. It may be this attempt's own manifest, if the object store client has
+	// retried the write. If it refers to another snapshot object, a concurrent attempt or backup was faster, and this
+	// attempt's snapshot is not needed.
 	earlier, err := r.earlierAttempt(ctx, m)
 	nameTaken := earlier.Data != "" && earlier.Data != m.Data
 	if nameTaken {

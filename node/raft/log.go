@@ -39,6 +39,7 @@ func newMemlog(r Restored) (memlog, error) {
 	var l memlog
 	l.reset(r.LogStart)
 
+	// The indexes must be consecutive, except that r.Entries may omit entries up to r.OnDisk.
 	before := l.last
 	for _, e := range r.Entries {
 		gapIsOnDisk := e.Index > before.Index && e.Index-1 <= r.OnDisk
@@ -111,8 +112,9 @@ func (l *memlog) term(i Index) (Term, bool) {
 // at returns the entry at i, which must be in memory.
 func (l *memlog) at(i Index) *Entry { return &l.entries[i-l.firstInMemory()] }
 
-// repair restores the content of a lost entry, which may or may not be in memory. The caller must have verified that e
-// matches the lost entry. repair returns false if e is a membership that cannot be decoded.
+// repair restores the content of a lost entry, which is an entry that was damaged on disk, so that only its index, term
+// and checksum are known. The entry may or may not be in memory. The caller must have verified that e matches it.
+// repair returns false if e is a membership that cannot be decoded.
 func (l *memlog) repair(e Entry) bool {
 	if e.Kind == EntryMembership {
 		m, err := DecodeMembership(e.Payload)
@@ -146,15 +148,16 @@ func (l *memlog) holdsSpan(s Span) bool {
 // terms, because the same term can have two leaders after disks were restored to an older state.
 func (l *memlog) differs(e *Entry) bool {
 	if t, known := l.term(e.Index); !known || t != e.Term {
-		// A compacted entry cannot have a higher term than the log's start.
+		// If the term is known, it differs. Otherwise e is beyond the end of the log, or compacted. A compacted entry
+		// can still be known to differ, because its term cannot be higher than the term at the log's start.
 		return known || (e.Index < l.start.Position.Index && e.Term > l.start.Position.Term)
 	}
 	return e.Index >= l.firstInMemory() && l.at(e.Index).Sum != e.Sum
 }
 
 // findConflictByTerm returns the last position at or before i whose term is at most t. Another log that has term t at
-// index i cannot agree with this log beyond that position. The search skips whole terms; see handleAppendRejected for
-// an example.
+// index i cannot agree with this log beyond that position. For example, in the log 1@1 2@1 3@4 4@4 5@4, the result for
+// i = 5 and t = 3 is 2@1.
 func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 	i = min(i, l.last.Index)
 	for n := len(l.termStarts) - 1; n >= 0; n-- {
@@ -206,7 +209,7 @@ func (l *memlog) trim(upTo Index, maxBytes int) {
 	}
 }
 
-// dropUpTo drops all entries up to an index from memory.
+// dropUpTo drops all entries up to an index from memory. The limit of -1 also drops entries without a payload.
 func (l *memlog) dropUpTo(upTo Index) { l.trim(upTo, -1) }
 
 // compact makes the log begin after start.

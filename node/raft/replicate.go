@@ -6,9 +6,20 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
+// This file implements log replication: proposals, appends and their replies, and the commit rule. In examples, 7@2 is
+// the entry with index 7 and term 2.
+//
+// The leader keeps a progress record for each peer: the peer has acknowledged the entries up to p.match, and p.next is
+// the next entry to send. As in etcd, a peer is in one of three modes. ModeProbe sends one append at a time until the
+// logs are known to agree, ModeStream pipelines appends, and ModeSnapshot waits for a snapshot to arrive.
+//
+// The core does no I/O. If it needs entries that are no longer in memory, it requests them with a Fetch, and the caller
+// delivers them later through Fetched.
+
 // append adds a new entry to the leader's log and returns its position.
 func (c *Core) append(kind EntryKind, payload []byte) Position {
 	e := Entry{Index: c.log.last.Index + 1, Term: c.hard.Term, Kind: kind, Payload: payload}
+	// Seal computes the entry's checksum.
 	e.Seal()
 	if err := c.log.append([]Entry{e}); err != nil {
 		panic(fmt.Sprintf("raft: leader %v made an entry that it cannot read: %v", c.cfg.ID, err))
@@ -70,7 +81,8 @@ func (c *Core) Backlogged(backlogged bool) {
 
 // accept appends the proposal to the log, or returns the reason for rejecting it.
 func (c *Core) accept(p Proposal) Refusal {
-	// The size of p itself is not counted. Otherwise a stream of small proposals could starve a large proposal.
+	// The size of p itself is not counted. Otherwise a stream of small proposals could starve a large proposal. While
+	// disk space is low, proposals that help to free space (Space.Prefers) are accepted even if the leader is busy.
 	busy := c.backlogged || c.uncommitted >= c.cfg.MaxUncommittedBytes
 	switch {
 	case c.role != RoleLeader:
@@ -93,6 +105,7 @@ func (c *Core) accept(p Proposal) Refusal {
 func (c *Core) handleForward(m Message, f Forward) {
 	refused := map[Refusal][]uint64{}
 	for _, p := range f.Proposals {
+		// If the sender has a higher term, this member cannot be its leader.
 		reason := RefusedNoLeader
 		if m.Term <= c.hard.Term {
 			reason = c.accept(p)
@@ -123,7 +136,8 @@ func (c *Core) replicate(p *progress) {
 	}
 }
 
-// sendAppend sends the entries from p.next on. It returns false if they are not in memory.
+// sendAppend sends the entries from p.next on. If they are no longer in memory, it requests them from disk or starts a
+// snapshot instead, and returns false.
 func (c *Core) sendAppend(p *progress) bool {
 	prev := p.next - 1
 	term, ok := c.log.term(prev)
@@ -173,8 +187,10 @@ func (c *Core) fetch(p *progress) {
 // means that the log no longer has them.
 func (c *Core) Fetched(f Fetch, s Span) {
 	switch {
+	// This member needs the entries itself, to apply them.
 	case f.To == c.cfg.ID:
 		c.handleReread(s)
+	// A peer needs the entries to replace its damaged copies.
 	case f.Repair:
 		c.handleRepairFetched(f.To, s.Entries)
 	default:
@@ -288,7 +304,8 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 		return
 	}
 
-	// merge skips entries whose positions the log already has, so it would not restore their lost content.
+	// If this member's disk has damaged an entry, the log still has the entry's position, but not its content. Restore
+	// such entries from the append now, because merge skips positions that the log already has.
 	c.repairEntries(a.Entries)
 
 	// The consistency check: if this log holds Prev, it equals the leader's log up to there (Log Matching). A committed
@@ -310,9 +327,11 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 	// The ack waits for the fsync (thesis §3.8). Otherwise leader A could commit an entry on B's ack and answer the
 	// client, and B could lose the entry in a power failure. B and C could then elect a leader that overwrites it.
 	//
-	// The ack always covers all committed entries. If this member learned a newer commit index from a snapshot, a
-	// deposed leader may hold different entries at those indexes. That leader still cannot commit them with this ack,
-	// because the quorum that elected the newer leader has moved to a higher term.
+	// The ack covers at least this member's commit index, even if that is beyond the append. A snapshot may have raised
+	// that index, so the sender could be a deposed leader with different entries there. This is safe: that leader
+	// cannot commit them, because the quorum that elected the newer leader has moved to a higher term.
+	//
+	// ackLimit lowers the ack so that it stops before an uncommitted entry that is damaged on this disk.
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
 }
 
@@ -381,9 +400,9 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 	}
 
 	if r.Match > c.log.last.Index {
-		// The follower holds more committed entries than this leader, so a disk was restored to an older state. Probe
-		// with this term's entries at the next heartbeat, so that the follower detects the conflict (see
-		// committedConflict).
+		// The follower holds more committed entries than this leader, so a disk was restored to an older state. At the
+		// next heartbeat, probe from the first entry of this term (c.noop), so that the follower detects the conflict
+		// (see committedConflict).
 		p.becomeProbe(c.noop)
 		p.probeSent = true
 		return

@@ -17,6 +17,11 @@ import (
 // This file simulates clients that hold leases. Each successful grant or renewal promises that the lease lasts for its
 // TTL from the time of the request. The run fails if a leader expires a lease before then, renews a revoked lease, or
 // never expires an abandoned lease.
+//
+// Nothing here blocks: w.after, h.later and await schedule callbacks in virtual time, which is counted in microseconds.
+// A host is the simulated machine of one member, and h.inThisRun wraps a callback so that it is dropped if the host's
+// process has exited in the meantime. w.noFaults is set while the cluster starts and in the final phase of a run, in
+// which all leases must expire.
 
 // firstLease is the first lease ID that these clients use. Lower IDs belong to housekeeping commands (see
 // housekeeping.go).
@@ -152,9 +157,12 @@ func (w *World) grantLease(held *heldLease) {
 	})
 }
 
-// renewLease renews the lease on a member that considers itself the leader, and schedules the next renewal. Like a real
-// member, it first tries the fast path (renewAhead), and falls back to a renewal after a linearizable read
-// (confirmRenewal). The client sometimes abandons or releases the lease instead.
+// renewLease renews the lease on a member that considers itself the leader, and schedules the next renewal. The client
+// sometimes abandons or releases the lease instead.
+//
+// Like a real member, it first tries the fast path, renewAhead, which does not wait for the store. If the result
+// depends on entries that are not applied yet, it waits for a linearizable read (h.barrier), and then calls
+// confirmRenewal.
 func (w *World) renewLease(held *heldLease) {
 	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the client abandons the lease
 		return
@@ -186,6 +194,7 @@ func (w *World) renewLease(held *heldLease) {
 			}
 		})
 	})
+	// Schedule the next renewal now, whatever the outcome of this one.
 	retry()
 }
 

@@ -8,8 +8,11 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// readKey reads a key from the host's own store. Clients write each "own-" key only once, so it returns an error if
-// such a key has several versions without having been retried.
+// readKey reads a key from the store of a host, which is the simulated machine of one member.
+//
+// It also detects a write that was applied twice. Clients write each key with the prefix "own-" only once, so such a
+// key must have version 1, unless its client has retried the write (checker.repeated). Otherwise readKey returns an
+// error.
 func (h *host) readKey(key string) (value string, revision int64, err error) {
 	res, err := h.store.Read(context.Background(), command.Txn{
 		Success: []command.Op{{Range: &command.RangeRequest{Key: []byte(key)}}},
@@ -30,9 +33,8 @@ func (h *host) readKey(key string) (value string, revision int64, err error) {
 	return string(found.Value), int64(found.ModRevision), nil
 }
 
-// readLocal reads a key from the host's own store, and checks that the key's revision never goes backwards within one
-// run of the process. ok is false if the read has crashed the process. stateChecker.checkStore separately checks that
-// the store holds no uncommitted data.
+// readLocal is like readKey, but also checks that the key's revision never goes backwards within one run of the
+// process. ok is false if the read has failed, which crashes the process or fails the simulation.
 func (h *host) readLocal(key string) (value string, ok bool) {
 	value, revision, err := h.readKey(key)
 	if h.stoppedBy(err) {
@@ -46,10 +48,12 @@ func (h *host) readLocal(key string) (value string, ok bool) {
 	return value, true
 }
 
-// readSerializable sometimes sends serializable reads to the member that answered the last request. It reads the given
-// key, and checks that the member returns the last write that it acknowledged to this client.
+// readSerializable reads the given key, one time in three, from the member that answered the client's last request. It
+// also checks that this member returns the last write that it acknowledged to the client.
 func (c *client) readSerializable(key string) {
 	h := c.member
+	// Skip a member that is down or paused, and a member whose store is known to be wrong: it has diverged from the
+	// majority, or the simulator has silently altered one of its rows.
 	serves := h.up() && !h.diverged && c.w.now >= h.pausedUntil
 	if !serves || h.alteration.active || c.w.rng.IntN(3) > 0 {
 		return
@@ -58,6 +62,7 @@ func (c *client) readSerializable(key string) {
 		return
 	}
 
+	// The check applies only if the same process has acknowledged the write. After a restart, the store may lag.
 	if k := c.lastWrite; k.member == h && k.runID == h.runID {
 		if got, ok := h.readLocal(k.key); ok && got != k.value {
 			c.w.fail("member %d returns %q for %s after it acknowledged %q", h.id, got, k.key, k.value)

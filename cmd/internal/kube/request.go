@@ -30,6 +30,10 @@ const (
 
 // request writes value to a spec field, and then waits like await. It fails if another client changes the request in
 // the meantime.
+//
+// Cluster embeds a pointer to the RaftCluster, and patchJSON and await overwrite the object behind that pointer.
+// Although the receivers in this file are values, c.Spec and c.Status therefore show the latest state, also to the
+// caller.
 func (c Cluster) request(
 	ctx context.Context,
 	field string,
@@ -130,6 +134,7 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 		// Any other error may be temporary. Show it as progress, and keep polling.
 		case err != nil:
 			state = err.Error()
+		// The operator has observed the current spec, so the status is up to date.
 		case read.Status.ObservedGeneration == read.Generation:
 			*c.RaftCluster = *read
 			if done, err := check(); done || err != nil {
@@ -138,6 +143,7 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 			if now := meta.FindStatusCondition(c.Status.Conditions, api.ConditionProgressing); now != nil {
 				state = c.Status.FullMessage(*now)
 			}
+		// The operator has not observed the spec yet. After operatorDelay, report the initial value of state.
 		case time.Since(began) < operatorDelay:
 			return false, nil
 		}

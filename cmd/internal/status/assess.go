@@ -15,8 +15,9 @@ import (
 // the operator there are two more sources, which matter when members do not respond: the readiness of the Pods
 // (Member.Probe), and the verdict that the operator last stored in the RaftCluster (Cluster.Recorded).
 //
-// Pass and Undetermined add a check only if its topic has none yet. Each check function therefore adds the problems
-// first, and then calls them as a fallback.
+// c.Add always adds a check. c.Pass and c.Undetermined add a check only if its topic has none yet. Each check function
+// therefore adds the problems first, and then calls Pass or Undetermined as a fallback, of which only the first call
+// has an effect.
 
 // The topics of the checks that Assess adds.
 const (
@@ -124,6 +125,7 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 		m.Disk = diskState(r.Disk)
 	}
 
+	// A member that reports that it has not joined, or has no usable data, keeps that state as its role.
 	usable := m.Report == nil || m.Report.State == admin.StateJoined
 	if membership != nil && usable {
 		m.updateRole(membership)
@@ -192,7 +194,7 @@ func diskState(d *admin.Disk) string {
 	return "ok"
 }
 
-// verdict turns the quorum analysis in proven into the verdict that is shown to the user.
+// verdict turns the conclusion of package admin about the quorum into the verdict that is shown to the user.
 func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	joined := c.joined()
 	if c.Recorded != nil && len(joined) == 0 {
@@ -240,6 +242,7 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 		return ""
 	case len(leader.Alarms) > 0:
 		return "an alarm blocks writes"
+	// If the leader's disk is completely full, or too few other disks have any space left, even deletes are restricted.
 	case leader.NoSpace && (isFull(leader) || leader.Membership.QuorumMargin(hasSpace) < 0):
 		return "only for reads and for deletes by root, because disks are full"
 	case leader.NoSpace:
@@ -249,7 +252,8 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 }
 
 // verdictWithoutMembers returns the verdict when no member of the cluster has responded. It starts from the operator's
-// recorded verdict, and corrects that using Pod readiness, which stays current even if the operator is down.
+// recorded verdict, and corrects that using Pod readiness, which stays current even if the operator is down. Without
+// reports from members, quorum is based on the Pods too.
 func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	recorded := *c.Recorded
 	ready := fmt.Sprintf("%d of %d members are ready", c.countReady(), len(c.Members))
@@ -318,6 +322,8 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 		}
 	}
 
+	// Both fields are log indexes: the newest at which the members' states differed without a majority, and the newest
+	// at which a majority agreed.
 	if leader != nil && leader.Suspected > leader.Attested {
 		c.Add(TopicMembers, Warning, runbookMemberUnhealthy,
 			"the states of the members differ at index %d, and no majority agrees", leader.Suspected)
@@ -402,6 +408,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	return ""
 }
 
+// checkAlarms uses only the reports of quorate members. Those have just completed a linearizable read, so their alarms
+// are current.
 func (c *Cluster) checkAlarms() {
 	for _, r := range c.joined() {
 		if r.Quorate && len(r.Alarms) > 0 {

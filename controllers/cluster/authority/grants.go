@@ -13,6 +13,9 @@ import (
 // Client certificates are revoked through grants. A holder is a client Secret or a ServiceAccount to which the spec
 // gives access. Each holder gets a grant, a number that is never reused and that all its certificates carry. Members
 // receive the list of valid grants, so removing a holder from the list revokes all its certificates. See pki.Grants.
+//
+// The list reaches the members as a file in the Secret that they mount as their TLS directory. A revocation is
+// therefore not immediate. State.Revoking stays set until all running members have loaded the new files.
 
 const (
 	// seriesLength is the number of random characters in pki.Grants.Series, which amounts to 60 bits.
@@ -116,6 +119,8 @@ func (s *State) readmitCAs() {
 // revocationWaitsFor explains why members may still accept a certificate that the spec revokes. It returns "" if no
 // member does. Pods that are not running are ignored, because they get the newest files when they start.
 func (s *State) revocationWaitsFor(in Input) string {
+	// s.Directory() is the content that the members' Secret should have, and in.Directory is its actual content. Each
+	// member reports the digest of the files that it has loaded, which Uses compares.
 	digest := pki.Digest(s.Directory())
 	if s.hasUnwantedGrant(in) || (s.Revoking && pki.Digest(in.Directory) != digest) {
 		return "waiting for the Secrets to be updated"

@@ -67,6 +67,9 @@ func UserSecretNames(c *api.RaftCluster) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }
 
+// userSecrets reads and validates the Secrets that spec.tls refers to. A server certificate must be currently valid and
+// signed by its CA. A member certificate must also identify a member of this cluster. The client CA Secret needs only a
+// ca.crt that can be parsed.
 func (in Input) userSecrets() userSecrets {
 	spec := in.Cluster.Spec.TLS
 	server := func(c certificate, ca []byte) error {

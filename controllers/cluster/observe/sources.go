@@ -22,6 +22,9 @@ import (
 
 // dataSources resolves the sources from which the cluster gets its data: the initial restore, the in-place restore and
 // the migration. It also reads the Job of a restore or recovery that is in progress.
+//
+// The functions in this file distinguish two kinds of failure. A problem is a text that the planner shows in the status
+// while the operation waits, for example for a missing Secret. An error makes the observation fail, and is retried.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
 	if c.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
@@ -80,14 +83,14 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 		}
 	}
 
-	// Also trust the cluster's own key. An earlier RaftCluster of this name may have continued the source cluster, and
-	// signed its backups with the same Secret.
+	// If signatures are verified at all, also trust the cluster's own key. An earlier RaftCluster of this name may have
+	// been restored from the same source, and then have signed its own backups with the same Secret.
 	own := c.Status.Signing.PublicKey
 	if own != "" && len(r.Spec.PublicKeys) > 0 && !slices.Contains(r.Spec.PublicKeys, own) {
 		r.Spec.PublicKeys = append(r.Spec.PublicKeys, own)
 	}
 
-	// The digest covers every input that affects the restore Job, so that the planner notices when one changes.
+	// The digest is a hash of every input that affects the restore Job. When it changes, the planner replaces the Job.
 	inputs := []any{
 		r.Spec, c.RestoresByDefault(), ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
 		c.Spec.PodTemplate, c.Spec.JobPodTemplate, c.Spec.ServiceAccountName, c.Spec.ServiceAccountTemplate,
@@ -132,9 +135,11 @@ func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.R
 	return "", nil
 }
 
-// addSurvivingKey adds the public key with which an earlier cluster of the same name signed its backups to r, if that
-// key still exists. A failed API request is returned as an error instead of a problem, because the restore's digest
-// would otherwise be computed without the key, and the changed digest would stop a running Job.
+// addSurvivingKey is for a cluster whose spec configures no signing. An earlier cluster of the same name may still have
+// signed its backups. If that cluster's signing key still exists, addSurvivingKey adds the public key to r.
+//
+// A failed API request is returned as an error, not as a problem. With a problem, the restore's digest would be
+// computed without the key, and the changed digest would stop a running Job.
 func (o Observer) addSurvivingKey(
 	ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec,
 ) (problem string, _ error) {

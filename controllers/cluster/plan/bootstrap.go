@@ -19,6 +19,11 @@ import (
 //
 // The other members then join like in a scale-out. If members already belong to a cluster, the operator adopts its ID
 // instead (adoptCluster). The file also has awaitQuorum, which explains why there is no leader.
+//
+// A rule is a function that returns the operator's next step and true, or false if it does not apply. The first rule
+// that applies wins. want is the spec, seen is the observed state, and seen.Persisted is the stored status. A Pod's
+// Report is its member's status, or nil if the member did not respond. A member with an empty volume reports
+// StateUnjoined. A cluster is "initialized" once it has had all its voters, or has served clients.
 
 // awaitGarbageCollection is the rule that waits until Kubernetes has deleted the objects of a deleted RaftCluster of
 // the same name. The old members may still respond, but they and their volumes are about to disappear. Adopting them
@@ -166,6 +171,7 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 		Message:   "the first member was lost before the cluster served clients: bootstrapping a new cluster",
 	}
 
+	// Every Pod has a report, because cannotRecover has checked that.
 	for _, p := range seen.Pods {
 		if p.Report.State == admin.StateUnjoined {
 			continue
@@ -211,6 +217,7 @@ func cannotRecover(want Spec, seen Observation) bool {
 		}
 	}
 
+	// During a joint membership change, the old voters need a quorum too.
 	m := seen.Membership()
 	return m == nil || !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters())
 }

@@ -12,17 +12,19 @@ import (
 
 // An in-place restore replaces the data of an initialized cluster with a backup. The operator first shows a plan in the
 // status, and the user confirms it by copying the plan's ID into the spec. The operator then stops all Pods, and runs a
-// Job that writes the restored data into a standby directory on the first member's volume, next to the old data. The
-// restored data has a new cluster ID. The Pod template lists the abandoned cluster IDs, and a member starts with
-// whichever data is not abandoned. The restore can therefore be canceled until the old data is deleted:
+// Job that writes the restored data into a standby directory on the first member's volume, next to the old data.
 //
-//	phase        cluster ID  abandoned  Pods             the old data
-//	Running      old                    none             stays
-//	Starting     new         old        the first        stays; the restored member is closed to clients
-//	CleaningUp   new         old        the first        is deleted
-//	Complete     new         old        the other rules add the members, and then open the cluster
-//	Canceling    old         new        none             stays; follows Running or Starting
-//	Canceled     old         new        the other rules start the old members
+// The restored data has a new cluster ID. To switch between the old and the restored data, the operator "abandons" one
+// of the two cluster IDs, by listing it in the Pod template. A member starts with whichever data is not abandoned. The
+// restore can therefore be canceled until the old data is deleted:
+//
+//	phase        cluster ID  abandoned  running Pods       the old data
+//	Running      old                    none               stays
+//	Starting     new         old        the first          stays; the restored member is closed to clients
+//	CleaningUp   new         old        the first          is deleted
+//	Complete     new         old        all, as they join  is gone; the cluster then opens to clients
+//	Canceling    old         new        none               stays; this phase follows Running or Starting
+//	Canceled     old         new        all                is in use again
 //
 // Invariants:
 //
@@ -34,6 +36,11 @@ import (
 //   - A cluster that may be serving clients is stopped only if nothing is known that would keep it from starting again
 //     (see checkRestart).
 //   - From Running on, the steps depend only on the status. The only field of the request that is still read is cancel.
+//
+// A rule returns the operator's next step, or false if it does not apply. A finding adds an explanation to the message
+// of a step that a rule has chosen. Step.Recreates names the objects that a step deletes and expects to get back: a Pod
+// (newPod), or a Pod and its claim (newMember). The operator first tests their creation with a dry run, and
+// seen.Refused holds the API server's error if that has failed.
 
 // RestoreInPlace is spec.restoreInPlace, together with the backup that it resolves to.
 type RestoreInPlace struct {
@@ -97,6 +104,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 		return "the members would not start again, because " + seen.Refused[newPod(want.Pod(0))]
 	}
 
+	// These rules keep the operator from changing the cluster. If one of them applies, its message is the reason.
 	for _, r := range []rule{deleting, paused, foreignMembers, hibernate} {
 		if s, applies := r(want, seen); applies {
 			return s.Message
@@ -120,7 +128,8 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	}
 
 	if seen.StatefulSet.Revision == "" {
-		return Step{}, false // checkTemplate cannot determine yet whether the template has changed
+		// The StatefulSet controller has not observed the template yet, so checkRestart proves nothing.
+		return Step{}, false
 	}
 
 	p.Phase, p.Message = api.PhaseRunning, ""
@@ -135,6 +144,8 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 		}
 	}
 
+	// If the spec has a new image with which the members have never been healthy, its rollout waits until after the
+	// restore.
 	return Step{
 		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
 		Reason:    api.ReasonRestoring,
@@ -199,14 +210,17 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		return deleteJob(j, s)
 	case stopped && claim.Terminating:
 		return s.withWait("%s: waiting until claim %s is gone", s.Message, claim.Name)
+	// A claim without a volume whose StorageClass or attributes differ from the spec may never be bound. Replace it.
 	case stopped && claim.Empty && (claim.OtherClass || claim.hasEarlierAttributes(want)):
 		s.Action = DeleteEmptyClaim{claim}
 		return s
+	// The volume cannot hold both copies of the data. Its old data may go if the other members suffice for a rollback.
 	case stopped && tooSmall && othersHoldQuorum(want, seen) && isReplaceable(seen, claim):
 		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
 		s.Message = fmt.Sprintf("volume %s has no room for both the old and the restored data: replacing it",
 			claim.Name)
 		return s
+	// Otherwise the user must make room. A claim without a MemberID has no old data that could be discarded.
 	case tooSmall && claim.MemberID == "":
 		return failedRestore(s, j.Problem+"; raise storage.size")
 	case tooSmall:
@@ -259,6 +273,8 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	if seen.templateAbandons(status.OldClusterID) {
 		replicas = 1
 	}
+	// isCurrent and isOutdated compare the first Pod with the StatefulSet's template. Both are false if the Pod is
+	// missing or terminating.
 	isCurrent := first.Name != "" && !first.Terminating && !seen.outdated(first)
 	isOutdated := first.Name != "" && !first.Terminating && !isCurrent
 	isEmpty := isCurrent && first.Report != nil && first.Report.State == admin.StateUnjoined
@@ -266,6 +282,7 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	switch {
 	case seen.Job != nil:
 		return deleteJob(seen.Job, s)
+	// The restored data is gone, so run the Job again.
 	case !hasClaim || claim.Terminating || claim.Empty || (isEmpty && replicas == 1):
 		return enterPhase(s, status, api.PhaseRunning, "the restored volume was lost before it served clients")
 	case set.Replicas != replicas:
@@ -273,7 +290,9 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 		s.Message += ": starting only the restored member"
 	case replicas == 0:
 		return s.withWait("%s: waiting until the StatefulSet's template marks the old cluster as abandoned", s.Message)
-	case isOutdated && !first.Running && first.Report == nil: // as in deleteDeadPods
+	// A Pod from an older template must be recreated. It can simply be deleted if no member runs in it. If it runs
+	// anything but the restored member, it is deleted only if a dry run shows that it can be recreated.
+	case isOutdated && !first.Running && first.Report == nil:
 		s.Action = DeletePod{Pod: first, StatefulSet: set}
 	case isOutdated && !seen.isMember(first) && seen.Refused[newPod(first.Name)] == "":
 		s.Action, s.Recreates = DeletePod{Pod: first, StatefulSet: set}, newPod(first.Name)

@@ -22,6 +22,10 @@ import (
 // A restore never overwrites data. It starts either after all members have reported empty volumes (beginRestore), or
 // while no member has a volume at all (restoreBeforePods). An in-place restore (inplace.go) runs its Job with the same
 // functions.
+//
+// A rule is a function that returns the operator's next step, or false if it does not apply. want is the spec, seen is
+// the observed state, and seen.Persisted is the stored status. A cluster is "initialized" once it has had all its
+// voters, or has served clients.
 
 // Restore describes the backup to restore (see api.RaftCluster.InitialRestore).
 type Restore struct {
@@ -178,13 +182,15 @@ func (o Observation) restoreJobSucceeded(run RunJob) bool {
 }
 
 // advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. It prepares the member's
-// volume, runs the Job, and handles the Job's failure.
+// volume, runs the Job, and handles the Job's failure. run describes the Job that is wanted. The existing Job, if there
+// is one, counts as that Job only if it has the same Key.
 func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	j := seen.Job
 	claim, hasClaim := seen.claim(run.Member)
 	growsAutomatically := !want.MaxStorage.IsZero()
 
-	// Prepare the volume once the Pods are gone. Until then, advanceJob below stops them.
+	// Prepare the volume once the Pods are gone. While Pods remain, the Job counts as unfinished, and advanceJob below
+	// stops them.
 	if seen.allPodsStopped() {
 		if !hasClaim {
 			s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
@@ -218,9 +224,9 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name)
 }
 
-// restoreJobKey returns the RunJob.Key for a restore onto claim. task identifies what is restored. If volumes grow
-// automatically, the key includes the claim's size, so that a Job that ran out of space is replaced once the volume has
-// grown.
+// restoreJobKey returns the RunJob.Key for a restore onto claim. A Job with any other key is deleted and replaced. task
+// identifies what is restored. If volumes grow automatically, the key includes the claim's size, so that a Job that ran
+// out of space is replaced once the volume has grown.
 func restoreJobKey(want Spec, claim Claim, task string) string {
 	if want.MaxStorage.IsZero() {
 		return task
@@ -265,9 +271,10 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	return status
 }
 
-// jobPhase returns the phase to show for a restore or a recovery, given its previous phase and the current step. It
-// switches only between Running and Failed. failed is true if the step waits for the user to fix the Job's failure. An
-// unrelated step, such as a pause, leaves the phase unchanged.
+// jobPhase returns the phase to show for a restore or a recovery. It changes the previous phase only if that is Running
+// or Failed (Phase.AwaitsJob). The result is then Failed if failed is set, which means that the step waits for the user
+// to fix the Job's failure. It is Running if the step continues the operation. An unrelated step, such as a pause,
+// leaves the phase unchanged.
 func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 	continues := slices.Contains([]string{api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering,
 		api.ReasonPodBlocked}, step.Reason)
@@ -301,6 +308,8 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 		status.JobError = job.Problem
 	}
 
+	// The message is shown only if something is wrong: the restore has failed, its Job is retrying after an error, or
+	// it is blocked. In the phase Failed, an unrelated step keeps the previous message.
 	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
 	held := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {

@@ -46,9 +46,12 @@ func (p Policy) isTooLong(r catalog.Replay) bool {
 	return r.Deltas > p.MaxReplayDeltas || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
 }
 
-// needsBackupToPrune reports whether b has had no automatic backup for KeepFor, which happens if it has few writes or
-// frequent manual backups. A new automatic backup is then needed, because the archive can only be pruned up to such a
-// backup. b must have at least one backup of its own.
+// needsBackupToPrune reports whether the branch b needs a new automatic backup so that its old deltas can be deleted.
+// The archive can only be pruned up to an automatic backup, and a branch with few writes or frequent manual backups may
+// never get one otherwise.
+//
+// A backup is needed if the last automatic backup is older than KeepFor. If there is none, the branch's first backup
+// counts instead, so b must have at least one backup of its own.
 func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	last := b.OwnBackups()[0]
 	if own := b.ArchiveBackups(); len(own) > 0 {
@@ -57,9 +60,12 @@ func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	return now.Sub(last.Finished) > p.KeepFor
 }
 
-// pruneVerdicts caches the results of verifying backups during pruning. Pruning does not share the uploader's cache,
-// whose result for a backup is a week old by the time a deletion relies on that backup. This cache only prevents a
-// download in every attempt if a backup is damaged, or if the credentials do not permit deletion.
+// pruneVerdicts caches the results of verifying backups during pruning. Before pruning deletes older data, it downloads
+// and verifies the backup that remains. Without a cache, every attempt would repeat that download if a backup is
+// damaged, or if the credentials do not permit deletion.
+//
+// The uploader has its own cache. Pruning must not use it, because its result for a backup is a week old by the time a
+// deletion relies on that backup.
 type pruneVerdicts struct {
 	verdicts *catalog.Verdicts
 	expiry   time.Time
@@ -94,6 +100,8 @@ func (a *Archiver) pruneRegularly(ctx context.Context) {
 }
 
 func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) error {
+	// The status is nil unless this member is the leader. If the cluster has scheduled backups, their schedule prunes
+	// the archive instead.
 	if status := a.Status(); status == nil || status.Schedule != "" {
 		return nil
 	}

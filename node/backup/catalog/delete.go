@@ -33,7 +33,9 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	c := owners[0]
 
 	// Check twice. The first check uses only the listing, so it protects the only backup even if that backup is in cold
-	// storage. The second check runs after verification, so it protects the only backup that can actually be restored.
+	// storage and cannot be read. probeSnapshots and verifyAnother then flag unusable backups as Suspect in c, which is
+	// an element of all. The second check no longer counts those as intact, so it protects the only backup that can
+	// actually be restored.
 	if err := checkNotLast(all, c.Cluster, name); err != nil {
 		return "", err
 	}

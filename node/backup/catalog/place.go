@@ -11,12 +11,18 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file decides which branch a writer's backups and deltas belong to. A branch is one history of a cluster. The
-// writer continues the newest branch if its own store includes the end of that branch. Otherwise, for example after a
-// rollback, it starts a new branch.
+// This file decides which branch a writer's backups and deltas belong to. A branch is one history of a cluster, and
+// branches are numbered from 1. The writer continues the newest branch if its own store includes the end of that
+// branch. Otherwise, for example after a rollback, it starts a new branch. Histories are compared by digests: the
+// digest at a revision is a hash of all writes up to that revision.
 //
-// The first backup of a branch also records where the other branches of the lineage (the cluster and its related
-// clusters) have ended. A restore uses that record to determine which branch is the newest.
+// For example, branch 1 ends at revision 30, and the cluster is rolled back to revision 20. The store is now behind
+// revision 30, and later has another digest there, so it starts branch 2. The first backup of branch 2 records in
+// Manifest.Replaces that branch 1 had ended at revision 30. Branch 2 thereby "replaces" branch 1, and a restore knows
+// that branch 2 is the newest.
+//
+// Manifest.Replaces covers the whole lineage, which is a cluster together with all clusters that were restored or
+// recovered from it.
 
 // Head summarizes a store's current state and history, for comparison with the branches in a repository.
 type Head struct {
@@ -85,23 +91,25 @@ type Placement struct {
 // after the catalog was listed, and must include the digest at NewestEnd.
 //
 // If the store has already purged its history at the end of the newest branch, the digests cannot be compared, and the
-// store continues that branch. This is safe, because all new objects start at later revisions, so a gap separates them
-// from the earlier objects.
+// store continues that branch. Even if the histories differ, a restore cannot mix them: all new objects start at later
+// revisions, so a gap separates them from the earlier objects.
 func (c *Catalog) Place(head Head) Placement {
 	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
 }
 
 // maxUnverifiedNumber is the highest branch number that a writer adopts from objects whose signatures it cannot verify.
-// The limit ensures that a forged number leaves room for later branches. It must be high enough that no real cluster
-// reaches it. Otherwise the numbering would restart at 1, and because a catalog contains only the highest numbers, a
-// restore would return an older state.
+// Without a limit, a forged object could use up all branch numbers.
+//
+// No real cluster may reach the limit, because the numbering would then restart at 1. A catalog contains only the
+// branches with the highest numbers, so a restore would miss the new branch and return an older state.
 const maxUnverifiedNumber = 1 << 30
 
 // place continues the last branch if it has replaced all other branches and fits accepts it. Otherwise it starts a new
 // branch.
 func (c *Catalog) place(fits func(*Branch) bool) Placement {
-	// After a change of the signing key, continue the numbering of the objects that the old key signed. Forged objects
-	// can influence only the number.
+	// c.unverified is set if the writer's key has not signed any object yet, for example after a key change. It is the
+	// same catalog, listed without verifying signatures. Take only the branch number from it, so that the numbering
+	// continues, but a forged object can influence nothing else.
 	if c.unverified != nil {
 		if p := c.unverified.place(fits); p.Number <= maxUnverifiedNumber {
 			return Placement{Number: p.Number, Diverged: p.Diverged}
@@ -137,6 +145,7 @@ func (r Repository) PlaceBackup(
 	m.Abandoned = union(m.Abandoned, c.abandoned)
 	m.Predecessors = c.predecessors
 
+	// Set m.Replaces. A later backup of a branch copies it from the previous backup, and the first backup computes it.
 	var earlier []format.Manifest
 	if placement.Branch != nil {
 		earlier = placement.Branch.OwnBackups()
@@ -175,8 +184,9 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 		return err
 	}
 
-	// Predecessors are the indirectly related clusters: those that preceded the clusters that m refers to directly.
-	// They keep the lineage connected if an intermediate cluster is deleted.
+	// m refers directly to its own cluster, to the clusters that it was restored or recovered from (Ancestors), and to
+	// those that a user has replaced with it (Abandoned). Predecessors are the clusters that came before any of these.
+	// Recording them keeps the lineage connected if the backups of a cluster in between are deleted.
 	direct := union(m.Ancestors, m.Abandoned, []string{m.ClusterID})
 	var earlier []string
 	for _, c := range lineage {
@@ -194,6 +204,9 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 // endsOfLineage returns the value of Replaces for m, the first backup of a branch. It contains the ends of the
 // cluster's earlier branches, and of all branches of the lineage's other clusters, except for clusters that descend
 // from m's cluster.
+//
+// own is the catalog of m's cluster, whose signatures are verified, so its ends take precedence. The catalogs in
+// lineage are not verified, because each cluster may have its own signing key.
 func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[string]format.End {
 	unverified := unverifiedEnds(lineage, m)
 
@@ -229,6 +242,8 @@ func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End
 	ends := map[string]format.End{}
 	for _, c := range lineage {
 		for _, b := range c.Branches {
+			// isInLineageOf is true for m's cluster and its descendants. Of these, only the earlier branches of m's
+			// cluster count.
 			isEarlier := !c.isInLineageOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
 			if isEarlier {
 				b.recordEnd(ends)
@@ -249,6 +264,8 @@ func (r Repository) unverifiedLineage(ctx context.Context, own *Catalog, m forma
 		return nil, err
 	}
 
+	// The new backup may connect lineages that were separate. Add a placeholder catalog with its references, let
+	// linkLineages label all catalogs, and keep those that get the same label as the placeholder.
 	withBackup := &Catalog{Cluster: m.ClusterID, predecessors: m.EarlierClusters()}
 	linkLineages(append(slices.Clone(all), withBackup))
 	return slices.DeleteFunc(all, func(c *Catalog) bool { return c.lineage != withBackup.lineage }), nil

@@ -44,8 +44,16 @@ var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer vers
 // no storage version.
 var readableVersions = []string{"", "3.6", "3.7"}
 
-// File is an open etcd snapshot file. Unless Streamed is set, the whole file has been verified, and File uses one bit
-// of memory for each key version in the file.
+// File is an open etcd snapshot file, which is a bbolt database. Its key bucket holds one record for each version (a
+// put or a deletion) of a key, in revision order. File presents these records as a state, Contents, and the events that
+// follow that state:
+//
+//	opened with                         Contents.Revision        Events
+//	Open, OpenAtHead                    the latest revision      none
+//	OpenWithHistory                     the compacted revision   all later changes
+//
+// Unless Streamed is set, the whole file has been verified, and File uses one bit of memory for each version in the
+// file.
 type File struct {
 	// Contents is the state in the file. If authentication is enabled, it has a new random key for signing tokens.
 	// Contents.Versions can be read until Close.
@@ -66,15 +74,19 @@ type File struct {
 	// decompressor is set if a streamed file is compressed.
 	decompressor io.Closer
 
+	// unsupportedEntries holds the fields notes, longKeys and skipsLongKeys, which describe the data that Raftsman
+	// cannot store unchanged.
 	unsupportedEntries
 	// keepsLeases is set if keys keep their lease IDs even if the lease is not in the file.
 	keepsLeases bool
 
-	history     bool
-	db          *bbolt.DB
-	events      iter.Seq2[kv.KeyValue, error]
-	records     int       // number of records in the key bucket
-	newest      recordSet // the last record of each key in Contents, numbered from 1
+	// history is set if the file was opened with its history.
+	history bool
+	db      *bbolt.DB
+	events  iter.Seq2[kv.KeyValue, error]
+	records int       // number of records in the key bucket
+	newest  recordSet // the numbers, from 1, of the records that are the last of their key in Contents
+	// leases holds the IDs of the file's leases, and importCheck collects the keys for CheckLimits.
 	leases      map[int64]bool
 	importCheck kv.ImportCheck
 }
@@ -279,7 +291,8 @@ func (f *File) readBuckets(ctx context.Context, tx *bbolt.Tx, sorting extsort.Re
 		return fmt.Errorf("the file is not an etcd database: %w", ErrInvalid)
 	}
 
-	// Read the keys last, because they depend on the compacted revision and on the leases.
+	// Each step uses the results of the earlier steps. The last three each make one pass over the key bucket, and need
+	// the compacted revision and the leases.
 	findNewest := func(tx buckets) error { return f.findNewest(ctx, tx, sorting) }
 	steps := []func(buckets) error{f.readMeta, f.readLeases, f.readAuth, f.findHead, findNewest, f.countKeys}
 	for _, step := range steps {
@@ -435,13 +448,15 @@ func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) 
 	}
 	message.Value = value
 
+	// A deletion and a placeholder have only a revision, and a deletion also has a key.
 	if deletion || len(r.value) == 0 {
 		return kv.KeyValue{Key: message.GetKey(), ModRevision: revision}, true
 	}
 	v = FromMessage(message)
+	// etcd accepts puts with an impossible version, which some tools have written. Repair them.
 	if v.Version < 1 {
 		v.Version = 1        // 0 would mean a deletion
-		v.CreateRevision = 0 // so that lacksCreateRevision detects it
+		v.CreateRevision = 0 // eachCurrent replaces a missing create revision
 	}
 	return v, v.ModRevision == revision
 }
@@ -479,7 +494,7 @@ func (f *File) findHead(tx buckets) error {
 		}
 
 		if !f.inContents(v) {
-			f.importCheck.AddKey(v.Key) // the key belongs to Events
+			f.importCheck.AddKey(v.Key) // countKeys checks only the keys in Contents, and this one is in Events
 		}
 		f.countUnsupported(v)
 		return nil
@@ -490,11 +505,12 @@ func (f *File) findHead(tx buckets) error {
 // is not in the file.
 func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
-		// Keep a deletion at the revision of Contents itself, because a watch from that revision must see it.
+		// A deletion is omitted unless it happened at Contents.Revision itself, where a watch from that revision must
+		// still see it.
 		superseded := !f.newest.has(number)
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
-		// Skip the deletion of an overlong key. Deleting the key is how a user fixes the problem, so it must not block
-		// the import.
+		// An overlong key is omitted if the user has asked for that. Its deletion is always omitted: deleting the key
+		// is how a user fixes the problem, so the deletion must not block the import.
 		isSkipped := len(v.Key) > limit.KeyBytes && (v.Version == 0 || f.skipsLongKeys)
 		if superseded || deletedEarlier || isSkipped {
 			return nil

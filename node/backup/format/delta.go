@@ -29,6 +29,9 @@ import (
 //	digests  8 bytes for each revision, which identify the history up to that revision (see Digest)
 //	body     DeltaHeader as one line of JSON, then the events; compressed, and optionally encrypted
 //
+// The store's history sum is the sum of the hashes of all events so far. A digest is a one-way hash of that sum, and a
+// Position is a revision together with its digest.
+//
 // To write a delta, fill a Draft and pass it to Keys.EncodeDelta. To read a delta, verify its checksum with SplitDelta,
 // and then decode the body with Keys.OpenDelta.
 
@@ -230,9 +233,11 @@ func (d *Draft) CompressedBytes() (n int) {
 // AddLease records the TTL of a lease that one of the events uses.
 func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
 
-// AddMark appends a mark, together with the users and roles at the time of the mark. To keep the header small enough to
-// be read, it drops a mark that needs a new version of the users and roles once the stored versions exceed a quarter of
-// maxHeaderBytes.
+// AddMark appends a mark, together with the users and roles at the time of the mark.
+//
+// Every version of the users and roles is stored in the header, which must stay small enough to be read. Once these
+// versions exceed a quarter of maxHeaderBytes, a mark that would add another version is therefore dropped without an
+// error.
 func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	if users.Version() != d.authVersion && d.authBytes > maxHeaderBytes/4 {
 		return nil

@@ -18,9 +18,14 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The cut-over is the last step of a migration. It freezes the source cluster with a CORRUPT alarm, copies the last
-// events and the leases, and finishes the new member. Clients cannot write while the source is frozen, so all slow work
-// happens before the freeze, and a failed attempt unfreezes the source again.
+// A migration copies a running etcd cluster, the source, into the store of a new member, the copy (m.in). The cut-over
+// is its last step. It freezes the source with a CORRUPT alarm, copies the last events and the leases, and finishes the
+// new member. Clients cannot write while the source is frozen, so all slow work happens before the freeze, and a failed
+// attempt unfreezes the source again.
+//
+// m.catchUp applies the source's events to the copy, up to the source's current revision. m.CutOver reports whether the
+// user still requests the cut-over. An error that wraps errUnavailable leaves the copy valid, so the attempt is
+// retried.
 
 const (
 	// maxFreeze is how long the source may stay frozen before the attempt is abandoned.
@@ -104,7 +109,8 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 }
 
 // refreshAuth reloads the users and roles if they have changed. This requires a new snapshot, because the API does not
-// expose password hashes.
+// expose password hashes. withSnapshot itself stores the snapshot's users and roles in m.auth, so its callback is
+// empty.
 func (m *migration) refreshAuth(ctx context.Context) error {
 	status, err := m.readAuthStatus(ctx)
 	if err != nil {
@@ -170,8 +176,9 @@ func (m *migration) finish(ttls map[int64]int64) error {
 	return m.in.Finish(kv.Completion{Auth: m.auth, Leases: etcdfile.WithMissingLeases(leases, attached)})
 }
 
-// checkStillFrozen returns an error if a client has disarmed the alarm, or if another migration has also frozen the
-// source. If two migrations cut over at the same time, at most one passes this check.
+// checkStillFrozen returns an error if a client has disarmed the alarm, or if the source has accepted a write that the
+// copy lacks. readAlarms also fails if another migration has frozen the source. If two migrations cut over at the same
+// time, at most one therefore passes this check.
 func (m *migration) checkStillFrozen(ctx context.Context) error {
 	frozen, err := m.readAlarms(ctx)
 	if err != nil {

@@ -39,9 +39,11 @@ type Stopped struct {
 	copyDir string
 }
 
-// OpenStopped returns the state that FromSurvivor would give a new cluster, but does not modify dataDir, which may be
-// read-only. The member cannot start until OpenStopped returns. If the log is missing, the result has the store's state
-// and a warning.
+// OpenStopped returns the state of the stopped member in dataDir, after applying its whole log, committed or not. A
+// cluster that is recovered from this member (FromSurvivor) would start with the same state. If the log is missing, the
+// result has the store's state and a warning.
+//
+// dataDir is not modified, and may be read-only. The member cannot start until OpenStopped returns.
 //
 // OpenStopped works on a copy in the existing directory scratch. If both directories are on the same file system, the
 // copy needs space only for the log. Otherwise it also needs space for the store.
@@ -146,6 +148,7 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 		return err
 	}
 
+	// A missing log is tolerated, unless the store is empty too. Any other result, including success, is final.
 	err = s.catchUp(logDir, dir.LogSalt())
 	switch {
 	case !errors.Is(err, wal.ErrMissing):

@@ -14,19 +14,22 @@ import (
 const (
 	rolledBackFile      = "rolled-back"
 	incarnationGapsFile = "incarnation-gaps"
-	// maxIncarnationGaps limits the size of the file. The first gap comes from a rollback, and later gaps only come
-	// from restarts after it.
+	// maxIncarnationGaps limits the size of the file. Further gaps are not recorded. That loses no evidence of the
+	// rollback, which causes the first gap. Later gaps only come from restarts after it.
 	maxIncarnationGaps = 16
 )
 
-// RecordIncarnationGap durably records that this directory had no incarnation between the previous start and the given
-// one, so that a rollback stays detectable after a restart.
+// RecordIncarnationGap durably records a gap: the pair of the previous start's incarnation and the given incarnation,
+// between which this directory never ran. Incarnations are derived from the clock, so they are not consecutive numbers.
 //
-// For example, a volume is restored to incarnation 20 and starts as 40, and a peer has seen incarnation 30. This start
-// detects the rollback, because 30 is later than 20. The next start would only know of 40, and would assume that 30 was
-// one of its own runs. The gap from 20 to 40 shows that it was not.
+// The record keeps a rollback detectable after a restart. For example:
 //
-// The record is true whether or not the volume was rolled back, and does not prevent a start.
+//  1. A volume is restored to a copy from incarnation 20, although a peer has seen incarnation 30.
+//  2. The member starts as incarnation 40. It detects the rollback, because 30 is later than its previous start, 20.
+//  3. The member restarts. Its previous start is now 40, so 30 looks like one of its own earlier runs. Only the gap
+//     from 20 to 40 shows that it was not.
+//
+// A gap is a true statement even if the volume was never rolled back, so it does not prevent a start.
 func (d *Dir) RecordIncarnationGap(incarnation raft.Incarnation) error {
 	gaps, err := d.IncarnationGaps()
 	if err != nil || len(gaps) >= maxIncarnationGaps {

@@ -17,9 +17,15 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// This file has the Log type and its write operations. Each Append is one numbered "write": a head record and the
-// records that are synced with it. The head states which earlier write was durable, and summarizes the previous write,
-// so that recovery can tell a torn write from corruption. doc.go describes the format and defines the terms.
+// This file has the Log type and its write operations. doc.go describes the format.
+//
+// The log consists of segment files, which hold checksummed records. Each Append is one numbered "write": a head record
+// and the records that are synced with it. The head states which earlier write was durable, and summarizes the previous
+// write, so that recovery can tell a torn write from corruption. A "seal" is a write that consists only of a head, and
+// does this for the last write when no other write follows.
+//
+// An entry whose content is damaged on disk is "lost", and a "fill" is a peer's copy that repairs it. An index in
+// memory locates the entries on disk. It is a list of "runs", each of which is a range of consecutive entries.
 
 // DefaultKeepBytes is the default for Options.KeepBytes. It is small because the offline commands use it, and they must
 // fit into the memory of the smallest member.
@@ -108,7 +114,7 @@ type state struct {
 	start     raft.LogStart
 	lastIndex raft.Index // the index of the last entry, or of start if there is none
 	summary   []byte     // the summary of the last write, for the next head
-	needsSeal bool       // the last write is not a seal, and no later head proves it yet
+	needsSeal bool       // the last write is not a seal, and no later head states yet that it is durable
 }
 
 // Append makes the batches durable with one write and one fdatasync. It rejects batches that do not fit the log before
@@ -145,16 +151,16 @@ func (l *Log) Append(batches []raft.Batch) error {
 	return nil
 }
 
-// Seal writes a head record that proves that the last write was durable. It does not sync. Call it when the log is
+// Seal writes a head record which states that the last write was durable. It does not sync. Call it when the log is
 // idle. It returns the same errors as Append.
 //
-// Open needs that proof when a write fails its checksum:
+// Open needs that statement when a write fails its checksum:
 //
 //	write 7, bad write 8           8 may be a torn write that was never acknowledged, so it is dropped
 //	write 7, bad write 8, head     8 was synced and may have been acknowledged, so it is damaged and must be repaired
 func (l *Log) Seal() error {
-	// Skip the seal if it does not fit, because a new segment would cost syncs and may find no space. The last write
-	// then stays unproven until the next write.
+	// Skip the seal if it does not fit, because a new segment would cost syncs and may find no space. The head of the
+	// next write then serves the same purpose. nextRecordSize is kept free for the record that ends the segment.
 	fits := l.offset+l.headSize()+nextRecordSize <= l.size
 	if l.failed != nil || !l.needsSeal || !fits {
 		return l.failed
@@ -189,6 +195,8 @@ func (l *Log) fail(err error) error {
 // every later Open would report the log as corrupt.
 func (l *Log) checkBatches(batches []raft.Batch) error {
 	start, end := l.start.Position.Index, l.lastIndex
+	// start and end follow the bounds of the log through the batches. A batch with a LogStart discards the whole log,
+	// as after a snapshot.
 	replacedFrom := raft.Index(maxIndex) // the batches so far replace the entries from this index on
 	for i := range batches {
 		b := &batches[i]
@@ -313,6 +321,7 @@ func (l *Log) compact(start raft.LogStart) error {
 
 	// Sync the new start before removing any segment. In the other order, a crash would leave a log that lacks entries
 	// after its recorded start, which looks like corruption.
+	// A cut record moves the log start.
 	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
 	if err := l.finishWrite(w, true); err != nil {
 		return l.fail(err)
@@ -326,13 +335,14 @@ func (l *Log) dropCompacted() error {
 	l.mu.Lock()
 	l.mu.compact(l.start.Position)
 	needed := l.number
-	if len(l.mu.runs) > 0 { // no later entry needs an older segment (invariant 5 in doc.go)
+	if len(l.mu.runs) > 0 { // the first run's origin is the oldest segment that any entry still needs
 		needed = l.mu.runs[0].origin
 	}
 
 	numbers := slices.Sorted(maps.Keys(l.mu.segments))
 	l.mu.Unlock()
 
+	// numbers[:gone] are the segments before the oldest needed segment.
 	gone, _ := slices.BinarySearch(numbers, needed)
 	if gone == 0 {
 		return nil

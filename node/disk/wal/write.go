@@ -13,6 +13,9 @@ import (
 // first record, the head, holds the state of the log before the write, the number of the newest durable write, and a
 // summary of the previous write. Recovery uses the heads to tell a torn write from corruption, and to identify damaged
 // entries. A write takes three steps: beginWrite, encode and finishWrite. doc.go describes the format.
+//
+// A seal is a write that consists only of a head. It is the only write that is not synced. A full segment ends with a
+// "link record" (kindNext), which holds the number of the following segment.
 
 // maxRecordBytes is the size at which a record is closed and further entries go into a new record. Read loads a whole
 // record to return one of its entries, so this limits the cost of a lagging peer's request.
@@ -44,9 +47,11 @@ func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 	w.b = closeRecord(body(openRecord(w.b, kind, w.salt)), start, w.location(start))
 }
 
-// addEntries appends entries, or fills (repaired entries), as records of bounded size. It also prepares their runs,
-// which are their items in the index. An entries record is one run, which the index may merge with the previous run.
-// Each fill gets its own run, because it replaces one lost entry.
+// addEntries appends entries as records of bounded size. kind is kindEntries for new entries, or kindFill for "fills",
+// which are copies that repair damaged entries.
+//
+// It also prepares the items for the log's in-memory index, which are called runs. A record of new entries is one run.
+// Each fill is a run of its own, because it replaces a single entry.
 func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
@@ -112,7 +117,7 @@ func (s *state) segmentStartSize() int64 {
 }
 
 // beginWrite starts a write whose records take at most the given number of bytes. It creates a new segment if the
-// current one is full, and always leaves room for the next record that ends a segment.
+// current one is full. It always leaves nextRecordSize bytes free for the segment's link record.
 //
 // This is the only step of a write that can fail with ErrNoSpace, and it does so before the log's state has changed.
 func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
@@ -135,14 +140,15 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 		summary:   l.summary,
 	}
 
-	// Leave the head record incomplete. finishWrite fills in the size of the write, and then the checksum.
+	// A record begins with the length of its body. Set only that for now. finishWrite fills in the size of the whole
+	// write, and then the checksum.
 	w.b = appendHead(openRecord(w.b, kindHead, w.salt), h)
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b = pad(w.b)
 	l.summary = l.summary[:0]
 
-	// Repeat the log start and the hard state in each new segment, because a compaction may remove all earlier
-	// segments.
+	// Repeat the log start (a cut record) and the hard state in each new segment, because a compaction may remove all
+	// earlier segments.
 	if l.offset == segmentHeaderSize {
 		w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, l.start) })
 		w.add(kindHard, func(b []byte) []byte { return appendHard(b, l.hard) })
@@ -154,8 +160,8 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 // createSegment creates the next segment, with room for need bytes of writes. The segment's size, header and name are
 // durable before its first write, so a segment that holds a write always had a valid header.
 func (l *Log) createSegment(need int64) error {
-	// The new header implies that all earlier writes are durable, so sync any unsynced seal first. If a power loss
-	// dropped that seal, Open would report corruption.
+	// The new header implies that all earlier writes are durable. The last write has the number l.write-1, and if it is
+	// an unsynced seal, it must be synced first. If a power loss dropped that seal, Open would report corruption.
 	if l.durable < l.write-1 {
 		if err := l.file.Sync(); err != nil {
 			return fmt.Errorf("sync segment %s: %w", l.path(l.number), err)
@@ -201,15 +207,15 @@ func (l *Log) createSegment(need int64) error {
 		return nil
 	}
 
-	// Do this last. If the next record reached the disk before the new segment, Open would report that segment as
+	// Do this last. If the link record reached the disk before the new segment, Open would report that segment as
 	// missing.
 	err = l.writeNextRecord(full, end)
 	full.DropCache() // only a peer that lags far behind will need it again
 	return err
 }
 
-// writeNextRecord ends a segment with a next record, which refers to the following segment. The record is not synced,
-// because its only purpose is to detect later that the following segment is missing.
+// writeNextRecord ends a segment with its link record. The record is not synced, because its only purpose is to detect
+// later that the following segment is missing.
 func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
 	b := openRecord(nil, kindNext, l.opts.Salt)
 	b = closeRecord(binary.LittleEndian.AppendUint64(b, at.segment+1), 0, at)
@@ -222,6 +228,7 @@ func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
 // encode appends a batch's records to w, and updates the log's state.
 func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 	l.summary = appendSummary(l.summary, b)
+	// A restart record discards all earlier entries, as after a snapshot.
 	if b.LogStart != nil {
 		w.add(kindRestart, func(to []byte) []byte { return appendLogStart(to, *b.LogStart) })
 		w.runs, w.restarts = nil, true
@@ -244,6 +251,7 @@ func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 // if sync is set.
 func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	binary.LittleEndian.PutUint64(w.b[writeSizeOffset:], uint64(len(w.b)))
+	// The head is the first record in w.b, and begins with the length of its body.
 	head := w.b[:recordHeaderSize+binary.LittleEndian.Uint32(w.b)]
 	binary.LittleEndian.PutUint32(w.b[checksumOffset:], checksum(w.at, head))
 

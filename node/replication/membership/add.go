@@ -40,8 +40,8 @@ const (
 // promotes the learner once it has caught up.
 //
 // If an empty member (one without a cluster) answers at one of the peer URLs, it is added with its existing ID.
-// Otherwise Add generates an ID, which is later assigned to the first empty member that starts at the first URL (see
-// assignment.go).
+// Otherwise Add generates an ID, and the member is "unassigned" until that ID is assigned to the first empty member
+// that starts at the first URL (see assignment.go).
 //
 // In addition to the errors listed in client.go, Add may return outcome.ErrBadPeerURL, *outcome.JoinError,
 // outcome.ErrPeerURLExists, outcome.ErrMemberExists or outcome.ErrTooManyLearners.
@@ -86,7 +86,8 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 	}
 
 	// Wait only briefly, because the machine may not exist yet, and an empty member that answers too late is assigned
-	// the new ID later. Wait longer if the address is already in use, because a replacement depends on the answer.
+	// the new ID later. However, if an existing member already has the address, this can only be a replacement, which
+	// needs the new member's name. Wait longer in that case.
 	timeout := min(s.ElectionTimeout, time.Second)
 	if checkAddressFree(s.Members(), addresses[0], 0) != nil {
 		timeout = promotionWait
@@ -184,6 +185,7 @@ func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
 	}
 
 	for _, old := range m.Members {
+		// An entry whose ID was assigned to x's data directory (Assignee) is x itself, under its new ID.
 		isOther := old.ID != x.ID && old.Assignee != x.ID
 		if isOther && old.Name == x.Name && old.PeerAddress == x.PeerAddress {
 			all = append(all, old)

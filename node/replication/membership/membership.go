@@ -105,9 +105,11 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 		return raft.Membership{}, clientError(err)
 	}
 
+	// status.Config is the log index of the current membership. If it is below the index of the change, either the
+	// status does not show the change yet, or a leader of a later term has overwritten it.
 	now, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
 		if now.Config < at.Index {
-			return now.Term > at.Term // the entry was removed from the log
+			return now.Term > at.Term // overwritten, so stop waiting
 		}
 		return now.ConfigSettled()
 	})
@@ -252,6 +254,7 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	var ledTerm raft.Term // 0 if this member has not been the leader during this call
 	for ctx.Err() == nil {
 		now := s.Runner.Status()
+		// electing is true if this member has stepped down for a new term, and no successor has been elected yet.
 		electing := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
 		if (!now.Leads() && !electing) || !s.canElectSuccessor(now.Membership) {
 			return

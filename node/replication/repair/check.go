@@ -31,7 +31,8 @@ const (
 var errOvertaken = errors.New("a check was requested")
 
 // checker verifies the checksums of the whole store. It does so periodically at a low rate, and at full speed when
-// another member asks whether it can rebuild its store from this one.
+// another member asks whether it can rebuild its store from this one. Such a request is called a question. The asking
+// member repeats its question until the check has passed.
 type checker struct {
 	store  *kv.Store
 	logger logr.Logger
@@ -40,8 +41,8 @@ type checker struct {
 	bytes    atomic.Uint64
 	lastPass atomic.Int64 // Unix time at which a check last finished without finding damage
 
-	// Both maps hold, for each asking member, the Term of its question. That Term is a random number that identifies
-	// the question, not a Raft term.
+	// Both maps hold the ID of each asking member's question. The ID is a random number. It has the type raft.Term only
+	// because the question carries it in its Term field.
 	mu struct {
 		sync.Mutex
 		requested map[raft.MemberID]raft.Term
@@ -121,6 +122,8 @@ func (c *checker) checkForOthers(ctx context.Context) {
 	if passed {
 		maps.Copy(c.mu.verified, questions)
 	}
+	// Keep only the questions that arrived during the check. After a failed check, a repeated question starts a new
+	// one.
 	maps.DeleteFunc(c.mu.requested, func(from raft.MemberID, q raft.Term) bool { return questions[from] == q })
 }
 

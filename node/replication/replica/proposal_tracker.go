@@ -25,7 +25,7 @@ type Proposal struct {
 	done      chan Outcome
 	abandoned atomic.Bool
 	// These fields are guarded by the proposalTracker's lock.
-	attempts     int    // the number of attempts that may still take effect
+	attempts     int    // the number of attempts (sent copies) that may still take effect
 	deadlineTick uint64 // the tick at which the proposal times out
 	retryTick    uint64 // the tick of the next attempt; 0 before the first, inFlight during an attempt
 	busy         bool   // the last attempt was rejected as busy
@@ -73,12 +73,15 @@ func newProposalTracker(origin raft.MemberID, incarnation raft.Incarnation, maxC
 	return t
 }
 
-// register assigns an ID to the command and encodes it. kind supplies the proposal's flags, and deadline is the tick at
-// which it times out.
+// register assigns an ID to the command and encodes it. flags is a raft.Proposal in which only the flags are set, and
+// deadline is the tick at which the proposal times out.
 //
-// It returns ErrBusy if the waiting proposals already have maxBytes, unless this proposal is preferred. It also does so
-// if the oldest waiting proposal is maxCount sequence numbers behind, because the store remembers only a bounded window
-// of command IDs.
+// It returns ErrBusy in two cases:
+//
+//   - The waiting proposals already take maxBytes. A preferred proposal, which helps to recover from low disk space, is
+//     exempt from this limit.
+//   - The oldest waiting proposal is maxCount sequence numbers behind. This limit is needed because the store remembers
+//     only a bounded window of command IDs.
 func (t *proposalTracker) register(
 	cmd command.Command,
 	kind raft.Proposal,
@@ -177,10 +180,10 @@ func (t *proposalTracker) recordAttempt(ps []*Proposal) []*Proposal {
 // backoff. However, if the reason is lack of space and the proposal was sent only once, it fails immediately, and the
 // client decides whether to retry.
 //
-// The rejection applies to only one copy of the proposal, and another copy may have been accepted. The outcome
-// therefore stays unknown, and attempts is not decremented. For example, the network may duplicate a Forward message.
-// The leader appends the first copy, steps down, and rejects the second copy. The next leader can still commit the
-// command.
+// Unlike in refused, attempts is not decremented, because the rejected attempt may still take effect. For example, the
+// network may duplicate a Forward message. The leader appends the first copy, steps down, and rejects the second copy.
+// The next leader can still commit the command. For the same reason, even the error for lack of space matches
+// ErrUnknown.
 func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -218,8 +221,8 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 }
 
 // due fails the proposals that are past their deadline, and returns the proposals that should be resent now, in order.
-// The caller sets all if the leader or the connection to it has changed, and then gets every proposal that was sent
-// before.
+// The caller sets resendAll if the leader or the connection to it has changed, and then gets every proposal that was
+// sent before.
 //
 // ErrBusy and ErrNoLeader promise that the command had no effect, so they are used only if this member's own Raft core
 // has rejected every attempt. Any other attempt may still be committed after the deadline, and a client that retried

@@ -13,6 +13,11 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
+// This file has the Runner's goroutines. The main loop (runReplica) runs the Raft core, the log writer (runWriter)
+// appends to the log, the applier (runApplier) applies committed entries to the store, and runDiskWatch measures the
+// free space. The main loop wakes the log writer and the applier through channels, and all goroutines send their
+// results to the main loop through r.inbox.
+
 // runReplica is the main loop. It owns the replica, so the Raft core needs no lock. It must never wait for a disk or a
 // peer, because a blocked leader would send no heartbeats and its followers would start an election.
 func (r *Runner) runReplica() {
@@ -44,6 +49,7 @@ func (r *Runner) runReplica() {
 
 		s := r.Status()
 		r.activity.EndIteration(&s.BasicStatus, s.Applied)
+		// A damaged store is moved aside (quarantined), and is deleted once its replacement has caught up.
 		if r.disk.Recovered(s.Applied, s.Rebuilding) {
 			r.loops.Go(r.deleteQuarantined)
 		}
@@ -59,9 +65,10 @@ func (r *Runner) recordTick(now time.Time) {
 	r.state.LastTick = now
 }
 
-// sealAfter is how long the log writer must be idle before it seals the log (see wal.Log.Seal). A seal records that the
-// last write was complete. Under load each write does that for the previous write, so a seal would be wasted. The delay
-// is short, because until the log is sealed, corruption of the last write cannot be distinguished from a torn write.
+// sealAfter is how long the log writer must be idle before it seals the log (see wal.Log.Seal). A seal is a small
+// record which states that the last write was complete. Under load, each write states that about the previous write, so
+// a seal would be wasted. The delay is short, because until the log is sealed, corruption of the last write cannot be
+// distinguished from a torn write.
 const sealAfter = 20 * time.Millisecond
 
 // runWriter is the log writer's loop. A failed write or fsync is never retried, and stops the member.
@@ -85,6 +92,7 @@ func (r *Runner) runWriter() {
 				seal.Reset(sealAfter)
 			}
 		case <-r.wakeWriter:
+			// After the write, Reserve preallocates the next log segment.
 			if err := errors.Join(r.writeAll(), r.disk.Reserve()); err != nil {
 				r.env.StorageFailed(err)
 				return
@@ -94,7 +102,8 @@ func (r *Runner) runWriter() {
 	}
 }
 
-// sealLog performs the log maintenance that can wait until the log writer is idle. more reports whether work remains.
+// sealLog performs the log maintenance that can wait until the log writer is idle: it seals the log, and frees part of
+// the disk space of the segments that a compaction has removed. more reports whether space remains to be freed.
 func (r *Runner) sealLog() (more bool, err error) {
 	if err := r.disk.Log.Seal(); err != nil {
 		return false, fmt.Errorf("seal the log: %w", err)
@@ -110,8 +119,9 @@ func (r *Runner) sealLog() (more bool, err error) {
 	return more, nil
 }
 
-// writeAll runs the replica's Writer until nothing is left to write.
+// writeAll runs the replica's Writer until nothing is left to write. A full disk is not an error.
 func (r *Runner) writeAll() error {
+	// The flag "unwritten" makes runDiskWatch wake the log writer again, to retry a batch that did not fit.
 	r.disk.Space.SetUnwritten(false)
 	for {
 		w, err := r.replica.Writer().Run()
@@ -125,6 +135,7 @@ func (r *Runner) writeAll() error {
 			return err
 		}
 
+		// Seq is the sequence number of the last batch that Run has written, or 0 if it has written none.
 		if w.Seq == 0 && len(w.MessagesAfterPersist) == 0 {
 			return nil
 		}
@@ -157,12 +168,13 @@ func (r *Runner) runApplier() {
 			return
 		}
 
-		// Purging also writes to the disk. It must not take the last free space from the compactions that reclaim
-		// space.
+		// Purging also writes to the disk. Skip it if the disk is full and the storage engine is compacting its files
+		// to reclaim space, because those compactions need the remaining space.
 		if r.reclaiming.Load() && r.disk.Space.State().Out {
 			continue
 		}
 
+		// watched runs the function, and records its start and end so that a stuck applier can be detected.
 		more, err := watched(r, r.replica.Applier().GC)
 		if err != nil {
 			r.env.StorageFailed(err)

@@ -51,9 +51,11 @@ func NewDispatcher(
 	}
 }
 
-// Send sends a snapshot, or the rest of an interrupted snapshot, and returns the position that the peer then holds. If
-// an attempt for the same peer is already in progress, Send waits for it and returns its result. first is true for the
-// call that made the attempt. logStart must return the current first index of this member's log.
+// Send sends a snapshot, or the rest of an interrupted snapshot, and returns the log position of the snapshot's state.
+// logStart must return the current first index of this member's log.
+//
+// If an attempt for the same peer is already in progress, Send waits for it and returns its result. attempted is true
+// only for the call that made the attempt.
 //
 // The error matches ErrBusy, ErrRejected or ErrMismatch, or comes from the connection, the store or the context.
 func (d *Dispatcher) Send(
@@ -84,6 +86,8 @@ func (d *Dispatcher) send(
 
 	var out *Outgoing
 	err := d.connect(ctx, to, func(c io.ReadWriter) error {
+		// The receiver first reports which chunks it still has from an interrupted transfer. Begin resumes that
+		// snapshot if it can, and otherwise creates a new snapshot.
 		held, err := ReadHeldChunks(c)
 		if err != nil {
 			return err
@@ -99,6 +103,7 @@ func (d *Dispatcher) send(
 		return raft.Position{}, err
 	}
 
+	// End releases the snapshot. Interrupt keeps it, so that the next attempt can resume it.
 	at := out.Meta().LogStart.Position
 	if err == nil || isFinal(err) {
 		return at, errors.Join(err, d.sender.End(out, err))

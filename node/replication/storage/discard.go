@@ -13,8 +13,9 @@ import (
 // ErrOutdated means that the member has stopped in order to restart with Config.DiscardStore.
 var ErrOutdated = errors.New("the outdated store must make room for a snapshot")
 
-// SnapshotRoom returns how many bytes are currently available for an incoming snapshot. The result is negative if the
-// volume is nearly full. Errors come from the file system.
+// SnapshotRoom returns how many bytes are currently available for an incoming snapshot: the free space, minus the part
+// that must stay free for the log and for the store's compactions. The result is negative if the volume is nearly full.
+// Errors come from the file system.
 func (d *Disk) SnapshotRoom() (int64, error) {
 	free, _, err := d.Space.readFree()
 	if err != nil {
@@ -34,9 +35,9 @@ func (d *Disk) DiscardableBytes() int64 {
 
 // discardStore deletes the open store and closes the log. logStart is the index after which the log begins.
 //
-// The log is compacted first, because the member could otherwise replay its own log and rebuild the same outdated
-// store. After a crash at any step, the member has either its old store or an empty one, and a log that works with
-// both.
+// The log is first compacted up to the last entry that the store has applied. Otherwise the member could replay its own
+// log and rebuild the same outdated store. After a crash at any step, the member has either its old store or an empty
+// one, and a log that works with both.
 func (d *Disk) discardStore(logStart raft.Index) error {
 	covered, err := CoveredBy(d.Store)
 	if err != nil {

@@ -73,6 +73,8 @@ func (m *meter) array(depth int) error {
 	}
 
 	for range n {
+		// Charge each element of a list. The fields of a struct at this depth are charged too, which only
+		// overestimates.
 		if depth == depthField {
 			m.cost += m.elementBytes
 		}
@@ -122,6 +124,8 @@ func (m *meter) scalar() error {
 	}
 
 	c := m.b[0]
+	// c is the type byte, as defined by the msgpack specification. A number has 1, 2, 4 or 8 bytes after its type byte,
+	// and the type bytes of these sizes are consecutive.
 	switch {
 	case c < 0x80, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // fixint, nil, false, true
 		return m.skip(1)

@@ -28,9 +28,9 @@ const (
 )
 
 // These are the values of fair.Request.Headroom for the different uses of memory, from the least to the most urgent.
-// With a headroom of N, a reservation succeeds only if 1/N of the user's total remains free afterwards. Each use
-// therefore leaves memory for the more urgent uses: for example, a user whose responses have filled the memory can
-// still send requests.
+// With a headroom of N, a reservation succeeds only if 1/N of the user's total remains free afterwards, so a larger N
+// is less strict. For example, responses must leave 1/16 free, but incoming requests only 1/32. A user whose responses
+// have filled the memory can therefore still send requests.
 const (
 	// Long-lived state of streams, such as watchers.
 	headroomStream = 8
@@ -135,9 +135,9 @@ func (a *Account) Reserve(bytes int64) error {
 
 // tryGrow reserves memory if it is available now, and reports whether it did.
 //
-// There is one exception to the limit. The watch events of one revision are queued all at once, so they can overshoot
-// into the headroom that is meant for small requests. A small request then fails through no fault of its own. It may
-// therefore exceed the limit by as much as the events hold, up to the size of the response headroom.
+// There is one exception, for a request on a connection that holds little memory (headroomSmall). The watch events of
+// one revision are queued all at once, so they can take the memory that should have stayed free for such requests. The
+// request may then exceed the limit by as much as the events hold, but by at most 1/16 of the request memory.
 func (a *Account) tryGrow(r fair.Request) bool {
 	if a.memory.TryGrow(r) {
 		return true
@@ -197,8 +197,12 @@ func (a *Account) AwaitStreamMemory(ctx context.Context, bytes int64, timeout ti
 }
 
 // AwaitWatcherMemory is like AwaitStreamMemory, but for a watcher or a call that waits for a lock. Clients do not retry
-// these requests, so they get two privileges. They take priority over their user's responses until the user's watchers
-// hold a quarter of the request memory, and they wait long enough for stalled streams to be ended.
+// these requests, so they get two privileges:
+//
+//   - They get the headroom of incoming requests, and thus priority over responses, until the user's watchers hold a
+//     quarter of the request memory.
+//   - They wait longer than stalledAfter, the time after which the controller may reclaim the memory of a stream whose
+//     client does not read.
 func (a *Account) AwaitWatcherMemory(ctx context.Context, bytes int64) (release func(), err error) {
 	r := fair.Request{Cost: bytes, Headroom: headroomStream, Timeout: stalledAfter + RequestTimeout}
 	watching := &a.user.Load().watching

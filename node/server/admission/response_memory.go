@@ -53,8 +53,9 @@ func (a *Account) CheckRequest(bytes int64) error {
 // errNoRoom aborts one attempt in ResponseMemory.Build.
 var errNoRoom = errors.New("no room for the next part of the response")
 
-// ResponseMemory tracks the memory for one response while the response is being built. It is not safe for concurrent
-// use.
+// ResponseMemory tracks the memory for one response while the response is being built. It takes that memory from the
+// request memory, a pool that all clients of the member share, through the Account of the client's connection. It is
+// not safe for concurrent use.
 //
 // The size of a response is not known in advance, so the memory is reserved piece by piece. If requests waited while
 // holding partial responses, they could fill the memory and deadlock. Instead, a request that runs out of memory
@@ -69,6 +70,7 @@ type ResponseMemory struct {
 	// Bytes is the memory that is currently reserved. The owner of the ResponseMemory must release it.
 	Bytes int64
 
+	// waited is the total time that the request has spent in Await.
 	waited time.Duration
 }
 
@@ -95,12 +97,13 @@ func (r *ResponseMemory) Build(ctx context.Context, build func(reserve func(byte
 	}
 }
 
-// Scan is like Build, but also runs read in a processor slot. It is for reads of unknown length. read must call step
-// after each part of its work, and must return an error from step just like an error from reserve. Scan may restart
-// read, so read must be safe to call more than once.
+// Scan is like Build, but for a read of unknown length, which must also take turns with other reads on the CPUs. read
+// must call step after each part of its work, and must return an error from step just like an error from reserve. Scan
+// may restart read, so read must be safe to call more than once.
 //
-// Reads wait for a processor in flows, which are FIFO queues. Each user has separate flows for short, medium and long
-// work, so that short reads overtake long ones. A read starts as short work, and moves on if it turns out to be longer:
+// A read runs only while it holds a slot, and there is one slot for each CPU. Reads wait for a slot in flows, which are
+// FIFO queues. Each user has separate flows for short, medium and long work, so that short reads overtake long ones. A
+// read starts as short work, and moves to another flow if it turns out to be longer:
 //
 //	a list of 3 keys                           finishes before its first step
 //	a list of 200 KB                           continues as medium work
@@ -118,6 +121,7 @@ func (r *ResponseMemory) Scan(ctx context.Context, read func(reserve func(int) e
 	}
 
 	for {
+		// step returns errLongRead if the read must restart behind the backlog of another flow.
 		if err := r.Build(ctx, build); !errors.Is(err, errLongRead) {
 			return err
 		}
@@ -160,8 +164,9 @@ func (r *ResponseMemory) MaxSize() int {
 	return int(r.Account.controller.MaxResponseBytes() / r.Copies)
 }
 
-// NextSize returns the response size to wait for after an attempt has run out of memory at needed bytes. Doubling
-// bounds the total work of all attempts. Large sizes grow more slowly, because twice the memory may never become free.
+// NextSize returns the response size to wait for after an attempt has run out of memory at needed bytes. It is normally
+// twice that size, which bounds the total work of all attempts. However, the size grows by at most an eighth of
+// MaxSize, because twice a large amount may never become free.
 func (r *ResponseMemory) NextSize(needed int) int {
 	return max(needed, min(2*needed, needed+r.MaxSize()/8, r.MaxSize()))
 }
@@ -193,8 +198,9 @@ func (r *ResponseMemory) Await(ctx context.Context, size int) error {
 		return err
 	}
 
-	// Waiting requests must not fill the memory that they are waiting for. Release the partial response, and limit the
-	// memory that the user's waiting requests hold themselves.
+	// Waiting requests must not fill the memory that they are waiting for. Release the partial response. The request
+	// itself still holds RequestBytes, so reject it if its user's waiting requests would hold more than three fifths of
+	// the request memory.
 	r.Release()
 	waiting := &a.user.Load().waiting
 	defer waiting.Add(-r.RequestBytes)

@@ -22,8 +22,9 @@ const maxHeldBytes = 16 << 10
 // lingerTime is how long the member waits for a client to close its connection after GOAWAY.
 const lingerTime = time.Second
 
-// hold leaves a new connection unanswered until the gate accepts connections, for example while the member is starting.
-// It returns false if the connection must be closed instead.
+// hold leaves a new connection unanswered while the member does not accept connections, for example while it is
+// starting. The gate (p.gate) tracks whether the member serves clients, and decides when the wait ends. hold returns
+// the connection to serve, or false if the connection must be closed instead.
 //
 // While it waits, hold reads from the connection so that it notices a client that gives up. Otherwise dead connections
 // would fill the port. Worse, a write that the client had already sent could be executed many seconds after the client

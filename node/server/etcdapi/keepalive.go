@@ -26,6 +26,10 @@ import (
 //
 // A follower forwards each batch to the leader. If this member loses contact with the leader, it ends the stream early
 // enough for the client to renew its leases through another member; see renewInTime.
+//
+// The member's gate (package gate) tracks such faults, and eventually rejects new streams so that clients fail over. It
+// provides two contexts, each of which is canceled while its condition holds: Services.LeaderLost and
+// Services.RejectsRenewals.
 
 const (
 	// maxKeepAliveBatch limits how many requests of one stream may wait for the next round. Their IDs take 64 KiB.
@@ -49,7 +53,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	failed := make(chan error, 1)
 	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
 
-	// Only the stream's first batch takes into account a renewal that failed on an earlier stream; see failedRenewal.
+	// s.failed records the last renewal that failed on any stream. The client may have opened this stream because of
+	// that failure, so the first batch does not repeat the same futile wait; see failedRenewal.
 	earlier := s.failed.Load()
 	for {
 		select {
@@ -177,8 +182,8 @@ func (f *failedRenewal) exceeds(fault context.Context, wait time.Duration) bool 
 }
 
 // renewInTime is like renewOrForward, but fails early if waiting longer would lose a lease that the client could renew
-// through another member. For a stream's first renewal, earlier is the failure that was recorded when the stream was
-// opened. For later renewals it is nil.
+// through another member. earlier is nil except for a stream's first batch, where it is the last failure from before
+// the stream was opened, if there was one.
 func (s *leaseServer) renewInTime(
 	ctx context.Context,
 	toLeader *leaderStream,
@@ -191,6 +196,8 @@ func (s *leaseServer) renewInTime(
 
 	s.leader.connectToSuccessors()
 
+	// If the renewal is still running after minRenewalTime, awaitFailover starts on the timer's goroutine. When it
+	// decides that the client should fail over, its error cancels the renewal and becomes the result.
 	began := time.Now()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -202,6 +209,8 @@ func (s *leaseServer) renewInTime(
 		return ttls, nil
 	}
 
+	// If the leader is currently lost, record how long this renewal has waited in vain, unless another has waited
+	// longer.
 	fault := s.services.LeaderLost()
 	waited := time.Since(began)
 	if fault.Err() != nil && !s.failed.Load().exceeds(fault, waited) {
@@ -231,8 +240,9 @@ func (s *leaseServer) awaitFailover(ctx context.Context, ids []int64, earlier *f
 	}
 
 	// A client that does not reopen its stream loses its leases when the stream ends. Unless the client is known to
-	// reopen streams, the renewal therefore gets the whole request timeout, as in etcd. The exception is a stream that
-	// was opened after another renewal had timed out, because the gate is then about to reject new streams anyway.
+	// reopen streams, the renewal therefore gets the whole request timeout, as in etcd. Only if an earlier renewal has
+	// already timed out during this fault does overdue fire at once. The gate is then about to reject new streams
+	// anyway.
 	timeout := s.services.RequestTimeout()
 	overdue := after(timeout)
 	var late <-chan time.Time
@@ -248,9 +258,10 @@ func (s *leaseServer) awaitFailover(ctx context.Context, ids []int64, earlier *f
 		case <-late:
 			rejected = s.services.RejectsRenewals().Done()
 
-			// Clients renew after a third of the TTL, and the gate makes them fail over after one request timeout. With
-			// a timeout of 7 s, a 10 s lease would have expired by then, so short leases fail over as soon as the
-			// leader is lost. A TTL of twice the timeout leaves the client 2 s to reach another member.
+			// The gate rejects new streams only after one request timeout, which is too late for a short lease. Clients
+			// renew after a third of the TTL, so a 10 s lease has 6.7 s left, less than a timeout of 7 s. A lease is
+			// therefore short if its TTL is below twice the timeout. At 14 s, it has 9.3 s left, which leaves the
+			// client 2 s to reach another member.
 			if s.services.HasShorterTTL(ids, 2*timeout) {
 				leaderLost = s.services.LeaderLost().Done()
 			}

@@ -13,6 +13,10 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
+// This file has the gRPC interceptors through which the Gate makes clients fail over from an unhealthy member. They
+// reject new calls that the member cannot serve, and cancel running calls. The decision depends on what a call needs
+// (needsOf): nothing, the local store, the leader, or an up-to-date store for a read or a write.
+
 // Unary is the interceptor for unary requests.
 func (g *Gate) Unary(
 	ctx context.Context,
@@ -49,6 +53,8 @@ func (g *Gate) serve(ctx context.Context, method string, request any, handle fun
 		return handle(ctx)
 	}
 
+	// The gate cancels each of these contexts when the running calls of that kind must end. lastingCalls are calls that
+	// clients may never retry, leaderCalls need only the leader, and clusterCalls are all others.
 	var endCall context.Context
 	switch {
 	case mustStayOpen(ctx, method):
@@ -64,8 +70,9 @@ func (g *Gate) serve(ctx context.Context, method string, request any, handle fun
 	defer context.AfterFunc(endCall, cancel)()
 
 	err := handle(ctx)
+	// If the gate has ended the call, report the fault. A client would take "canceled" for its own cancellation.
 	if err != nil && endCall.Err() != nil {
-		return g.cfg.Finish(g.unhealthy()) // a client would assume that it caused "canceled" itself
+		return g.cfg.Finish(g.unhealthy()) // Finish counts the error and converts it to a gRPC status
 	}
 	return err
 }
@@ -76,12 +83,15 @@ func (g *Gate) admit(ctx context.Context, n needs) error {
 		return err
 	}
 
+	// In the state CutOff, the member is unhealthy but still accepts connections, because no other member is known to
+	// be serving.
 	state := g.State()
 	switch {
 	case !state.rejectsCalls() || n.metBy(g.cfg.Member.Verdict()):
 		return nil
 	case state == CutOff && n == needsWrite && admission.HTTPCallOf(ctx) == nil:
-		// The client keeps sending a third of its writes here. This error makes it retry them at another member.
+		// A gRPC client balances its calls over all connected members, so it keeps sending writes here. This error
+		// makes it retry them at another member.
 		return outcome.ErrWriteElsewhere
 	case state == CutOff && intercept.RequiresLeader(ctx):
 		return rpctypes.ErrGRPCNoLeader // there may be no leader, and the client has asked to be told

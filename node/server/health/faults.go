@@ -14,8 +14,10 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// faultLog logs the faults that the health checks find. Each logging.Fault logs when its fault begins, persists and
-// ends.
+// faultLog logs the faults that the health checks find. Each logging.Fault tracks one fault: Report is called while the
+// fault lasts and Clear otherwise, and the Fault logs only when it begins, persists and ends.
+//
+// A member's "wait" is how long a new request is expected to wait there. Members report their waits to each other.
 type faultLog struct {
 	log   logr.Logger
 	limit time.Duration // the wait at which a member is unhealthy; see assessor.limit
@@ -32,6 +34,7 @@ func newFaultLog(log logr.Logger, limit time.Duration) *faultLog {
 // membership logs what such a member is waiting for.
 func (l *faultLog) update(o observation, v *Verdict) {
 	s := o.status
+	// Suffrage is 0 for a member that is not in the membership.
 	if s.Suffrage(s.Self) == 0 || s.Removed {
 		return
 	}
@@ -57,6 +60,8 @@ func (l *faultLog) update(o observation, v *Verdict) {
 		l.alarm.Clear(l.log, "all alarms are disarmed")
 	}
 
+	// Both fields are log indexes: the newest at which the members' state hashes differed without a majority, and the
+	// newest at which a majority agreed.
 	if s.Leads() && s.DivergenceSuspected > s.Agreed {
 		l.states.Report(l.log, "the states of the members differ, and no majority agrees",
 			"index", uint64(s.DivergenceSuspected))
@@ -96,6 +101,7 @@ func (l *faultLog) updatePeers(o observation, v *Verdict) {
 		}
 	}
 
+	// Count the reachable members like the votes in an election.
 	if quorum.Vote(o.voters(), connected) == quorum.Lost {
 		l.quorum.Report(l.log, "this member cannot reach a quorum", "peers", unreachable,
 			"next", cmp.Or(o.incompatibility(), "start these members, or repair the network"))
@@ -110,12 +116,12 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	}
 	fault := l.peers[x.ID]
 
-	// A fault begins at the limit, but ends only well below it. Otherwise a wait that hovers around 3 s would log the
-	// beginning and end of a fault over and over.
+	// A fault begins at the limit, but ends only well below it. Otherwise a wait that hovers around the limit would log
+	// the beginning and end of a fault over and over.
 	clearlyHealthy := l.limit / 2
 
-	// Report a peer's long wait only if this member is fine, because a cluster-wide fault makes every peer wait. A peer
-	// that is still starting reports MaxWait, and is ignored too.
+	// Report a peer's long wait only if this member's own wait (v.expected) is short, because a cluster-wide fault
+	// makes every peer wait. A peer that is still starting reports MaxWait, and is ignored too.
 	servesItself := v.Unhealthy == nil && v.expected < clearlyHealthy
 	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {

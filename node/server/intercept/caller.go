@@ -43,6 +43,8 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 	}
 
 	caller, err := a.Logins.Verify(a.Users.AuthState(), token)
+	// The token may have been issued after the last auth change that this member has applied. Catch up, and verify
+	// again.
 	if errors.Is(err, login.ErrNewer) {
 		if err := a.Users.CatchUp(ctx); err != nil {
 			return caller, err

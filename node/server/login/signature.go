@@ -10,6 +10,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// Tokens are JWTs of two kinds. If --auth-token is "jwt", one configured key verifies all tokens. If it is "simple",
+// the default, each user has a separate HMAC key. The user name must then be read from the token's claims before the
+// signature can be checked, so the size and the nesting depth of those claims are limited first.
+
 // The limits for a simple token are derived from the maximum length of a user name.
 const (
 	// maxSimpleBytes is the maximum token length. Each byte of the name takes up to 6 bytes in JSON, and so 8 in
@@ -20,8 +24,8 @@ const (
 	maxSimpleBrackets = 1 + limit.NameBytes
 )
 
-// checkSignature returns nil if the token is signed with the correct key, and otherwise ErrNewer or
-// auth.ErrInvalidToken.
+// checkSignature returns nil if the token is signed with the correct key. It returns ErrNewer if the token may have
+// been issued in a later auth state than this member has, and otherwise auth.ErrInvalidToken.
 //
 // It must be called before the JWT library, which decodes a token into maps and lists before verifying it. Anyone can
 // send a token, and 27 KB of nested lists take megabytes of stack to decode. A length limit would not be enough, and
@@ -53,7 +57,8 @@ func (s *Service) checkSignature(state *auth.State, token string) error {
 }
 
 // simpleKeyFor returns the verification key for a simple token, based on its unverified claims. It decodes only the two
-// claims that select the key. The JSON decoder skips all other claims without recursion.
+// claims that select the key: the user name and the auth revision. The JSON decoder skips all other claims without
+// recursion.
 func (s *Service) simpleKeyFor(state *auth.State, encodedClaims string) (any, error) {
 	text, err := base64.RawURLEncoding.DecodeString(encodedClaims)
 	brackets := bytes.Count(text, []byte("{")) + bytes.Count(text, []byte("["))

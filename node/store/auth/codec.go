@@ -8,6 +8,10 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
+// This file encodes the users and roles (State), and the commands that change them (Change). A codec.Decoder remembers
+// its first failure, including a failed Require, and returns zero values from then on. The decoding functions therefore
+// check it only once, at the end.
+
 // AppendTo appends the encoded state to b.
 func (s *State) AppendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.revision)
@@ -49,6 +53,7 @@ func (c *Change) AppendTo(b []byte) []byte {
 	b = codec.AppendBool(b, c.Managed.Enabled)
 	b = appendList(b, c.Managed.Roles, appendRole)
 	b = codec.AppendText(b, c.TokenKey)
+	// The list of named users is optional. It is omitted if it is empty, and an encoded empty list is invalid.
 	if len(c.Managed.Named) > 0 {
 		b = appendList(b, c.Managed.Named, appendNamedUser)
 	}

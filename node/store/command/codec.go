@@ -12,6 +12,10 @@ import (
 
 // This file encodes and decodes commands in the format that the package doc describes. The constants below are part of
 // that format, and must not change.
+//
+// A codec.Decoder remembers its first failure, including a failed Require, and returns zero values from then on, so it
+// is checked only once, at the end. codec.Flags packs its arguments into one byte, starting at the lowest bit, and
+// Decoder.Flags reads such a byte and takes the mask of the valid bits.
 
 // Limits of the encoding.
 const (

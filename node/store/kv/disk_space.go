@@ -13,10 +13,12 @@ import (
 // maxAnonymousRepairBytes is the maximum Command.DiskBytes for which Repairs is true while authentication is disabled.
 const maxAnonymousRepairBytes = 4 << 10
 
-// Repairs reports whether c may be needed to recover from a full disk, and may therefore use the last free space. Such
-// a command does not grow the data, and was issued by root, the operator or the leader. A lease checkpoint qualifies
-// only if it resets a lease, because a renewal waits for that. While authentication is disabled, every client is root,
-// so only small commands qualify.
+// Repairs reports whether c may be needed to recover from a full disk, and may therefore use the last free space. A
+// command that grows the data never qualifies. Of the other commands, these qualify:
+//
+//   - A lease checkpoint that resets a lease to its full TTL (RemainingTTL 0), because a renewal waits for that.
+//   - Any other kind of command from the leader or the operator.
+//   - A command from root. While authentication is disabled, every client is root, so the command must also be small.
 func (s *Store) Repairs(c *command.Command) bool {
 	switch {
 	case c.Grows():
@@ -37,9 +39,9 @@ func (s *Store) Repairs(c *command.Command) bool {
 	return err == nil && rights.Unrestricted()
 }
 
-// DeletionBytes estimates how many bytes c writes to the store by deleting ranges, in any branch, or by revoking
-// leases. It also returns the number of deleted keys. It stops counting once size exceeds limit. The error is
-// ErrClosed, ErrCorrupt, an I/O error, the error of ctx, or limit.ErrWork.
+// DeletionBytes estimates how many bytes c writes to the store by revoking leases, or by deleting ranges in either
+// branch of a transaction. It also returns the number of deleted keys. It stops counting once size exceeds limit. The
+// error is ErrClosed, ErrCorrupt, an I/O error, the error of ctx, or limit.ErrWork.
 func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int64) (size int64, keys int, err error) {
 	count := func(key []byte) error {
 		size += command.DeletionBytes(key)
@@ -61,8 +63,10 @@ func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int
 	return size, keys, engine.WithoutStop(err)
 }
 
-// scanBudget limits the scan for DeletionBytes to the work that the transaction itself may do.
+// scanBudget limits the scan for DeletionBytes to the work that the transaction itself may do. The scan calls Step
+// after each mvcc.StepWork units of work.
 func scanBudget(c *command.Command) Budget {
+	// In both cases, deleted ranges are exempt from the work limit. The zero Budget is unlimited.
 	if c.Limits.Work == 0 || c.Limits.FreePass {
 		return Budget{}
 	}
@@ -77,7 +81,8 @@ func scanBudget(c *command.Command) Budget {
 	}}
 }
 
-// eachInDeletedRanges calls f for each key in the ranges that t may delete, until f returns an error.
+// eachInDeletedRanges calls f for each key in the ranges that t may delete, until f returns an error. It skips the
+// deletions of single keys, which Command.DiskBytes already counts.
 func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (err error) {
 	var deleted mvcc.Coverage
 	t.All(func(op *command.Op) bool {
@@ -89,6 +94,7 @@ func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (er
 		if one {
 			return true
 		}
+		// Add returns only the parts that no earlier range has covered, so no key is counted twice.
 		for _, s := range deleted.Add(mvcc.Span{Lo: lo, Hi: hi}) {
 			if err = v.At(mvcc.Latest).Scan(s.Lo, s.Hi, func(kv KeyValue) error { return f(kv.Key) }); err != nil {
 				break

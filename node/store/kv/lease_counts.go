@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// leaseCounts counts leases, to enforce the limits on their number. The store holds the totals, and a batch holds its
-// deltas. The zero value is empty.
+// leaseCounts counts leases, to enforce the limits on their number. The store holds the totals, and a batch of commands
+// holds the changes that it has not committed yet, which may be negative. The zero value is empty.
 type leaseCounts struct {
 	all     int
 	byOwner map[string]int // has no entries that are 0
@@ -41,8 +41,11 @@ func (c *leaseCounts) apply(changes *leaseCounts) {
 	}
 }
 
-// checkGrant returns an error unless caller may be granted one more lease. So that no single user can take all leases,
-// a user without the root role may hold at most half of the leases that other users leave available.
+// checkGrant returns an error unless caller may be granted one more lease.
+//
+// So that no single user can take all leases, a user without the root role may hold at most half of the leases that
+// other users leave available. For example, the limit is 1,000, of which a twentieth (limit.RootLeasePart) is reserved
+// for root. If other users hold 150 of the remaining 950, this user may hold 400.
 func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
 	most := cmp.Or(limits.Leases, limit.DefaultLeases)
 	all := b.s.leaseCounts.all + b.leaseCounts.all
@@ -55,6 +58,7 @@ func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
 		return err
 	}
 
+	// The user has reached half once it holds as many leases as are still free.
 	own := b.s.leaseCounts.byOwner[caller.Name] + b.leaseCounts.byOwner[caller.Name]
 	free := most - most/limit.RootLeasePart - all
 	if own >= free {

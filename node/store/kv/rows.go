@@ -13,9 +13,12 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// The first key bytes of this package's rows, whose formats the package doc describes. They must all sort before
-// mvcc.KindValue ('v'), because a level 0 compaction also includes adjacent tables that overlap nothing below. For
-// example, if the deduplication windows, which change with every flush, had the prefix 'w':
+// A row is a key-value pair of the storage engine. These are the first key bytes of this package's rows: metadata, the
+// deduplication windows (the IDs of each member's recently applied commands), leases, and users and roles.
+//
+// They must all sort before mvcc.KindValue ('v'), the prefix of the rows with large values. Those rows are written in
+// ascending order, and need not be rewritten. However, a Pebble level 0 compaction also includes adjacent tables that
+// overlap nothing in the level below. For example, if the windows, which change with every flush, had the prefix 'w':
 //
 //	level 0:               [v7] [v8] [v9] [w]    the compaction of w rewrites the new values v7 to v9
 //	level 6:  [v1 ... v6]                 [w]
@@ -89,6 +92,9 @@ func checkRow(key, value []byte, supported version.Range) error {
 
 // meta is the content of the "applied row", which is written with every commit. It holds the store's position in the
 // log, its revisions, and other small cluster-wide state.
+//
+// The embedded Applied has the fields Index, Term, ConfigIndex, Membership and StateHash. The state hash is a running
+// checksum of all changes, which members compare to detect divergence.
 type meta struct {
 	Applied
 	mvcc.State
@@ -128,6 +134,7 @@ func (m *meta) hashRow(scratch *[]byte, key, value []byte) {
 	m.StateHash = crc32.Update(m.StateHash, crc32.MakeTable(crc32.Castagnoli), *scratch)
 }
 
+// append appends the encoded row to b. m.AppendTo is the method of the embedded mvcc.State, and encodes only that part.
 func (m *meta) append(b []byte) []byte {
 	b = command.AppendVersion(b, m.version)
 	b = command.AppendMemberVersions(b, m.members)

@@ -8,8 +8,9 @@ import (
 // never is later than any other time.
 const never = time.Duration(math.MaxInt64)
 
-// clock tracks the caller's time, and detects pauses of the process. Clients cannot renew leases during a pause, so
-// leases are extended to make up for the latest pause.
+// clock tracks the time that callers pass to the Lessor, and detects pauses of the process. The Lessor is normally
+// called at least twice per Options.Pause, so a longer gap than Options.Pause means that the process was suspended.
+// Clients cannot renew leases during a pause, so leases are extended to make up for the latest pause.
 type clock struct {
 	now     time.Duration // newest reading
 	resumed time.Duration // end of the pause
@@ -43,7 +44,8 @@ func (le *Lessor) SetFrozen(frozen bool, now time.Duration) {
 		return
 	}
 
-	// The leases' queue entries are now too early, as after a renewal. Work corrects them lazily.
+	// Extend each lease by the length of the freeze, but not beyond a full TTL from now. The expiry queue still has the
+	// earlier times, as it does after a renewal. Work corrects each queue entry when it becomes due.
 	for _, l := range le.leases {
 		ifRenewed := addSaturating(t, seconds(l.TTL))
 		l.expiry = max(l.expiry, min(addSaturating(l.expiry, t-le.frozenAt), ifRenewed))
@@ -51,7 +53,12 @@ func (le *Lessor) SetFrozen(frozen bool, now time.Duration) {
 }
 
 // deadline returns the time at which l expires, including its extension for the latest pause.
+//
+// The extension is the length of the pause, plus one Options.Pause in which to read the waiting keep-alives. For
+// example, Options.Pause is 1 s, a lease expires at second 10, and the process is paused from second 3 to 60. The
+// deadline is then 10 + 57 + 1 = 68.
 func (le *Lessor) deadline(l *lease) time.Duration {
+	// A lease is extended only once per renewal. Otherwise repeated pauses could keep it alive forever.
 	if l.is(extended) {
 		return l.expiry
 	}
@@ -62,8 +69,8 @@ func (le *Lessor) deadline(l *lease) time.Duration {
 	return max(l.expiry, min(addSaturating(l.expiry, le.clock.paused+le.opt.Pause), ifRenewed))
 }
 
-// addSaturating returns t+d, or never if that overflows: TTLs of up to 9e9 seconds are valid, which is only seven years
-// less than the longest Duration.
+// addSaturating returns t+d, or never if that overflows. It can overflow because the longest valid TTL, 9e9 seconds, is
+// only seven years less than the longest Duration.
 func addSaturating(t, d time.Duration) time.Duration {
 	if d > never-max(t, 0) {
 		return never

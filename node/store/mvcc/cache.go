@@ -8,16 +8,21 @@ import (
 
 // metaCache caches the metadata of the newest version of recently written or looked up keys, so that a put need not
 // read the database. A hit is always correct, and a miss only costs a read. Only the writing goroutine uses the cache.
-// It consists of shards that grow independently up to a limit, so a store with few keys has a small cache, and no write
-// waits for the whole cache to be resized.
+//
+// It consists of shards that grow independently up to a limit. A store with few keys therefore has a small cache, and
+// no write waits for the whole cache to be resized.
 type metaCache struct {
 	shards []cacheShard
 	shift  int // number of bits to shift a hash right to get its shard
 }
 
-// cacheShard is a hash table with open addressing. To avoid work for the garbage collector, its entries contain no
-// pointers: the keys are stored in one ring buffer, in which new keys overwrite the oldest. A slot matches only if its
-// whole key is still in the ring and equals the searched key.
+// cacheShard is a hash table with open addressing. A key's hash selects cacheWays consecutive slots, and the key may be
+// in any of them.
+//
+// To avoid work for the garbage collector, the slots contain no pointers. The keys are stored in one ring buffer, in
+// which new keys overwrite the oldest, and a slot holds its key's offset. Offsets count all bytes ever written, so they
+// show whether a key is still in the ring. For example, with a ring of 100 bytes and 250 bytes written, a key at offset
+// 170 is at ring[70], and a key at offset 130 has been overwritten. Its slot no longer matches any key.
 type cacheShard struct {
 	hashes   []uint64 // one per slot, 0 if empty; a separate array, so that a search reads little memory
 	slots    []cacheSlot
@@ -61,8 +66,8 @@ func (s *cacheSlot) set(p Meta) {
 const (
 	// cacheWays is the number of consecutive slots that a key may use. With fewer, a nearly full table loses many keys.
 	cacheWays = 32
-	// cacheFull is the load, in eighths, that a shard must exceed before a lack of free slots makes it grow. Below that
-	// load, a key that finds no free slot evicts another key, because a larger table would be mostly empty.
+	// cacheFull is the load, in eighths, above which a shard grows if a new key finds no free slot. At a lower load,
+	// that key evicts another key instead, because a larger table would be mostly empty.
 	cacheFull = 6
 	// cacheKeyBytes is the ring size per slot. All keys fit if their average length does not exceed it.
 	cacheKeyBytes = 32
@@ -78,7 +83,8 @@ func newMetaCache(slots int) metaCache {
 		n = cacheShards
 	}
 
-	// The top bits of a hash select the shard. Each shard may grow to the largest power of two within its share.
+	// The top log2(n) bits of a hash select the shard, so the shift is 58 for 64 shards, and 64 for a single shard.
+	// Each shard may grow to the largest power of two within its share of the slots.
 	c := metaCache{shards: make([]cacheShard, n), shift: 65 - bits.Len(uint(n))}
 	limit := cacheWays
 	for 2*limit <= slots/n {
@@ -115,9 +121,11 @@ func (c *metaCache) update(key []byte, hash uint64, p Meta) {
 	}
 }
 
+// size returns the number of slots without the extra slots at the end. It is a power of two.
 func (c *cacheShard) size() int { return len(c.slots) - cacheWays }
 
-// first returns the index of a key's first slot.
+// first returns the index of a key's first slot. It ignores the lowest bit of the hash, which is always set in a stored
+// hash, so that grow can pass stored hashes.
 func (c *cacheShard) first(hash uint64) int { return int(hash >> 1 & uint64(c.size()-1)) }
 
 // find returns the index of key's slot, or -1. Hashes are stored with their lowest bit set, because 0 marks an empty
@@ -167,7 +175,8 @@ func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	c.slots[i].set(p)
 }
 
-// fits reports whether a new key can be added without growing the shard.
+// fits reports whether a new key can be added without growing the shard. It needs an empty slot, unless the load is low
+// enough to evict another key, and it must fit into the ring without overwriting other keys.
 func (c *cacheShard) fits(key []byte, hash uint64) bool {
 	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/8*cacheFull
 	return hasSlot && c.at+uint64(len(key)) <= uint64(len(c.ring))

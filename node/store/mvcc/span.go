@@ -54,8 +54,8 @@ func (c *Coverage) Add(s Span) (added []Span) {
 		return nil
 	}
 
-	// The spans all[from:to] overlap s, and are replaced by their union with s. rest is the part of s after the spans
-	// that have been visited.
+	// Visit the existing spans that overlap s, from left to right. They are spans[from:to], and are replaced by union,
+	// which covers them and s. rest is the part of s to the right of the spans visited so far.
 	all := *c
 	from := all.search(s.Lo)
 	to, union := from, s
@@ -63,14 +63,17 @@ func (c *Coverage) Add(s Span) (added []Span) {
 	for ; to < len(all) && s.endsAfter(all[to].Lo); to++ {
 		old := all[to]
 		switch bytes.Compare(old.Lo, rest.Lo) {
+		// The old span begins before s. Only the first overlapping span can do that.
 		case -1:
 			union.Lo = old.Lo
+		// There is an uncovered gap before the old span.
 		case 1:
 			added = append(added, Span{rest.Lo, old.Lo})
 		}
 
 		rest.Lo = old.Hi
 		hasRest = old.Hi != nil && s.endsAfter(old.Hi)
+		// If the old span reaches to the end of s or beyond, the union ends where the old span ends.
 		if !hasRest {
 			union.Hi = old.Hi
 		}

@@ -12,13 +12,18 @@ const maxCheckedWatchers = 256
 // CheckInvariants returns an error if one of the following invariants is violated. It must be called between two
 // iterations of the pump (the goroutine that distributes events), on that goroutine.
 //
+// The pump serves watchers in groups, whose members have all received the events up to the same revision. The synced
+// group is at the newest revision. A watcher that is behind waits for a catch-up group, which reads older events from
+// the store, or from the ring, a buffer of the latest events. Within a group, an index finds the watchers of each key.
+// A watcher that starts at a later revision than its group is postponed: it stays in the heap g.later, outside the
+// index, until the group gets there.
 //  1. A started watcher is in exactly one place: in a group, waiting for a group, or blocked by its stream's full
 //     queue. If it were in none, it would never receive another event. If it were in two, it would receive events
 //     twice.
 //  2. A started watcher counts as behind unless it is in the synced group. The hub uses that count to decide whether to
 //     keep compacted history.
-//  3. A group member is either in the index for its filters, or postponed. It must be postponed if it has to skip the
-//     group's next revision, because event matching does not compare revisions.
+//  3. A group member is either in the index or postponed. If it must not receive the group's next revision, it is
+//     postponed, because a watcher in the index receives every matching event, whatever its revision.
 //  4. No group member holds collected events that are not queued yet, because a group stops only at the end of a
 //     revision.
 //  5. A blocked watcher will eventually resume: its stream either has a response for the client to take, or has already
@@ -55,6 +60,7 @@ func (h *Hub) CheckInvariants() error {
 }
 
 func (g *watcherGroup) checkMember(w *watcher) error {
+	// w.slot is the watcher's position in g.later if it is postponed, and otherwise in its bucket of the index.
 	postponed := w.slot < len(g.later) && g.later[w.slot] == w
 	indexed := g.indexOf(w).contains(w)
 
@@ -99,6 +105,7 @@ func (s *Stream) checkWatchers(places map[*watcher]int) error {
 	s.hub.mu.Unlock()
 
 	for _, w := range s.mu.watchers {
+		// A new watcher is in no place until the pump has processed the command that starts it.
 		awaitsStart := hasCommands && places[w] == 0 && !w.behind
 		synced := w.group == s.hub.pump.synced
 

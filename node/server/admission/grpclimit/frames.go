@@ -26,6 +26,7 @@ const prefixBytes = 5
 // reset the stream but keep the connection (section 6.9). The gRPC client then reports the code Internal, after which
 // etcd clients resume their watches.
 func appendStreamError(b []byte, stream uint32) []byte {
+	// The frame header (a payload length of 4, the type, no flags, and the stream ID) is followed by the increment.
 	b = append(b, 0, 0, 4, frameWindowUpdate, 0)
 	b = binary.BigEndian.AppendUint32(b, stream)
 	return binary.BigEndian.AppendUint32(b, 0)
@@ -38,6 +39,8 @@ type frame struct {
 	stream      uint32
 }
 
+// parseFrame parses a frame header: 3 bytes of payload length, the type, the flags, and 4 bytes of stream ID, whose top
+// bit is reserved.
 func parseFrame(header []byte) frame {
 	return frame{
 		length: int(binary.BigEndian.Uint32(header) >> 8),
@@ -56,6 +59,7 @@ type scanner struct {
 
 // scan consumes the next piece of the stream, and calls found for each frame header that ends within it.
 func (s *scanner) scan(b []byte, found func(frame)) {
+	// Each iteration skips the rest of the current payload, and collects as much of the next header as b holds.
 	for len(b) > s.payload {
 		b, s.payload = b[s.payload:], 0
 		n := copy(s.header[s.filled:], b)

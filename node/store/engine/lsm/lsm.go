@@ -24,8 +24,8 @@ type Options struct {
 	FS vfs.FS
 	// MemTableBytes is the size of a memtable, and thus the amount of data in one flush.
 	MemTableBytes uint64
-	// BlockCacheBytes is the maximum size of the block cache, not counting the memtables. During heavy writes, the
-	// cache and the memtables together may take eight times MemTableBytes if that is more.
+	// BlockCacheBytes is the maximum size of the block cache, not counting the memtables. However, during heavy writes
+	// the cache and the memtables together may always take eight times MemTableBytes.
 	BlockCacheBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
@@ -41,7 +41,8 @@ type Options struct {
 	ReadOnly bool
 }
 
-// Engine stores generations, each a Pebble database, in one directory.
+// Engine stores generations in one directory. A generation is a numbered Pebble database that holds the store's whole
+// content.
 type Engine struct {
 	dir  string
 	opts Options
@@ -67,6 +68,9 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, err
 	}
 
+	// Two helpers need to know about flushes. The cache grows while memtables are being flushed. The mover moves
+	// flushed tables of large values out of level 0 without rewriting them, and delayingFS delays a flush while the
+	// mover is behind.
 	cache := newBlockCache(e.opts)
 	options := e.options(onCorruption)
 	mover := newMover(options.L0CompactionFileThreshold)
@@ -101,9 +105,9 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 // compaction.
 const level0Tables = 64
 
-// A level 0 compaction rewrites most of the level below, however little data it adds. It is therefore delayed until the
-// flushes add up to level0Bytes, but by at most maxLevel0Flushes, because a read has to search the tables of each
-// flush.
+// A level 0 compaction rewrites most of the level below, however little data it adds. It therefore waits for as many
+// flushes as add up to level0Bytes, within the bounds below. The upper bound is needed because a read has to search the
+// tables of each flush. For example, it waits for 3 flushes of 8 MiB, but only for 6 flushes of 1 MiB.
 const (
 	level0Bytes      = 24 << 20
 	minLevel0Flushes = 2
@@ -162,8 +166,8 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 // enlargeFlushedTables lets a flush write a single table for each kind of row. Pebble syncs each table before it starts
 // the next, and with the default table size these syncs take a third of the time of a restore.
 //
-// A level 0 compaction must still fit into the disk reserve. Level 0 therefore holds fewer of these tables, and a small
-// volume keeps small tables.
+// A level 0 compaction must still fit into DiskFull.ReserveBytes, the free disk space that is kept for compactions.
+// Level 0 therefore holds fewer of these tables, and a small volume keeps small tables.
 func (e *Engine) enlargeFlushedTables(o *pebble.Options) {
 	const tables = level0Tables / 4
 	table := int64(min(e.opts.MemTableBytes, e.opts.DiskFull.ReserveBytes/tables))
@@ -176,8 +180,9 @@ func (e *Engine) enlargeFlushedTables(o *pebble.Options) {
 	o.TargetFileSizes[1] = 2 * defaultTableBytes // the lower levels keep their default sizes
 }
 
-// newComparer returns Pebble's default comparer, with engine.Split defining the key prefixes. Bloom filters contain
-// these prefixes.
+// newComparer returns Pebble's default comparer, with engine.Split defining the key prefixes, which the bloom filters
+// contain. The key of a versioned row is a prefix that ends with engine.PrefixEnd ("\x00\x01"), followed by the
+// version. For any other row, the whole key is the prefix.
 func newComparer() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Split = engine.Split
@@ -185,14 +190,16 @@ func newComparer() *pebble.Comparer {
 	return &c
 }
 
-// nextPrefix appends the smallest prefix that is greater than the given one.
+// nextPrefix appends the smallest prefix that is greater than the given one. That is normally the prefix followed by a
+// zero byte.
 func nextPrefix(dst, prefix []byte) []byte {
 	dst = append(append(dst, prefix...), 0)
 	if engine.Split(dst[len(dst)-len(prefix)-1:]) > len(prefix) {
 		return dst
 	}
 
-	// The prefix ends with engine.PrefixEnd, so any longer key is one of its versions.
+	// The prefix ends with engine.PrefixEnd, so the zero byte would count as a version of the same prefix. Increment
+	// the last byte instead: "ka\x00\x01" is followed by "ka\x00\x02".
 	dst = dst[:len(dst)-1]
 	dst[len(dst)-1]++
 	return dst

@@ -2,9 +2,12 @@
 // fail and corrupt data. It is deterministic, because it has no goroutines, clock or random source of its own. Whereas
 // Pebble flushes older memtables at arbitrary times, this engine does so only when the caller requests it (FlushSome).
 //
-// A state is an immutable list of rows, so a snapshot needs no copy. For each generation (database), the disk keeps the
-// durable state and the state after each later batch. A power loss reverts to one of these states, never to the middle
-// of a batch. Pebble behaves the same way, because its flushes are atomic.
+// A generation is one numbered database. One generation is current, and the store builds another one when it replaces
+// its content, for example with a snapshot.
+//
+// A state is an immutable list of rows, so a snapshot needs no copy. For each generation, the disk keeps the durable
+// state and the state after each later batch. A power loss reverts to one of these states, never to the middle of a
+// batch. Pebble behaves the same way, because its flushes are atomic.
 package memory
 
 import (
