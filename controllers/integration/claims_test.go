@@ -137,6 +137,8 @@ func claimSpec() corev1.PersistentVolumeClaimSpec {
 // the status reports the label.
 func TestPolicyLabelsClaims(t *testing.T) {
 	c := newCluster(t, "")
+	// installPolicy takes the rest of the policy's spec. It then creates the last argument in dry runs until the
+	// function confirms that the policy is in force.
 	c.installPolicy(t, "Mutating", "", "persistentvolumeclaims", `
   reinvocationPolicy: Never
   mutations:
@@ -156,5 +158,6 @@ func TestPolicyLabelsClaims(t *testing.T) {
 	message := condition(c.waitReady(t), api.ConditionReady).Message
 	checkContains(t, "Ready message", message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0")
 
+	// The operator must not keep fighting the policy: once the RaftCluster is quiet, it is not written again.
 	c.checkNotWrittenFor(t, 4*time.Second, c.waitQuiet(t).ResourceVersion)
 }

@@ -88,6 +88,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	c.checkStatusHistory(t)
 
 	// The migration can now be removed from the spec, and a rollback of the manifest can bring back its first version.
+	// The ID must stay the same, which shows that the migration does not run again.
 	for _, spec := range []string{"{replicas: 3}", "{replicas: 3, bootstrap: {migration: {" + source + "}}}"} {
 		c.setSpec(t, spec)
 		checkEqual(t, "ClusterID with "+spec, c.waitReady(t).Status.ClusterID, id)

@@ -51,6 +51,7 @@ func TestRestoreSucceedsAfterFailedAttempt(t *testing.T) {
 	if !c.exists(t, "data-demo-0", claim) || claim.Spec.Resources.Requests.Storage().String() != "2Gi" {
 		t.Errorf("the restore is repeated on a volume of %s, want 2Gi", claim.Spec.Resources.Requests.Storage())
 	}
+	// The spec has no public keys, so the Job must not get any.
 	checkTrustedKeys(t, p)
 
 	// The second attempt succeeds, and its result appears in the status.
@@ -124,6 +125,8 @@ func TestChangedRestoreReplacesRunningJob(t *testing.T) {
 	c.endJob(t, second, restoreResult(8))
 	c.waitReady(t)
 
+	// Removing the revision, or the whole restore, is allowed. In both states, revision 9 is rejected and the original
+	// revision 8 is accepted.
 	for _, later := range []string{"{replicas: 1, bootstrap: {restore: {from: " + bucketOne + "}}}", "{replicas: 1}"} {
 		c.setSpec(t, later)
 		c.waitReady(t)

@@ -413,6 +413,7 @@ func (w *simulation) handler(m *member) http.Handler {
 			return
 		}
 
+		// The crash plan may drop the request (refused), or execute it and drop the response (lost).
 		refused, lost := f.decide(r.Method + " " + r.URL.Path)
 		if refused {
 			panic(http.ErrAbortHandler)

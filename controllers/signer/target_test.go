@@ -9,6 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// The annotation is NAME or NAMESPACE/NAME, and the default is the Pod's namespace, here "own". "" expects an error.
 func TestAnnotatedCluster(t *testing.T) {
 	for value, want := range map[string]string{
 		"db":       "own/db",
@@ -39,6 +40,9 @@ func checkCluster(t *testing.T, input, got string, err error, want string) {
 	}
 }
 
+// If a Pod's certificate has no annotation, its RaftCluster is the cluster whose trust bundle is in the same volume.
+// Only volumes with such a certificate ("cert") count. Each of them must include a Raftsman trust bundle by name ("a"
+// or "b"), and all these bundles must be the same. "" expects an error.
 func TestProjectedCluster(t *testing.T) {
 	sources := map[string]corev1.VolumeProjection{
 		"cert": {PodCertificate: &corev1.PodCertificateProjection{SignerName: api.SignerName}},

@@ -56,11 +56,14 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 	return b
 }
 
-// handshake returns the two messages that open a connection of the given kind: a hello, and a last-seen message which
-// reports that the sender has seen seenIncarnation of the receiver. An incarnation is the number of one run of a
-// member. A number that the receiver has not reached yet accuses it of running on a rolled back volume.
+// handshake returns the two messages that open a connection of the given kind. Each ends with a checksum:
 //
-// The hello accepts all cluster versions (0 to 0xffff). All fields that are not listed by name are zero.
+//	hello       magic, kind, cluster versions 0 to 0xffff, cluster ID, sender, receiver, the sender's incarnation,
+//	            and four zero bytes for no refusal, no name, no address and no client URLs
+//	last-seen   the sender's run ID, seenIncarnation, and zeros for the sender's other records of the receiver
+//
+// An incarnation is the number of one run of a member, and seenIncarnation is the newest run of the receiver that the
+// sender has seen. A number that the receiver has not reached yet accuses it of running on a rolled back volume.
 func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
 		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Incarnation))
@@ -350,6 +353,7 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 		cluster.Stop(name)
 		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later incarnation
 			f := forger{t, m.PeerIdentity(), other}
+			// Incarnations are start times in milliseconds, so this one lies 30 minutes in the future.
 			f.as.Incarnation += raft.Incarnation(30 * time.Minute.Milliseconds())
 			f.send("a later incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), mayStayOpen)
 		}

@@ -28,7 +28,7 @@ import (
 //
 // A migrationScript (in migration_test.go) runs a migration, and calls the test's hooks between these steps.
 // checkCopyOf checks that the source is frozen, and that the new member starts with the same state. checkAlarms without
-// arguments checks that the source has no alarm.
+// arguments checks that the source has no alarm. A "finding" is a warning in the migration's status.
 
 // startEtcd starts an empty single-member etcd. Two instances with the same token have the same IDs, so they look like
 // members of one cluster.

@@ -21,10 +21,16 @@ import (
 // run of a random scenario of faults. Times are often measured in periods: a period is the election timeout, but at
 // least one second. The clients ignore most results, because a clientChecker intercepts and checks every call.
 //
-// A scenario has a shared fault, which slows all members, and a local fault or an operation (such as a restart) that
-// lasts for length. sharedWait and localWait are the longest delays that they cause for a request. The clients hold
-// three kinds of lease: leases with renewedTTL, which must outlast every fault; leases with shortTTL, which must
-// survive the fault of a minority; and one abandoned lease, which must expire in time.
+// A scenario has a shared fault, which slows all members. It also has either a local fault or an operation, such as a
+// restart. That happens s.times times, lasts for s.length, and affects s.on: a follower, the leader or all members.
+// sharedWait and localWait are the longest delays that the two kinds of fault cause for a request. A trial embeds its
+// scenario.
+//
+// The clients hold three kinds of lease:
+//
+//   - Leases with renewedTTL must outlast every fault.
+//   - Leases with shortTTL must survive the fault of a minority.
+//   - One abandoned lease is never renewed, and must expire in time.
 
 const (
 	// maxPuts is the maximum number of puts that a goClient sends while the faults last.
@@ -70,7 +76,8 @@ func (x *trial) startGoClient(checker clientChecker, endpoints ...string) *goCli
 	return w
 }
 
-// goClientOf returns the client that has the member as its only endpoint.
+// goClientOf returns the client that has the member as its only endpoint. Client 0 has all endpoints, and is followed
+// by one client for each member.
 func (x *trial) goClientOf(member string) *goClient {
 	return x.goClients[1+slices.Index(x.names, member)]
 }
@@ -92,15 +99,16 @@ func (s scenario) renewedTTL() time.Duration {
 // shortTTL returns the shortest TTL with which a renewed lease must survive the scenario. Normally that is ten periods,
 // which is the 10 s default of `etcdctl lock` at the default election timeout.
 //
-// A client renews after a third of the TTL, so the slowest renewal must fit into the other two thirds. On slow links,
-// one attempt takes three round trips. A renewal may wait for the preceding batch of renewals, be interrupted by the
-// fault, and be retried, which makes nine round trips. The fault itself adds to that:
+// A client renews after a third of the TTL, so the slowest renewal must fit into the other two thirds. That can require
+// a longer TTL only on slow links. There, one attempt takes three round trips. In the worst case, a renewal waits for
+// the preceding batch of renewals, is interrupted by the fault, and is retried. These three attempts take nine round
+// trips, and the fault itself adds to that:
 //
-//   - If the leader stops, the election takes four more round trips, 13 in total. That exceeds the default TTL once a
-//     round trip takes 0.5 s.
-//   - If a member loses its links, it takes four periods to notice that and to open another stream. If that exceeds the
-//     default TTL, the lease no longer counts as short, so the member does not end its renewal early. The renewal then
-//     waits for the request timeout, which takes up to eight periods instead of four.
+//   - If the leader stops, the election takes four more round trips, 13 in total.
+//   - If a member loses its links, it takes four periods to notice that and to open another stream. If the total still
+//     fits into the default TTL, that TTL is used. Otherwise the TTL must be longer, but a member ends a renewal early
+//     only for a short lease. The renewal then waits for the request timeout, which takes up to eight periods instead
+//     of four.
 func (s scenario) shortTTL() time.Duration {
 	ttl := 10 * s.period()
 	if s.shared.kind != slowLink {

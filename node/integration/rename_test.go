@@ -34,6 +34,7 @@ func TestRenamedMemberKeepsItsID(t *testing.T) { inVirtualTime(t, testRenamedMem
 
 func testRenamedMemberKeepsItsID(t *testing.T) {
 	g := newStaticCluster(t)
+	// A static cluster is configured with --initial-cluster. start takes one letter for each member.
 	g.start("abc")
 	g.awaitComplete()
 	want := g.Member("c").Identity.Member
@@ -79,6 +80,8 @@ func testWrongDataDirectoryIsNoRename(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.Stop("b", "c")
 
+	// Both cases use the configuration of b with the directory of c. Each changes one of b's two identifying settings,
+	// so that only the other one reveals the mistake.
 	for mistake, change := range map[string]func(*node.Config){
 		"the name of b":    func(cfg *node.Config) { cfg.ListenPeer = cluster.Config("c").ListenPeer },
 		"the address of b": func(cfg *node.Config) { cfg.Name = "new" },

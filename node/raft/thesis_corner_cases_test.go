@@ -7,15 +7,24 @@ import (
 )
 
 // These tests check corner cases of the statements of the Raft thesis (Ongaro, 2014), most of which concern late
-// messages and slow disks. They drive a single core through a harness (see harness_test.go) and play the role of its
-// peers: h.step(from, term, body) delivers a message, and h.ack acknowledges the leader's whole log. 3@2 is the entry
-// with index 3 and term 2. A log begins with the membership at 1@1, so a newly elected leader usually leads term 2 and
-// has its no-op at 2@2.
+// messages and slow disks. 3@2 is the entry with index 3 and term 2. A log begins with the membership at 1@1, so a
+// newly elected leader usually leads term 2 and has its no-op at 2@2.
+//
+// The tests drive a single core through a harness (see harness_test.go), and play the role of its peers:
+//
+//	newHarness(t, id, membership, terms...)   the log has the membership, and then one command for each term
+//	commands(after, terms...)                 one entry for each term, from index after+1 on
+//	h.step(from, term, body)                  delivers a message
+//	h.ack(peers...)                           these peers acknowledge the leader's whole log
+//	h.grantVotes(pre)                         all peers grant their votes, or their pre-votes if pre is true
+//	h.holdWrites, h.flush()                   while holdWrites is set, writes become durable only at flush
+//	h.seq                                     the number of the newest batch of writes
 
 // ---- §3.4, elections
 
-// A reply counts only for the campaign that requested it, and a pre-vote does not count as a vote. Most replies in the
-// table are denials, which are counted like grants. With five voters, one reply never ends the campaign.
+// A reply counts only for the campaign that requested it, and a pre-vote does not count as a vote. A reply "counts" if
+// the candidate records it in h.votes, whether it grants or denies the vote. With five voters, one reply never ends the
+// campaign.
 func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 	for _, role := range []Role{RolePreCandidate, RoleCandidate} {
 		for name, c := range map[string]struct {

@@ -128,8 +128,9 @@ func TestStatusForUserWithViewRole(t *testing.T) {
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},
 
-		// The archive and its pruning. A case that wants only "Available" checks, by its exit code, that there is no
-		// warning.
+		// The archive and its pruning. addPrunedArchive adds an archive at revision 7 with a schedule that prunes it,
+		// and returns the schedule's spec. A case that wants only "Available" checks, by its exit code, that there is
+		// no warning.
 		{`Available`, nil, func(w *fakeKube) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
 		{`could not prune the archive: denied`, status.ExitWarning, func(w *fakeKube) {
 			w.cluster.Spec.Backup = &api.BackupSpec{}

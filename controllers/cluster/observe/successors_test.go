@@ -36,6 +36,8 @@ func dryRunServer(t *testing.T, answer func(client.Object) error) client.Writer 
 func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 	kind, pods := schema.GroupKind{Kind: "Pod"}, corev1.Resource("pods")
 	noImage := field.Required(field.NewPath("spec", "containers").Index(1).Child("image"), "")
+	// The API server reports both as Invalid. Only a validation error lists fields, and a denial by an admission policy
+	// does not.
 	invalid := apierrors.NewInvalid(kind, "demo-0", field.ErrorList{noImage})
 	denied := apierrors.NewInvalid(kind, "demo-0", nil)
 
@@ -49,10 +51,12 @@ func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 		first         bool  // no StatefulSet exists yet
 		accepted      bool
 	}{
+		// In the names, "the first" is the template of the first StatefulSet.
 		{name: "accepted", next: exists, current: exists, accepted: true},
 		{name: "a correction", next: exists, current: denied, accepted: true},
 		{name: "denied", next: denied, current: exists},
 		{name: "both are denied", next: denied, current: denied, accepted: true},
+		// With a full quota, every dry run is denied although all Pods are ready, so the current denial proves nothing.
 		{name: "a full quota", next: denied, current: denied, ready: 1},
 		{name: "the first is denied", next: denied, first: true, accepted: true},
 		{name: "the first is invalid", next: invalid, first: true},

@@ -98,6 +98,9 @@ func TestWaitsReportTheirCause(t *testing.T) {
 	}
 }
 
+// reasons lists the reason of Progressing, unless that is QuorumHealthy. It adds the other conditions' reasons only if
+// they need the user's attention, which MemberStarting, WaitingForArchive and ChangesArchived do not. No reason is
+// listed twice, and an empty list becomes QuorumHealthy.
 func TestReasonsCombinesConditions(t *testing.T) {
 	tests := []struct{ progressing, degraded, archiving, want string }{
 		{api.ReasonQuorumHealthy, api.ReasonQuorumHealthy, api.ReasonChangesArchived, "QuorumHealthy"},

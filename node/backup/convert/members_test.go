@@ -21,8 +21,12 @@ func snapshotOf(index uint64, ids ...int) v2Snapshot {
 	return v2Snapshot{index: index, Root: v2Node{Children: map[string]v2Node{"0": cluster}}}
 }
 
-// listMembers combines the member IDs in etcd's database, in the v2 store snapshot, and in the log. change(index, kind,
-// id) appends a committed membership change to the log.
+// etcd records its members in three places: the database, the snapshot of its v2 store, and the membership changes in
+// its log. As long as etcd writes v2 snapshots, listMembers starts from the snapshot, and applies the committed changes
+// that follow it. The database may then be outdated.
+//
+// snapshotOf takes the snapshot's index, followed by the member IDs. change(index, kind, id) appends a committed
+// membership change to the log.
 func TestListMembers(t *testing.T) {
 	const add, remove = 0, 1
 	for name, test := range map[string]struct {
@@ -36,12 +40,14 @@ func TestListMembers(t *testing.T) {
 			log:        newLogWriter().change(1, add, 1).change(2, add, 2),
 			want:       []uint64{1, 2},
 		},
+		// This restore does not update the members in the database.
 		"a restore by etcdctl 3.4": {
 			inDatabase: []int{1, 2, 3},
 			snapshot:   snapshotOf(2, 1, 4),
 			log:        newLogWriter().change(1, add, 1).change(2, add, 4),
 			want:       []uint64{1, 4},
 		},
+		// The addition of member 4 is in the log, but not in the database, which shows that etcd has rejected it.
 		"changes after the snapshot, of which etcd has rejected one": {
 			inDatabase: []int{1, 2, 3},
 			snapshot:   snapshotOf(2, 1, 2),

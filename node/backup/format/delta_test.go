@@ -34,9 +34,12 @@ func (f fixture) readEvents(draft *Draft) error {
 func TestGoldenDelta(t *testing.T) {
 	f := fixture{t: t}
 	f.now = time.Unix(100, 0)
+	// The delta has the revisions 2 and 3, and marks that map the seconds 100 and 101 to them.
 	delta, object := f.encode(f.draft(2, 3, markAt(100, 2), markAt(101, 3)))
 
 	// The rest of the name is not compared, because the size and the checksum depend on the compressor.
+	// The name begins with the branch, the first and last revision, and the first and last marked second. The object
+	// begins with the magic string, and one digest for each revision.
 	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
 	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
 	if name := path.Base(delta.Path); !strings.HasPrefix(name, wantName) {

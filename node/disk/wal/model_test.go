@@ -140,7 +140,7 @@ func (o *workload) batch() raft.Batch {
 	return b
 }
 
-// fills returns the original content of a random subset of the lost entries.
+// fills returns repairs for a random subset of the lost entries, namely their original content.
 func (o *workload) fills() []raft.Entry {
 	var fills []raft.Entry
 	for _, e := range o.model.entries {

@@ -45,6 +45,7 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 // A leader holds back proposals while its Writer has an unfinished batch, and while there are more uncommitted entries
 // than waiting proposals. A follower never does.
 func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
+	// The cluster has the random seed 24 and three members.
 	w := newCluster(t, 24, 3, Tuning{})
 	l := w.leader()
 
@@ -69,6 +70,7 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	// Pretend that the followers have unfinished batches too.
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {
+			// nine batches queued, one written
 			h.replica.queued, h.replica.written = 9, 1
 			h.checkDelays(1, false, "on a follower")
 		}

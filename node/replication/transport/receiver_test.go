@@ -115,6 +115,7 @@ func TestDisconnect(t *testing.T) {
 // A term that this member has not reached itself is not recorded, so it cannot cause a false report. Test members are
 // in term 3.
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
+	// a is member 1, and b is member 2 in incarnation 4.
 	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
 
 	// a records only messages from an incarnation that it has reached at a known address, so connect to b first.

@@ -60,6 +60,7 @@ func TestChosenLeaseIDs(t *testing.T) {
 	if err == nil {
 		t.Error("LeaseGrant with an ID that is taken succeeded, want an error")
 	}
+	// One proposal for each grant, one more for each collision, and one for the specified ID.
 	if want := grants + g.collisions + 1; g.calls != want {
 		t.Errorf("made %d proposals, want %d", g.calls, want)
 	}

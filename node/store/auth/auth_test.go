@@ -68,7 +68,8 @@ func managed(enabled bool, names ...string) Change {
 	return Change{Op: SetManaged, Managed: m}
 }
 
-// TestErrorsAndRevisions applies a sequence of changes, and checks the error and the auth revision after each.
+// TestErrorsAndRevisions applies a sequence of changes, and checks the error and the auth revision after each. The
+// revision grows by 1 with each successful change, except for Enable and for changes that have no effect.
 func TestErrorsAndRevisions(t *testing.T) {
 	s := New()
 	for i, step := range []struct {
@@ -87,12 +88,14 @@ func TestErrorsAndRevisions(t *testing.T) {
 		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
 		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
 		{Change{Op: Enable}, nil, 3},
+		// While authentication is enabled, root cannot be removed.
 		{Change{Op: DeleteUser, User: Root}, ErrInvalidChange, 3},
 		{Change{Op: DeleteRole, Role: Root}, ErrInvalidChange, 3},
 		{Change{Op: RevokeRole, User: Root, Role: Root}, ErrInvalidChange, 3},
 		{Change{Op: AddRole}, ErrEmptyRole, 3},
 		{Change{Op: AddRole, Role: "r"}, nil, 4},
 		{Change{Op: AddRole, Role: "r"}, ErrRoleExists, 4},
+		// A permission needs a key, a range that is not empty, and some access.
 		{grant("r", Read, "", "b"), ErrInvalidChange, 4},
 		{grant("r", Read, "b", "b"), ErrInvalidChange, 4},
 		{grant("r", 0, "a", "b"), ErrInvalidChange, 4},
@@ -107,6 +110,7 @@ func TestErrorsAndRevisions(t *testing.T) {
 		{Change{Op: RevokeRole, User: Root, Role: "r"}, ErrRoleNotGranted, 8},
 		{Change{Op: Disable}, nil, 9},
 		{Change{Op: DeleteUser, User: Root}, nil, 10},
+		// Managed roles must have the prefix, and must be sorted.
 		{managed(true, "other"), ErrInvalidChange, 10},
 		{managed(true, "s:b", "s:a"), ErrInvalidChange, 10},
 		{managed(true, "s:a", "s:b"), nil, 11},

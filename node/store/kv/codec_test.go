@@ -258,6 +258,8 @@ func TestGoldenForms(t *testing.T) {
 		openToClients: true,
 	}
 
+	// The "raised" row is from a store whose revision was raised by a restore, so that its older leases are
+	// non-renewable.
 	raised := m
 	raised.renewableFrom = 300
 

@@ -57,11 +57,13 @@ func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 		permissions []auth.Permission
 		want        error
 	}{
-		"each prefix":             {[]auth.Permission{a, c, e}, nil},
-		"all keys":                {[]auth.Permission{auth.OnPrefix(both, "")}, nil},
-		"without the middle":      {[]auth.Permission{a, e}, auth.ErrDenied},
-		"without the last key":    {[]auth.Permission{a, c, {Access: both, Key: "e", End: "e99"}}, auth.ErrDenied},
-		"the last only to read":   {[]auth.Permission{a, c, readAll}, auth.ErrDenied},
+		"each prefix":        {[]auth.Permission{a, c, e}, nil},
+		"all keys":           {[]auth.Permission{auth.OnPrefix(both, "")}, nil},
+		"without the middle": {[]auth.Permission{a, e}, auth.ErrDenied},
+		// A range excludes its end, and "e99" is the lease's last key.
+		"without the last key":  {[]auth.Permission{a, c, {Access: both, Key: "e", End: "e99"}}, auth.ErrDenied},
+		"the last only to read": {[]auth.Permission{a, c, readAll}, auth.ErrDenied},
+		// A permission without an End covers only the key "a0".
 		"one key at its boundary": {[]auth.Permission{{Access: both, Key: "a0"}, c, e}, auth.ErrDenied},
 	} {
 		rows.Store(0)
@@ -69,6 +71,7 @@ func TestAuthorizeLeaseSkipsPermittedKeys(t *testing.T) {
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: error = %v, want %v", name, err, test.want)
 		}
+		// A case has at most three permissions, and one more row may be needed to find a forbidden key.
 		if got := rows.Load(); got > 4 {
 			t.Errorf("%s: read %d rows, want at most 4", name, got)
 		}

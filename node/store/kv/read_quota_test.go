@@ -85,6 +85,7 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
 
+	// puts writes one key for each index: 20 small values under "b" to "u", and then the large values "v" and "w".
 	mustApply(t, s, puts(1, 20, letter, "small"))
 	mustApply(t, s, puts(21, 22, letter, strings.Repeat("v", 1000)))
 	for _, r := range []*RangeRequest{

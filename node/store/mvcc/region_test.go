@@ -15,7 +15,8 @@ import (
 // region that was scanned hotScans times or is mostly deleted, until coldCommits commits pass without a scan.
 //
 // These tests measure the cost of a scan in "moves": steps of an engine iterator from one key to the next.
-// testStore.write deletes the keys if the value is empty.
+// testStore.write deletes the keys if the value is empty. At(0) reads the newest revision, and NewReader reads the rows
+// directly, without regions or the range cache.
 
 func keysOf(from, to int) (keys [][]byte) {
 	for i := from; i < to; i++ {

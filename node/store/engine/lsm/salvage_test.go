@@ -38,6 +38,7 @@ func TestDamagedLargeValue(t *testing.T) {
 	}
 	defer reader.Close()
 
+	// Rows calls row for each readable row that starts with 'v', and its last argument wherever rows may be missing.
 	var got []string
 	row := func(_, value []byte) error {
 		got = append(got, string(value[:1]))
@@ -48,6 +49,7 @@ func TestDamagedLargeValue(t *testing.T) {
 		t.Errorf("the rows are %v with the error %v, want %v", got, err, want)
 	}
 
+	// errDamagedBlock shows that salvage has detected the damage itself, before Pebble did.
 	if _, damage, _ := reader.read([]byte("v"), []byte("w"), row); !errors.Is(damage, errDamagedBlock) {
 		t.Errorf("the damage is %v, want %v", damage, errDamagedBlock)
 	}
