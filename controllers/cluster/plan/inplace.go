@@ -22,7 +22,7 @@ import (
 //	Running      old                    none               stays
 //	Starting     new         old        the first          stays; the restored member is closed to clients
 //	CleaningUp   new         old        the first          is deleted
-//	Complete     new         old        all, as they join  is gone; the cluster then opens to clients
+//	Complete     new         old        all, as they join  is unused; the cluster then opens to clients
 //	Canceling    old         new        none               stays; this phase follows Running or Starting
 //	Canceled     old         new        all                is in use again
 //
@@ -144,8 +144,8 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 		}
 	}
 
-	// If the spec has a new image with which the members have never been healthy, its rollout waits until after the
-	// restore.
+	// If the image in the spec is not the last one with which all members were healthy, its rollout waits until
+	// after the restore.
 	return Step{
 		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
 		Reason:    api.ReasonRestoring,

@@ -70,7 +70,7 @@ func TestLeaderDelaysProposalsWhileBusy(t *testing.T) {
 	// Pretend that the followers have unfinished batches too.
 	for _, id := range w.ids {
 		if h := w.hosts[id]; h != l {
-			// nine batches queued, one written
+			// Nine batches were queued, and only one was written.
 			h.replica.queued, h.replica.written = 9, 1
 			h.checkDelays(1, false, "on a follower")
 		}

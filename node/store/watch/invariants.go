@@ -17,6 +17,9 @@ const maxCheckedWatchers = 256
 // the store, or from the ring, a buffer of the latest events. Within a group, an index finds the watchers of each key.
 // A watcher that starts at a later revision than its group is postponed: it stays in the heap g.later, outside the
 // index, until the group gets there.
+//
+// The invariants are:
+//
 //  1. A started watcher is in exactly one place: in a group, waiting for a group, or blocked by its stream's full
 //     queue. If it were in none, it would never receive another event. If it were in two, it would receive events
 //     twice.
