@@ -179,14 +179,14 @@ func (c *Controller) runIfDue(
 		return notBackingUp(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
 	}
 
-	is := outcome(newestFirst)
-	if is.Reason == api.BackupReasonFailed {
+	backingUp := outcome(newestFirst)
+	if backingUp.Reason == api.BackupReasonFailed {
 		if name := c.repeatedByHand(ctx, s); name != "" {
 			return scheduled(fmt.Sprintf("RaftBackup %s has failed, and RaftBackup %s with the same spec is complete",
 				s.Status.LastFailedBackup, name))
 		}
 	}
-	return is
+	return backingUp
 }
 
 // repeatedByHand looks for a complete RaftBackup that has the same spec as the schedule's backups and is newer than the
@@ -312,21 +312,22 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 
 // outcome derives the BackingUp condition from the schedule's backups. The newest finished or pending backup decides.
 func outcome(newestFirst []api.RaftBackup) metav1.Condition {
-	is := scheduled("no backup has finished yet")
+	backingUp := scheduled("no backup has finished yet")
 	for _, b := range slices.Backward(newestFirst) {
 		switch {
 		case isComplete(&b):
-			is = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
+			backingUp = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
 		case isFailed(&b):
-			is = notBackingUp(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
+			why := fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b))
+			backingUp = notBackingUp(api.BackupReasonFailed, why)
 		case isPending(&b):
 			why := fmt.Sprintf("RaftBackup %s is pending: %s", b.Name, message(&b))
-			is = notBackingUp(api.ScheduleReasonBlocked, why)
+			backingUp = notBackingUp(api.ScheduleReasonBlocked, why)
 		default:
-			is.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
+			backingUp.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
 		}
 	}
-	return is
+	return backingUp
 }
 
 // scheduled returns a BackingUp condition that is True.

@@ -275,9 +275,9 @@ func kubeletStatus(
 	ready bool,
 	since metav1.Time,
 ) corev1.PodStatus {
-	is := corev1.ConditionFalse
+	readiness := corev1.ConditionFalse
 	if ready {
-		is = corev1.ConditionTrue
+		readiness = corev1.ConditionTrue
 	}
 
 	s := corev1.PodStatus{
@@ -286,8 +286,8 @@ func kubeletStatus(
 		QOSClass: p.Status.QOSClass,
 		Conditions: []corev1.PodCondition{
 			{Type: corev1.PodScheduled, Status: corev1.ConditionTrue},
-			{Type: corev1.ContainersReady, Status: is, LastTransitionTime: since},
-			{Type: corev1.PodReady, Status: is, LastTransitionTime: since},
+			{Type: corev1.ContainersReady, Status: readiness, LastTransitionTime: since},
+			{Type: corev1.PodReady, Status: readiness, LastTransitionTime: since},
 		},
 		ContainerStatuses: []corev1.ContainerStatus{
 			{Name: memberContainer(p).Name, Image: memberContainer(p).Image, Ready: ready, State: state},

@@ -195,35 +195,35 @@ func diskState(d *admin.Disk) string {
 }
 
 // verdict turns the conclusion of package admin about the quorum into the verdict that is shown to the user.
-func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
+func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict {
 	joined := c.joined()
 	if c.Recorded != nil && len(joined) == 0 {
-		return c.verdictWithoutMembers(proven.Quorum)
+		return c.verdictWithoutMembers(analysis.Quorum)
 	}
 
 	v := Verdict{State: Unavailable, Source: SourceMembers}
-	if proven.Quorum == admin.QuorumUnknown {
+	if analysis.Quorum == admin.QuorumUnknown {
 		v.State = Unknown
 	}
 
 	switch {
-	case proven.Quorum != admin.QuorumPresent && slices.ContainsFunc(c.Members, Member.isConverting):
+	case analysis.Quorum != admin.QuorumPresent && slices.ContainsFunc(c.Members, Member.isConverting):
 		v.Why = "the conversion of etcd's data has not finished" // the members that still run etcd may have a quorum
 	case len(joined) == 0:
 		v.Why = "none of the reachable members belongs to a cluster"
-	case proven.Quorum == admin.QuorumUnknown:
+	case analysis.Quorum == admin.QuorumUnknown:
 		v.Why = "no member has confirmed a quorum in time, but the cluster may have one"
-	case proven.Quorum == admin.QuorumLost && c.Recorded != nil && c.Recorded.State == Hibernated:
+	case analysis.Quorum == admin.QuorumLost && c.Recorded != nil && c.Recorded.State == Hibernated:
 		return *c.Recorded
-	case proven.Quorum == admin.QuorumLost:
+	case analysis.Quorum == admin.QuorumLost:
 		v.Why = "none of the reachable members has a quorum"
 	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
 		v.Why = "the cluster is not open to clients yet"
-	case proven.DisksFail:
+	case analysis.DisksFail:
 		v.Why = "too few voters can write to their disks"
 	default:
 		v.State = Available
-		v.Survives = proven.Survives
+		v.Survives = analysis.Survives
 		v.Why = c.restriction(leader)
 	}
 	return v

@@ -46,16 +46,16 @@ func foreignMembers(_ Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	first := map[string]string{}
+	podByMember := map[string]string{}
 	for _, p := range seen.Pods {
 		if !p.joined() {
 			continue
 		}
-		if other := first[p.Report.MemberID]; other != "" {
+		if other := podByMember[p.Report.MemberID]; other != "" {
 			return mismatchStep("Pods %s and %s both run member %s: the volume of one of them is a copy; "+
 				"delete the claim and the Pod of the copy", other, p.Name, p.Report.MemberID), true
 		}
-		first[p.Report.MemberID] = p.Name
+		podByMember[p.Report.MemberID] = p.Name
 		if p.Report.ClusterID != seen.Persisted.ClusterID {
 			return mismatchStep("%s", otherClusterMessage(seen, p)), true
 		}

@@ -311,12 +311,12 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 	// The message is shown only if something is wrong: the restore has failed, its Job is retrying after an error, or
 	// it is blocked. In the phase Failed, an unrelated step keeps the previous message.
 	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
-	held := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
+	delayed := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = fmt.Sprintf("nothing was restored, because the volumes already hold a cluster: "+
 			"to replace its data, run kubectl raft restore -n %s %s --to-time TIME", want.Namespace, want.Name)
-	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && held:
+	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && delayed:
 		status.Message = step.Message
 	case status.Phase != api.PhaseFailed:
 		status.Message = ""

@@ -54,8 +54,8 @@ func (p Policy) isTooLong(r catalog.Replay) bool {
 // counts instead, so b must have at least one backup of its own.
 func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	last := b.OwnBackups()[0]
-	if own := b.ArchiveBackups(); len(own) > 0 {
-		last = own[len(own)-1]
+	if automatic := b.ArchiveBackups(); len(automatic) > 0 {
+		last = automatic[len(automatic)-1]
 	}
 	return now.Sub(last.Finished) > p.KeepFor
 }

@@ -56,13 +56,13 @@ func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
 		w.b = openRecord(w.b, kind, w.salt)
-		body := len(w.b)
-		for n < len(entries) && len(w.b)-body < maxRecordBytes {
-			at := len(w.b)
+		bodyStart := len(w.b)
+		for n < len(entries) && len(w.b)-bodyStart < maxRecordBytes {
+			entryStart := len(w.b)
 			w.b = entries[n].AppendTo(w.b)
 			n++
 			if kind == kindFill {
-				w.runs = append(w.runs, runOf(kind, entries[n-1:n], w.location(at), len(w.b)-at))
+				w.runs = append(w.runs, runOf(kind, entries[n-1:n], w.location(entryStart), len(w.b)-entryStart))
 			}
 		}
 

@@ -57,7 +57,7 @@ func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raf
 	}
 	x.AutoPromote = asVoter
 
-	all, err := s.changeAndWait(ctx, func(m raft.Membership) (raft.Change, error) {
+	members, err := s.changeAndWait(ctx, func(m raft.Membership) (raft.Change, error) {
 		return addition(m, x), checkAddition(m, x)
 	})
 	if err != nil {
@@ -68,14 +68,14 @@ func (s *Service) Add(ctx context.Context, peerURLs []string, asVoter bool) (raf
 		s.awaitStatus(ctx, promotionWait, func(now *runner.Status) bool {
 			return now.ConfigSettled() && now.Suffrage(x.ID) != raft.SuffrageLearner
 		})
-		all = s.Members()
+		members = s.Members()
 	}
 
-	added, ok := all.Find(x.ID)
+	added, ok := members.Find(x.ID)
 	if !ok {
 		return raft.Member{}, raft.Membership{}, outcome.ErrMemberNotFound // it was removed in the meantime
 	}
-	return added, all, nil
+	return added, members, nil
 }
 
 // findNewMember returns the empty member that answers at one of the URLs, or else an unassigned member with a new ID.

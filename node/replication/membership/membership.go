@@ -95,7 +95,7 @@ func always(c raft.Change) changePlan {
 // changeAndWait makes a change, and waits until it is committed and the configuration is no longer joint. It returns
 // outcome.ErrLeaderChanged if a later leader's log does not contain the change.
 func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Membership, error) {
-	c, at, err := s.startChange(ctx, plan)
+	change, entry, err := s.startChange(ctx, plan)
 	if refusalOf(err) == raft.RefusedNoQuorum {
 		// Log the reason, because the client receives only etcd's message, "unhealthy cluster".
 		logging.Warn(s.Logger, "rejected a membership change, because the active voters would not be a quorum after it",
@@ -107,22 +107,22 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 
 	// status.Config is the log index of the current membership. If it is below the index of the change, either the
 	// status does not show the change yet, or a leader of a later term has overwritten it.
-	now, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool {
-		if now.Config < at.Index {
-			return now.Term > at.Term // overwritten, so stop waiting
+	status, err := s.Runner.AwaitStatus(ctx, func(status *runner.Status) bool {
+		if status.Config < entry.Index {
+			return status.Term > entry.Term // overwritten, so stop waiting
 		}
-		return now.ConfigSettled()
+		return status.ConfigSettled()
 	})
 	if err != nil {
 		return raft.Membership{}, err
 	}
 
 	// A later leader may have replaced the entry with a change of its own, so check the effect as well as the index.
-	inForce := now.ConfigSettled() && hasEffect(now.Membership, c)
-	if now.Term > at.Term && !inForce {
+	inForce := status.ConfigSettled() && hasEffect(status.Membership, change)
+	if status.Term > entry.Term && !inForce {
 		return raft.Membership{}, outcome.ErrLeaderChanged
 	}
-	return now.Membership, nil
+	return status.Membership, nil
 }
 
 // hasEffect reports whether membership m reflects everything that the change c asks for.

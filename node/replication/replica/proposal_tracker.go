@@ -84,7 +84,7 @@ func newProposalTracker(origin raft.MemberID, incarnation raft.Incarnation, maxC
 //     only a bounded window of command IDs.
 func (t *proposalTracker) register(
 	cmd command.Command,
-	kind raft.Proposal,
+	flags raft.Proposal,
 	preferred bool,
 	deadline uint64,
 ) (*Proposal, error) {
@@ -104,7 +104,7 @@ func (t *proposalTracker) register(
 			len(t.mu.pending), t.mu.bytes, outcome.ErrBusy)
 	}
 
-	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
+	p := &Proposal{seq: t.mu.next, encoded: flags, done: make(chan Outcome, 1), deadlineTick: deadline}
 	cmd.ID = command.ID{Origin: uint64(t.origin), Incarnation: uint64(t.incarnation), Seq: p.seq}
 	cmd.Floor = t.mu.low // the store may forget lower IDs, and rejects late copies of those commands
 	p.encoded.Ref = p.seq
@@ -227,7 +227,7 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 // ErrBusy and ErrNoLeader promise that the command had no effect, so they are used only if this member's own Raft core
 // has rejected every attempt. Any other attempt may still be committed after the deadline, and a client that retried
 // the write would apply it twice. That client gets ErrUnknown.
-func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
+func (t *proposalTracker) due(now uint64, resendAll bool) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -242,7 +242,7 @@ func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
 			t.finishLocked(p, Outcome{Err: outcome.ErrNoLeader})
 		case now >= p.deadlineTick:
 			t.finishLocked(p, Outcome{Err: outcome.ErrUnknown})
-		case p.retryTick != 0 && (all || now >= p.retryTick):
+		case p.retryTick != 0 && (resendAll || now >= p.retryTick):
 			again = append(again, p)
 		}
 	}

@@ -63,12 +63,12 @@ func (d *Dispatcher) Send(
 	to raft.MemberID,
 	term raft.Term,
 	logStart func() raft.Index,
-) (at raft.Position, first bool, err error) {
-	held, err, _ := d.attempts.Do(to.String(), func() (any, error) {
-		first = true
+) (position raft.Position, attempted bool, err error) {
+	result, err, _ := d.attempts.Do(to.String(), func() (any, error) {
+		attempted = true
 		return d.send(ctx, to, term, logStart)
 	})
-	return held.(raft.Position), first, err
+	return result.(raft.Position), attempted, err
 }
 
 func (d *Dispatcher) send(
@@ -84,7 +84,7 @@ func (d *Dispatcher) send(
 		return raft.Position{}, ctx.Err()
 	}
 
-	var out *Outgoing
+	var snapshot *Outgoing
 	err := d.connect(ctx, to, func(c io.ReadWriter) error {
 		// The receiver first reports which chunks it still has from an interrupted transfer. Begin resumes that
 		// snapshot if it can, and otherwise creates a new snapshot.
@@ -93,22 +93,22 @@ func (d *Dispatcher) send(
 			return err
 		}
 
-		out, err = d.sender.Begin(to, held.ID, logStart(), term)
+		snapshot, err = d.sender.Begin(to, held.ID, logStart(), term)
 		if err != nil {
 			return err
 		}
-		return out.Send(c, held, func(bytes int) error { return d.sleep(ctx, d.throttle.Take(bytes)) })
+		return snapshot.Send(c, held, func(bytes int) error { return d.sleep(ctx, d.throttle.Take(bytes)) })
 	})
-	if out == nil {
+	if snapshot == nil {
 		return raft.Position{}, err
 	}
 
 	// End releases the snapshot. Interrupt keeps it, so that the next attempt can resume it.
-	at := out.Meta().LogStart.Position
+	position := snapshot.Meta().LogStart.Position
 	if err == nil || isFinal(err) {
-		return at, errors.Join(err, d.sender.End(out, err))
+		return position, errors.Join(err, d.sender.End(snapshot, err))
 	}
-	return at, errors.Join(err, d.sender.Interrupt(out, err))
+	return position, errors.Join(err, d.sender.Interrupt(snapshot, err))
 }
 
 // isFinal reports whether resuming the snapshot would fail with the same error.

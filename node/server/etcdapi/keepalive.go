@@ -50,8 +50,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	defer toLeader.close()
 
 	batches := make(chan []int64)
-	failed := make(chan error, 1)
-	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
+	receiveErr := make(chan error, 1)
+	go func() { receiveErr <- s.receiveKeepAlives(stream, batches) }()
 
 	// s.failed records the last renewal that failed on any stream. The client may have opened this stream because of
 	// that failure, so the first batch does not repeat the same futile wait; see failedRenewal.
@@ -63,7 +63,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 				return err
 			}
 			earlier = nil
-		case err := <-failed:
+		case err := <-receiveErr:
 			if errors.Is(err, io.EOF) {
 				return nil
 			}

@@ -119,7 +119,7 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 	}
 
 	ticks := time.Tick(interval)
-	h, began := revisionHistory{retention: retention}, time.Now()
+	history, began := revisionHistory{retention: retention}, time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -127,21 +127,21 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 		case <-ticks:
 		}
 
-		at := h.next(time.Since(began), store.Revision())
-		if at <= store.Compacted() || store.Frozen() || !replicated.Leads() {
+		target := history.next(time.Since(began), store.Revision())
+		if target <= store.Compacted() || store.Frozen() || !replicated.Leads() {
 			continue
 		}
 
 		// While authentication is enabled, the user root exists and may compact. Otherwise the caller is ignored.
 		res, err := replicated.Propose(ctx, command.Command{
 			Caller:  auth.Caller{Name: auth.Root},
-			Compact: &command.Compaction{Revision: at},
+			Compact: &command.Compaction{Revision: target},
 		})
 		if err = cmp.Or(err, res.Err); err != nil {
 			logging.Warn(log,
-				"compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
+				"compaction failed; retrying at the next interval", "revision", int64(target), "error", err.Error())
 		} else {
-			log.V(1).Info("history compacted", "revision", int64(at))
+			log.V(1).Info("history compacted", "revision", int64(target))
 		}
 	}
 }

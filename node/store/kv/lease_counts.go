@@ -47,10 +47,10 @@ func (c *leaseCounts) apply(changes *leaseCounts) {
 // other users leave available. For example, the limit is 1,000, of which a twentieth (limit.RootLeasePart) is reserved
 // for root. If other users hold 150 of the remaining 950, this user may hold 400.
 func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
-	most := cmp.Or(limits.Leases, limit.DefaultLeases)
-	all := b.s.leaseCounts.all + b.leaseCounts.all
-	if all >= most {
-		return limit.ErrLeases.At(most)
+	maxLeases := cmp.Or(limits.Leases, limit.DefaultLeases)
+	total := b.s.leaseCounts.all + b.leaseCounts.all
+	if total >= maxLeases {
+		return limit.ErrLeases.At(maxLeases)
 	}
 
 	rights, err := b.auth.RightsOf(caller)
@@ -60,9 +60,9 @@ func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
 
 	// The user has reached half once it holds as many leases as are still free.
 	own := b.s.leaseCounts.byOwner[caller.Name] + b.leaseCounts.byOwner[caller.Name]
-	free := most - most/limit.RootLeasePart - all
+	free := maxLeases - maxLeases/limit.RootLeasePart - total
 	if own >= free {
-		return limit.ErrLeaseShare.At(most)
+		return limit.ErrLeaseShare.At(maxLeases)
 	}
 	return nil
 }

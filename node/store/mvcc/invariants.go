@@ -98,11 +98,11 @@ func (c *rowCheck) checkEvents() error {
 func (c *rowCheck) checkVersions() error {
 	var previousRowKey []byte
 	return engine.EachRowOfKind(c.snap, "the versions", KindVersion, func(row, value []byte) error {
-		at, err := RevisionOf(row)
+		rev, err := RevisionOf(row)
 		if err != nil {
 			return err
 		}
-		kv, err := decodeRow(KeyOf(row), at, value)
+		kv, err := decodeRow(KeyOf(row), rev, value)
 		if err != nil {
 			return err
 		}
@@ -112,14 +112,14 @@ func (c *rowCheck) checkVersions() error {
 		newest := previousRowKey == nil || !bytes.Equal(kv.Key, previousRowKey)
 		live := newest && kv.Version > 0
 		switch {
-		case at > c.State.Revision:
-			return violated("version %d of key %q is visible at revision %d", at, kv.Key, c.State.Revision)
+		case rev > c.State.Revision:
+			return violated("version %d of key %q is visible at revision %d", rev, kv.Key, c.State.Revision)
 		case !live && !c.removable[string(row)]:
-			return violated("no event will remove version %d of key %q", at, kv.Key)
+			return violated("no event will remove version %d of key %q", rev, kv.Key)
 		}
 
 		if kv.separated() {
-			c.needed[string(ValueRow(nil, at, kv.Key))] = true
+			c.needed[string(ValueRow(nil, rev, kv.Key))] = true
 		}
 		if live && kv.Lease != 0 {
 			c.needed[string(AttachedRow(nil, kv.Lease, kv.Key))] = true

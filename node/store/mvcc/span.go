@@ -56,12 +56,12 @@ func (c *Coverage) Add(s Span) (added []Span) {
 
 	// Visit the existing spans that overlap s, from left to right. They are spans[from:to], and are replaced by union,
 	// which covers them and s. rest is the part of s to the right of the spans visited so far.
-	all := *c
-	from := all.search(s.Lo)
+	spans := *c
+	from := spans.search(s.Lo)
 	to, union := from, s
 	rest, hasRest := s, true
-	for ; to < len(all) && s.endsAfter(all[to].Lo); to++ {
-		old := all[to]
+	for ; to < len(spans) && s.endsAfter(spans[to].Lo); to++ {
+		old := spans[to]
 		switch bytes.Compare(old.Lo, rest.Lo) {
 		// The old span begins before s. Only the first overlapping span can do that.
 		case -1:
@@ -79,7 +79,7 @@ func (c *Coverage) Add(s Span) (added []Span) {
 		}
 	}
 
-	*c = slices.Replace(all, from, to, union)
+	*c = slices.Replace(spans, from, to, union)
 	if hasRest {
 		added = append(added, rest)
 	}

@@ -104,22 +104,22 @@ func (f *Faulty) swap(rules []*countedRule) (before []*countedRule) {
 // apply counts an operation, and returns the rule that applies to it, or the zero Rule. It blocks if that rule has Hang
 // set.
 func (f *Faulty) apply(op Op, path string, at int64, size int) Rule {
-	met := Rule{}
+	applied := Rule{}
 	f.mu.Lock()
 	for _, r := range f.mu.rules {
 		if !r.matches(op, path, at, size) {
 			continue
 		}
-		if r.hits() && met.Ops == 0 { // the first rule wins
-			met = r.Rule
+		if r.hits() && applied.Ops == 0 { // the first rule wins
+			applied = r.Rule
 		}
 	}
 
 	f.mu.Unlock()
-	if met.Hang != nil {
-		<-met.Hang
+	if applied.Hang != nil {
+		<-applied.Hang
 	}
-	return met
+	return applied
 }
 
 // matches reports whether the rule matches an operation, ignoring After and Times.
