@@ -20,6 +20,9 @@ import (
 //   - If that lasts for another 4 s, the member sends its clients away, which makes them fail over.
 //
 // The zero transport.Contact is a silent peer, whose state is unknown. A stopped peer is known to serve no clients.
+//
+// An observation has the ages of three unfinished operations: read is the probe read, confirmation is a probe that
+// needs only an answer from the leader, and logWrite is a write to the member's own log.
 
 // reportsWait returns a recent report from a peer whose requests wait for d.
 func reportsWait(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
