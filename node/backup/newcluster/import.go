@@ -24,7 +24,7 @@ type Target struct {
 	PeerAddress string
 	// Cluster is the ID of the new cluster. 0 generates a random ID.
 	Cluster raft.ClusterID
-	// Closed leaves the cluster closed to clients until the operator opens it.
+	// Closed leaves the cluster closed to clients until the operator, a conversion or a migration opens it.
 	Closed bool
 	// Converts allows etcd's files in the data directory, because they are the source of the import.
 	Converts bool `json:",omitzero"`

@@ -34,8 +34,8 @@ type State struct {
 // User is one user.
 type User struct {
 	Name string
-	// Number is the auth revision at which the user's tokens were last invalidated. A token is valid only if it carries
-	// the current number.
+	// Number is the auth revision at which the user's tokens were last invalidated. A token is valid only if it was
+	// issued at this revision or later.
 	Number uint64
 	// NoPassword is set if the user can never have a password.
 	NoPassword bool
