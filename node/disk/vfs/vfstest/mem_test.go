@@ -174,7 +174,7 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		if err == nil && got != "new" {
 			t.Fatalf("possible contents after a successful WriteFile = [%s], want only \"new\"", got)
 		}
-		if strings.Trim(got, "newold ") != "" {
+		if got != "old" && got != "new" && got != "new old" {
 			t.Fatalf("possible contents after %d operations = [%s], want only \"old\" or \"new\"", cut, got)
 		}
 
