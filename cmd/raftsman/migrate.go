@@ -101,7 +101,8 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		}()
 	}
 
-	// Choose the cluster ID in advance, so that the guard process can recognize a completed copy by it.
+	// The guard is a watchdog process that unfreezes the source if this process dies during the cut-over. Choose the
+	// cluster ID in advance, so that the guard can recognize a completed copy by it.
 	o.target.Cluster = raft.ClusterID(datadir.RandomID())
 	guard := guard{config: guardConfig{Source: source, Target: o.target.Target}, report: report}
 	printer := migrationPrinter{report: report, requested: requested.Load}
@@ -155,6 +156,7 @@ type migrationPrinter struct {
 }
 
 func (p *migrationPrinter) print(m admin.Migration) {
+	// Findings are warnings from the pre-flight checks. The list only grows, so print the new ones.
 	for _, finding := range m.Findings[len(p.last.Findings):] {
 		p.report.Printf("note: %s", finding)
 	}

@@ -22,6 +22,10 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// A RaftBackup is performed by a Job. Tools such as Velero recreate a RaftBackup without its status, and it must not
+// run again then. The controller therefore keeps a copy of the backup's identity and final status in an annotation,
+// called its record (see record.go).
+
 // jobInterval is the polling interval for an unfinished backup.
 const jobInterval = 2 * time.Second
 
@@ -69,10 +73,12 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 		return 0, nil
 	}
 
+	// If the record shows that this backup has run before, endAsRecorded puts a final status into b.
 	if isUnfinished(*b) && endAsRecorded(b) {
 		return 0, c.Objects.Status().Update(ctx, b)
 	}
 
+	// err is handled below, in both branches. A finished backup only needs its Job retired and its record completed.
 	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
 	if !isUnfinished(*b) {
 		return 0, errors.Join(err, c.retireJob(ctx, b, job), c.saveRecord(ctx, b, metav1.GetControllerOf(b) == nil))

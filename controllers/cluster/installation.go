@@ -61,6 +61,8 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 		return later, nil
 	}
 
+	// A case that does not return goes on to adopt the cluster. The last two cases are moves from another operator,
+	// which the annotation has requested.
 	err := r.Observer.Secrets.Load(ctx, c).CheckCAs()
 	switch {
 	case err == nil: // this operator has the current CAs, or the members have no certificates yet
@@ -72,7 +74,9 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	case !errors.Is(err, secrets.ErrNoCAs): // the copy of the CAs is outdated or unreadable
 		r.recordOtherOperator(c, "Adopt", err.Error())
 		return later, nil
-	case c.Annotations[api.AnnotationRotateCAs] != own: // the copy may merely be late, for example with GitOps
+	case c.Annotations[api.AnnotationRotateCAs] != own:
+		// This operator has no CAs, and the user has not requested new ones. The copy may merely be late, for example
+		// with GitOps.
 		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
 			api.AnnotationRotateCAs, own))
 		return later, nil

@@ -35,8 +35,9 @@ const (
 	delayFactor = 3
 	// quorumDelayFactor is how many times shorter the delays of a whole quorum must be. See fasterPeersAreQuorum.
 	quorumDelayFactor = 2
-	// A leader may always delay writes by an election timeout divided by allowanceDivisor. This allowance also makes
-	// the advantage shrink while the leader is fast, so that occasional slow writes do not add up.
+	// allowanceDivisor sets the allowance, the delay that a leader may always cause, to a tenth of an election timeout.
+	// The allowance also makes the advantage shrink while the leader is fast, so that occasional slow writes do not add
+	// up.
 	allowanceDivisor = 10
 	// resignedElections is the number of election timeouts for which a former leader keeps reporting the delay that
 	// made it give up leadership. This is five minutes with the default timeouts.
@@ -85,8 +86,8 @@ func (c *Core) compareDelays() {
 	}
 }
 
-// clearAdvantage returns the advantage at which a peer counts as clearly faster. If the leader's disk is frozen, peers
-// reach it after two election timeouts.
+// clearAdvantage returns the threshold at which a peer's advantage makes it count as clearly faster. It is chosen so
+// that peers reach it after two election timeouts if the leader's disk is frozen.
 //
 // With an election timeout of E ticks, the gain of each tick grows from 0 to about E during the first timeout, which
 // adds up to E²/2. During the second timeout it stays at its bound E, which adds E².
@@ -135,7 +136,8 @@ func (c *Core) fasterPeersAreQuorum() bool {
 	return quorum.Vote(c.voters, faster) == quorum.Won
 }
 
-// extensionFor returns the number of ticks by which to extend a timeout when replies have the given delay.
+// extensionFor returns the number of ticks by which to extend a timeout when replies have the given delay. Members with
+// slow links extend their timeouts, so that late replies do not cause needless elections.
 func (c *Core) extensionFor(delay int) int { return min(2*delay, maxWaitElections*c.cfg.ElectionTicks) }
 
 // campaignExtension returns the number of ticks that a slow member adds to its election timeout. This lets faster

@@ -56,8 +56,8 @@ func (h *host) contend(c *contender) {
 	})
 }
 
-// abandonUnlessStarted makes the operator remove the member a little later, unless the other directory has taken the ID
-// by then.
+// abandonUnlessStarted makes the simulated operator remove the member a little later, unless the other directory has
+// taken the ID by then. The ID may have been assigned to the lost directory, and cannot be assigned again.
 func (h *host) abandonUnlessStarted() {
 	h.w.after(5*second, func() {
 		if h.diskFault.kind == notStarted {
@@ -91,7 +91,7 @@ func (h *host) isAssignmentConfirmed(c *contender) bool {
 		w.checker.rules.ConfirmedAssignment(x.id, answer.Membership.AssignedTo(c.id), c.id)
 
 		agree = append(agree, x)
-		// Each answer is counted against the membership of the member that gave it.
+		// The confirming members may have different memberships. Check for a majority in the one that x has sent.
 		if w.votersOf(answer.Membership).majority(func(v *host) bool { return slices.Contains(agree, v) }) {
 			return true
 		}
@@ -124,6 +124,7 @@ func (h *host) takeID(c *contender) {
 	w.trace(h.id, "directory %d takes the ID", c.id)
 	h.disk = disk.Crash(w.rng)
 	h.diskFault = diskFault{}
+	// Once an upgrade is being finalized, a new member must start with the new release.
 	h.upgraded = w.finalizing
 	h.runID++ // the process that took the ID counts as the first run
 	h.start()

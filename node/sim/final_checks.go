@@ -55,6 +55,7 @@ func (c *stateChecker) checkWrites(h *host) error {
 // was repaired, replaced, truncated or covered by a snapshot.
 func (c *stateChecker) hasRecovered(h *host) bool {
 	status := h.replica.BasicStatus()
+	// log is the simulator's own record of the member's log, and log.covered is the index of the last snapshot.
 	log := &h.checked.log
 	quarantined, err := h.dir.HasQuarantinedStore()
 

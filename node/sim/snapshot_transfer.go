@@ -91,7 +91,8 @@ func (s *snapshotTransfer) receiverRuns() bool { return s.to.runID == s.toRun &&
 // open connects both ends and delivers the first chunk.
 func (s *snapshotTransfer) open() {
 	s.toRun = s.to.runID
-	// An altered store must not spread to other members, so its transfers always break.
+	// The simulator may have silently altered a row in the sender's store, to test that members detect diverging
+	// states. That state must not spread, so the transfer breaks, and the sender pauses until another member leads.
 	if s.senderRuns() && s.from.alteration.active {
 		s.from.pauseLeadership()
 		s.broken = true
@@ -202,6 +203,7 @@ func (s *snapshotTransfer) corruptChunk() {
 	w := s.from.w
 	rest := s.wire.Bytes()
 	if !w.noFaults && len(rest) > 0 && w.chance(w.plan.CorruptChunk) {
+		// A chunk has an 8-byte header, which starts with the length of its content.
 		length := 8 + int(binary.LittleEndian.Uint32(rest)) // header and content; see package snapshot
 		rest[w.rng.IntN(length)] ^= 1 << w.rng.IntN(8)
 		s.corrupted = true

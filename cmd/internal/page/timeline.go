@@ -104,6 +104,8 @@ func membershipEntries(o *observation) []entry {
 // describeChange describes the difference between two memberships. It returns "" for an address change, and for
 // entering a joint configuration, because the result is described when the joint configuration ends.
 func describeChange(before, after []admin.Member) string {
+	// suffrages starts with all earlier members. The second loop deletes those that remain, leaving the removed
+	// members.
 	suffrages := map[string]admin.Suffrage{}
 	for _, member := range before {
 		suffrages[member.ID] = member.Suffrage

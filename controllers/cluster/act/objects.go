@@ -22,7 +22,7 @@ import (
 )
 
 // applyObjects applies all objects of the RaftCluster with server-side apply. If one object is rejected, it still
-// applies the others.
+// applies the others. The planner's step overrides the spec's image and sizes, which may not be safe to apply yet.
 func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) (err error) {
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
@@ -131,7 +131,7 @@ func (a Actor) unchangedSize(
 
 	foreign := !metav1.IsControlledBy(set, c) && set.Labels[api.LabelCluster] != c.Name
 	if planned == nil && foreign {
-		return set, nil // never cached; the apply will fail and report that it has another owner
+		return set, nil // the cache omits foreign objects, so the planner missed it; the apply reports the conflict
 	}
 	if planned == nil || !hasSize(set, planned) {
 		return nil, fmt.Errorf("%w: the size of the StatefulSet has changed", ErrChanged)

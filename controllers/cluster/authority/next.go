@@ -10,6 +10,18 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// This file advances the State, which holds a cluster's CAs and certificates. The State has three bundles, or lists of
+// trusted CAs. MemberCA verifies members, ClientCA verifies clients, and ServerCA is what clients use to verify
+// members. An issuer holds the CA that signs, and its successor during a rotation.
+//
+// A rotation takes several calls of Next. The new CA is first added to its bundles. Once that state is "delivered",
+// which means that all members and client Secrets have it, the CA is "established", and may sign. Once the new
+// certificates are delivered in turn, the old CA is "retired", which removes it from the bundles.
+//
+// The State is copied into Secrets in the cluster's namespace. Input.Directory is the current content of the members'
+// Secret, and Input.Published holds the client Secrets. A "shared" CA is a client CA whose key is given to another
+// program. A "grant" is the number in a client certificate by which it can be revoked.
+
 // Next computes the next state from the stored state, which is nil if none is stored. It does not modify its arguments.
 // It returns nil while a cluster without certificates is waiting for a user-provided Secret, and an error if a key, a
 // certificate or a password hash cannot be created.
@@ -57,6 +69,7 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 		return nil, nil
 	}
 
+	// Take over the certificates and CAs from the Secrets. None of the CAs is marked as user-provided (false).
 	s := &State{
 		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
 		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
@@ -110,7 +123,9 @@ func (in Input) hasCopiedSecrets() bool {
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
-		if len(data[keyCAKey]) == 0 { // both trust the shared CA, but it must not sign server certificates
+		// Skip a Secret with a CA key, which belongs to the shared CA. Both sides trust that CA, but it must not sign
+		// server certificates.
+		if len(data[keyCAKey]) == 0 {
 			ofClients.add(parse(data[keyCA]), false)
 		}
 	}
@@ -152,6 +167,8 @@ func (s *State) confirm(in Input) {
 		s.ServerCA.establish(in.Now, in.trustDelay)
 	}
 
+	// The second argument is how long a CA stays after its last use. Clients may still hold copies of old certificates,
+	// so a client CA stays for one certificate lifetime.
 	s.MemberCA.retire(in.Now, 0, s.Member)
 	s.ServerCA.retire(in.Now, 0, s.Server, s.Fallback)
 	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
@@ -184,8 +201,8 @@ func (s *State) trust(in Input, provided userSecrets) {
 	}
 	s.readmitCAs()
 
-	// The signer issues Pod certificates from the operator's client CAs, and the state does not list them. Record how
-	// long they may be valid, so that their CA is not retired before they expire.
+	// The operator's Pod certificate signer also issues certificates from the client CAs, but the state does not list
+	// those certificates. Record how long they may be valid, so that their CA is not retired before they expire.
 	for i, r := range s.ClientCA {
 		if hasServiceAccounts(in.Cluster) && !r.FromUser && !r.Shared && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
@@ -206,6 +223,7 @@ func (s *State) issue(in Input, provided userSecrets) (err error) {
 		return err
 	}
 
+	// A user-provided server certificate has no Request. It needs a fallback for the host names that it does not cover.
 	if s.Server.Request != "" { // the operator issued it, so it covers all host names
 		s.Fallback = certificate{}
 	} else if s.Fallback, err = s.ClientIssuer.renew(in, s.Fallback, server, s.ServerCA); err != nil {

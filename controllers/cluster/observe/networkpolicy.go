@@ -16,8 +16,11 @@ import (
 )
 
 // WithIsolation returns d with the field Isolated set for cluster c. A cluster is isolated if another NetworkPolicy
-// already restricts ingress to its members. The namespace's NetworkPolicies are listed only if the cluster's own policy
-// depends on the result. It returns an error if listing them fails.
+// already restricts ingress to its members.
+//
+// This matters only if the spec lists no clients and clients need not authenticate. The operator then creates its own
+// policy only for an isolated cluster. In all other cases, WithIsolation returns d unchanged. It returns an error if it
+// cannot list the namespace's NetworkPolicies.
 func WithIsolation(
 	ctx context.Context,
 	from client.Reader,

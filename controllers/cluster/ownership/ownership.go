@@ -54,21 +54,24 @@ func (c Change) String() string {
 	return c.Manager + " has changed " + c.Field
 }
 
-// Edit returns the first field of o that a manager other than owner has changed, or the zero Change if there is none.
-// want is the object that owner applies, as unstructured content. Edit returns an error if managedFields cannot be
-// decoded.
+// Edit detects a manual edit of o, and changes nothing. It returns the first field that a manager other than owner has
+// added, changed or removed, or the zero Change if there is none. want is the object that owner applies, as
+// unstructured content. Edit returns an error if managedFields cannot be decoded.
 func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
 		return Change{}, err
 	}
 
+	// Look for a spec field that another manager owns, because that manager has added or changed it.
 	for _, e := range others {
 		if at := firstExtraField(protectedFields(e.set), own.set); at != "" {
 			return Change{Manager: e.entry.Manager, Field: at}, nil
 		}
 	}
 
+	// Look for a field that owner applies but no longer owns. It was removed, or it is a label or annotation that
+	// another manager has changed.
 	at := firstMissingField(own.set, want, "")
 	if at == "" {
 		return Change{}, nil
@@ -77,7 +80,7 @@ func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	field := strings.TrimPrefix(at, ".")
 	for _, e := range others {
 		if firstMissingField(own.set.Union(e.set), want, "") != at {
-			// This manager has taken over the label or annotation.
+			// Together with this manager's fields, the field is no longer missing, so this manager has taken it over.
 			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
 	}
@@ -194,8 +197,8 @@ func firstMissingField(set *fieldpath.Set, want any, path string) string {
 	return ""
 }
 
-// firstMissingIn is like firstMissingField for the one element of set that the function is selects. An element without
-// children in set covers its whole value, because the API server treats that value as atomic.
+// firstMissingIn is like firstMissingField, for the one element of set that selects returns true for. An element
+// without children in set covers its whole value, because the API server treats that value as atomic.
 func firstMissingIn(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
 	var below *fieldpath.Set
 	find := func(e fieldpath.PathElement) {

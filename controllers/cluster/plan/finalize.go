@@ -11,8 +11,11 @@ import (
 )
 
 // After an upgrade, members behave like the previous release until the cluster version is raised. Raising it finalizes
-// the upgrade and cannot be undone. Because the response to that request may be lost, the operator first records the
-// decision in the status. For an upgrade from 0.2 to 0.3:
+// the upgrade and cannot be undone. That happens when the user requests it, or automatically once the members have been
+// healthy for a waiting period (Spec.FinalizeAfter).
+//
+// Because the response to the FinalizeUpgrade request may be lost, the operator first records the decision in the
+// status. For an upgrade from 0.2 to 0.3:
 //
 //	step               status.version   clusterVersion   status.upgrade        allowed images
 //	before             0.2.0            0.2                                    0.2, 0.3
@@ -34,8 +37,8 @@ import (
 // It is long enough for a node drain, which may happen every day.
 const maxInterruption = 10 * time.Minute
 
-// finalize returns the next step of the finalization, if it has been requested or is due. Call it only if no rule has
-// anything else to do.
+// finalize returns the next step of the finalization, and whether to take it. It is true if the finalization has been
+// requested or is due. Call it only if the planner has nothing else to do.
 func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	upgrade := upgradeStatus(want, seen, now)
 	if upgrade == nil || upgrade.Problem != "" || !seen.isRolledOut(want) {
@@ -53,9 +56,9 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 		return s, true
 	}
 
-	// The user's request counts only if the spec does not roll the upgrade back. That is the case if the spec's image
-	// is in use. It is also the case if the spec has an even later version: that second upgrade is rejected until the
-	// first is finalized, so the request is its remedy.
+	// The user's request counts only if the spec does not roll the upgrade back. With members on 0.3, it counts if the
+	// spec's image is the one in use (seen.Image). It also counts if the spec already asks for 0.4, because that
+	// upgrade is rejected until 0.3 is finalized. It does not count if the spec asks for 0.2.
 	wanted := minorOf(want.Version)
 	staysUpgraded := seen.Image(want) == want.Image ||
 		(wanted != nil && !isLater(upgrade.TargetVersion, wanted.String()))
@@ -63,6 +66,8 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	due := upgrade.InterruptionTime.IsZero() && !upgrade.FinalizationTime.IsZero() &&
 		!now.Before(upgrade.FinalizationTime.Time)
 
+	// Record the decision. An automatic finalization waits while the rollout of another RaftCluster is blocking
+	// (seen.Blocking). UnlessBlocked repeats that check at the time of the write.
 	upgrade.Finalizing = true
 	s.Action = PatchStatus{
 		Image:         seen.Image(want),
@@ -118,9 +123,11 @@ func (s Spec) tooNew(clusterVersion string) string {
 		s.OperatorVersion, clusterVersion)
 }
 
-// measureHealth updates the times in u: since when the members have been healthy, since when that has been interrupted,
-// and when the upgrade will be finalized. A crash restarts the waiting period even if the operator never saw the member
-// down.
+// measureHealth updates the three times in u. HealthyStartTime is the start of the waiting period, and FinalizationTime
+// is its end. InterruptionTime is set while the members are not all healthy and up to date, or the cluster is paused.
+//
+// A short interruption does not restart the waiting period. An interruption beyond maxInterruption does, and so does a
+// crash or corruption, even if the operator never saw the member down.
 func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.Time) {
 	failed := func(p Pod) bool { return p.CrashedAt.After(u.HealthyStartTime.Time) || isCorrupt(p) }
 	tooLong := !u.InterruptionTime.IsZero() && now.Sub(u.InterruptionTime.Time) > maxInterruption
@@ -156,8 +163,9 @@ func (o Observation) allMembersHealthy() bool {
 	})
 }
 
-// isRolledOut reports whether all desired members are healthy and run the image that Observation.Image returns. It
-// compares Pod revisions instead of image names, because admission may rewrite an image name.
+// isRolledOut reports whether all desired members are healthy and run the image that Observation.Image returns, and no
+// object still has to be applied. It compares Pod revisions instead of image names, because admission may rewrite an
+// image name.
 func (o Observation) isRolledOut(want Spec) bool {
 	applies := func(d DeferredStep) bool {
 		_, is := d.Step.Action.(ApplyObjects)
@@ -179,7 +187,8 @@ func (o Observation) supportedByAll() string {
 	return lowest
 }
 
-// checkNewerMembers reports members that are newer than the operator. They work, so the cluster stays ready.
+// checkNewerMembers adds a message to the status if members are newer than the operator. They work, so the cluster
+// stays ready.
 func checkNewerMembers(s *situation) finding {
 	if !s.ready() {
 		return finding{}

@@ -17,16 +17,19 @@ type Migration struct {
 	CutOver bool
 }
 
-// migrate returns the next step of a migration, and is used instead of a normal bootstrap. The first member performs
-// the migration, and migrate keeps the request that the member has in line with the spec. After the cut-over that
-// member is the only voter, and the cluster is initialized immediately, because the source is frozen.
+// migrate returns the next step of a migration, and is used instead of a normal bootstrap. The member in the Pod first
+// performs the migration, and reports the request that it is working on. migrate sends a new request whenever that
+// report differs from the spec. After the cut-over, that member is the only voter, and the cluster is initialized
+// immediately, because the source is frozen.
 //
-// The cut-over is requested only once the member has caught up. Otherwise the member could freeze the source hours
-// after the request, when the operator, which alone can open the new cluster, may not be running.
+// The operator passes on the user's cut-over request only once the member has caught up. Otherwise the member could
+// freeze the source hours later, when the operator may be down. Only the operator can open the new cluster to clients,
+// so neither cluster would then accept writes.
 func migrate(want Spec, seen Observation, first Pod) Step {
 	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
 	spec, report := want.Migration, first.Report.Migration
 	if spec == nil { // the RaftCluster was recreated without the migration
+		// A request without a source cancels the migration.
 		s.Action = RequestMigration{Pod: first}
 		s.Message = "spec.bootstrap.migration is not set: canceling the migration"
 		return s
@@ -37,6 +40,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 		return s
 	}
 
+	// The report is current if it concerns this cluster and the source in the spec.
 	current := report != nil && report.ClusterID == seen.Persisted.ClusterID &&
 		report.SourceDigest == spec.Source.Digest()
 	caughtUp := current && (report.Phase == admin.MigrationFollowing || report.Phase == admin.MigrationCuttingOver)
@@ -47,6 +51,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 		return s
 	}
 
+	// Wait means that the migration is making progress by itself, and None that it needs the user.
 	s.Action, s.Message = Wait{}, report.Describe()
 	switch {
 	case report.Problem != "":
@@ -58,7 +63,8 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 	return s
 }
 
-// migrationStatus computes status.migration, given its previous value before.
+// migrationStatus computes status.migration, given its previous value before. A member reports a migration only until
+// it has joined the new cluster, so a joined member without such a report has completed the migration.
 func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
 	first, answers := seen.podOfMember(seen.Persisted.BootstrapMember)
 	complete := before != nil && before.Phase == api.PhaseComplete

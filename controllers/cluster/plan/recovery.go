@@ -80,6 +80,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 
+	// The plan's ID is a hash of the members' state. It still matches, so this is the second observation of that state,
+	// provided that enough time has passed since the plan was published.
 	gap := max(minObservationGap, 3*want.ElectionTimeout) + time.Second // PlanTime is rounded down
 	if now.Sub(status.PlanTime.Time).Abs() < gap {
 		s.Action, s.Stalled = Wait{}, ""
@@ -87,6 +89,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 
+	// An image with which the members have not been healthy yet is deferred, so that the recovery does not depend on
+	// it.
 	stopping := status.DeepCopy()
 	stopping.Phase = api.PhaseStopping
 	return Step{
@@ -267,8 +271,8 @@ func describeEvidence(seen Observation, name string) string {
 	return fmt.Sprintf("%s; member %s last answered at %s: %s", text, last.MemberID, at, describeLog(last.Status))
 }
 
-// continueRecovery is the rule that returns the next step of a recovery in progress. It also drops a plan that is no
-// longer needed.
+// continueRecovery is the planner rule that returns the next step of a recovery in progress. It also drops a plan that
+// is no longer needed. As for all rules, the step is taken only if the second result is true.
 func continueRecovery(want Spec, seen Observation) (Step, bool) {
 	status := seen.Persisted.Recovery
 	if status == nil || status.Phase == api.PhaseComplete {
@@ -287,6 +291,7 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		return finishRecovery(want, seen, s), true
 	}
 
+	// The recovery is only planned.
 	s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
 	s.Operation = ""
 	s.Message = "dropping the plan of a recovery that is not needed or not requested"
@@ -309,6 +314,8 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		canceled = checkStopping(want, seen)
 	}
 
+	// Handle a cancellation, a failed Job whose volume is gone, and the start of the phase Running. The Job's key is
+	// the new cluster ID, which identifies the recovery that the Job was created for.
 	switch {
 	case !hasJob && canceled != "":
 		s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
@@ -334,6 +341,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		return s
 	}
 
+	// The Job has succeeded.
 	starting := status.DeepCopy()
 	starting.Phase = api.PhaseStarting
 	s.Action = PatchStatus{Recovery: starting}
@@ -369,6 +377,7 @@ func adoptAbandonedClusters(_ Spec, seen Observation) (Step, bool) {
 	if seen.StatefulSet != nil {
 		ids = seen.StatefulSet.AbandonedClusters
 	}
+	// Each recovery adds an ID, so the longest list is the newest.
 	for _, c := range seen.Claims {
 		if len(c.AbandonedClusters) > len(ids) {
 			ids = c.AbandonedClusters

@@ -14,10 +14,12 @@ import (
 // changes independently of the planner's steps, because certificates must be renewed no matter what the planner is
 // waiting for.
 type TLS struct {
-	// These are the client TLS modes: WantedClients from the spec or its default, PublishedClients from the members'
-	// Secret, and Clients as last reported by all members. Each is empty if it is unknown.
+	// These are the client port's TLS mode at three stages of a change. WantedClients is the mode in the spec, or its
+	// default. PublishedClients is the mode that the operator has written to the members' Secret. Clients is the mode
+	// that all members have last reported. Each is empty if it is unknown.
 	WantedClients, PublishedClients, Clients api.TLSMode
-	// Pending explains why the spec is not in force yet. Refusal does the same if the user must intervene.
+	// Pending explains why the spec is not in force yet. Refusal does the same if the user must intervene. Status
+	// becomes status.tls, and Passwords describes the users' passwords.
 	Pending, Refusal string
 	Status           api.TLSStatus
 	Passwords        Passwords
@@ -62,6 +64,7 @@ func encryption(seen Observation) (is metav1.ConditionStatus, reason, message st
 		return metav1.ConditionUnknown, api.ReasonUpdatingTLS, "not all members have reported their TLS settings"
 	}
 
+	// Once a laxer mode is in the members' Secret, a member may accept plain text before it has reported that.
 	leavingRequire := published != "" && published != api.TLSRequire
 	if status.Clients != api.TLSRequire || leavingRequire {
 		message = "members use TLS, but clients may connect in plain text: give certificates to any clients that " +

@@ -23,10 +23,12 @@ import (
 // outlives the RaftCluster, so that a recreated cluster can verify its predecessor's backups. This file creates the
 // key, unless the user provides one, and reports its public half for the status.
 
-// syncSigningKey returns the status of the backup signing key. If create is true, the key's Secret is missing and the
-// user does not provide a key, it generates a key. It never changes the data of an existing Secret or deletes it,
-// whatever its owner and contents, because stored backups depend on that key. After an API server error, the status
-// keeps the last known public key.
+// syncSigningKey returns the status of the backup signing key. If create is true, it may write: it generates a key if
+// the Secret is missing and the user provides none, and updates the metadata of an existing Secret. initialized reports
+// whether the cluster has finished its bootstrap or restore.
+//
+// It never changes the data of an existing Secret or deletes it, whatever its owner and contents, because stored
+// backups depend on that key. After an API server error, the status keeps the last known public key.
 func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.SigningStatus {
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
@@ -45,6 +47,7 @@ func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.
 	case secret != nil && create:
 		s.labelSigningKey(ctx, secret, initialized)
 	}
+	// AlreadyExists and Conflict only mean that another write came first, which the next reconcile will see.
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {
 		status.Problem = err.Error()
 	}
@@ -75,8 +78,11 @@ func publicKeyOf(secret *corev1.Secret) (api.PublicKey, error) {
 }
 
 // SurvivingKey returns the public key with which an earlier cluster of the same name signed its backups, or "" if that
-// key's Secret was lost. A key that no initialized cluster has used yet is recognized by an annotation, and is not
-// returned. The Secret's age would not be enough, because a RaftCluster whose restore failed leaves a new key behind.
+// key's Secret was lost.
+//
+// An existing Secret need not hold that key. If the original was lost, a RaftCluster whose restore then failed has
+// generated a new key and left it behind. The operator therefore annotates a generated key as unused until a cluster is
+// initialized with it, and SurvivingKey ignores such a key.
 //
 // Any error either matches ErrInvalidKey or comes from the API server.
 func SurvivingKey(ctx context.Context, live client.Reader, c *api.RaftCluster) (api.PublicKey, error) {
@@ -97,6 +103,7 @@ func SurvivingKey(ctx context.Context, live client.Reader, c *api.RaftCluster) (
 // would stop backups. The next reconcile tries again.
 func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret, initialized bool) {
 	common := s.cluster.Spec.CommonMetadata
+	// The operator's Secret has the operator's labels but no owner, so that it outlives the RaftCluster.
 	created := !resource.HasOwnSigningKey(s.cluster) && resource.IsOrphan(secret, s.cluster.Name)
 	lacksMetadata := created && !resource.HasMetadata(secret.ObjectMeta, common)
 	firstUse := initialized && metav1.HasAnnotation(secret.ObjectMeta, api.AnnotationUnusedKey)

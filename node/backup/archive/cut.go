@@ -13,6 +13,10 @@ import (
 // This file builds ("cuts") the next delta, which is the archive object with the changes since the last upload. A delta
 // normally ends at the store's current revision. It ends earlier if it is full, at the revision of a backup, or before
 // a revision that is too large to archive.
+//
+// Besides events, a delta holds marks. A mark is a (time, revision) pair that the member records each second, so that a
+// restore can find the revision for a given time. Changes to users and roles create no revision and no event, so each
+// mark also carries the users and roles of its moment, and a delta records those at its end.
 
 // deltaBytes is the target size of a delta's events. Once it is reached, the delta ends after the current revision.
 const deltaBytes = 4 << 20
@@ -39,9 +43,9 @@ type pendingDelta struct {
 	backupUsers *auth.State
 }
 
-// boundary records the revision of the member's last backup, so that a delta can end exactly there. This makes listings
-// cheaper, because a listing must download every delta that has a backup's revision in its middle. With a backup after
-// every 256 MiB, a point-in-time restore would otherwise download 1/64 of the archive.
+// boundary records the revision of the member's last backup, so that a delta can end exactly there. This makes it
+// cheaper to list the archive, because a listing must download every delta that has a backup's revision in its middle.
+// With a backup after every 256 MiB, that would be one in 64 deltas.
 type boundary struct {
 	store *kv.Store
 
@@ -64,8 +68,8 @@ func (b *boundary) View() *kv.View {
 	return view
 }
 
-// deltaEnd returns the revision at which the delta that follows the revision after must end. If that is the backup's
-// revision, it also returns the backup's users and roles.
+// deltaEnd returns the revision at which the next delta must end, given that the previous delta ended at the revision
+// after. If the result is the backup's revision, deltaEnd also returns the backup's users and roles.
 func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *auth.State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,8 +80,9 @@ func (b *boundary) deltaEnd(after kv.Revision, view *kv.View) (kv.Revision, *aut
 	return view.Revision(), nil
 }
 
-// cut builds the next delta. It closes the store view before it returns, because the upload may take a long time. The
-// error wraps kv.ErrCompacted if the store has purged the next events, and errTooLarge if they do not fit in a delta.
+// cut builds the next delta, which starts after u.revision. It closes the store view before it returns, because the
+// upload may take a long time. The error wraps kv.ErrCompacted if the store has purged the next events, and errTooLarge
+// if an earlier call has found that the next revision does not fit in a delta.
 func (u *uploader) cut() (*pendingDelta, error) {
 	if u.revision+1 == u.tooLarge {
 		return nil, fmt.Errorf("revision %d: %w", u.tooLarge, errTooLarge)
@@ -90,7 +95,8 @@ func (u *uploader) cut() (*pendingDelta, error) {
 	until, backupUsers := u.boundary.deltaEnd(u.revision, view)
 	d, err := u.collect(view, until)
 	if errors.Is(err, errTooLarge) {
-		// Archive everything before the large deletion, because that is the state that a user is likely to want back.
+		// The incomplete delta ends in the revision that is too large, a huge deletion. Archive everything before it,
+		// because that is the state that a user is likely to want back.
 		tooLarge, _ := d.End()
 		d, err = u.collect(view, tooLarge-1)
 		d.beforeGap = true
@@ -99,8 +105,8 @@ func (u *uploader) cut() (*pendingDelta, error) {
 		return nil, err
 	}
 
-	// A delta that is complete must end with the store's own history digest. A mismatch means that the history is
-	// damaged.
+	// The history sum is a checksum of all writes, which the delta has advanced with each event. If the delta has all
+	// events of the store, its sum must equal the store's. Otherwise the history is damaged.
 	last, sum := d.End()
 	if !d.more && (last != view.Revision() || sum != view.HistorySum()) {
 		return nil, fmt.Errorf("the events up to revision %d do not add up to the history of revision %d: %w",
@@ -178,10 +184,11 @@ func (d *pendingDelta) addMarks(view *kv.View, marks []mark) error {
 	return d.endWith(users)
 }
 
-// endWith sets the users and roles at the end of the delta. Normally, those are later.
+// endWith sets the users and roles at the end of the delta. Normally it uses the argument later, which holds the first
+// known users and roles after the delta's last revision.
 //
 // A delta that ends at a backup's revision uses the backup's users and roles instead. Changes to users create no
-// revision, so later may include changes that the cluster only made after further writes.
+// revision, so the argument may include changes that the cluster only made after further writes.
 func (d *pendingDelta) endWith(later *auth.State) error {
 	switch {
 	case d.backupUsers == nil:

@@ -19,8 +19,8 @@ type verification struct {
 	// running.
 	result chan verificationResult
 	cancel context.CancelFunc
-	// problem is the error that prevented the last verification from finishing. The next listing starts another
-	// verification.
+	// problem is the error that prevented the last verification from finishing. The uploader periodically lists the
+	// objects in the backup location, and each such listing starts another verification.
 	problem error
 }
 
@@ -28,8 +28,8 @@ type verification struct {
 // err means that the verification could not finish.
 type verificationResult struct{ lost, err error }
 
-// start starts verifying b in the background, unless a verification is already running. b is nil for a new branch,
-// which has nothing to verify.
+// start starts verifying the branch b (one history of the cluster) in the background, unless a verification is already
+// running. b is nil for a new branch, which has nothing to verify.
 func (v *verification) start(ctx context.Context, repository catalog.Repository, b *catalog.Branch) {
 	if b == nil || v.result != nil {
 		return

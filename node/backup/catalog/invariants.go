@@ -8,7 +8,11 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// CheckInvariants verifies a result of FindRoute, and returns the first violation of these rules:
+// CheckInvariants verifies a route, which is the plan for a restore. A route has a target revision on a branch (one
+// history of a cluster), and bases, which are the backups that the restore can start from. After loading a base, the
+// restore replays the branch's deltas (archived changes) up to the target.
+//
+// CheckInvariants returns the first violation of these rules:
 //
 //   - The route leads to exactly the requested state, and never to a nearby state.
 //   - The route's branch is a single history, without objects from both sides of a rollback.
@@ -17,8 +21,9 @@ func (route *Route) CheckInvariants() error {
 	return cmp.Or(route.checkPoint(), route.Branch.checkOneHistory(), route.checkBases())
 }
 
-// checkPoint verifies that the route leads to exactly the requested state. For the newest state, it also verifies that
-// no other branch replaces the route's branch.
+// checkPoint verifies that the route leads to exactly the state that the user requested in route.point, whose zero
+// fields match anything. If the user requested the newest state of any branch, it also verifies that no other branch
+// replaces the route's branch.
 func (route *Route) checkPoint() error {
 	p := route.point
 	b := route.Branch
@@ -40,7 +45,9 @@ func (route *Route) checkPoint() error {
 	return nil
 }
 
-// checkOneHistory verifies that the branch's backups and deltas agree on the digest wherever they meet.
+// checkOneHistory verifies that the branch's backups and deltas agree on the digest, a checksum of all writes up to a
+// revision. All objects that end at a revision must have the same digest there. If any deltas continue from that
+// revision, at least one of them must start with that digest.
 func (b *Branch) checkOneHistory() error {
 	var ends []format.Position
 	for _, m := range b.Backups {

@@ -8,21 +8,25 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A schedule with a long retention keeps the archive of deltas from its oldest backup on. If that archive has a gap,
-// the deltas after the gap can only be replayed on a later backup, which may belong to a schedule with a short
-// retention. Pruning keeps such a backup beyond its own schedule's limit, and calls it a bridge. Here, revisions 30 to
-// 49 could not be restored without hourly@30:
+// The archive consists of deltas, each with the changes in a range of revisions. A restore loads a backup, and replays
+// the deltas after it. A schedule with a long retention therefore keeps all deltas from its oldest backup on.
+//
+// If the archive has a gap, the deltas after the gap can only be replayed on a later backup, which may belong to a
+// schedule with a short retention. Pruning keeps such a backup beyond its own schedule's limit, and calls it a bridge.
+// In this example, hourly@30 is a backup at revision 30, and [31-40] is a delta. Both hourly@30 and hourly@40 have
+// expired, but revisions 30 to 49 could not be restored without hourly@30:
 //
 //	weekly@10  [11-20]  gap  hourly@30  [31-40]  hourly@40  [41-50]  hourly@50
 //	kept                     a bridge            deleted             kept
 //
 // A bridge is kept until the backups before it expire.
 
-// keepBridges finds the bridges in c, and adds them to the plan's substitutes, which are exempt from deletion. It
-// returns an error if the object store fails.
+// keepBridges finds the bridges in c, and takes them off the plan's list of expired backups. It returns an error if the
+// object store fails. Manual backups, which have no schedule, neither need a bridge nor serve as one.
 func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) error {
 	isKept := func(m format.Manifest) bool { return m.Schedule != "" && !p.isExpired(m) }
 	for _, b := range c.Branches {
+		// Backups are sorted oldest first. Only an expired backup that follows a kept backup can be a bridge.
 		first := slices.IndexFunc(b.Backups, isKept)
 		if first < 0 || !slices.ContainsFunc(b.Backups[first:], p.isExpired) {
 			continue

@@ -33,8 +33,9 @@ func keyOf(path string) objectKey { return sha256.Sum256([]byte(path)) }
 type verdict struct {
 	// lost is the reason why the object is unusable, or nil if the object is intact.
 	lost error
-	// stored is the object's modification time in the listing. If the writer verified the object before it appeared in
-	// a listing, listed is false, and stored is the time of the verification.
+	// stored identifies the version of the object that was verified. If listed is true, it is the object's modification
+	// time from a listing. If listed is false, the writer verified the object right after its upload, and stored is the
+	// time of that verification.
 	stored time.Time
 	listed bool
 }
@@ -70,7 +71,8 @@ func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
 }
 
 // Apply flags the objects in c that failed verification as Suspect. It also evicts the results for objects that are not
-// in c, which bounds the size of the cache.
+// in c, which bounds the size of the cache. It keeps the result for a snapshot that was uploaded recently, because c
+// omits a snapshot until its manifest has been written.
 func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	listed := map[objectKey]bool{}
 	lost := map[string]bool{}
@@ -114,7 +116,7 @@ func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err erro
 }
 
 // verifyBackup reports whether a restore could load the backup m. If not, it flags the backup as Suspect in c. It
-// returns an error if the object store fails.
+// returns an error if the object store fails, and the backup is then neither usable nor flagged.
 func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manifest) (usable bool, _ error) {
 	lost, err := r.verify(ctx, r.snapshotObject(m))
 	if lost == nil {

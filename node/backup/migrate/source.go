@@ -113,7 +113,8 @@ func (w *watch) begin(ctx context.Context) error {
 	return err
 }
 
-// next waits for the events of one or more complete revisions. It reopens the watch if the watch has ended.
+// next waits for the events of one or more complete revisions. If the watch has ended, next returns errUnavailable, and
+// the following call reopens it after the last revision received.
 func (w *watch) next(ctx context.Context) (iter.Seq2[kv.KeyValue, error], error) {
 	if w.responses == nil {
 		w.responses = w.open()

@@ -57,7 +57,7 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 	return file, err
 }
 
-// expectedObject describes the snapshot object that a download must return.
+// expectedObject describes the snapshot object that a download must return. bytes is its size as stored.
 type expectedObject struct {
 	name  string
 	bytes int64
@@ -86,7 +86,7 @@ func (r restorer) download(
 	if want.sha256 == "" {
 		return decodeErr
 	}
-	// Without any private key, the cause is clear, and the checksum is not needed.
+	// If the object is encrypted and the user gave no private key, the cause is clear without a checksum.
 	if errors.Is(decodeErr, format.ErrKey) && r.Keys.IdentityFile == "" {
 		return decodeErr
 	}
@@ -99,6 +99,7 @@ func (r restorer) download(
 		meter = r.Progress.Bytes("checking the rest of the object", remaining.N-1)
 		defer meter.Done()
 	}
+	// The copy only serves to complete the hash. The meter discards the bytes, and works even if it is nil.
 	if _, err := io.Copy(meter, in); err != nil {
 		return fmt.Errorf("the download has failed: %w; try again", err)
 	}

@@ -11,9 +11,10 @@ import (
 // replayedEntries holds the entries that were read at startup, in the form that raft.Restored.Entries needs.
 //
 // A log can be much larger than the member's memory, both in bytes and in the number of entries. Therefore only the
-// newest entries are kept in full. The older entries are committed, so no later write replaces them, and Read can find
-// them on disk. For those, startup needs only the term boundaries, the memberships, and the lost entries (those whose
-// content is damaged). For example, where 5@1 means index 5 in term 1:
+// newest entries are kept in full, in recent. The older entries are committed, so no later write replaces them, and
+// Read can find them on disk. The slice older lists only those that startup needs: the first and last entry of each
+// term, entries that are not commands (such as memberships), and lost entries (those whose content is damaged). For
+// example, where 5@1 means index 5 in term 1:
 //
 //	log       1@1 2@1 3@1 4@1 (5@1) 6@1 7@1 8@2 9@2 10@2 11@2 12@2      (5@1) is lost
 //	older     1@1             (5@1)     7@1 8@2     10@2
@@ -68,7 +69,7 @@ func countUpTo(entries []raft.Entry, index raft.Index) int {
 // all returns the listed entries in order.
 func (k *replayedEntries) all() []raft.Entry { return slices.Concat(k.older, k.recent) }
 
-// onDisk returns the value for raft.Restored.OnDisk.
+// onDisk returns the index up to which the payloads of commands are not in memory, or 0 if all are.
 func (k *replayedEntries) onDisk() raft.Index {
 	switch {
 	case len(k.older) == 0:
@@ -112,7 +113,8 @@ func (k *replayedEntries) shrink(commit raft.Index, keepBytes int) {
 		k.recent = k.recent[1:]
 		k.recentBytes -= len(e.Payload)
 
-		// Omit the last of the older entries if it is a command between two entries of the same term.
+		// The last of the older entries was listed because it was the last. Now that e follows it, omit it if it is a
+		// command in the middle of a term.
 		n := len(k.older)
 		if n >= 2 && k.older[n-1].Kind == raft.EntryCommand && k.older[n-2].Term == e.Term {
 			k.older = k.older[:n-1]

@@ -22,8 +22,8 @@ import (
 type PendingReport struct {
 	// Question is sent to the other members. For a removal or a divergence, only Question.Report needs to be set.
 	Question raft.Question
-	// Supported, if set, is called after each poll in which at least one member at a known address agrees. Its effect
-	// must be reversible.
+	// Supported, if set, is called after each poll in which at least one member at a known address agrees, even if no
+	// quorum does. It may take a precaution, such as isolating this member, but nothing irreversible.
 	Supported func()
 	// Confirmed is called when a quorum agrees, at most once for each kind of report.
 	Confirmed func()
@@ -115,7 +115,8 @@ func (s *Service) checkReport(ctx context.Context, report PendingReport) transpo
 	return result
 }
 
-// poll fills in the question from this member's own state, and asks the other members.
+// poll asks the other members the question q. For a removal or a divergence (a store whose state differs from the
+// majority's), it first completes q from this member's own state, which may already settle the question.
 func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResult {
 	own, err := s.Runner.CoreStatus(ctx)
 	if err != nil {
@@ -127,6 +128,7 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 		if _, listed := own.Membership.Find(own.ID); !listed && own.ConfigCommitted {
 			return transport.PollResult{Confirmed: true} // this member has seen a quorum commit its removal
 		}
+		// Tell the others the log index of the membership that this member knows.
 		q.Index = own.Config
 	case raft.ReportDiverged:
 		if own.Diverged == (raft.Divergence{}) {

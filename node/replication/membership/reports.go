@@ -27,8 +27,9 @@ type Reports struct {
 	RemovalRecorded func()
 }
 
-// RolledBack handles a peer's report that it has seen a newer state of this member. Once a quorum confirms the report,
-// the member stops, and a marker file makes later starts fail too.
+// RolledBack handles a peer's report that it has seen a newer state of this member. The transport has already closed
+// its peer connections. Once a quorum confirms the report, the member stops, and a marker file makes later starts fail
+// too.
 func (r Reports) RolledBack(reason error) {
 	err := fmt.Errorf("member %s: the volume of data directory %s was rolled back to an older state "+
 		"and may lack votes and acknowledgements that the member has sent: %w; "+
@@ -46,8 +47,9 @@ func (r Reports) RolledBack(reason error) {
 	})
 }
 
-// Copied handles a peer's report that another process is running with this member's identity. Once a quorum confirms
-// the report, the member stops. No marker file is written, because the other process may be the copy.
+// Copied handles a peer's report that another process is running with this member's identity. The transport has already
+// closed its peer connections. Once a quorum confirms the report, the member stops. No marker file is written, because
+// the other process may be the copy.
 func (r Reports) Copied(reason error) {
 	self := r.Service.Self
 	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; "+
@@ -63,8 +65,8 @@ func (r Reports) Copied(reason error) {
 	})
 }
 
-// isolated is called after the transport was isolated. It makes the member reject clients and report the problem on its
-// admin port.
+// isolated completes an isolation after the transport has closed its peer connections. It makes the member reject
+// clients and report the problem on its admin port. Only the first call has an effect.
 func (r Reports) isolated(report raft.Report, problem error) {
 	isolation := &Isolation{Report: report, Problem: problem.Error()}
 	first := r.Service.PendingReports.Isolation.CompareAndSwap(nil, isolation)
@@ -77,13 +79,15 @@ func (r Reports) isolated(report raft.Report, problem error) {
 	log.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
 		"report", report.String())
 
+	// This run has raised the incarnation (run number) on disk, which could hide the rollback from the next start.
+	// Record that no incarnation between the previous one and this one ever ran on this disk.
 	if err := r.Service.Local.dir.RecordIncarnationGap(r.Incarnation); err != nil {
 		log.Error(err, "cannot record this start: the next start may not detect a rollback of the volume")
 	}
 }
 
 // Removed handles a report that the cluster has removed this member. Once a quorum confirms it, the removal is recorded
-// on disk so that the ID is never used again. Clients are rejected immediately so that they move to other members,
+// on disk so that the ID is never used again. From then on clients are rejected, so that they move to other members,
 // because under an operator the process may keep running for a long time.
 func (r Reports) Removed() {
 	r.Service.PendingReports.Add(PendingReport{

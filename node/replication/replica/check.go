@@ -29,8 +29,9 @@ func CheckMessage(m *raft.Message, supported version.Range) error {
 		return checkForwarded(m, b.Proposals, supported)
 	case raft.ForwardRefused:
 		for _, ref := range b.Refs {
-			// Replica.answer dispatches on the range that a ref is in, so a higher ref would fail an unrelated read or
-			// membership change.
+			// A ref matches an answer to its request. Proposals use the refs below firstReadRef, and reads and
+			// membership changes use those above, so refusing a higher ref would fail an unrelated read or membership
+			// change.
 			if ref >= firstReadRef {
 				return fmt.Errorf("refusal of %d, which is not a proposal: %w", ref, raft.ErrMalformed)
 			}

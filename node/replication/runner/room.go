@@ -23,7 +23,8 @@ import (
 // confirms that they hold an intact copy of the snapshot's state. Otherwise the outdated store may be one of the last
 // copies, and is kept.
 
-// Together these must stay below the 30 s that a snapshot's sender waits for progress.
+// The sender waits while this member confirms and pauses, so the sum of these two durations must stay below the 30 s
+// after which the sender gives up.
 const (
 	// confirmTimeout limits the wait for the other members' confirmation, regardless of the election timeout.
 	confirmTimeout = 20 * time.Second
@@ -38,7 +39,7 @@ var errNoRoom = errors.New("the volume has no room for the snapshot")
 // snapshotRoom records whether the last offered snapshot failed to fit.
 type snapshotRoom struct {
 	ranOut     atomic.Bool   // the last snapshot filled the volume, although its estimated size fit
-	unfitBytes atomic.Int64  // see Stats.UnfitSnapshotBytes
+	unfitBytes atomic.Int64  // the size of a snapshot for which no room could be made, or 0
 	index      atomic.Uint64 // the last snapshot's index; the other fields are void once it is applied
 }
 
@@ -46,7 +47,7 @@ type snapshotRoom struct {
 // catch up without that snapshot, from a new leader that has a longer log.
 func (r *Runner) needsLastSnapshot() bool { return uint64(r.Status().Applied) < r.room.index.Load() }
 
-// unfitSnapshotBytes returns Stats.UnfitSnapshotBytes.
+// unfitSnapshotBytes returns the size of a snapshot that the member still needs but has no room for, or 0.
 func (r *Runner) unfitSnapshotBytes() int64 {
 	if !r.needsLastSnapshot() {
 		return 0
@@ -70,8 +71,8 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	return r.disk.Store.BeginImport()
 }
 
-// checkRoom returns nil if the snapshot fits. Otherwise it tries to make room, and returns the errors described for
-// beginImport.
+// checkRoom returns nil if the snapshot fits now. Otherwise it returns errNoRoom, even if makeRoom has succeeded,
+// because the member then restarts and can only accept the sender's next attempt. Other errors come from the disk.
 func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	needed := int64(meta.Bytes)
 	free, err := r.disk.SnapshotRoom()
@@ -109,6 +110,7 @@ func (r *Runner) checkRoom(meta snapshot.Meta) error {
 // error explains why.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	discardable := r.disk.DiscardableBytes()
+	// The store is already empty. The space may be taken by a damaged store that was moved aside (quarantined).
 	if discardable == 0 {
 		return errors.New("a quarantined store is deleted once another member has checked its own; " +
 			"if there is none, enlarge the volume")

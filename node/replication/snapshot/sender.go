@@ -154,7 +154,8 @@ func (s *Sender) takeInterrupted(to raft.MemberID) *Outgoing {
 	return o
 }
 
-// expire releases an interrupted snapshot, unless it was resumed after the time at.
+// expire releases a snapshot that was interrupted at the time at. It does nothing if the snapshot has been resumed
+// since, even if it was then interrupted again.
 func (s *Sender) expire(o *Outgoing, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -189,6 +189,7 @@ func (d *Disk) Close() error {
 
 // openStoreAndLog opens the store and then the log, and replaces a damaged store.
 func (d *Disk) openStoreAndLog() (raft.Restored, error) {
+	// A damaged store is not an error yet. d.Store is then nil, and the store is replaced below if the log is usable.
 	damage := d.openStore()
 	if damage != nil && !errors.Is(damage, kv.ErrCorrupt) {
 		return raft.Restored{}, damage
@@ -222,6 +223,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	if damage == nil {
 		damage = d.checkStoreReachesLog(restored)
 	}
+	// A member without peers can rebuild its store only from a whole log, one that starts at index 1.
 	if damage != nil && d.isAlone(restored) && !IsWhole(restored) {
 		return raft.Restored{}, fmt.Errorf("the cluster has no other member to rebuild the store from: %w", damage)
 	}

@@ -105,16 +105,24 @@
 //	            incarnation
 //	49     4    CRC-32C of all bytes before
 //
-// A member compares its peer's last-seen message with its own disk. The member's volume is an older copy if the peer
-// has seen an incarnation that the disk does not contain, another run ID in the same incarnation, or durable state from
-// an earlier incarnation that was missing from the disk at startup. The member then isolates itself (see Trust).
-// PeerRecord.RecordMessage documents which state counts, and why an up-to-date volume is never rejected.
+// A member compares its peer's last-seen message with its own disk. For example, a member has run as incarnations 10,
+// 20 and 30, and its volume is then restored to a copy from incarnation 20. A peer that remembers incarnation 30
+// reveals the rollback. In general, the volume is an older copy if the peer has seen any of these:
+//
+//   - an incarnation that the disk does not contain
+//   - another run ID in the same incarnation
+//   - a term or a committed index from an earlier incarnation that was missing from the disk at startup
+//
+// The member then isolates itself (see Trust). PeerRecord.RecordMessage documents which state counts, and why an
+// up-to-date volume is never rejected.
 //
 // A peer records an incarnation as seen once that incarnation has accepted a connection at a known address. Until then,
-// the peer sends no messages to that address. An older copy that is detected by the first peer it meets therefore
-// leaves no trace, and the original volume can be used again. However, another peer may already have accepted the copy,
-// and the copy may have cast a vote that the original volume does not contain. In that case the original is rejected
-// too, because it has no record of the copy's incarnation, and the member must be replaced.
+// the peer sends no messages to that address. If the first peer that an older copy meets detects the rollback, the copy
+// therefore leaves no trace, and the original volume can be used again.
+//
+// If another peer has already accepted the copy, however, the copy may have cast a vote that the original volume does
+// not contain. The original has no record of the copy's incarnation, so it is rejected too, and the member must be
+// replaced.
 //
 // Members keep these records in memory only, so detection is best effort.
 //
@@ -148,16 +156,26 @@
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //	store is replaceable      keeps its damaged or outdated store          deletes the store to make room
 //
-// For the first three reports and the last report, the quorum is counted in the membership that the answers contain.
-// There are two exceptions to the need for a quorum. A member without a cluster trusts its dialer if no member of any
-// cluster answers at a known address. A cluster's only voter that reaches no member isolates itself if a dialer reports
-// a rollback, because its volume may date from before the cluster grew.
+// The quorum is normally counted in this member's own membership. For "added to a cluster", "assignment committed",
+// "removed" and "store is replaceable", it is counted in the membership that the answers contain. An assignment is the
+// log entry that gives the ID of a member that was added in advance to one data directory.
 //
-// A message's term may exceed this member's term by raft.MaxTermJump. A higher term must be confirmed at one known
-// address or, if no member can be asked, must be below 2^48. An incarnation that does not answer at a known address is
-// not recorded, may be at most an hour ahead of this member's clock, and is replaced by the incarnation that does
-// answer there. These rules let a member return after an absence of any length. A member that has moved to an unknown
-// address is not protected against rollbacks and copies.
+// Two cases need no quorum:
+//
+//   - A member without a cluster trusts its dialer if no member of any cluster answers at a known address.
+//   - A cluster's only voter isolates itself if a dialer reports a rollback and the voter reaches no member. Its volume
+//     may date from before the cluster grew.
+//
+// Terms and incarnations only increase, so one absurdly high value from a faulty peer could do permanent harm. A fixed
+// limit would lock out a member after a long absence, so these rules apply instead:
+//
+//   - A message's term may exceed this member's term by raft.MaxTermJump. A higher term must be confirmed by a member
+//     at a known address. If no member can be asked, it must be below 2^48.
+//   - Incarnation numbers are based on the clock. A dialer that does not answer at a known address may have an
+//     incarnation at most an hour ahead of this member's clock. That incarnation is not recorded, and is replaced by
+//     the incarnation that does answer at a known address.
+//
+// A member that has moved to an unknown address is therefore not protected against rollbacks and copies.
 //
 // # Questions (integers are little-endian)
 //

@@ -165,7 +165,8 @@ func (r PeerRecord) checkIncarnationOnDisk(self Identity, disk DiskState) error 
 // checkOnDisk verifies that the term and index which earlier incarnations reported were still on the disk at startup.
 func (r *ReportedState) checkOnDisk(self Identity, disk DiskState) error {
 	if r.Incarnation >= self.Incarnation {
-		// The state includes what the current process has written since startup, so it may well be ahead of disk.
+		// The state includes what the current process has written since startup, so it may well be ahead of the
+		// DiskState, which describes only the moment of startup.
 		return nil
 	}
 

@@ -12,6 +12,10 @@ import (
 	"time"
 )
 
+// This file applies admission control to HTTP requests. All clients share a fixed amount of request memory. To "charge"
+// bytes means to take them from that memory, through the Account of the client's connection, until they are released.
+// CPU-heavy work must also hold a Slot, which is a permit to use one processor.
+
 // bodyCopies is the factor by which a request body's size is multiplied when it is charged. The JSON decoder's buffer
 // grows by doubling, and the decoded request is then encoded again for the gRPC server.
 const bodyCopies = 4
@@ -44,12 +48,12 @@ type (
 // until that response has been written to the client. Whatever remains is released when the request ends.
 type HTTPCall struct {
 	Account  *Account      // the account of the request's connection
-	received chan struct{} // see NoteReceived
+	received chan struct{} // signaled when the handler has received a message of a streaming request
 	rejected atomic.Bool
 	slot     *Slot // used only by the handler's goroutine
 
-	// messageBytes is the cost of the body bytes that were read since the last AwaitReceived. It is used only by the
-	// goroutine that reads the body.
+	// messageBytes is the memory cost of the current message in the body. The body of a streaming request has many
+	// messages, and AwaitReceived resets the field to 0 after each. Only the goroutine that reads the body uses it.
 	messageBytes int64
 
 	mu          sync.Mutex
@@ -194,8 +198,8 @@ func (r *HTTPCall) release() {
 	r.ended = true
 }
 
-// body wraps a request body and charges the bytes that are read from it until the request ends. For a stream, only the
-// largest message stays charged; see AwaitReceived.
+// body wraps a request body, and charges the bytes that are read from it until the request ends. The messages of a
+// stream reuse one decoder buffer, so only the largest message is charged.
 type body struct {
 	io.ReadCloser
 	ctx      context.Context

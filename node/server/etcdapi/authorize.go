@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// authorize checks the caller's rights against this member's current auth state.
+// authorize calls permits with the caller's rights in this member's current auth state. While authentication is
+// disabled, it returns nil without calling permits.
 func (s *Services) authorize(ctx context.Context, permits func(auth.Rights) error) error {
 	return intercept.Authorize(ctx, s.Auth, permits)
 }
@@ -37,6 +38,7 @@ func (s *Services) propose(ctx context.Context, c command.Command) (kv.Result, e
 		if err != nil {
 			return res, err
 		}
+		// ErrNoUser means that authentication was enabled in the meantime, so try again with the caller.
 		if !errors.Is(res.Err, auth.ErrNoUser) {
 			return res, res.Err
 		}

@@ -19,7 +19,7 @@ import (
 const smallValueBytes = 4 << 10
 
 // queueStore implements concurrency.Store, through which the Lock and Election services access keys, leases and
-// watches. That interface documents the methods.
+// watches. A lock or election is a queue of keys under one prefix, in which the oldest key is the holder or leader.
 type queueStore struct {
 	*kvServer
 	intercept.Users
@@ -29,12 +29,15 @@ func (s queueStore) Header(revision kv.Revision) *pb.ResponseHeader {
 	return header(s.services, revision)
 }
 
+// AwaitReadable waits for a read barrier, so that reading the next View is linearizable.
 func (s queueStore) AwaitReadable(ctx context.Context) error {
 	return s.services.awaitReadable(ctx, linearizableRead)
 }
 
 func (s queueStore) View() *kv.View { return s.services.View() }
 
+// Grant grants a lease of ttl seconds and returns its ID, if the caller may write the key that keyOf returns for that
+// ID.
 func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64) []byte) (int64, error) {
 	if err := s.services.Serving(); err != nil {
 		return 0, err
@@ -50,12 +53,15 @@ func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64
 	return lease, err
 }
 
+// ReadKey calls f with the given key, which must exist in the view. The value's memory is charged until f returns.
 func (s queueStore) ReadKey(ctx context.Context, v *kv.View, key []byte, f func(*mvccpb.KeyValue) error) error {
 	return streamWithinBudget(ctx, v, &command.RangeRequest{Key: key}, smallValueBytes, func(c kv.Chunk) error {
 		return f(toKeyValue(&c.KVs[0]))
 	})
 }
 
+// Follow creates watchers and passes their events to f, until f returns false or an error. It also returns nil if
+// events were compacted or are too large to queue. The caller must then read the queue's keys again.
 func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func(*mvccpb.Event) (bool, error)) error {
 	w := watchers{Stream: s.services.Watch.Stream(), services: &s.services, account: grpclimit.Account(ctx)}
 	defer w.Close()
@@ -76,7 +82,7 @@ func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func
 			return context.Cause(ctx)
 		case err != nil:
 			return err
-		// Events were missed, so the caller must read the queue again. r.Err is nil unless the watcher has failed.
+		// Events were missed. r.Err is nil unless the watcher has failed.
 		case r.Canceled, r.Large != nil:
 			return r.Err
 		}

@@ -29,13 +29,16 @@ func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	err := send(stream, w, r)
 	if errors.Is(err, watch.ErrCanceled) {
+		// ReadLarge has already turned r into the cancellation.
 		r.Large = nil
 		return s.send(stream, w, r)
 	}
 	return err
 }
 
-// readLarge calls Stream.ReadLarge while holding a processor slot. f must release the slot before it blocks.
+// readLarge calls f for each event of the large revision in r, while holding a processor slot. After each event,
+// slot.Step yields the processor if others are waiting, and acquires it again if f has released it. f must release the
+// slot before it blocks.
 func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(*kv.Event, *kv.KeyValue) error) error {
 	return slot.Run(func() error {
 		return w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
@@ -48,7 +51,8 @@ func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(
 }
 
 // reserveReader reserves the memory that readLarge and its caller hold while they wait for the client or for a slot.
-// That is one event of the maximum size, plus a fragment that contains another such event.
+// That is one event of the maximum size. The amount doubles if events include their previous version, and doubles again
+// if a fragment with another such event is waiting to be sent.
 //
 // It waits without a timeout, because thousands of watchers may need to read the same revision. The wait is still
 // finite, because streams that are not being read are ended. The error is the context's.
@@ -76,8 +80,10 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 		return err
 	}
 	defer release()
+	// End the stream if its slow client keeps compacted history on a nearly full disk.
 	defer s.services.limitView(stream.Context())()
 
+	// head holds the encoded fields of a response that precede its events.
 	head := appendHead(nil, s.services.Header(), r)
 	var events []byte
 	const moreFollow, isLast = true, false
@@ -131,7 +137,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	head := appendHead(nil, s.services.Header(), r)
 	return grpclimit.SendEncoded(stream, len(head)+size, func(b []byte, short *admission.Slot) ([]byte, error) {
-		short.Release() // this is long work, so it needs a different slot
+		short.Release() // SendEncoded's slot is for short work, and reading the revision needs one for long work
 		b = append(b, head...)
 		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 			b = appendEvent(b, e, prev)

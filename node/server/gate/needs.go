@@ -19,13 +19,14 @@ type needs uint8
 
 const (
 	needsNothing    needs = iota // reads only local state, or is an administrative call
-	needsLocalStore              // follows the local store, however far that lags
+	needsLocalStore              // is a watch that can follow the local store, however far that lags
 	needsLeader                  // is answered by the leader, however far the local store lags
 	needsRead                    // needs an up-to-date store
 	needsWrite                   // like needsRead, but clients retry it only if it definitely had no effect
 )
 
-// metBy reports whether a member that is sending its clients away can still serve a call with these needs.
+// metBy reports whether a call with these needs can still be served by a member that is sending its clients away, which
+// means that it is unhealthy and makes them fail over to other members. v is its latest health verdict.
 func (n needs) metBy(v *health.Verdict) bool {
 	return n == needsNothing || n == needsLocalStore || (n == needsLeader && v.ReachesLeader)
 }
@@ -56,8 +57,8 @@ func needsOf(ctx context.Context, method string, request any) needs {
 		return needsLeader
 
 	case pb.Watch_Watch_FullMethodName:
-		// Some client libraries cannot tell a rejected watch from a watch without events. Accept the watch, as etcd
-		// does.
+		// Reject a watch only if the client is known to reopen it. Some client libraries cannot tell a rejected watch
+		// from a watch without events, so accept their watches, as etcd does.
 		if !intercept.ResumesStreams(ctx) {
 			return needsLocalStore
 		}

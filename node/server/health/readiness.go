@@ -154,6 +154,7 @@ func (r *Readiness) unreadyReason() string {
 		return err.Error()
 	}
 
+	// The verdict is the result of Monitor's most recent health check.
 	if reason := r.Verdict().unready; reason != "" {
 		return reason
 	}
@@ -249,6 +250,7 @@ func (r *Readiness) checkLocalRead() error {
 	if !r.hasCaughtUp() {
 		return outcome.ErrNotCaughtUp
 	}
+	// Return any result of Serving, including nil, except ErrLearner.
 	if err := r.Serving(); !errors.Is(err, outcome.ErrLearner) {
 		return err
 	}

@@ -3,11 +3,13 @@ package auth
 // Caller is the sender of a request. The zero value is a caller without a token and without a certificate.
 type Caller struct {
 	Name string
-	// Number is the User.Number in the caller's token, or 0 if the caller has a certificate.
+	// Number is the User.Number in the caller's token, or 0 if the caller has a certificate. A user's number changes
+	// whenever that user's tokens are invalidated, so a token is valid only if it has the current number.
 	Number uint64
 }
 
-// InvalidCaller returns the caller of a request with an invalid token. It matches no user.
+// InvalidCaller returns the caller of a request with an invalid token. It has a number but no name, so it matches no
+// user.
 func InvalidCaller() Caller { return Caller{Number: 1} }
 
 // Rights describes what one caller may do in one State. The zero value permits nothing.
@@ -88,6 +90,7 @@ func (r Rights) PermittedUntil(access Access, key []byte) (end []byte, permitted
 		if !found {
 			return nil, false
 		}
+		// Keep the lower of the two bounds.
 		if reaches(end, hi) {
 			end = hi
 		}

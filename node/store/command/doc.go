@@ -17,7 +17,11 @@
 //
 // Numbers are unsigned varints, except that (s) denotes a signed varint and (1) a single byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, followed by its elements. Transactions are nested at most 256
-// deep.
+// deep. The numbers after "flags" are bit values.
+//
+// A command starts with the fields in the first row. The row for its kind then gives the remaining fields. The fields
+// from origin to floor serve to detect duplicates, and the caller is the user who sent the request. Both are explained
+// below. "Seen index" is the index that the leader had applied when it decided on the command.
 //
 //	command       version, origin, incarnation, sequence, floor, the caller's name and number, limits, kind (1), then
 //	0 txn         a transaction
@@ -44,12 +48,17 @@
 //	3 delete   flags (1): 1 return the previous versions; key, end
 //	4 txn      a transaction
 //
-// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.
+// The "free pass" flag exempts deleted ranges, and the first two scans of each key, from the work limit. S2 is a
+// compression format. Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.
+//
+// # Callers
 //
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a command fails
 // unless the caller's permissions at that position in the log allow it. The cluster's internal commands need no caller:
 // open, versions, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction runs as the
 // root user. The caller of a grant becomes the owner of the lease.
+//
+// # Duplicates
 //
 // A command is applied at most once, although a member may propose it again. Each origin (proposing member) numbers its
 // commands, starting over with each incarnation (run) of the member. A command also carries a floor: the lowest

@@ -134,9 +134,10 @@ func authorizeCommand(c *command.Command, r auth.Rights, state leaseState) error
 	return nil
 }
 
-// isForeign reports whether a lease with the given owner is protected from the caller r, which is the case if the owner
-// has a role that the caller lacks. As a result, users with the same roles, such as those of one application, share
-// their leases. A deleted user's leases are protected only by the permissions on their keys, as in etcd.
+// isForeign reports whether a lease with the given owner is protected from the caller r. The owner is the user who
+// granted the lease, and the lease is protected if that user has a role that the caller lacks. As a result, users with
+// the same roles, such as those of one application, share their leases. A deleted user has no roles, so that user's
+// leases are protected only by the permissions on their keys, as in etcd.
 func isForeign(r auth.Rights, owner string) bool {
 	if owner == "" || owner == r.User.Name {
 		return false
@@ -158,8 +159,9 @@ func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {
 	return nil
 }
 
-// authorizeAttach permits attaching a key to another user's lease only if that user may write the key too. Otherwise
-// the owner could no longer renew or use its own lease.
+// authorizeAttach permits attaching a key to a lease that is protected from the caller only if the lease's owner may
+// write the key too. Using a lease requires access to all its keys, so the owner could otherwise no longer renew or use
+// its own lease.
 func authorizeAttach(r auth.Rights, state leaseState, p *command.PutRequest) error {
 	owner, err := state.leaseOwner(p.Lease)
 	if err != nil || !isForeign(r, owner) {
@@ -252,8 +254,9 @@ func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
 
 func deny([]byte) error { return auth.ErrDenied }
 
-// AuthorizeLease is like Store.AuthorizeLease, but includes the batch's own writes. The result must not depend on where
-// the batch began, because members split the log into different batches.
+// AuthorizeLease is like Store.AuthorizeLease, but includes the writes of the batch, which is the group of log entries
+// being applied. The result must not depend on where the batch began, because members split the log into different
+// batches.
 func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	denyIfAttached := func(key []byte) error { // the batch may have detached the key
 		now, err := b.keys.Newest(key)
@@ -263,6 +266,7 @@ func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 		return err
 	}
 
+	// Check the keys that this batch has attached to the lease, and then the keys that were attached before the batch.
 	for _, key := range b.keys.AttachedTo(id) {
 		if r.Check(access, auth.RangeOf(key, nil)) == nil {
 			continue

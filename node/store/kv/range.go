@@ -19,21 +19,29 @@ func answerBytes(kv *KeyValue) int {
 	return len(kv.Key) + kv.ValueBytes() + overhead
 }
 
-// rangeRead executes one range request, with its filters, sort order and limit. It never holds more keys than the
-// limit: if the sort order is not the scan order, it keeps the best keys so far in a heap. Large values are stored
-// separately from their keys, and are read only if they are returned or sorted by.
+// rangeRead executes one range request, with its filters, sort order and limit. Keys are always scanned in ascending
+// order, and the result never holds more keys than the limit. For a limit of 10, there are three cases:
+//
+//   - In ascending key order, the scan stops at the 11th match, which only sets More. The remaining keys are counted
+//     from the store's counters if possible, without being read.
+//   - In descending key order without filters, the scan starts shortly before the last 11 keys, and the earlier keys
+//     are counted.
+//   - In any other order, the scan normally visits all keys, and keeps the best 10 so far in a heap.
+//
+// Large values are stored separately from their keys, and are read only if they are returned or sorted by.
 type rangeRead struct {
 	*command.RangeRequest
 	src state
-	// reserve is Budget.Reserve. Its arguments depend only on the logical state, so they are the same on all members.
+	// reserve charges memory for the result, and fails if there is too little. Its arguments depend only on the logical
+	// state, so they are the same on all members.
 	reserve func(bytes int) error
 	// discard is set if only the size of the result is needed.
 	discard bool
 
 	res      RangeResult // res.KVs is a heap once matched exceeds the limit
 	matched  int64       // keys that have passed the filters
-	held     int         // bytes of the result so far
-	reserved int         // the maximum of held
+	held     int         // memory that the result takes at the moment
+	reserved int         // bytes passed to reserve so far, which is the peak of held
 }
 
 // read returns the result without its revision. The caller owns it.
@@ -67,9 +75,10 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 	return r.scanView(r.src.(viewState), lo, hi)
 }
 
-// scanPlan implements scan for a transaction that is applied from the log. All members must count the same work, so the
-// visited keys must not depend on the region boundaries (see package mvcc), which differ between members. scanPlan
-// therefore visits either all keys, or the first n keys, where n depends only on the request.
+// scanPlan implements scan for a transaction that is applied from the log. Each visited key counts toward the
+// transaction's work limit, so all members must visit the same keys. scanView does not guarantee that, because it may
+// start at the boundary of a region (see package mvcc), and these boundaries differ between members. scanPlan visits
+// either all keys, or the first n keys, where n depends only on the request.
 func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	visit := func(kv KeyValue) error { return r.visit(&kv) }
 	isPage := r.CountOnly || (r.endsAtLimit() && !r.filtered())
@@ -116,6 +125,7 @@ func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 		if err := r.visit(&kv); err != nil || !r.isComplete() {
 			return err
 		}
+		// Stop here, and count the remaining keys. Appending a zero byte gives the next possible key.
 		lo = append(bytes.Clone(kv.Key), 0)
 		return engine.ErrStop
 	})
@@ -185,8 +195,8 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	return nil
 }
 
-// heldBytes returns the memory that is charged for kv during the scan. A large value is charged in full only once it is
-// certain to be read.
+// heldBytes returns the memory that is charged for kv during the scan. While a later key may still displace kv, its
+// large value is not read, so only the first LargeValueBytes are charged. finish charges the rest.
 func (r *rangeRead) heldBytes(kv *KeyValue) int {
 	if r.keepsTopN() && r.Target != command.SortByValue {
 		return answerBytes(kv) - max(kv.ValueBytes()-command.LargeValueBytes, 0)

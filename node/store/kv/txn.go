@@ -37,7 +37,9 @@ func evalCompare(src state, c *command.Compare) (bool, error) {
 		return evalCompareOn(c, kv, exists), err
 	}
 
-	all := evalCompareOn(c, KeyValue{}, false) // an empty range is compared like a missing key
+	// The result starts as that for an empty range, which is compared like a missing key. Each key then overwrites it,
+	// and the scan stops at the first key that fails.
+	all := evalCompareOn(c, KeyValue{}, false)
 	err := src.Scan(lo, hi, func(kv KeyValue) (err error) {
 		if needsValue {
 			if kv, err = src.Complete(kv); err != nil {

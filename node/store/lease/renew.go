@@ -9,19 +9,21 @@ import (
 
 // Renew restarts the lease with its full TTL, and returns that TTL in seconds. The caller must first confirm its
 // leadership with a ReadIndex round that started after the request arrived. A lease whose time has run out can still be
-// renewed until Work returns it as expired.
+// renewed until Lessor.Work, which the leader calls periodically, has selected it for revocation.
 //
 // kv.ErrLeaseNotFound is final. After outcome.ErrNotLeader, the caller forwards the request to the leader. After
 // ErrExpiring or ErrPending, it waits and retries.
 func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
+	// read advances the lessor's clock to now. t is never earlier than a previous reading.
 	t := le.read(now)
 	l, err := le.find(id)
 	switch {
 	case err != nil:
 		return 0, err
 
-	// A restore may have rolled back the keys of this lease. Its holder must give up its locks, and every client does
-	// that when its lease is gone. The lease is not extended, so that its keys expire although the holder retries.
+	// A restore marks a lease as non-renewable if it may have rolled back the lease's keys. The holder must then give
+	// up its locks, which every client does when it is told that its lease is gone. The lease is not extended, so its
+	// keys expire even if the holder retries.
 	case l.NonRenewable:
 		return 0, kv.ErrLeaseNotFound
 
@@ -31,15 +33,16 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 		return 0, ErrExpiring
 	}
 
-	// The lease is extended even if the renewal cannot be confirmed yet. Living longer than promised is allowed, and
-	// the lease must not expire while the renewal waits. The lease's queue entry is now too early, which Work corrects
-	// when it reaches that entry.
+	// Restart the timer even if the renewal cannot be confirmed below. Living longer than promised is allowed, and the
+	// lease must not expire while the renewal waits. The lease keeps its old place in the expiry queue, which Work
+	// corrects when it gets there.
 	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)
-	l.state &^= extended
+	l.state &^= extended // forget that the lease had run out and was given more time
 
-	// A checkpoint is the remaining TTL, saved in the log, that the next leader starts from. Suppose it says that 100 s
-	// of 1,000 s are left. If the renewal were confirmed now and this leader failed, the lease would expire 900 s
-	// early. The checkpoint must therefore be reset through the log first.
+	// A checkpoint saves the remaining TTL in the log (l.RemainingTTL), so that the next leader can start from it.
+	// Suppose it says that 100 s of 1,000 s are left. If the renewal were confirmed now and this leader failed, the
+	// lease would expire 900 s early. If a checkpoint exists or is being proposed, it must therefore be reset through
+	// the log first. The flag renewed records that a renewal waits for that reset.
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
 		le.queueReset(l)

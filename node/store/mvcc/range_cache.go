@@ -48,7 +48,7 @@ type rangeSlot struct {
 // rangeEntry is immutable once it is in a slot.
 type rangeEntry struct {
 	since Revision
-	kvs   []*KeyValue // in key order, without separated values
+	kvs   []*KeyValue // in key order; large values, which are stored in separate rows, are omitted
 	bytes int
 }
 
@@ -138,7 +138,8 @@ func (c *rangeCache) drop(slot *rangeSlot) {
 	}
 }
 
-// update applies a batch's writes to the cached regions. revision is the batch's newest revision.
+// update applies a batch's writes to the cached regions. revision is the batch's newest revision. touched has one item
+// for each region that the batch wrote to, in which before is the region as it was before the batch.
 func (c *rangeCache) update(touched []regionWrites, w *WriteSet, revision Revision) {
 	for _, t := range touched {
 		slot := t.before.slot
@@ -188,6 +189,8 @@ func (s *Store) fillEntry(reg *region) {
 	defer s.mu.Unlock()
 
 	newest := s.newest
+	// reg comes from the reader's snapshot, and may have been split or merged since, which gives it a new slot. While
+	// s.partial is set, the database holds part of an uncommitted batch.
 	exists := newest.index.find(reg.Lo).slot == reg.slot
 	if s.partial || !exists || !newest.Acquire() {
 		return

@@ -3,10 +3,14 @@ package watch
 // Extend appends the next queued events of r's watcher to r, in whole revisions, as long as r stays within maxBytes. r
 // must be the latest result of Next. Extend may read from the store, but does not wait for new events.
 //
+// A stream's queue mixes the responses of several watchers. Each response has a sequence number, and its successor is
+// the number of the same watcher's next response. If r is watcher A's response 4, and the queue holds 5 (B), 6 (A) and
+// 7 (A), Extend moves the events of 6 and 7 into r.
+//
 // Larger messages let a watcher catch up. On a busy member, each message waits for several goroutines to be scheduled,
-// so with messages of 64 KiB a watcher that is behind would never overtake the writers. The pump, which fills the
-// queue, cannot build larger responses itself, because it knows neither the size of the previous versions nor whether
-// there will be memory for the message.
+// so with messages of 64 KiB a watcher that is behind would never overtake the writers. The pump, which is the
+// goroutine that fills the queue, cannot build larger responses itself. It knows neither the size of the previous
+// versions (for prev_kv), which are looked up later, nor whether there will be memory for the message.
 //
 // If a previous version or value cannot be read, Extend stops before the affected response, and a later call to Next
 // reports the failure.
@@ -17,6 +21,7 @@ func (s *Stream) Extend(r *Response, maxBytes int) {
 
 	maxBytes = int(min(int64(maxBytes), s.hub.opts.MessageBytes))
 	for size := r.Bytes(); size < maxBytes; {
+		// The size of the next response is final only once it is sealed and its previous versions have been read.
 		next, ok := s.seal(r.successor)
 		if !ok || s.awaitLookups(&next) != nil {
 			return
@@ -26,6 +31,7 @@ func (s *Stream) Extend(r *Response, maxBytes int) {
 		if size > maxBytes || !s.takeSuccessor(r) {
 			return
 		}
+		// Let the stream read further previous versions in advance.
 		s.releaseCachedBytes(&next)
 	}
 }
@@ -75,6 +81,8 @@ func (s *Stream) takeSuccessor(r *Response) bool {
 	r.Events = append(r.Events, it.Events...)
 	r.Revision = it.Revision
 	r.successor = it.successor
+	// s.mu.sending is the message whose memory is released when the sender takes the next one. s.mu.joined[0] counts
+	// the responses in it, so that the client gets more time to read it.
 	s.mu.sending = *r
 	s.mu.joined[0]++
 	s.mu.bytes -= it.bytes

@@ -3,15 +3,22 @@ package watch
 import "raftsman.dev/node/store/kv"
 
 // This file contains the operations that the pump (the goroutine that distributes events) performs on a stream's
-// response queue, and the accounting of queued memory. None of them blocks.
-
-// offer queues the events that the pump has collected for w in the given revision. If w's last response is still queued
-// and small, the events are appended to it. room reports whether the memory that all queues share has room for the
-// revision.
+// response queue, and the accounting of queued memory. None of them blocks. A stream is one client connection with any
+// number of watchers. Its sender goroutine takes responses from the queue, and writes them to the client.
 //
-// offer returns false if the events do not fit. The watcher then has to resume at this revision later (see
-// Stream.requestResumeLocked). An empty queue accepts any revision, so a watcher only ever waits for its own client.
-// The events of a canceled watcher are dropped.
+// Two limits apply: one for each stream's queue, and one for the memory that all queues share. While the shared memory
+// is full, each stream may still use a small reserve. A revision that is too large to queue is replaced by a Large, a
+// placeholder that tells the sender to read the events from the store.
+//
+// Responses are numbered. If s.mu.first is 40, response 42 is s.mu.items[2], and the sender has already taken response
+// 39. A watcher refers to its queued responses by these numbers, and 0 means none.
+
+// offer queues the events that the pump has collected for w in the given revision. They are in w.batch, unless w.large
+// stands in for them. sharedHasRoom reports whether the shared memory has room for the revision.
+//
+// offer returns false if the events do not fit. The watcher is then blocked, and resumes at this revision once its
+// queue has drained. An empty queue accepts any revision, so a watcher only ever waits for its own client. The events
+// of a canceled watcher are dropped.
 func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	events := w.batch
 	bytes := 0
@@ -31,12 +38,12 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		return true
 	}
 
-	// While other streams have filled the shared memory, this stream can still use its small reserve. Events that
-	// exceed the reserve are queued as a Large, a placeholder that tells the sender to read them from the store.
+	// If the shared memory is full, limit this stream to its reserve.
 	maxBytes := s.hub.streamBytes()
 	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
 		maxBytes = min(maxBytes, reserve)
 		if !s.isUnreadLocked() {
+			// This client is reading, so ask the pump to make room by ending streams whose clients are not.
 			s.hub.pump.needsRoom = true
 		}
 		if bytes > reserve && w.large == nil {
@@ -67,7 +74,8 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 
 	s.hub.retain(events)
 
-	// Responses are numbered. With first = 40, response 42 is items[2], and the sender has already taken response 39.
+	// Append the events to w's last response if that is still queued, is small, and is not sealed (claimed by the
+	// sender). Otherwise queue a new response, and link it to the last one so that the sender can join the two.
 	number := s.mu.first + uint64(len(s.mu.items))
 	if last := s.queuedLocked(w.lastResponse); last != nil {
 		if !last.sealed && last.bytes+bytes <= s.hub.limits.joinBytes {
@@ -94,9 +102,10 @@ func (h *Hub) streamBytes() int {
 	return h.opts.StreamBytes
 }
 
-// isUnreadLocked reports whether the client has stopped reading. If Stream.Extend has joined several responses, the
-// timeout is multiplied by their number. The last two messages are considered, because gRPC buffers one message, so the
-// sender may still be waiting for the previous one.
+// isUnreadLocked reports whether the client has stopped reading, which is assumed if the head of the queue has not
+// moved for unreadTicks. A message that the sender has joined from several responses takes longer to read, so the
+// timeout is multiplied by their number. s.mu.joined has that count for the last two messages. Both matter, because
+// gRPC buffers one message, so the sender may still be waiting for the earlier one.
 func (s *Stream) isUnreadLocked() bool {
 	parts := 1 + max(s.mu.joined[0], s.mu.joined[1])
 	return len(s.mu.items) > 0 && (s.hub.ticks.Load()-s.mu.movedAt)/parts > s.hub.limits.unreadTicks
@@ -112,8 +121,8 @@ func (s *Stream) unreadBytes() int {
 	return s.mu.bytes
 }
 
-// queueProgress queues a progress notification for w, and reports whether it did. It does so only if the client has
-// taken all events and w's previous notification. This ensures that the watcher is idle, and keeps the queue bounded.
+// queueProgress queues a progress notification for w, and reports whether it did. It does so only if the queue holds
+// neither events nor w's previous notification. This ensures that the watcher is idle, and keeps the queue bounded.
 func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,12 +134,15 @@ func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	return true
 }
 
-// answerProgress queues a response to the stream's progress requests if all of its watchers have caught up with the
-// synced group. It reports whether all requests are now answered. The oldest request is answered as soon as possible,
-// even if newer requests need a later revision.
+// answerProgress queues a response to the stream's progress requests, if that is safe. It reports whether all requests
+// are now answered. synced is the group of watchers that are up to date.
 //
-// Progress 9 promises that no watcher of the stream still lacks an event up to 9. If a watcher were still at 5, its
-// client would resume at 10 after a broken connection, and lose 6 to 9.
+// A response with revision 9 promises that no watcher of the stream still lacks an event up to 9. If a watcher were
+// still at 5, its client would resume at 10 after a broken connection, and lose 6 to 9. All watchers of the stream must
+// therefore have caught up with synced.
+//
+// Each request also needs a minimum revision, of which the stream keeps the oldest and the newest. The oldest request
+// is answered as soon as possible, and the newer requests then stay open if they need a later revision.
 func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,6 +153,7 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 
 	for _, w := range s.mu.watchers {
 		if !synced.hasCaughtUp(w) {
+			// The pump does not call again before it has reached this revision.
 			s.minProgress = max(w.next-1, w.Start)
 			return false
 		}
@@ -154,9 +167,10 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.progressRequested = s.mu.newestRequested > synced.revision
 	s.mu.oldestRequested = s.mu.newestRequested
 	for _, w := range s.mu.watchers {
-		w.lastResponse = 0 // or the client could receive event 10, and then progress 9
+		w.lastResponse = 0 // appending event 10 to an earlier response would deliver it before progress 9
 	}
 
+	// If the queue already ends with a progress response, update that instead of adding another.
 	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].isStreamProgress() {
 		s.mu.items[n-1].Revision = synced.revision
 	} else {
@@ -240,7 +254,8 @@ func (h *Hub) releaseResponse(r Response) {
 	h.releaseStore()
 }
 
-// releaseStore records that one unsent item no longer needs the store. After the last such item, the pump can close the
+// releaseStore decrements h.inStore, the number of unsent items that still have to read from the store. These are each
+// Large, and each event whose previous version must be looked up. After the last such item, the pump can close the
 // snapshots of compacted history.
 func (h *Hub) releaseStore() {
 	if h.inStore.Add(-1) == 0 && h.KeepsHistory() {

@@ -12,6 +12,11 @@ import (
 	"raftsman.dev/node/server/admission"
 )
 
+// This file charges the memory of an RPC to its connection's account, which draws on the memory that all clients share.
+// A request is charged twice: by its stream for the bytes that arrive, and by the call for decoding them. A response is
+// charged until it has been written. Encoding a large message also needs a slot, which is a permit to use one
+// processor.
+
 const (
 	// messageOverhead is the bookkeeping memory for a message that is being sent.
 	messageOverhead = 512
@@ -88,7 +93,8 @@ func ResponseMemory(ctx context.Context) *admission.ResponseMemory { return &cal
 func RequestBytes(ctx context.Context) int { return callOf(ctx).requestBytes }
 
 // EndStream ends the stream of ctx, even while a Send is blocked on the client, and logs the limit that made this
-// necessary. If the stream came through the HTTP server, or on the second call, it closes the whole connection.
+// necessary. It closes the whole connection instead if the stream came through the HTTP server, or if an earlier
+// EndStream has not ended it.
 func EndStream(ctx context.Context, limit error) {
 	c := callOf(ctx)
 	stall := admission.StalledStream{Account: c.account, End: c.account.Disconnect}
@@ -145,7 +151,8 @@ func (c *call) cost(size int) int64 { return c.response.Copies*int64(size) + mes
 func (c *call) respond(response proto.Message) (*outgoing, error) {
 	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.response.Bytes}
 
-	// Handlers do not reserve memory for responses that contain no keys, such as a user list.
+	// Handlers do not reserve memory for responses that contain no keys, such as a user list, so reserve it now. The
+	// request's own charge already covers IncludedResponseBytes, and a tiny shortfall is ignored.
 	if missing := c.cost(out.size) - admission.IncludedResponseBytes - out.reserved; missing > messageOverhead {
 		if c.account.Reserve(missing) != nil {
 			return nil, admission.ErrResponseDropped

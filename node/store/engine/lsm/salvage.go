@@ -52,7 +52,7 @@ func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
 
 	// If the current manifest is unusable, try each manifest, newest first. An earlier manifest describes an earlier
 	// state with its own applied index, from which the Raft log continues. Tables that have been deleted since then are
-	// missing.
+	// missing. Setting files.manifest makes Pebble open that manifest.
 	for _, manifest := range files.manifests(e.path(name)) {
 		if err == nil || !errors.Is(openError(err), engine.ErrCorrupt) {
 			break
@@ -91,13 +91,15 @@ func (r *SalvageReader) Close() error { return r.db.Close() }
 // be missing, namely between the previous row and the key resume. Neither callback may retain its arguments. Rows
 // returns the first error from row, or a read error that is not caused by corruption.
 //
-// The "edges" of a table are the keys at which its blocks start and end. After a read error, Rows narrows the range to
-// the next edge of the corrupt table, so that it loses only the keys between two adjacent edges. In this example, the
-// second block of a level 0 table is corrupt:
+// The "edges" of a table are the keys at which its blocks start and end. In this example, the block [f g] of a level 0
+// table is corrupt:
 //
 //	level 0:        [c  d] [f  g] [i  k]      edges: c, after d, after g, after k
 //	level 6:    a  b      e      h      m
 //	result:     a  b c  d  -gap-  h i  k m    e is left out too: the damaged block may delete it
+//
+// Pebble may fail before it has returned all intact rows. After an error, Rows therefore retries with the table's next
+// edge as the upper bound. Only if that fails too does it report a gap up to that edge, and continue from there.
 func (r *SalvageReader) Rows(kind byte, row func(key, value []byte) error, gap func(resume []byte)) error {
 	from, end := []byte{kind}, []byte{kind + 1}
 	for limit := end; bytes.Compare(from, end) < 0; {
@@ -108,12 +110,14 @@ func (r *SalvageReader) Rows(kind byte, row func(key, value []byte) error, gap f
 
 		if damage != nil {
 			edge := r.edgeAfter(next, damage)
+			// Retry with a narrower range if there is one. Otherwise [next, limit) is unreadable.
 			if edge != nil && bytes.Compare(edge, limit) < 0 {
 				from, limit = next, edge
 				continue
 			}
 			gap(limit)
 		}
+		// Everything below limit is done. Continue with the whole remaining range.
 		from, limit = limit, end
 	}
 	return nil
@@ -219,10 +223,12 @@ const (
 func (f salvageFS) manifests(dir string) []string {
 	names, _ := f.FS.List(dir) // Pebble reports the error
 	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, manifestPrefix) })
+	// A longer name has a higher number.
 	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(b, a)) })
 	return names
 }
 
+// List implements vfs.FS. If f.manifest is set, it replaces Pebble's marker file with one that points to that manifest.
 func (f salvageFS) List(dir string) ([]string, error) {
 	names, err := f.FS.List(dir)
 	if err != nil || f.manifest == "" {
