@@ -65,21 +65,21 @@ func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 
 	// Look for a spec field that another manager owns, because that manager has added or changed it.
 	for _, e := range others {
-		if at := firstExtraField(protectedFields(e.set), own.set); at != "" {
-			return Change{Manager: e.entry.Manager, Field: at}, nil
+		if extra := firstExtraField(protectedFields(e.set), own.set); extra != "" {
+			return Change{Manager: e.entry.Manager, Field: extra}, nil
 		}
 	}
 
 	// Look for a field that owner applies but no longer owns. It was removed, or it is a label or annotation that
 	// another manager has changed.
-	at := firstMissingField(own.set, want, "")
-	if at == "" {
+	missing := firstMissingField(own.set, want, "")
+	if missing == "" {
 		return Change{}, nil
 	}
 
-	field := strings.TrimPrefix(at, ".")
+	field := strings.TrimPrefix(missing, ".")
 	for _, e := range others {
-		if firstMissingField(own.set.Union(e.set), want, "") != at {
+		if firstMissingField(own.set.Union(e.set), want, "") != missing {
 			// Together with this manager's fields, the field is no longer missing, so this manager has taken it over.
 			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
@@ -199,10 +199,10 @@ func firstMissingField(set *fieldpath.Set, want any, path string) string {
 
 // firstMissingIn is like firstMissingField, for the one element of set that selects returns true for. An element
 // without children in set covers its whole value, because the API server treats that value as atomic.
-func firstMissingIn(set *fieldpath.Set, is func(fieldpath.PathElement) bool, want any, path string) string {
+func firstMissingIn(set *fieldpath.Set, selects func(fieldpath.PathElement) bool, want any, path string) string {
 	var below *fieldpath.Set
 	find := func(e fieldpath.PathElement) {
-		if is(e) {
+		if selects(e) {
 			below = set.WithPrefix(e)
 		}
 	}
@@ -225,12 +225,12 @@ func identifies(e fieldpath.PathElement, item any) bool {
 	if e.Value != nil {
 		return value.Equals(*e.Value, value.NewValueInterface(item))
 	}
-	has, ok := item.(map[string]any)
+	fields, ok := item.(map[string]any)
 	if !ok || e.Key == nil {
 		return false
 	}
 	return !slices.ContainsFunc(*e.Key, func(key value.Field) bool {
-		v, set := has[key.Name]
+		v, set := fields[key.Name]
 		return set && !value.Equals(key.Value, value.NewValueInterface(v))
 	})
 }

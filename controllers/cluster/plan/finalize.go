@@ -59,9 +59,9 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	// The user's request counts only if the spec does not roll the upgrade back. With members on 0.3, it counts if the
 	// spec's image is the one in use (seen.Image). It also counts if the spec already asks for 0.4, because that
 	// upgrade is rejected until 0.3 is finalized. It does not count if the spec asks for 0.2.
-	wanted := minorOf(want.Version)
-	staysUpgraded := seen.Image(want) == want.Image ||
-		(wanted != nil && !isLater(upgrade.TargetVersion, wanted.String()))
+	specMinor := minorOf(want.Version)
+	specIsNotOlder := specMinor != nil && !isLater(upgrade.TargetVersion, specMinor.String())
+	staysUpgraded := seen.Image(want) == want.Image || specIsNotOlder
 	requested := want.FinalizeUpgrade == upgrade.TargetVersion && staysUpgraded
 	due := upgrade.InterruptionTime.IsZero() && !upgrade.FinalizationTime.IsZero() &&
 		!now.Before(upgrade.FinalizationTime.Time)
@@ -87,12 +87,12 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	if seen.allMembersHealthy() {
 		// If the members now run another release, start over with a new target and a new waiting period. A decision to
 		// finalize is kept, however, as long as it is unfinished and the members still support its target.
-		to := seen.supportedByAll()
-		otherRelease := to != upgrade.TargetVersion || commonVersion(seen) != seen.Persisted.Version
+		supported := seen.supportedByAll()
+		otherRelease := supported != upgrade.TargetVersion || commonVersion(seen) != seen.Persisted.Version
 		unfinished := isLater(upgrade.TargetVersion, seen.clusterVersion())
-		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.TargetVersion, to)
+		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.TargetVersion, supported)
 		if otherRelease && !staysDecided {
-			upgrade = api.UpgradeStatus{TargetVersion: to}
+			upgrade = api.UpgradeStatus{TargetVersion: supported}
 		}
 	}
 	if !isLater(upgrade.TargetVersion, seen.clusterVersion()) {

@@ -19,7 +19,7 @@ import "raftsman.dev/node/store/kv"
 // offer returns false if the events do not fit. The watcher is then blocked, and resumes at this revision once its
 // queue has drained. An empty queue accepts any revision, so a watcher only ever waits for its own client. The events
 // of a canceled watcher are dropped.
-func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
+func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) bool {
 	events := w.batch
 	bytes := 0
 	if w.large != nil {
@@ -40,7 +40,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 
 	// If the shared memory is full, limit this stream to its reserve.
 	maxBytes := s.hub.streamBytes()
-	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
+	if reserve := s.hub.limits.reservedBytes; !sharedHasRoom && s.mu.bytes+bytes > reserve {
 		maxBytes = min(maxBytes, reserve)
 		if !s.isUnreadLocked() {
 			// This client is reading, so ask the pump to make room by ending streams whose clients are not.
