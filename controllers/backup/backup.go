@@ -141,6 +141,7 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), maxMessage))
 		}
 	case job.Foreign:
+		// A Job with this name exists, but belongs to something else.
 		setState(b, api.BackupReasonPending, job.Problem)
 	case job.Blocked != "" && b.Spec.Verify:
 		setState(b, api.BackupReasonPending, fmt.Sprintf("Job %s cannot run: %s; if it lacks storage, "+

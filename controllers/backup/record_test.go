@@ -132,6 +132,8 @@ func (f *fixture) delete(b *api.RaftBackup) {
 	f.must(f.Objects.Delete(f.t.Context(), b))
 }
 
+// The backup's Job ends with the outcome, and the RaftBackup is then recreated in the namespace. It must get the
+// expected state and message from its record, without a new Job.
 func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 	for _, c := range []struct {
 		name, namespace string

@@ -16,6 +16,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// By default, a backup requests 100m CPU and 128Mi. If the members have limits, the backup gets limits of 1 CPU and
+// 512Mi, or the members' memory limit if it verifies. It never gets more than the members.
 func TestBackupResources(t *testing.T) {
 	const (
 		requests = "requests: {cpu: 100m, memory: 128Mi}"

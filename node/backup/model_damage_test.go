@@ -55,6 +55,7 @@ func (w *world) checkSchedulePruningWithDamage() {
 	retained := []format.Manifest{oldest, newest}
 
 	// Damage about half of the snapshots.
+	// w.chance(n) is true with a probability of 1/n.
 	for _, m := range backups {
 		if w.chance(2) && m.Name != newest.Name { // if the newest backup is damaged, nothing is pruned at all
 			w.flipBit(m.DataPath())

@@ -41,8 +41,9 @@ func TestCatchUp(t *testing.T) {
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
 			}
 
-			// The log is compacted in the background. For a snapshot, write until the leader's log begins after the end
-			// of the stopped member's log. For the other case, make sure that it does not.
+			// The log is compacted in the background. The stopped member needs a snapshot if there is a gap between the
+			// end of its log and the start of the leader's log. Write until there is a gap in the snapshot case, and
+			// make sure that there is none in the other case.
 			nodetest.Eventually(t, "a log start that fits the test case", func() error {
 				first := cluster.Status(cluster.Leader()).First
 				if (first > last+1) == (c.snapshots > 0) {

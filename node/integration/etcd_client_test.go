@@ -205,6 +205,7 @@ func TestIncompleteSnapshotIsAnError(t *testing.T) {
 		t.Errorf("complete snapshot = %q, %v; want abcde and the checksum", content, err)
 	}
 
+	// The missing bytes include the 32 bytes of the checksum, which RemainingBytes does not count.
 	for want, server := range map[string]*scriptedSnapshot{
 		"ended 34 bytes early": {messages: messages[:1]},
 		"ended 32 bytes early": {messages: messages[:3]},

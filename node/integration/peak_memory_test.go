@@ -102,6 +102,7 @@ func TestCompressedFlood(t *testing.T) {
 	ctx := nodetest.Context(t)
 	small := &pb.PutRequest{Key: []byte("k")}
 
+	// The compressor replaces every request with the large put above, so the content of small is irrelevant.
 	var all sync.WaitGroup
 	for range 400 {
 		all.Go(func() {

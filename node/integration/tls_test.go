@@ -21,6 +21,10 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
+// These tests use two CAs, named "one" and "two". one.Client(two) is the TLS config of a client that trusts "one" and
+// presents a certificate from "two". With nil, the client presents no certificate. The last argument of WriteTLSFiles
+// is the CA from which the member requires client certificates, or nil.
+
 // checkHandshakeRejected checks that the named member rejects a client with the TLS settings, which what describes.
 func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, client *tls.Config) {
 	t.Helper()

@@ -12,9 +12,12 @@ import (
 // while its index, term and checksum are still known. A member repairs it with a copy from any peer, and rebuilds a
 // lost store from a snapshot.
 //
-// The tests drive member 1 through a harness, in which h.step(from, term, body) delivers a message. 3@1 and Position{3,
-// 1} are the entry with index 3 and term 1. commands(n, terms...) returns one entry for each term, starting at index
-// n+1, and the entry at index 3 has the payload "c3".
+// The tests drive member 1 through a harness, in which h.step(from, term, body) delivers a message. Both 3@1 and
+// Position{3, 1} mean the entry with index 3 and term 1. commands(n, terms...) returns one entry for each term,
+// starting at index n+1, and the entry at index 3 has the payload "c3".
+//
+// The core requests a disk read with a Fetch, and gets the result through Fetched. Fetch.To is the member that needs
+// the entries, so To: 1 means that the member reads them in order to apply them itself.
 
 // newDamagedHarness returns member 1 of three voters. Its log holds the membership at 1@1, followed by one command for
 // each given term. The entries at the indexes in lost are lost, and entries up to commit are committed.
@@ -321,6 +324,7 @@ func TestMalformedRepairMessagesAreRejected(t *testing.T) {
 // A restarted peer may have lost entries that it acknowledged before the restart. The leader therefore resets the
 // peer's match index, and commits nothing with its help until it acknowledges again. The commit index does not change.
 func TestMatchStartsOverWithANewIncarnation(t *testing.T) {
+	// The leader's log ends with its no-op at index 2. h.ack(ids...) makes those members acknowledge the whole log.
 	h := newHarness(t, 1, voters(3))
 	h.winElection()
 	h.ack(2, 3)

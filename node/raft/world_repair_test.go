@@ -114,7 +114,8 @@ func (n *node) hasThreeVoters() bool {
 	return len(n.lost()) == 0
 }
 
-// loseStore destroys the member's store, unless the cluster could not recover from that. It requires that:
+// loseStore destroys the member's store, which the test cluster represents by setting its applied index to 0. It does
+// nothing unless the cluster could recover, which requires that:
 //   - another member can supply a snapshot, or the member's log was never compacted;
 //   - all lost entries in the cluster are committed, because replacing an uncommitted entry takes a leader, and a
 //     member without a store cannot lead;

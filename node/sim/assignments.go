@@ -12,6 +12,8 @@ import (
 // This file simulates a member that is added before it starts, as etcd's tools do. Its host has no data directory at
 // first. Two empty directories compete for the member's ID, as if both answered at its address. The cluster must assign
 // the ID to at most one of them (see raft.Assignment), and the host then starts on that directory.
+//
+// World.count only records, for the test's coverage report, that a situation has occurred.
 
 // contender is an empty data directory that competes for the ID of an added member.
 type contender struct {

@@ -52,7 +52,7 @@ func (c *stateChecker) checkWrites(h *host) error {
 }
 
 // hasRecovered reports whether the member has recovered from all damage: its store is intact, and each lost log entry
-// was repaired, replaced, truncated or covered by a snapshot.
+// was repaired, replaced, truncated or covered by a snapshot. A lost entry is one whose content is damaged on disk.
 func (c *stateChecker) hasRecovered(h *host) bool {
 	status := h.replica.BasicStatus()
 	// log is the simulator's own record of the member's log, and log.covered is the index of the last snapshot.

@@ -15,6 +15,10 @@ import (
 // snapshotTransfer simulates one connection over which a snapshot, or the rest of an interrupted snapshot, is sent. The
 // production code writes the whole stream into a buffer and reads it on the other side. The simulator delivers the
 // chunks one at a time, until the transfer completes, the connection breaks or one of the processes exits.
+//
+// Errors from production code go to host.stoppedBy, which returns false for nil. For any other error it returns true,
+// after it has crashed that host, or has failed the run if no injected fault explains the error. World.count only
+// records test coverage.
 type snapshotTransfer struct {
 	from, to       *host
 	fromRun, toRun int

@@ -87,7 +87,8 @@ func TestEtcdctl(t *testing.T) {
 	}
 }
 
-// A restart must reuse the members that have data, even if members were added or removed on the live page.
+// A restart must reuse the members that have data, even if members were added or removed on the live page. If fewer
+// than the requested three have data, the lowest unused names are added. The map keys are the existing directories.
 func TestInitialMembers(t *testing.T) {
 	for existing, want := range map[string]string{
 		"":            "m0 m1 m2",

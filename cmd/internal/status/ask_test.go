@@ -58,6 +58,7 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 	}
 
 	for _, test := range tests {
+		// healthy returns the report of a, the leader of a healthy cluster with the members a, b and c.
 		_, report := healthy()
 		test.change(report)
 

@@ -234,6 +234,7 @@ func (s *State) issue(in Input, provided userSecrets) (err error) {
 	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is no list, and then nothing is revoked
 	for name, leaf := range in.Clients {
 		chain := parse(s.Clients[name].Cert)
+		// Drop a revoked certificate, so that a new one is issued.
 		if revoked.Check(chain) != nil || s.Grants.Check(chain) != nil {
 			delete(s.Clients, name) // otherwise renew might keep the certificate during a rotation
 		}

@@ -58,8 +58,8 @@ func TestIdleArchiveStatusIsStable(t *testing.T) {
 	}
 }
 
-// The Archiving condition warns if spec.bootstrap would bypass the archive after a disaster, and if a restore would be
-// ambiguous.
+// The Archiving condition warns if spec.bootstrap would bypass the archive after a disaster, which is the case unless
+// Spec.ContinuesBackups is set. It also warns if a restore would be ambiguous.
 func TestArchivingConditionWarnsAboutRestores(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen

@@ -15,20 +15,28 @@ import (
 // A recovery resolves a permanent quorum loss. It turns the volume of one member, the survivor, into a new
 // single-member cluster, which the other members then join with empty data. Writes that the survivor lacks are lost, so
 // the operator first shows a plan in status.recovery, and the user confirms it by copying the plan's ID into the spec.
-// The recovery then goes through the phases Stopping, Running, Starting and Complete.
+// The recovery then goes through these phases:
+//
+//   - Stopping: the Pods are stopped, and a Job is created. The recovery has a new cluster ID from this phase on.
+//   - Running: the Job converts the survivor's volume.
+//   - Starting: the new ID replaces the old ID, which is listed as "abandoned", and the Pods start again. A member that
+//     finds data of an abandoned cluster moves it aside.
+//   - Complete: the survivor is the first member of the new cluster.
 //
 // These safeguards prevent needless data loss and split brain:
 //
 //   - The members that respond cannot form a quorum, and their state is the same in two observations that are several
 //     election timeouts apart.
 //   - The survivor has the newest log of all usable disks, and the user has confirmed a plan for exactly this state.
-//   - Writes that may still exist elsewhere are discarded only if the user has accepted that (see discardedCopies).
+//   - Writes that may still exist elsewhere, in the archive or on the volumes of members that do not respond, are
+//     discarded only if the user has accepted that. The code calls these places "discarded copies".
 //   - All Pods are gone before the survivor's volume is changed. The survivor gets a new cluster ID, so old and new
 //     members reject each other forever.
 //   - No Pod starts again before its template lists the old cluster as abandoned. Otherwise, old members that return
 //     could form their old quorum behind the same Service.
 //
-// Each step depends only on status.recovery and the observation, so the operator can be interrupted at any time.
+// Each step depends only on status.recovery and the observation, so the operator can be interrupted at any time. A
+// PatchStatus with an empty RecoveryStatus removes status.recovery.
 
 // minObservationGap is the minimum time between the two observations. They are also at least three election timeouts
 // apart.

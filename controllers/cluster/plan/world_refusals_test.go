@@ -10,8 +10,8 @@ import (
 //
 //   - New objects of one kind are rejected (refusedKind). The planner must then delete nothing that depends on a
 //     successor of that kind being created (see Recreation). checkSuccessors checks that.
-//   - One type of housekeeping step is rejected (rejectedAction, see Step.Housekeeping). The operator must then defer
-//     that step, and continue with its other work.
+//   - One type of housekeeping step is rejected (rejectedAction). Such steps only update objects, for example a claim's
+//     annotations. The operator must then defer that step, and continue with its other work.
 //
 // plan and next mirror how the real reconciler handles these two cases.
 

@@ -138,6 +138,7 @@ func (r restorer) loadFile(ctx context.Context, into Loader, file *etcdfile.File
 	defer meter.Done()
 
 	return loadContents(ctx, into, file.Contents, func(v kv.KeyValue) {
+		// Deletions have version 0, and are not counted as keys.
 		if v.Version > 0 {
 			meter.Add(1)
 		}

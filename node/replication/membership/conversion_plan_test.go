@@ -38,7 +38,8 @@ func stoppedEtcd(size int) survey {
 	return seen
 }
 
-// planOfA returns the plan that member a computes, or the text of its obstacle.
+// planOfA returns the plan that member a computes, or the text of its obstacle. 101 is the Raftsman ID that stoppedEtcd
+// gives to a.
 func planOfA(seen survey) (conversionPlan, string) {
 	plan, blocked := planConversion(raft.Member{ID: 101, PeerAddress: "own"}, seen.answers["a"].Etcd, seen)
 	if blocked != nil {
@@ -135,7 +136,8 @@ func TestConversionObstacles(t *testing.T) {
 }
 
 // The new cluster's ID is a hash of the answers. It must change whenever an earlier import may have become outdated.
-// Each case changes the answer of member c, which is not the founder.
+// Each case changes the answer of member c, which is not the founder. The first case lowers c's applied index, because
+// raising it would make c the founder.
 func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
 	before, _ := planOfA(stoppedEtcd(3))
 	if again, _ := planOfA(stoppedEtcd(3)); again.cluster != before.cluster {

@@ -99,6 +99,7 @@ func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	shortage := fmt.Errorf("%w: it needs %d bytes, and %d are free", errNoRoom, needed, max(free, 0))
 	if err := r.makeRoom(meta, needed-free); err != nil {
 		shortage = fmt.Errorf("%w; %w", shortage, err)
+		// Log only the first of a series of failures.
 		if r.room.unfitBytes.Swap(needed) == 0 {
 			r.cfg.Logger.Error(shortage, "this member cannot catch up")
 		}

@@ -15,7 +15,8 @@ import (
 
 // This file sends large revisions to watchers. A revision with too many events to queue in memory, such as the deletion
 // of a big range, is delivered as a placeholder (watch.Response.Large). Each stream then reads the events from the
-// store under admission control, and sends them either in fragments or as one message.
+// store under admission control, and sends them either in fragments or as one message. Admission control means that the
+// stream first reserves memory, and that it holds a slot (a permit to use one processor) while it reads.
 
 // largeFragmentBytes is the size at which a fragment of a large revision is full and is sent.
 const largeFragmentBytes = 256 << 10

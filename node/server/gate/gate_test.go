@@ -27,9 +27,12 @@ var (
 	othersServe = &health.Verdict{Unhealthy: noContact.Unhealthy, OthersServe: true, ReachesLeader: true}
 )
 
-// TestTransitions checks the state machine. The inputs are, in order: the health verdict, the error with which the
-// member rejects requests, whether it has caught up, and the time in the current state. A period is one second, and a
-// learner stays in Starting for three periods.
+// TestTransitions checks the state machine of the gate, which decides whether the member accepts clients. A member is
+// Starting until it has caught up, and then Serving. In the state Away it makes its clients fail over. If it has no
+// contact with the other members, it moves on to CutOff after closingTime, which is longer than drainTime.
+//
+// The inputs are, in order: the health verdict, the error with which the member rejects requests, whether it has caught
+// up, and the time in the current state. A period is one second, and a learner stays in Starting for three periods.
 func TestTransitions(t *testing.T) {
 	const caughtUp, catchingUp = true, false
 	learner := outcome.ErrLearner

@@ -31,6 +31,9 @@ const (
 // entries are committed. The member therefore first requests a read index, as a linearizable read does, and applies
 // everything up to that index (see Monitor). Until it has caught up in this way, it accepts no clients (see package
 // gate). As in etcd, a restarted member without a quorum does not serve clients.
+//
+// Three methods take a member out of service, and none can be undone. Drain only makes it report that it is not ready.
+// Stop ends the client streams. Disable makes it reject all requests.
 type Readiness struct {
 	runner          *runner.Runner
 	store           *kv.Store

@@ -88,7 +88,8 @@ func (l *enablingLeader) Propose(_ context.Context, c command.Command) (res kv.R
 	return res, nil
 }
 
-// The first compaction succeeds even if authentication is enabled while the proposal is in flight.
+// The first compaction succeeds even if authentication is enabled while the proposal is in flight, because it always
+// has root as its caller. The store is at revision 10 and retains one revision, so it is compacted at 9.
 func TestCompactsAsRoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -118,6 +119,7 @@ func TestFrozenStoreIsNotCompacted(t *testing.T) {
 	})
 }
 
+// With a retention of 100 revisions, the compaction is at the current revision minus 100. 0 means no compaction.
 func TestHistoryByNumber(t *testing.T) {
 	h := revisionHistory{retention: Retention{Revisions: 100}}
 	for revision, want := range map[kv.Revision]kv.Revision{1: 0, 100: 0, 101: 1, 1000: 900} {

@@ -23,7 +23,8 @@ type authStep struct {
 }
 
 // authSteps returns a log in which the user u may read the prefix r, write the prefix w, and do both with the prefix b.
-// The steps that are named after a CVE repeat ways around etcd's permission checks.
+// Each step has a name, a caller, a command and the expected error. The steps that are named after a CVE repeat ways
+// around etcd's permission checks.
 func authSteps() []authStep {
 	txn := func(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
 	put := func(key string, lease int64) Op { return Op{Put: &PutRequest{Key: []byte(key), Lease: lease}} }
@@ -83,6 +84,8 @@ func authSteps() []authStep {
 			inner(Op{Delete: &DeleteRequest{Key: []byte("w1"), PrevKV: true}}),
 			denied,
 		},
+		// Using a lease requires permission to write all its keys. While root has the key r attached to lease 1, u may
+		// therefore neither attach a key to that lease nor revoke it.
 		{"grant", "u", Command{Grant: &Lease{ID: 1}}, nil},
 		{"attach a foreign key", "root", txn(put("r", 1)), nil},
 		{"CVE-2026-44283: lease", "u", inner(put("w1", 1)), denied},

@@ -161,6 +161,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 		}
 	}
 
+	// More means that the result already has Limit keys.
 	if r.res.More {
 		return r.replaceLast(kv)
 	}
@@ -179,6 +180,7 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	if !r.keepsTopN() {
 		return nil
 	}
+	// The result becomes a heap at the first match beyond the limit.
 	if r.matched == r.Limit+1 {
 		heap.Init(lastOnTop{r})
 	}

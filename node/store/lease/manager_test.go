@@ -32,7 +32,10 @@ func (l *laggingLeader) Barrier(context.Context) error       { return errApplier
 func (l *laggingLeader) MayRevoke(id int64) bool             { return id == 2 }
 
 // newLeadingManager returns a manager that leads in term 1, with two leases: lease 1 has a TTL of 10 s, and lease 2 has
-// 20 s.
+// 20 s. The election timeout is 1 s, and the request timeout 5 s.
+//
+// The tests drive the manager manually. Decisions returns the expiries and checkpoints that are due, and Proposed
+// reports the result of proposing one of them.
 func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 	store, err := kv.Open(t.TempDir(), kv.Options{})
 	if err != nil {
@@ -194,6 +197,7 @@ func TestRejectedExpiryIsRetriedAndLogged(t *testing.T) {
 // A checkpoint saves a lease's remaining TTL in the log, every 5 minutes. A rejected checkpoint is not retried. The
 // exception is the reset of a checkpoint, for which a renewal waits: it is retried once per election timeout (1 s).
 func TestRejectedCheckpoints(t *testing.T) {
+	// Replace leases 1 and 2 with lease 3, which lasts an hour and already has a checkpoint.
 	m, l := newLeadingManager(t)
 	long := kv.LeaseChange{Lease: kv.Lease{ID: 3, TTL: 3600, RemainingTTL: 3300}}
 	if err := m.Applied(kv.Changes{Index: 2, Term: 1, Leases: append(revoke(1, 2), long)}); err != nil {

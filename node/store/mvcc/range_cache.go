@@ -12,7 +12,8 @@ import (
 // The key space is divided into regions of a few hundred keys (see region.go). Within a region, a scan still has to
 // skip deleted keys, old versions and the engine's tombstones. Locks, queues and registries repeatedly scan the same
 // few live keys among many such rows. The range cache therefore keeps the live keys of frequently scanned regions in
-// memory, and each commit updates them. "since" is the revision from which a cache entry is valid:
+// memory, and each commit updates them. In this example, k@18 is key k as written at revision 18, and "since" is the
+// revision from which the cache entry is valid:
 //
 //	revision 20  the 16th scan of the region fills its entry   since 20: k@18 l@19
 //	revision 21  put x, in another region                      since 20: k@18 l@19

@@ -161,6 +161,9 @@ func TestLookupForAnotherStreamIsForgotten(t *testing.T) {
 
 // The values and previous versions of queued events stay readable for keptTicks after a compaction. If the client waits
 // longer, the watcher is canceled and receives no later events.
+//
+// In the expected responses, "0@4" is watcher 0 at revision 4, and "k001=b/3(a/2)" is a put of b at revision 3, whose
+// previous version is a from revision 2.
 func TestCompactionOfQueuedEvents(t *testing.T) {
 	for ticks, want := range map[int]string{
 		keptTicks:     "0@4 k001=a/2 k001=b/3(a/2) k001=c/4(b/3)",
