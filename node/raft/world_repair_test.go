@@ -122,16 +122,16 @@ func (n *node) hasThreeVoters() bool {
 //   - each lost entry still has a copy on another member without this store.
 func (w *world) loseStore(n *node) {
 	start := n.disk.LogStart.Position.Index
-	before, replaced := n.applied, start == 0
+	appliedBefore, canRebuild := n.applied, start == 0
 	for _, id := range w.ids {
 		x := w.nodes[id]
 		if x != n && len(x.lost()) > 0 && !x.lostOnlyCommitted(w) {
 			return
 		}
-		replaced = replaced || (x != n && !x.rebuilding() && x.applied >= start)
+		canRebuild = canRebuild || (x != n && !x.rebuilding() && x.applied >= start)
 	}
 
-	if !replaced || !n.lostOnlyCommitted(w) {
+	if !canRebuild || !n.lostOnlyCommitted(w) {
 		return
 	}
 
@@ -140,7 +140,7 @@ func (w *world) loseStore(n *node) {
 	for _, id := range w.ids {
 		for _, e := range w.nodes[id].lost() {
 			if !w.heldByOther(w.nodes[id], e) {
-				n.applied = before
+				n.applied = appliedBefore
 				return
 			}
 		}
