@@ -113,8 +113,8 @@
 // have a different term there. Open then restarts the log at the store's position.
 //
 // Sometimes Open cannot tell whether this has happened, and fails. Suppose that the store is at index 10 in term 2,
-// that the log's entry 10 is unknown, and that entry 11 has term 3. Entry 11 may or may not follow the store's entry
-// 10, unless the log's commit index is at least 10.
+// that the log's entry 10 is unknown, and that entry 11 has term 3. If the log's commit index is below 10, nothing
+// shows whether entry 11 follows the store's entry 10.
 //
 // Two kinds of damage are not detected, because they leave no trace: losing the last writes together with the head that
 // proves them, and losing a new last segment together with the next-segment record that refers to it.
