@@ -32,7 +32,11 @@ func newUnscheduled(t *testing.T) fixture {
 //
 // PruneArchive keeps the automatic backups within the period before e, plus the last usable one before the period, at
 // which the archive then starts. A backup must be old by both clocks, so the writer's clock decides: d is 10 s old, c
-// is 20 s old, and a is 40 s old. With the default period of 0, the archive starts at d.
+// is 20 s old, and a is 40 s old. With the default period of 0, the archive starts at d. The manual backup b is always
+// kept, but the archive never starts at it.
+//
+// PruneArchive deletes nothing if the cluster has a scheduled backup, which does its own pruning, or a manifest that it
+// cannot read, which might be such a backup. "Cold" objects are listed, but cannot be read.
 func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
@@ -54,6 +58,7 @@ func TestPruneArchive(t *testing.T) {
 		"a manual backup is no base":    {period: 25 * time.Second, want: all, from: 10},
 		"old only by the store's clock": {period: time.Hour, want: all, from: 10},
 		"old only by the writer's clock": {
+			// Storing e again with an age of 9 days makes all other backups newer than e by the store's clock.
 			change: func(f *fixture) { f.addBackup("e", format.AnySchedule, 50, 9*day) },
 			want:   all,
 			from:   10,
