@@ -66,8 +66,16 @@ func (h *host) checkWithPeers(disk transport.DiskState) (mustDetect bool, reject
 }
 
 // checkRollback is the last step of a process start. It returns an error, which aborts the start, if the volume was
-// rolled back. It also fails the simulation if the production code misses a rollback or raises a false alarm.
-// (World.fail only records the failure, and then returns.)
+// rolled back. It also compares the production code's verdict with the truth:
+//
+//	volume        production code                 result
+//	rolled back   misses a later incarnation      the simulation fails
+//	rolled back   rejects the start               the start is aborted, and the data counts as lost
+//	rolled back   has no evidence                 the start is aborted with errRollbackUnknown
+//	newest        rejects the start               the simulation fails
+//	newest        accepts the start               the member starts
+//
+// World.fail only records the failure, and then returns.
 func (h *host) checkRollback(restored raft.Restored) error {
 	disk := transport.DiskStateOf(h.dir.LastIncarnation(), restored)
 	mustDetect, rejection := h.checkWithPeers(disk)

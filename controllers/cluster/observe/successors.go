@@ -102,13 +102,16 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 // StatefulSet, or nil if there is none.
 //
 // The API server accepts a StatefulSet even if it would reject the StatefulSet's Pods. With such a template, no member
-// would return after its node is drained. CheckTemplate therefore creates a Pod with a dry run. If that fails
-// validation, the template is never applied. If it is rejected for another reason, such as a quota, the template is
-// applied in only two cases:
+// would return after its node is drained. CheckTemplate therefore creates a Pod with a dry run:
 //
-//   - There is no StatefulSet yet.
-//   - A member is already down, and the current template is rejected too, so the new template may be the fix. While all
-//     Pods are ready, that second rejection would prove nothing, because a quota may merely be full.
+//	the new Pod is                   situation                                               apply the template
+//	accepted                         any                                                     yes
+//	invalid                          any                                                     no
+//	denied, for example by a quota   there is no StatefulSet, so no member can be harmed     yes
+//	denied                           a member is down, and the old Pod is rejected too       yes: it may be the fix
+//	denied                           any other                                               no
+//
+// While all Pods are ready, a rejection of the old Pod would prove nothing, because a quota may merely be full.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
 		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))

@@ -125,8 +125,13 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 }
 
 // scaleBeforeBootstrap is the rule that scales the StatefulSet to the size in the spec while the status has no cluster
-// ID. It removes a Pod only if the Pod's member reports an empty volume. It also starts every Pod whose volume holds a
-// member's data, because the cluster may already exist and have lost only its status.
+// ID. The cluster may already exist and have lost only its status, so no data may be overlooked. With three replicas in
+// the spec:
+//
+//	observed                                       result
+//	the claim of Pod 4 holds a member's data       scale to 5, so that this member can report its cluster
+//	Pods 3 and 4 report empty volumes              scale to 3
+//	Pod 4 does not respond                         wait
 func scaleBeforeBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
@@ -201,8 +206,9 @@ func deleteVolumeThenPod(seen Observation, p Pod) Action {
 	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet, Force: force}
 }
 
-// cannotRecover reports whether all Pods have responded, and the cluster's members among them can never form a quorum
-// again.
+// cannotRecover reports whether the cluster can never form a quorum again. That is certain only if all Pods have
+// responded. It is false while the first member still waits for the request to bootstrap, because nothing has been lost
+// then.
 func cannotRecover(want Spec, seen Observation) bool {
 	if seen.StatefulSet.Replicas == 0 || !allAnswered(want, seen) {
 		return false
@@ -217,7 +223,7 @@ func cannotRecover(want Spec, seen Observation) bool {
 		}
 	}
 
-	// During a joint membership change, the old voters need a quorum too.
+	// m is nil if no member reports a membership. During a joint membership change, the old voters need a quorum too.
 	m := seen.Membership()
 	return m == nil || !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters())
 }
@@ -247,6 +253,8 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 	s := Step{Reason: api.ReasonWaitingForFirstMember, Operation: api.OperationBootstrap}
+	// The cluster has existed, but neither the status nor any member knows its ID. A new, empty cluster would hide that
+	// loss from the clients.
 	if seen.Persisted.Initialized {
 		s.Action = None{}
 		s.Operation = ""
@@ -258,6 +266,8 @@ func bootstrap(want Spec, seen Observation) (Step, bool) {
 		return s, true
 	}
 
+	// Wait for each volume that is known to have held a member's data. Its member may yet report an existing cluster,
+	// which adoptCluster would then adopt.
 	for _, c := range seen.Claims {
 		p, _ := seen.pod(c.Pod)
 		switch {

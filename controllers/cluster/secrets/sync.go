@@ -69,7 +69,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }
 	r.Issued = changed(pki.FileMemberCert) || changed(pki.FileServerCert)
 
-	if seen.Persisted.Initialized { // before that, a missing Secret may simply not have been written yet
+	if seen.Persisted.Initialized { // before then, a missing Secret may simply not have been written yet
 		remaining := s.damaged()
 		r.Repaired = slices.DeleteFunc(damaged, func(name string) bool { return slices.Contains(remaining, name) })
 	}
@@ -133,9 +133,10 @@ func (r *Result) addErrors(errs []error) {
 	}
 }
 
-// mayWrite reports whether the operator may write the cluster's Secrets. The first certificates wait while the cluster
-// is paused or objects of a deleted predecessor remain. Once a cluster has certificates, only its deletion stops their
-// renewal.
+// mayWrite reports whether the operator is allowed to write the cluster's Secrets. The first certificates are not
+// issued while the cluster is paused, or while objects of a deleted RaftCluster of the same name remain (seen.Garbage).
+// Once a cluster has certificates, only its deletion stops their renewal, because they would expire even during a
+// pause.
 func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
 	if want.Deleting {
 		return false

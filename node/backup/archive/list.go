@@ -24,6 +24,12 @@ import (
 // A position is a revision together with a checksum of all writes up to it (the history sum). It is "part of the
 // store's history" if the store has the same checksum at that revision. The uploader embeds its cursor, so u.previous
 // is the delta that ends at the cursor, or nil.
+//
+// For example, the listing shows a backup at revision 10, and the store is at revision 50:
+//
+//	deltas          cursor   gapless since (runStart)   base
+//	10-20, 20-30    30       10                         the backup at 10
+//	10-20, 25-30    30       25                         missing, so the uploader takes a new backup
 
 // The pause between two listings is pausePerListing times the duration of the last listing, within these limits. This
 // keeps listing to a small fraction of the time.
@@ -124,8 +130,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	placement := c.Place(head)
 
 	u.duplicates.problem = nil
-	// If the store's history differs from the newest branch although we have been uploading, another writer has created
-	// that branch.
+	// Diverged means that the store cannot continue the newest branch. If our own last delta is still listed, the
+	// likely cause is a second writer, a copy of this cluster that has started a newer branch.
 	if own := u.ownBranch(c); placement.Diverged && own != nil && u.duplicates.stillActive(c, own) {
 		// A copy of this cluster is still writing, so stay in our branch. If both copies started new branches, they
 		// would replace each other forever.
@@ -333,8 +339,9 @@ type duplicateWriters struct {
 	problem error
 }
 
-// stillActive reports whether a branch other than own has grown recently, or has not been observed for long enough to
-// rule that out. If so, it sets problem.
+// stillActive records the current ends of all branches other than own, and reports whether their writer may still be
+// running. That is the case until the ends have stayed the same for duplicateWriterTimeout, counted from the first call
+// that saw them. If it returns true, it also sets w.problem.
 func (w *duplicateWriters) stillActive(c *catalog.Catalog, own *catalog.Branch) bool {
 	var ends []format.End
 	for _, b := range c.Branches {

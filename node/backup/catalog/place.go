@@ -11,10 +11,19 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file decides which branch a writer's backups and deltas belong to. A branch is one history of a cluster, and
-// branches are numbered from 1. The writer continues the newest branch if its own store includes the end of that
-// branch. Otherwise, for example after a rollback, it starts a new branch. Histories are compared by digests: the
-// digest at a revision is a hash of all writes up to that revision.
+// This file decides which branch a writer's backups and deltas belong to. A writer is a member that uploads them, and a
+// delta holds the changes in a range of revisions. A branch is one history of a cluster, and branches are numbered from
+// 1. A Catalog is the listing of one cluster's branches.
+//
+// The writer continues the newest branch if its own store includes the end of that branch. Otherwise, for example after
+// a rollback, it starts a new branch. Histories are compared by digests: the digest at a revision is a hash of all
+// writes up to that revision. If the newest branch ends at revision 30:
+//
+//	the store                                      result
+//	is at 40, and has the same digest at 30        continues the branch
+//	is at 40, and has another digest at 30         starts a new branch
+//	is at 20                                       starts a new branch
+//	is at 40, and has purged its history at 30     continues the branch (see Place)
 //
 // For example, branch 1 ends at revision 30, and the cluster is rolled back to revision 20. The store is now behind
 // revision 30, and later has another digest there, so it starts branch 2. The first backup of branch 2 records in
@@ -104,8 +113,8 @@ func (c *Catalog) Place(head Head) Placement {
 // branches with the highest numbers, so a restore would miss the new branch and return an older state.
 const maxUnverifiedNumber = 1 << 30
 
-// place continues the last branch if it has replaced all other branches and fits accepts it. Otherwise it starts a new
-// branch.
+// place continues the highest-numbered branch, or starts a new branch after it. It continues the branch only if all
+// other branches have been replaced, and if fits reports that the writer's history matches the branch.
 func (c *Catalog) place(fits func(*Branch) bool) Placement {
 	// c.unverified is set if the writer's key has not signed any object yet, for example after a key change. It is the
 	// same catalog, listed without verifying signatures. Take only the branch number from it, so that the numbering
@@ -145,7 +154,9 @@ func (r Repository) PlaceBackup(
 	m.Abandoned = union(m.Abandoned, c.abandoned)
 	m.Predecessors = c.predecessors
 
-	// Set m.Replaces. A later backup of a branch copies it from the previous backup, and the first backup computes it.
+	// Set m.Replaces, which describes the moment at which the branch started. The branch's first backup computes it,
+	// and later backups copy it. OwnBackups omits the backups that the branch has inherited from an earlier branch,
+	// because their Replaces describes that earlier branch.
 	var earlier []format.Manifest
 	if placement.Branch != nil {
 		earlier = placement.Branch.OwnBackups()
@@ -161,14 +172,17 @@ func (r Repository) PlaceBackup(
 	return placement.Diverged, err
 }
 
-// mayBeIn reports whether a stopped member's snapshot may be added to b, the newest branch.
+// mayBeIn reports whether a stopped member's snapshot is allowed to join b, the newest branch. A stopped member cannot
+// read linearizably, so unlike in Place, being behind does not prove a rollback.
 //
-// A snapshot that is behind b is accepted, because the member may just have missed the last writes. So is a snapshot
-// whose history includes the end of b.
+//	the snapshot                                 allowed
+//	is behind the end of b                       yes: the member may just have missed the last writes
+//	includes the end of b                        yes
+//	has another digest at the end of b           no
+//	has no digest at the end of b any more       only if nothing suggests a rollback
 //
-// Any other snapshot would become the newest state, although it may come from a history that was rolled back. It is
-// accepted only if nothing suggests that: its digest is not known to differ, the cluster has never started a second
-// branch, and the member's last write is later than the end of b.
+// In the last case the snapshot would become the newest state without any proof. It is allowed only if the cluster has
+// never started a second branch, and the member's last write is later than the end of b.
 func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	if h.Revision < b.End.Revision || h.Includes(b.End.Position) {
 		return true
@@ -184,9 +198,10 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 		return err
 	}
 
-	// m refers directly to its own cluster, to the clusters that it was restored or recovered from (Ancestors), and to
-	// those that a user has replaced with it (Abandoned). Predecessors are the clusters that came before any of these.
-	// Recording them keeps the lineage connected if the backups of a cluster in between are deleted.
+	// For example, cluster B was restored from A, and m's cluster C was restored from B. m refers directly to C, to the
+	// clusters that C was restored or recovered from (Ancestors), and to those that a user has replaced with C
+	// (Abandoned). If only B's backups mention A, deleting them would disconnect A from C. m therefore lists such
+	// indirectly related clusters as Predecessors.
 	direct := union(m.Ancestors, m.Abandoned, []string{m.ClusterID})
 	var earlier []string
 	for _, c := range lineage {

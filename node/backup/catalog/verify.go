@@ -53,8 +53,8 @@ func (v *Verdicts) record(path string, result verdict) {
 	v.byObject[keyOf(path)] = result
 }
 
-// find returns the cached result for the object at path. stored is the modification time from the current listing, and
-// found is false if the object has changed since it was verified.
+// find returns the cached result for the object at path. stored is the modification time from the current listing.
+// found is false if there is no result, or if the object has been overwritten since it was verified.
 func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
 	if v == nil {
 		return verdict{}, false
@@ -66,7 +66,9 @@ func (v *Verdicts) find(path string, stored time.Time) (_ verdict, found bool) {
 	if result.listed {
 		return result, stored.Equal(result.stored)
 	}
-	// If the object store's clock is ahead of ours, the only cost is one extra download.
+	// The writer verified this object right after its upload, so it knows only the time of that verification, by its
+	// own clock. An object that was modified later has been overwritten. If the object store's clock is ahead of ours,
+	// the object merely looks overwritten, which costs one extra download.
 	return result, found && !stored.After(result.stored)
 }
 
@@ -100,8 +102,12 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	})
 }
 
-// verify verifies a listed object, unless the result is cached. lost is set if the object is missing, damaged or
-// inaccessible. err is set for other object store failures, which are not cached.
+// verify verifies a listed object, unless the result is cached. There are three outcomes:
+//
+//	the object is                        lost         err       cached
+//	intact                               nil          nil       yes
+//	missing, damaged or inaccessible     the reason   nil       yes
+//	unknown, because the store failed    nil          the error no
 func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err error) {
 	if result, found := r.Verdicts.find(o.path, o.stored); found {
 		return result.lost, nil

@@ -14,8 +14,15 @@ import (
 // summary of the previous write. Recovery uses the heads to tell a torn write from corruption, and to identify damaged
 // entries. A write takes three steps: beginWrite, encode and finishWrite. doc.go describes the format.
 //
-// A seal is a write that consists only of a head. It is the only write that is not synced. A full segment ends with a
-// "link record" (kindNext), which holds the number of the following segment.
+// A seal is a write that consists only of a head. It records that the preceding write is durable, and is the only kind
+// of write that is not synced. A full segment (log file) ends with a "link record" (kindNext), which holds the number
+// of the following segment:
+//
+//	segment 1   header | head, log start, hard state, entries | head, entries | head (a seal) | link to 2
+//	segment 2   header | head, log start, hard state, entries | ...
+//
+// Writes are numbered consecutively. l.write is the number of the next write, and l.durable is the number of the newest
+// synced write.
 
 // maxRecordBytes is the size at which a record is closed and further entries go into a new record. Read loads a whole
 // record to return one of its entries, so this limits the cost of a lagging peer's request.
@@ -122,6 +129,7 @@ func (s *state) segmentStartSize() int64 {
 // This is the only step of a write that can fail with ErrNoSpace, and it does so before the log's state has changed.
 func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	need := l.headSize() + bytes + nextRecordSize
+	// The first write in a segment also repeats the log start and the hard state.
 	if l.offset == segmentHeaderSize {
 		need += l.segmentStartSize()
 	}
@@ -145,6 +153,7 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	w.b = appendHead(openRecord(w.b, kindHead, w.salt), h)
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b = pad(w.b)
+	// The head has consumed the summary of the previous write. encode now collects the summary of this write.
 	l.summary = l.summary[:0]
 
 	// Repeat the log start (a cut record) and the hard state in each new segment, because a compaction may remove all

@@ -264,8 +264,8 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	var lost, silent []string
 	votes := map[raft.MemberID]bool{}
 	for _, x := range newest.membership.Members {
-		// Hold an imaginary election in which only the members whose data is known to be lost vote no. If that alone
-		// loses the election, the cluster can never have a quorum again.
+		// Hold an imaginary election, in which only the members whose data is known to be lost vote no. All other votes
+		// stay open, so the election is lost only if the cluster can never have a quorum again.
 		_, addressAnswers := seen.answers[x.PeerAddress]
 		switch {
 		case seen.answered(x.ID) || x.Unassigned:

@@ -49,8 +49,21 @@ func (p *Proposal) Done() <-chan Outcome { return p.done }
 // Abandon records that the client is no longer waiting, so that the store does not have to build the response.
 func (p *Proposal) Abandon() { p.abandoned.Store(true) }
 
-// proposalTracker holds the proposals that have no outcome yet. It is shared by the Replica's owner, the applier and
-// the client goroutines. No I/O happens under its lock.
+// proposalTracker holds the proposals that have no outcome yet. It is shared by the goroutine that drives the Replica,
+// the applier and the client goroutines. No I/O happens under its lock.
+//
+// A typical proposal with one retry goes through these calls:
+//
+//	call            what has happened                         attempts   retryTick
+//	register        a client has submitted the command        0          0
+//	recordAttempt   it is passed to the Raft core             1          inFlight
+//	refused         the core knows no leader                  0          the next tick
+//	due             that tick has come                        0          unchanged
+//	recordAttempt   it is passed to the core again            1          inFlight
+//	applied         the store has applied it, so it is done
+//
+// While attempts is 0, no copy of the command can reach the log. Only then may a client be told that the command had no
+// effect.
 type proposalTracker struct {
 	mu struct {
 		sync.Mutex
@@ -143,6 +156,7 @@ func (t *proposalTracker) applied(id command.ID, result kv.Result) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// The result of a second copy says only that it was skipped, so it is not the command's outcome.
 	if p := t.mu.pending[id.Seq]; p != nil && !result.Duplicate {
 		t.finishLocked(p, Outcome{Result: result})
 	}
@@ -220,13 +234,9 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 	p.retryTick = now + 1
 }
 
-// due fails the proposals that are past their deadline, and returns the proposals that should be resent now, in order.
-// The caller sets resendAll if the leader or the connection to it has changed, and then gets every proposal that was
-// sent before.
-//
-// ErrBusy and ErrNoLeader promise that the command had no effect, so they are used only if this member's own Raft core
-// has rejected every attempt. Any other attempt may still be committed after the deadline, and a client that retried
-// the write would apply it twice. That client gets ErrUnknown.
+// due is called with the current tick. It fails the proposals that are past their deadline, and returns the proposals
+// that should be resent now, in order. The caller sets resendAll if the leader or the connection to it has changed, and
+// then gets every proposal that was sent before.
 func (t *proposalTracker) due(now uint64, resendAll bool) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,11 +24,22 @@ const (
 	maxUnconfirmedTerm = 1 << 48
 )
 
-// receiver reads Raft messages from one accepted connection.
+// receiver reads Raft messages from one accepted connection, and passes them to the handler, which feeds the Raft core.
 //
-// Anyone who can connect could pretend to be a member. The sender is therefore "verified" only once this member has
-// itself dialed the sender's known address, and has found the same incarnation (run of the member) there. Messages from
-// an unverified sender are delivered, but are not used as evidence of that member's durable state.
+// # Trust
+//
+// In the handshake, the sender has stated its member ID and its incarnation, the increasing number that identifies one
+// run of a member. Anyone who can connect could lie about both. The sender is "verified" once this member has itself
+// dialed that member's known address, and has found the same incarnation there. Messages are delivered whether or not
+// the sender is verified. Three defenses limit the harm that a false message can do:
+//
+//	a false message could                         defense
+//	use up the range of terms                     checkTerm asks the other members about a huge jump
+//	lock the real member out, by claiming a       checkIncarnation allows nothing above the handshake's,
+//	higher incarnation                            and finish undoes a lie in the handshake itself
+//	make the real member look rolled back         recordDurableState ignores unverified senders
+//
+// # Memory
 //
 // Handler.Receive only queues messages, so a fast sender could exhaust memory. The receiver therefore stops reading
 // until the handler has caught up, and TCP propagates this backpressure to the sender. Large frames must also acquire
@@ -50,9 +61,9 @@ type receiver struct {
 	from Identity
 	self raft.MemberID
 
-	verified      bool       // whether we have reached this incarnation of the sender at a known address
-	seen          PeerRecord // the durable state shown by the messages on this connection
-	confirmedTerm raft.Term  // the highest term that checkJumps has accepted after polling the other members
+	verified      bool       // set once we have dialed the sender and found this incarnation; never reset
+	seen          PeerRecord // the highest term and log index that the sender's messages prove to be on its disk
+	confirmedTerm raft.Term  // the highest term that checkTerm has accepted after a poll
 	unhandled     int64      // bytes read since the last Handler.AwaitReceived
 	reserved      int64      // bytes acquired from the transport's budget
 }
@@ -100,15 +111,23 @@ func (r *receiver) finish() {
 		return
 	}
 
-	// The sender was never verified, and its messages may have made the Raft core adopt a false incarnation for the
-	// peer. The core would then drop all messages from the real member, so report the verified incarnation again.
+	// The sender was never verified, so it may have lied about its incarnation. For example:
+	//
+	//  1. We dial member 2, and Handler.Connected tells the Raft core that member 2 runs as incarnation 30.
+	//  2. An impostor connects as member 2 with incarnation 99. The core adopts 99 from the impostor's messages.
+	//  3. The core now drops the real member's messages, because 30 is lower than 99.
+	//
+	// Only Handler.Connected can lower the incarnation in the core. Repeat the call of step 1, although no new
+	// connection has been opened. verifiedIncarnation is 0 if we are not connected to the real member. The next
+	// successful dial then makes that call.
 	if incarnation := r.peer.verifiedIncarnation(); incarnation != 0 && incarnation != r.from.Incarnation {
 		t.cfg.Handler.Connected(r.from.Member, incarnation)
 	}
 }
 
-// reportIfStopped is called after a peer's connection has ended. It calls Handler.PeerStopped if the peer's process no
-// longer answers at its address. A timeout does not count, because the network may just be slow.
+// reportIfStopped is called after a verified peer's connection has ended. It dials the peer to find out whether the
+// peer's process has exited, and if so, calls Handler.PeerStopped. The process counts as exited if the request fails,
+// or if another process answers. A timeout does not count, because the network may just be slow.
 func (t *Transport) reportIfStopped(peer Identity, contact *contactRecord) {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()

@@ -57,7 +57,7 @@ func (p *planner) begin(b *batch, limits command.Limits, noAnswer bool) {
 	p.newest.planner = p
 }
 
-// end drops all references to the transaction.
+// end resets the planner, so that it keeps no memory of the transaction alive. Only the buffer of unindexed is reused.
 func (p *planner) end() {
 	clear(p.unindexed)
 	*p = planner{unindexed: p.unindexed[:0]}
@@ -77,7 +77,8 @@ func (p *planner) plan(t *command.Txn) (branch, error) {
 	}
 
 	// The client API has already checked for duplicate writes. They are checked again here because the history cannot
-	// represent a key that is written twice in one revision.
+	// represent a key that is written twice in one revision. One kind of duplicate can pass the check: a put whose key
+	// the transaction deletes afterwards. deletesPuts is set if that is possible.
 	if p.deletesPuts, err = t.CheckDuplicateWrites(context.Background()); err != nil {
 		return branch{}, err
 	}
@@ -186,7 +187,8 @@ func (p *planner) noteKey(op *command.Op, key []byte, prevKV bool) (prev []KeyVa
 	return prev, nil
 }
 
-// noteDelete notes the delete b.ops[i], and returns the previous versions if the delete asks for them.
+// noteDelete notes the delete b.ops[i], and returns the previous versions if the delete asks for them. For a range, it
+// stores in b.deleted[i] the parts that the execution phase must delete.
 func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	d := b.ops[i].Delete
 	lo, hi, one := command.Bounds(d.Key, d.End)
@@ -202,8 +204,8 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 		return nil, p.addWork(command.SeekWork * len(b.deleted[i]))
 	}
 
-	// Scan the deleted keys to charge their work, and to collect them for PrevKV. With deleting, the scan still sees
-	// them.
+	// Scan the deleted keys to charge their work, and to collect them for PrevKV. The range is already in p.deleted,
+	// which normally hides it from reads. The field deleting makes this scan see the keys nevertheless.
 	read := p.newRead(&command.RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
 	for _, s := range b.deleted[i] {
 		if err := read.scan(s.Lo, s.Hi); err != nil {
@@ -224,6 +226,7 @@ func (p *planner) indexWrites() (err error) {
 	for _, op := range p.unindexed {
 		var next KeyValue
 		if op.Delete != nil {
+			// A KeyValue with Version 0 stands for a deletion.
 			next = KeyValue{Key: op.Delete.Key, ModRevision: at}
 		} else if next, _, err = p.b.versionOf(op.Put, at); err != nil {
 			return err

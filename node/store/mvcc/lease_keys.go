@@ -29,7 +29,7 @@ func (a *AttachedIter) First(id int64, from []byte) ([]byte, error) {
 	// Without exact bounds, the iterator would have to skip the tombstones of all revoked leases that follow.
 	a.lease = AttachedRow(a.lease[:0], id, nil)
 	end := AttachedRow(nil, id+1, nil)
-	if id == -1 { // the highest ID as an unsigned number
+	if id == -1 { // IDs sort as unsigned numbers, so -1 is the last, and id+1 would wrap around
 		end = []byte{KindAttached + 1}
 	}
 
@@ -97,8 +97,16 @@ func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 }
 
 // ScanAttached calls f, in order, for the keys of the lease id at or after from, with the newest version of each. It
-// includes the batch's own writes. It stops at the first error from f, and returns it. f must not retain the key, and
-// must not write to the batch.
+// stops at the first error from f, and returns it. f must not retain the key, and must not write to the batch.
+//
+// The attachment rows do not reflect the batch's uncommitted writes yet. ScanAttached therefore merges them with the
+// keys that the batch has attached, and checks each candidate's newest version:
+//
+//	key   attachment row   write in the batch         f is called
+//	a     yes              none                       yes
+//	b     no               put with this lease        yes
+//	c     yes              put with this lease        yes, once
+//	d     yes              delete, or another lease   no
 func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Meta) error) error {
 	visit := func(key []byte) (err error) {
 		newest, known := b.knownMeta(key, b.s.opts.Hash(key))
@@ -150,7 +158,11 @@ func (v *View) NewAttachedIter() *AttachedIter { return &AttachedIter{r: v.snap,
 func (b *Batch) AttachedIter() *AttachedIter { return &b.lookup.attached }
 
 // attachedKeys are the keys that a batch has attached to leases, including keys that it has detached again. The keys of
-// each lease form a linked list inside one shared slice, from newest to oldest.
+// each lease form a linked list inside one shared slice, from newest to oldest. A link is an index plus 1, so that 0
+// can mean "none". After attaching a to lease 7, b to lease 8 and c to lease 7:
+//
+//	list: {a, before 0} {b, before 0} {c, before 1}
+//	last: 7 → 3, 8 → 2
 type attachedKeys struct {
 	list []attachedKey
 	last map[int64]int32 // by lease ID: the index of the lease's newest key in list, plus 1

@@ -10,26 +10,41 @@ import (
 
 // Options configures a store. All fields are required. They do not affect results, so they may differ between members.
 type Options struct {
-	// CacheSlots is the maximum number of keys whose newest version is cached for writes.
+	// CacheSlots is the maximum number of keys in the writer's cache. A write needs the metadata of the key's newest
+	// version, and the cache saves reading it from the database.
 	CacheSlots int
-	// RegionKeys is the number of keys in a new region, a key range whose keys are counted together. It must be at
-	// least 2.
+	// RegionKeys is the number of keys in a new region. It must be at least 2. The key space is divided into contiguous
+	// regions, and the store keeps the number of live keys in each. A large range can therefore be counted without
+	// visiting all of its keys.
 	RegionKeys int
 	// RangeCacheBytes limits the memory for caching the live keys of frequently scanned regions.
 	RangeCacheBytes int
-	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own.
+	// ValueSeparationThreshold is the size, in bytes, from which a value is stored in a separate database row, apart
+	// from the key's metadata.
 	ValueSeparationThreshold int
-	// PartialBatchBytes is the approximate memory that deletions may take before they are written to the database ahead
-	// of their commit, as a partial batch.
+	// PartialBatchBytes is the approximate memory that uncommitted deletions may take before they are written to the
+	// database as a partial batch (see Store).
 	PartialBatchBytes int
 	// Hash is the hash function for in-memory hash tables.
 	Hash func(key []byte) uint64
-	// MakeRoom is called before a partial batch is written, with its approximate size. An error fails the write.
+	// MakeRoom waits for disk space. It is called before a partial batch is written, with the batch's approximate size.
+	// An error fails the write.
 	MakeRoom func(bytes int) error
 }
 
-// Store holds the versions of keys in one database. One goroutine, the writer, calls its methods and uses its batch.
-// Any goroutine may read its snapshots.
+// Store holds the versions of keys in one database. One goroutine, the writer, calls its methods. The writer collects
+// changes in the store's only Batch, and each commit of that batch returns a new Snapshot. Any goroutine may read
+// snapshots.
+//
+// One command can delete more keys than fit into memory. The writer then moves deletions to the database ahead of the
+// commit, as "partial batches". Readers do not see them, because every snapshot is taken at a commit:
+//
+//	step                            database       partial   newest
+//	commit of revision 6            a b c          false     a b c
+//	partial batch deletes a and b   c              true      a b c
+//	commit of revision 7 deletes c  empty          false     empty
+//
+// After a crash in the middle step, Open undoes the partial batch.
 type Store struct {
 	db         engine.DB
 	opts       Options
@@ -39,17 +54,25 @@ type Store struct {
 	cache metaCache
 	batch Batch
 
-	// mu serializes key writes and range cache updates. Readers never block on it. Only the writer modifies newest and
-	// partial, so the writer may read them without the lock.
-	mu      sync.Mutex
+	// Readers fill the range cache from the newest snapshot, and the writer updates that cache whenever it writes keys
+	// to the database. mu keeps the two apart, so that a cache entry never misses a write. A reader only tries the
+	// lock, and skips the caching if the lock is taken.
+	//
+	// Only the writer modifies newest and partial, so the writer may read them without the lock.
+	mu sync.Mutex
+	// newest is the snapshot of the last commit. The store holds no reference to it, so it may already be released.
+	// Call Acquire before reading its rows.
 	newest  *Snapshot
-	partial bool // the database has uncommitted writes that newest does not include
+	partial bool // a partial batch has been written since the last commit
 	ranges  rangeCache
 }
 
-// Open opens the store in db. It rolls back uncommitted partial batches, and loads the regions. state must be the State
-// that was stored with the last commit. The caller must close the returned snapshot, and all later snapshots, before it
-// closes the database. Errors come from the engine.
+// Open opens the store in db, and returns it with its first snapshot. It undoes the partial batches that a crash has
+// left behind, and loads the regions. state is the State (the revision and related counters) that the caller stored
+// with the last commit.
+//
+// The caller must close the returned snapshot, and all later snapshots, before it closes the database. Errors come from
+// the storage engine.
 func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	if err := undoPartialBatches(db, state.Revision); err != nil {
 		return nil, nil, err
@@ -65,6 +88,7 @@ func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	// No other goroutine can reach s yet, so the lock is not needed.
 	return s, s.snapshotLocked(state, index), nil
 }
 
@@ -81,7 +105,8 @@ type Snapshot struct {
 	users atomic.Int64
 }
 
-// snapshotLocked makes the database's present state the newest snapshot.
+// snapshotLocked takes a snapshot of the database, stores it in s.newest, and returns it. The snapshot starts with one
+// reference, which belongs to the caller.
 func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
 	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index}
 	s.newest.users.Store(1)
@@ -89,7 +114,8 @@ func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
 	return s.newest
 }
 
-// Acquire adds a reference. It returns false if the snapshot has already been released.
+// Acquire adds a reference, which the caller must drop with Close. If the last reference has already been dropped, the
+// snapshot cannot be revived: Acquire then adds nothing and returns false.
 func (s *Snapshot) Acquire() bool {
 	for {
 		n := s.users.Load()
@@ -107,5 +133,6 @@ func (s *Snapshot) Close() error {
 	return s.rows.Close()
 }
 
-// Keys returns the number of live keys. It may also be called after Close.
+// Keys returns the number of live keys, which are those that are not deleted. It reads only memory, so it may also be
+// called after Close.
 func (s *Snapshot) Keys() int64 { return s.index.liveKeys() }

@@ -9,15 +9,26 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// A group is a set of watchers that have received all events up to the same revision. Watchers that are behind form
-// catch-up groups. The pump (the goroutine that distributes events) advances one group at a time. It reads the next
-// revisions once, and queues each event for the group members that watch its key. Recent revisions come from the ring,
-// an in-memory buffer of the latest batches, and older ones from the store's history.
+// This file delivers events to groups of watchers. A group is a set of watchers that have received all events up to the
+// same revision. Watchers that are behind form catch-up groups. The pump, the goroutine that distributes events,
+// advances one group at a time, and reads each revision only once for the whole group. Recent revisions come from the
+// ring, an in-memory buffer of the latest batches. Older revisions come from the store's history.
 //
-// Each gRPC stream has a queue of responses, and a sender goroutine that empties it. Before it sends an event, the
-// sender may have to read the event's previous version or large value from the store, which is called a lookup. If a
-// revision is too large to queue, a watcher gets a placeholder (a Large), and the sender reads the events themselves
-// from the store.
+// For example, a group is at revision 6. Watcher A watches key a, and watcher B watches the range [a, z). Revision 7
+// puts a and b:
+//
+//	step                  A.batch   B.batch
+//	process put a         a         a
+//	process put b         a         a b
+//	flush                 each batch moves to the queue of the watcher's gRPC stream
+//	advanceTo(7)          the group is at revision 7
+//
+// If B's queue is full, B leaves the group, and later reads revision 7 again. If revision 7 is too large to hold in
+// memory, B's batch is replaced with a placeholder, a Large, which holds only the position of B's first event and the
+// number of B's events.
+//
+// Each stream has a sender goroutine that empties its queue. For a Large, the sender reads the events from the store.
+// It also reads an event's previous version or large value from the store, which is called a lookup.
 
 // limits holds the hub's tuning parameters. The first three bound the work for a group in one iteration of the pump,
 // although an iteration always finishes its current revision.
@@ -75,8 +86,7 @@ type watcherGroup struct {
 
 	// An event is matched only against watchers that will receive it. Other watchers would cost time without ever
 	// filling their queues, so backpressure would not stop them. Each member is therefore in exactly one of these:
-	//   - the key index for its event filters (NoPut, NoDelete);
-	//   - the heap later, if its next revision is still ahead of the group.
+	//   - the index for its event filters (NoPut, NoDelete), which finds the watchers of a key;
 	all, onlyPuts, onlyDeletions, nothing index
 	later                                 laterWatchers
 }
@@ -143,8 +153,8 @@ func (g *watcherGroup) empty() bool { return len(g.members.items) == 0 }
 // next returns the first revision that the member w may still need.
 func (g *watcherGroup) next(w *watcher) kv.Revision { return max(w.next, g.revision+1) }
 
-// hasCaughtUp reports whether w is in this group, has received exactly the revisions up to the group's revision, and
-// has reached its start revision.
+// hasCaughtUp reports whether w is a member of g, and the group's revision describes w's own progress. That is not the
+// case while w waits for the group to reach a later revision.
 func (g *watcherGroup) hasCaughtUp(w *watcher) bool {
 	return w.group == g && w.next <= g.revision+1 && w.Start <= g.revision
 }
@@ -214,7 +224,7 @@ func (r *groupRead) full() bool {
 }
 
 // spans delivers events from the ring. Each span holds the encoded events of one batch. The caller has already limited
-// their size, so only limits.matches can end the iteration early, and only at the start of a revision.
+// their size, so only limits.matches can end the iteration early.
 func (r *groupRead) spans(spans []span) error {
 	for _, s := range spans {
 		for _, b := range s.blocks {
@@ -287,10 +297,12 @@ func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
 	}
 }
 
-// process matches e against the group, and reports whether reading should continue, which it should unless the group is
-// empty. Events are collected for each watcher, and queued together when the next revision begins or reading ends.
+// process adds e to the batch of each member that watches it. The first event of a new revision first flushes the
+// batches of the previous revision. process reports whether reading should continue, which is pointless once the group
+// is empty.
 func (r *groupRead) process(e *kv.Event) bool {
 	revision := e.KV.ModRevision
+	// A span or a block of history can begin with revisions that the group has already received.
 	if revision <= r.group.revision {
 		return true
 	}
@@ -347,8 +359,11 @@ func (r *groupRead) process(e *kv.Event) bool {
 // pointerBytes is the size of an element of watcher.batch.
 const pointerBytes = 8
 
-// countLarge reports whether w gets a Large for this revision. If so, it counts the current event instead of keeping
-// it. A watcher's first event is always kept, so a watcher of a single key never has to read the store.
+// countLarge reports whether w gets a Large for this revision. It replaces w's batch with a Large once the revision
+// exceeds limits.revisionBytes. For a watcher with a Large, it counts the current event, and the caller must not add
+// the event to the batch.
+//
+// A watcher's first event is always kept, so a watcher of a single key never has to read the store.
 func (r *groupRead) countLarge(w *watcher) bool {
 	limit := r.hub.limits.revisionBytes
 	tooLarge := r.heldBytes > limit || (w.PrevKV && r.prevBytes > limit)
@@ -364,11 +379,12 @@ func (r *groupRead) countLarge(w *watcher) bool {
 	return true
 }
 
-// limitOverlap runs after each event, and bounds the cost of counting events for watchers with a Large. The count lets
-// the sender of a small range stop reading long before the end of the revision. However, counting 20,000 events for
-// 20,000 watchers would take 400 million steps. All but limits.overlap of the watchers that received this event
-// therefore stop counting, and leave the index until the next revision. The work then grows with the sum of watchers
-// and events, not with their product.
+// limitOverlap runs after each event, and bounds the cost of counting events for watchers with a Large.
+//
+// The count is only an optimization: the sender can stop reading the revision once it has found that many events.
+// However, counting 20,000 events for each of 20,000 watchers would take 400 million steps. If more than limits.overlap
+// watchers have counted the current event, the surplus watchers therefore give up their count. They leave the index
+// until the next revision, and their senders read to the end of the revision.
 func (r *groupRead) limitOverlap() {
 	for _, w := range r.counted[min(len(r.counted), r.hub.limits.overlap):] {
 		w.large.events = uncounted
