@@ -123,12 +123,15 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 	}
 
 	err := try(next)
-	switch {
-	case err == nil || isValidationError(err):
+	if err == nil || isValidationError(err) {
 		return err
-	case live == nil:
+	}
+	if live == nil {
 		return nil
-	case live.Status.ReadyReplicas < ptr.Deref(live.Spec.Replicas, 1) && try(live) != nil:
+	}
+
+	memberIsDown := live.Status.ReadyReplicas < ptr.Deref(live.Spec.Replicas, 1)
+	if memberIsDown && try(live) != nil {
 		return nil
 	}
 	return err

@@ -97,26 +97,28 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	shared, served := "", false
+	clusterID := "" // the cluster of the members that have been checked so far
+	servedClients := false
 	for _, p := range seen.Pods {
 		if !p.joined() {
 			continue
 		}
-		if shared != "" && p.Report.ClusterID != shared {
+		if clusterID != "" && p.Report.ClusterID != clusterID {
 			return mismatchStep("the members belong to different clusters, %s and %s: "+
-				"delete the claims and Pods of the cluster that you do not need", shared, p.Report.ClusterID), true
+				"delete the claims and Pods of the cluster that you do not need", clusterID, p.Report.ClusterID), true
 		}
-		shared, served = p.Report.ClusterID, served || p.Report.Open
+		clusterID = p.Report.ClusterID
+		servedClients = servedClients || p.Report.Open
 	}
-	if shared == "" {
+	if clusterID == "" {
 		return Step{}, false
 	}
 
 	s := Step{
-		Action:    PatchStatus{AdoptCluster: shared, Initialized: served},
+		Action:    PatchStatus{AdoptCluster: clusterID, Initialized: servedClients},
 		Reason:    api.ReasonForming,
 		Operation: api.OperationBootstrap,
-		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
+		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", clusterID),
 	}
 	if want.Restore != nil || want.Migration != nil {
 		s.Message += "; spec.bootstrap is skipped, because it never replaces data"

@@ -262,6 +262,7 @@ func (s *Set) checkCluster(ctx context.Context) error {
 	}
 
 	isOurs := live != nil && live.UID == c.UID && live.DeletionTimestamp == nil && !s.mayHaveMoved(live)
+	// The generation covers only the spec, so compare the annotation that requests a CA rotation separately.
 	rotation := c.Annotations[api.AnnotationRotateCAs]
 	if isOurs && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateCAs] == rotation {
 		return nil
@@ -287,13 +288,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 
 	digest := pki.Digest(secret.Data)
 	for _, p := range pods {
-		// Include the resource version, because restoring an edited Secret does not change the digest.
-		value := digest + "-" + secret.ResourceVersion
-		// Add the time, so that the value changes every reminderInterval, but only while the member responds and
-		// reports no problem with its TLS files.
-		if p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Problem == "" {
-			value += fmt.Sprint("-", now.Truncate(reminderInterval).Unix())
-		}
+		value := reloadAnnotation(p, digest, secret.ResourceVersion, now)
 		if !isBehind(p, digest) || p.TLSAnnotation == value {
 			continue
 		}
@@ -308,6 +303,19 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 	}
 
 	return errs
+}
+
+// reloadAnnotation returns the value for the annotation of Pod p. Each change of the value prompts one refresh.
+func reloadAnnotation(p plan.Pod, digest, secretVersion string, now time.Time) string {
+	// Include the Secret's resource version, because restoring an edited Secret does not change the digest.
+	value := digest + "-" + secretVersion
+
+	// Add the time, so that the value changes every reminderInterval, but only while the member responds and reports
+	// no problem with its TLS files.
+	if p.Report != nil && p.Report.TLS != nil && p.Report.TLS.Problem == "" {
+		value += fmt.Sprint("-", now.Truncate(reminderInterval).Unix())
+	}
+	return value
 }
 
 // isBehind reports whether Pod p is running but its member has not reported the TLS files with the given digest.

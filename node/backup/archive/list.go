@@ -217,12 +217,24 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	}
 
 	// If the archive had a base both before and after this listing, the uploads have kept the status up to date.
-	if !u.base.missing && !u.status.Until.IsZero() && !wasMissing {
+	keptBase := !wasMissing && !u.base.missing
+	if keptBase && !u.status.Until.IsZero() {
 		return
 	}
+	u.resetRestorableTime(b)
 
-	// Recompute the latest restorable time from the listing. While the backup is missing, only earlier states can be
-	// restored.
+	// A branch without a backup of its own is just starting, so its missing base is not worth a notice.
+	justLostBase := !wasMissing && u.base.missing
+	if justLostBase && b != nil && len(b.OwnBackups()) > 0 {
+		u.notice("the archive has a gap, taking a new backup",
+			fmt.Sprintf("the archive of branch %s before revision %d has a gap, different encryption recipients, "+
+				"or no readable backup: later states need a new backup", b.ID, runStart))
+	}
+}
+
+// resetRestorableTime recomputes from the listing up to which time b can be restored, and stores that in the status.
+// While the base is missing, that time lies before the gap. b is nil for a new branch, which has nothing to restore.
+func (u *uploader) resetRestorableTime(b *catalog.Branch) {
 	u.status.Until = time.Time{}
 	u.status.untilRecorded = time.Time{}
 	u.status.RestorableTime = time.Time{}
@@ -230,15 +242,12 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	if b == nil {
 		return
 	}
-	if ranges := b.Ranges(); len(ranges) > 0 {
-		u.status.Until = ranges[len(ranges)-1].Until.Truncate(time.Second)
-		u.status.RestorableTime = b.LastMark(ranges[len(ranges)-1])
-	}
 
-	if u.base.missing && !wasMissing && len(b.OwnBackups()) > 0 {
-		u.notice("the archive has a gap, taking a new backup",
-			fmt.Sprintf("the archive of branch %s before revision %d has a gap, different encryption recipients, "+
-				"or no readable backup: later states need a new backup", b.ID, runStart))
+	// Each range is a period that can be restored.
+	if ranges := b.Ranges(); len(ranges) > 0 {
+		newest := ranges[len(ranges)-1]
+		u.status.Until = newest.Until.Truncate(time.Second)
+		u.status.RestorableTime = b.LastMark(newest)
 	}
 }
 
@@ -252,22 +261,23 @@ func (u *uploader) notice(message, details string) {
 // at that time, and the uploader numbers its marks consecutively. firstNewMark skips marks that are already archived,
 // and marks before the revision runStart, which could not be restored.
 func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
-	// marked is the time of the last archived mark.
-	marked := int64(0)
+	lastArchivedTime := int64(0)
 	if c.previous != nil {
-		marked = c.previous.Until
+		lastArchivedTime = c.previous.Until
 	}
 
-	// A mark with a later revision is new even if its time is earlier. It lets a restore detect that one of the clocks
-	// was wrong.
-	number := 0
+	next := 0 // if no mark is new, continue with the mark that will be created next
 	for _, m := range u.marks.from(0) {
-		if m.revision > c.revision || (m.revision >= runStart && m.time > marked) {
+		// A mark after the cursor is new even if its time is earlier than the archived times. It lets a restore detect
+		// that one of the clocks was wrong.
+		afterCursor := m.revision > c.revision
+		restorable := m.revision >= runStart
+		if afterCursor || (restorable && m.time > lastArchivedTime) {
 			return m.number
 		}
-		number = m.number + 1
+		next = m.number + 1
 	}
-	return number
+	return next
 }
 
 // findCursor returns the position from which to continue the archive. It prefers the newest delta in branches whose end
@@ -289,7 +299,8 @@ func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, 
 	}
 
 	// Try the last delta on its own first, because it nearly always matches, and checking it reads little history.
-	for _, candidates := range [][]candidate{deltas[max(len(deltas)-1, 0):], deltas, backups} {
+	lastDelta := deltas[max(len(deltas)-1, 0):] // empty if there are no deltas
+	for _, candidates := range [][]candidate{lastDelta, deltas, backups} {
 		found, ok, err := newestInHistory(ctx, view, candidates)
 		if err != nil || ok {
 			return found, err

@@ -256,11 +256,11 @@ func endsOfLineage(own *Catalog, lineage []*Catalog, m format.Manifest) map[stri
 func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End {
 	ends := map[string]format.End{}
 	for _, c := range lineage {
+		// A descendant of m's cluster is newer than that cluster, so m must not replace the descendant's branches.
+		isOwnOrDescendant := c.isInLineageOf(m.ClusterID)
 		for _, b := range c.Branches {
-			// isInLineageOf is true for m's cluster and its descendants. Of these, only the earlier branches of m's
-			// cluster count.
-			isEarlier := !c.isInLineageOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
-			if isEarlier {
+			isOwnEarlierBranch := c.Cluster == m.ClusterID && b.Number < m.Branch
+			if !isOwnOrDescendant || isOwnEarlierBranch {
 				b.recordEnd(ends)
 			}
 		}

@@ -125,8 +125,11 @@ func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err erro
 // returns an error if the object store fails, and the backup is then neither usable nor flagged.
 func (r Repository) verifyBackup(ctx context.Context, c *Catalog, m format.Manifest) (usable bool, _ error) {
 	lost, err := r.verify(ctx, r.snapshotObject(m))
+	if err != nil {
+		return false, err
+	}
 	if lost == nil {
-		return err == nil, err
+		return true, nil
 	}
 
 	c.setSuspect(map[string]bool{m.DataPath(): true})

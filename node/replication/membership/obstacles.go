@@ -218,18 +218,18 @@ func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
 
 	switch {
 	case isMember && b.service.Runner.Status().Leader != 0:
-		return &obstacle{} // the leader has connected, and may be sending a large snapshot
-	case len(newest.membership.Members) == 0:
+		return &obstacle{} // no message: the leader has connected, and may be sending a large snapshot
+	case len(newest.membership.Members) == 0: // even the most up-to-date member has no entries
 		return b.explainLostFounder(seen)
 	case !newest.HasLeader:
 		return b.explainNoLeader(newest, seen)
-	case isMember, !hasJoined && b.isExpected(newest.membership, seen):
+	case isMember || (!hasJoined && b.isExpected(newest.membership, seen)):
+		// The membership has this member's ID, or an unassigned member at this member's address.
 		return newObstacle("this member was added to the cluster, and waits for its leader to connect: "+
 			"check --listen-peer-urls, the certificates and the firewall", "cluster", cluster)
-	// A cluster is not open to clients until its bootstrap is complete.
-	case !newest.Open:
+	case !newest.Open: // a cluster is not open to clients until its bootstrap is complete
 		return newObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
-	case hasJoined:
+	case hasJoined: // but it is no longer in the membership
 		return newObstacle("this member was removed before it received any data: "+
 			"stop it, empty its data directory, and add it again", "cluster", cluster)
 	}
@@ -340,7 +340,8 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 	// address, use it. If it is an outdated address, update it first.
 	old := newest.membership.Members[predecessor]
 	command := etcdctl + b.addArguments(self, old.PeerAddress)
-	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
+	oldAddressLeadsHere := old.PeerAddress == self.PeerAddress || seen.answers[old.PeerAddress].Member == self.ID
+	if !oldAddressLeadsHere {
 		command = etcdctl + b.updateArguments(old.ID) + " && " + etcdctl + b.addArguments(self, self.PeerAddress)
 	}
 	return newObstacle("this member is empty, and the cluster has a member with the same name: check --data-dir; "+

@@ -109,10 +109,12 @@ func (t *proposalTracker) register(
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
+	windowFull := t.mu.next-t.mu.low >= uint64(t.maxCount)
+	memoryFull := t.mu.bytes >= t.maxBytes && !preferred
 	switch {
 	case t.mu.stopped:
 		return nil, outcome.ErrStopped
-	case t.mu.next-t.mu.low >= uint64(t.maxCount) || (t.mu.bytes >= t.maxBytes && !preferred):
+	case windowFull || memoryFull:
 		return nil, fmt.Errorf("%d proposals of %d bytes are waiting on this member: %w",
 			len(t.mu.pending), t.mu.bytes, outcome.ErrBusy)
 	}
@@ -245,19 +247,31 @@ func (t *proposalTracker) due(now uint64, resendAll bool) []*Proposal {
 	for seq := t.mu.low; seq < t.mu.next && len(t.mu.pending) > 0; seq++ {
 		p := t.mu.pending[seq]
 		switch {
-		case p == nil:
-		case now >= p.deadlineTick && p.attempts == 0 && p.busy:
-			t.finishLocked(p, Outcome{Err: outcome.ErrBusy})
-		case now >= p.deadlineTick && p.attempts == 0:
-			t.finishLocked(p, Outcome{Err: outcome.ErrNoLeader})
+		case p == nil: // it already has an outcome
 		case now >= p.deadlineTick:
-			t.finishLocked(p, Outcome{Err: outcome.ErrUnknown})
-		case p.retryTick != 0 && (resendAll || now >= p.retryTick):
+			t.finishLocked(p, Outcome{Err: p.timeoutErrorLocked()})
+		case p.retryTick == 0: // its first attempt is still to come
+		case resendAll || now >= p.retryTick:
 			again = append(again, p)
 		}
 	}
 
 	return again
+}
+
+// timeoutErrorLocked returns the error for a proposal that is past its deadline. The caller holds the tracker's lock.
+//
+// ErrBusy and ErrNoLeader promise that the command had no effect, so they are used only if this member's own Raft core
+// has rejected every attempt. Any other attempt may still be committed after the deadline, and a client that retried
+// the write would apply it twice. That client gets ErrUnknown.
+func (p *Proposal) timeoutErrorLocked() error {
+	switch {
+	case p.attempts > 0:
+		return outcome.ErrUnknown
+	case p.busy:
+		return outcome.ErrBusy
+	}
+	return outcome.ErrNoLeader
 }
 
 // count returns the number of proposals that have no outcome yet.

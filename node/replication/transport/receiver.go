@@ -228,58 +228,94 @@ func (r *receiver) deliver(batch []raft.Message) error {
 	return err
 }
 
-// checkAndRecord validates the incarnations and terms in a batch. It also records what the messages show about the
-// sender's durable state, such as its term. If a later handshake finds less than that on the sender's disk, the
-// sender's volume was rolled back.
+// checkAndRecord returns an error if a message in the batch has an implausible incarnation or term. Otherwise it
+// records what the batch proves about the sender's disk.
 func (r *receiver) checkAndRecord(batch []raft.Message) error {
-	var committed raft.Index
-	var term raft.Term
+	// Both values describe this member, not the sender.
+	var ownCommit raft.Index
+	var ownTerm raft.Term
 	if r.t.cfg.Committed != nil {
-		committed, term = r.t.cfg.Committed()
+		ownCommit, ownTerm = r.t.cfg.Committed()
 	}
 
 	for i := range batch {
 		m := &batch[i]
-		if err := r.checkJumps(m, term); err != nil {
+		if err := r.checkIncarnation(m); err != nil {
 			return err
 		}
-		if m.FromIncarnation == r.from.Incarnation { // the handshake verified only this incarnation
-			r.seen.RecordMessage(m, committed, term)
+		if err := r.checkTerm(m, ownTerm); err != nil {
+			return err
+		}
+
+		// A message with a lower incarnation is harmless, so it is delivered. It is no evidence, however, because only
+		// the incarnation in the handshake can be verified.
+		if m.FromIncarnation == r.from.Incarnation {
+			// RecordMessage counts an acknowledged entry only up to ownCommit, because the sender may legitimately
+			// truncate uncommitted entries later.
+			r.seen.RecordMessage(m, ownCommit, ownTerm)
 		}
 	}
 
-	// Record nothing for an unverified sender, because a false record would stop the real member as rolled back.
-	if r.verified {
-		// Record a term only once this member has reached it. If the core ignores a message, the real peer may never
-		// reach that message's term, and would look rolled back after its next restart.
-		reported := r.seen.Reported
-		reported.Term = min(reported.Term, term)
-		r.t.handshaker.records.update(r.from, reported)
-	}
+	r.recordDurableState(ownTerm)
 	return nil
 }
 
-// checkJumps rejects a message with an implausibly high incarnation or term, because the Raft core adopts higher values
-// of both. own is this member's term. A much higher term can be legitimate if this member was away for a long time, so
-// the other members are polled before the message is rejected.
-func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
+// recordDurableState copies the evidence in r.seen to the transport's record of the sender, which outlives this
+// connection and serves to detect a rolled-back volume. For example, the sender acknowledges committed entry 9 in term
+// 5, and later restarts. In the next handshake we send it our record. If its disk has less than term 5 or entry 9, it
+// knows that the disk is an old copy, and stops.
+//
+// A record that is too high would stop a healthy member, so doubtful evidence is held back. It stays in r.seen, and is
+// recorded with a later batch if the doubt has gone by then.
+func (r *receiver) recordDurableState(ownTerm raft.Term) {
+	if !r.verified {
+		return
+	}
+
+	// Hold back a term that this member has not reached. The Raft core may yet ignore the message with that term, and
+	// the real peer may never reach the term.
+	durable := r.seen.Reported
+	durable.Term = min(durable.Term, ownTerm)
+	r.t.handshaker.records.update(r.from, durable)
+}
+
+// checkIncarnation rejects a message with a higher incarnation than the sender stated in the handshake. The Raft core
+// would adopt that incarnation, and then drop all messages with the real one.
+func (r *receiver) checkIncarnation(m *raft.Message) error {
 	if m.FromIncarnation > r.from.Incarnation {
 		return fmt.Errorf("member %v sends a message of incarnation %d on a connection of incarnation %d: %w",
 			m.From, m.FromIncarnation, r.from.Incarnation, ErrFrame)
 	}
-	if m.Term <= max(own+raft.MaxTermJump, r.confirmedTerm) {
+	return nil
+}
+
+// checkTerm rejects a message with an implausibly high term, which the Raft core would adopt for good. A huge jump can
+// be legitimate if this member was away for a long time, so checkTerm first asks the other members. It remembers a term
+// that they accept, so that the following messages need no poll.
+func (r *receiver) checkTerm(m *raft.Message, ownTerm raft.Term) error {
+	if m.Term <= max(ownTerm+raft.MaxTermJump, r.confirmedTerm) {
 		return nil
 	}
-
-	// Accept the term if any member confirms it. If the poll has run (ok) but nobody has an opinion, accept a term
-	// below maxUnconfirmedTerm.
-	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Report: raft.ReportTerm, Term: m.Term})
-	plausible := ok && !result.Denied && m.Term < maxUnconfirmedTerm
-	if result.Supported || plausible {
-		r.confirmedTerm = m.Term
-		return nil
+	if !r.pollAcceptsTerm(m.Term) {
+		return fmt.Errorf("member %v sends term %d to a member in term %d, and no member confirms it: %w",
+			m.From, m.Term, ownTerm, ErrFrame)
 	}
+	r.confirmedTerm = m.Term
+	return nil
+}
 
-	return fmt.Errorf("member %v sends term %d to a member in term %d, and no member confirms it: %w",
-		m.From, m.Term, own, ErrFrame)
+// pollAcceptsTerm asks the other members over the network whether term is real, and reports whether to accept it.
+func (r *receiver) pollAcceptsTerm(term raft.Term) bool {
+	result, polled := r.t.pollForDialer(r.from.Cluster, raft.Question{Report: raft.ReportTerm, Term: term})
+	switch {
+	case !polled:
+		// Only one poll for incoming connections runs at a time, and another is running. The rejection closes the
+		// connection, and a real member will dial again.
+		return false
+	case result.Supported: // at least one member agrees
+		return true
+	case result.Denied: // at least one member disagrees, and none agrees
+		return false
+	}
+	return term < maxUnconfirmedTerm // no member has given an opinion
 }

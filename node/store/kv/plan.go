@@ -191,8 +191,8 @@ func (p *planner) noteKey(op *command.Op, key []byte, prevKV bool) (prev []KeyVa
 // stores in b.deleted[i] the parts that the execution phase must delete.
 func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	d := b.ops[i].Delete
-	lo, hi, one := command.Bounds(d.Key, d.End)
-	if one {
+	lo, hi, singleKey := command.Bounds(d.Key, d.End)
+	if singleKey {
 		return p.noteKey(&b.ops[i], lo, d.PrevKV)
 	}
 

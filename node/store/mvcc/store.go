@@ -101,8 +101,8 @@ type Snapshot struct {
 	store *Store
 	rows  engine.Snapshot
 	state State
-	index *regionTree
-	users atomic.Int64
+	index *regionTree  // the regions and their key counts at this commit; immutable
+	users atomic.Int64 // the number of references
 }
 
 // snapshotLocked takes a snapshot of the database, stores it in s.newest, and returns it. The snapshot starts with one
@@ -118,9 +118,12 @@ func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
 // snapshot cannot be revived: Acquire then adds nothing and returns false.
 func (s *Snapshot) Acquire() bool {
 	for {
-		n := s.users.Load()
-		if n == 0 || s.users.CompareAndSwap(n, n+1) {
-			return n > 0
+		users := s.users.Load()
+		if users == 0 {
+			return false
+		}
+		if s.users.CompareAndSwap(users, users+1) {
+			return true
 		}
 	}
 }

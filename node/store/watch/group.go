@@ -230,7 +230,8 @@ func (r *groupRead) spans(spans []span) error {
 		for _, b := range s.blocks {
 			full := false
 			err := mvcc.EachEvent(b, func(e kv.Event) bool {
-				full = e.KV.ModRevision > r.revision && r.matches > r.hub.limits.matches
+				startsRevision := e.KV.ModRevision > r.revision // an iteration ends only between revisions
+				full = startsRevision && r.matches > r.hub.limits.matches
 				return !full && r.process(&e)
 			})
 			if err != nil {
@@ -315,10 +316,11 @@ func (r *groupRead) process(e *kv.Event) bool {
 
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
-	// The event is copied once, when the first watcher needs it, and all watchers share that copy. Watchers for which
-	// it is the first event of the revision even share the list alone.
+	// e is valid only during this call. It is copied when the first watcher needs it, and all watchers share the copy.
+	// Most batches have only one event, so the watchers also share one slice for that case. Its capacity is 1, so
+	// appending a second event gives the watcher a slice of its own.
 	var shared *Event
-	var alone []*Event // has a capacity of 1, so an append to it makes a copy
+	var singleEvent []*Event
 
 	r.group.match(e, func(w *watcher) {
 		r.matches++
@@ -327,33 +329,37 @@ func (r *groupRead) process(e *kv.Event) bool {
 		}
 		if shared == nil {
 			shared = copyEvent(e)
-			alone = []*Event{shared}
+			singleEvent = []*Event{shared}
 			r.heldBytes += shared.size
 		}
 
-		// As in etcd, a watcher that starts at the compact revision gets no version from before it.
+		// Have the sender look up the previous version. As in etcd, a watcher that starts at the compact revision gets
+		// no version from before that revision.
 		if w.PrevKV && hasPrevious(e) && revision > w.compactedAtStart {
 			shared.addLookup().previous = true
 		}
-
-		// w.batch collects the watcher's events of this revision.
-		if len(w.batch) == 0 {
-			r.touched = append(r.touched, w)
-			w.first = r.number
-			w.batch = alone
-		} else {
-			w.batch = append(w.batch, shared)
-		}
-		r.heldBytes += pointerBytes
+		r.addToBatch(w, singleEvent)
 	})
 	if shared != nil {
 		r.copied = append(r.copied, shared)
-		r.prevBytes += shared.expectedBytes() - shared.size
+		r.prevBytes += shared.expectedBytes() - shared.size // expectedBytes includes the previous version
 	}
 
 	r.limitOverlap()
 	r.number++
 	return !r.group.empty()
+}
+
+// addToBatch adds the only element of singleEvent to the events that w receives in the current revision.
+func (r *groupRead) addToBatch(w *watcher, singleEvent []*Event) {
+	if len(w.batch) == 0 {
+		r.touched = append(r.touched, w)
+		w.first = r.number // needed if the batch is later replaced with a Large
+		w.batch = singleEvent
+	} else {
+		w.batch = append(w.batch, singleEvent[0])
+	}
+	r.heldBytes += pointerBytes
 }
 
 // pointerBytes is the size of an element of watcher.batch.
@@ -397,11 +403,15 @@ func (r *groupRead) limitOverlap() {
 // flush queues the collected events of the current revision. A watcher whose queue is full leaves the group, and later
 // resumes at this revision.
 func (r *groupRead) flush() {
-	room := r.hub.hasRoom() // excludes this revision, so any size passes when nothing else is queued
+	// Events are reference-counted, and their memory is charged to the hub while they have a reference. Check for room
+	// before this revision is charged, so that a revision of any size passes if nothing else is queued.
+	room := r.hub.hasRoom()
+	// Hold a reference during the loop. A fast sender could otherwise drop an event's last reference before the next
+	// watcher has queued the event.
 	r.hub.retain(r.copied)
 	for _, w := range r.touched {
 		if w.stream.offer(w, r.revision, room) {
-			w.progressDue = 0
+			w.progressDue = 0 // the events make a scheduled progress notification unnecessary
 		} else {
 			// Waiting for this client would delay the whole group. The watcher keeps only its position, and reads the
 			// events again later, so a slow client needs no memory beyond its queue.
