@@ -104,10 +104,10 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 
 // verify verifies a listed object, unless the result is cached. There are three outcomes:
 //
-//	the object is                        lost         err       cached
-//	intact                               nil          nil       yes
-//	missing, damaged or inaccessible     the reason   nil       yes
-//	unknown, because the store failed    nil          the error no
+//	the object is                        lost         err         cached
+//	intact                               nil          nil         yes
+//	missing, damaged or inaccessible     the reason   nil         yes
+//	unknown, because the store failed    nil          the error   no
 func (r Repository) verify(ctx context.Context, o checkedObject) (lost, err error) {
 	if result, found := r.Verdicts.find(o.path, o.stored); found {
 		return result.lost, nil

@@ -20,8 +20,12 @@ import (
 //	delete [d,f)  counts the keys of [e,f), notes [c,f)             deletes [e,f)
 //	get [a,z)     reads the store with b, and without [c,f)         nothing
 //
-// Every member runs the plan phase, even if none of its clients waits for the response. In that case it only skips
-// reading the response's large values.
+// Every member runs the plan phase, even if none of its clients waits for the response, because all members must reject
+// the same transactions. Without a waiting client, a member only skips reading the response's large values.
+//
+// A "branch" is the list of operations that the compares have chosen, Success or Failure, together with their results.
+// "Work" measures how long a transaction would keep the store busy, roughly in keys visited. A transaction that exceeds
+// its work limit is rejected.
 
 // planner runs the plan phase of one transaction. Its methods return both rejections and failures of the store.
 type planner struct {

@@ -87,6 +87,7 @@ type watcherGroup struct {
 	// An event is matched only against watchers that will receive it. Other watchers would cost time without ever
 	// filling their queues, so backpressure would not stop them. Each member is therefore in exactly one of these:
 	//   - the index for its event filters (NoPut, NoDelete), which finds the watchers of a key;
+	//   - the heap later, if its next revision is still ahead of the group.
 	all, onlyPuts, onlyDeletions, nothing index
 	later                                 laterWatchers
 }
@@ -203,7 +204,7 @@ type groupRead struct {
 	hub   *Hub
 	pump  *pump
 	group *watcherGroup
-	moved bool
+	moved bool // whether the group's revision has advanced
 
 	revision  kv.Revision // the revision that is being read
 	touched   []*watcher  // watchers with events in this revision
