@@ -11,8 +11,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// runs evaluates the schedule. due is the latest scheduled time after last that is not after now, or the zero time if
-// there is none. Earlier missed runs are skipped. next is the first scheduled time after now.
+// runs evaluates the schedule. last is the time up to which runs have been handled. due is the latest scheduled time
+// after last that is not after now, or the zero time if there is none. next is the first scheduled time after now.
+//
+// For example, with an hourly schedule, last at 09:00 and now at 12:30, due is 12:00 and next is 13:00. The missed runs
+// at 10:00 and 11:00 are skipped.
 func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.Time, err error) {
 	schedule, err := parseSchedule(spec)
 	if err != nil {
@@ -79,7 +82,11 @@ func (s oncePerClockTime) Next(after time.Time) time.Time {
 
 // isRepetition reports whether run should be skipped: its wall-clock time occurs for the second time, and the schedule
 // includes neither the preceding nor the following hour.
+//
+// For example, Berlin sets its clocks back from 03:00 (UTC+2) to 02:00 (UTC+1). The second 02:30 lies 30 minutes after
+// that change, which is less than the one hour by which the offset has dropped.
 func (s oncePerClockTime) isRepetition(run time.Time) bool {
+	// changed is the time of the last change of the UTC offset, or zero if the zone has never had one.
 	changed, _ := run.ZoneBounds()
 	if changed.IsZero() {
 		return false
@@ -88,7 +95,6 @@ func (s oncePerClockTime) isRepetition(run time.Time) bool {
 	_, offsetBefore := changed.Add(-time.Second).Zone()
 	_, offset := run.Zone()
 
-	// If the clocks were set back, for example by an hour, the first hour after the change is the repetition.
 	repeated := run.Sub(changed) < time.Duration(offsetBefore-offset)*time.Second
 
 	// Hour is a bit set of the hours 0 to 23. Adding 23 gives the preceding hour.

@@ -26,6 +26,15 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 )
 
+// The kubelet creates a PodCertificateRequest for each podCertificate volume source of a Pod. This file answers the
+// requests for client certificates of a RaftCluster. Several operators may see the same request. The outcomes are:
+//
+//	situation                                         outcome
+//	spec.access lists the Pod's ServiceAccount        issued
+//	the Pod's own spec is wrong (denial)              denied, which is final
+//	the cluster, its CA or the access is missing      pending: an event on the Pod, and a retry
+//	another operator is responsible                   left unanswered
+
 // eventPending is the reason of the event that explains why a Pod has no certificate yet.
 const eventPending = "CertificatePending"
 
@@ -131,8 +140,9 @@ func (s *Signer) answer(ctx context.Context, r *certificatesv1.PodCertificateReq
 	return s.Objects.Status().Update(ctx, r)
 }
 
-// clusterOf returns the RaftCluster that the request is for. The result depends only on the Pod's volumes, which are
-// immutable, so it is the same for every renewal and for every operator.
+// clusterOf returns the RaftCluster that the request is for. The Pod specifies it in one of two ways: with a user
+// annotation, which is copied into the request, or by mounting the cluster's trust bundle in the same volume as the
+// certificate. Pod volumes are immutable, so the result is the same for every renewal and for every operator.
 func (s *Signer) clusterOf(
 	ctx context.Context,
 	r *certificatesv1.PodCertificateRequest,
@@ -141,6 +151,7 @@ func (s *Signer) clusterOf(
 	switch {
 	case value != "":
 		key, err = annotatedCluster(value, r.Namespace)
+	// Without the annotation, the Pod must be read, which the operator does only in the namespaces that it watches.
 	case !s.watches(r.Namespace):
 		return key, errNotWatched
 	default:
@@ -209,6 +220,7 @@ func sign(
 			"shorter lifetime: raise spec.tls.caLifetime, or replace the CA")
 	}
 
+	// The API server always sets MaxExpirationSeconds.
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
 	// Subtract the backdating, because Kubernetes measures the lifetime from NotBefore.
 	cert, err := ca.Sign(leaf, stub.PublicKey, now, lifetime-pki.Backdate)

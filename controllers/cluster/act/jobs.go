@@ -32,6 +32,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 		return fmt.Errorf("%w: the Pod of a member still exists", ErrChanged)
 	}
 
+	// The Job builders read the image from the spec, but the planner may have chosen another image.
 	c = c.DeepCopy()
 	c.Spec.Image = step.Image
 	var job *batchv1.Job
@@ -76,8 +77,17 @@ func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j 
 // by their peers.
 const maxAbandoned = 8
 
-// patchJobs records the progress of a restore or a recovery in s. The cluster ID changes in the same status write that
-// records the end of the Job.
+// patchJobs records the progress of a restore or a recovery in s. A nil field of p changes nothing, and an empty phase
+// removes that part of the status.
+//
+// A recovery and an in-place restore give the cluster a new ID, so that members with the old data cannot join it. For a
+// recovery:
+//
+//	phase that is entered   effect
+//	Stopping                the new ID is generated and stored, so that the Job can write it to the volume
+//	Starting                the Job has succeeded, and the new ID becomes the cluster ID
+//
+// The cluster ID thus changes in the same status write that records the end of the Job.
 func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	if p.AbandonedClusters != nil {
 		s.AbandonedClusterIDs = p.AbandonedClusters
@@ -90,6 +100,7 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	}
 	if p.InPlace != nil {
 		s.RestoreInPlace = p.InPlace.DeepCopy()
+		// Clusters returns the new ID in the phase Starting, the old ID in the phase Canceling, and otherwise "".
 		if current, abandoned := p.InPlace.Clusters(); current != "" {
 			switchCluster(s, current, abandoned)
 		}
@@ -110,7 +121,7 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 }
 
 // switchCluster sets the cluster ID in s to current, adds abandoned to the abandoned cluster IDs, and clears the status
-// of the previous cluster.
+// of the previous cluster. current may itself be on that list, if a canceled restore returns to the old cluster.
 func switchCluster(s *api.RaftClusterStatus, current, abandoned string) {
 	all := slices.DeleteFunc(s.AbandonedClusterIDs, func(id string) bool { return id == current || id == abandoned })
 	all = append(all, abandoned)

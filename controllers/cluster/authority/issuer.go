@@ -11,9 +11,16 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Replacing a CA must not break connections, so a new CA is first added to the bundles, the lists of trusted CAs. It is
-// established once everyone who verifies its certificates has loaded it, and normally signs only from then on. This
-// file decides when a new CA takes over, and when a certificate is replaced.
+// This file decides when a new CA takes over, and when a certificate is replaced. A certificate from a new CA would
+// break connections if the other side did not trust that CA yet. A rotation from CA A to CA B therefore has steps. A
+// "bundle" is a list of trusted CAs, and a CA in it is "established" once everyone who uses the bundle has loaded it:
+//
+//	step                  bundle   issuer.CA   issuer.Next   certificates are signed by
+//	before                A        A           -             A
+//	B is created          A B      A           B             A
+//	B is established      A B      B           -             B
+//
+// The exception is an imminent expiry. Waiting would then break the connections too, so the operator does not wait.
 
 // certificate is a PEM certificate chain, leaf first, together with the leaf's private key.
 type certificate struct {
@@ -40,13 +47,14 @@ func (c certificate) verifyFor(usage x509.ExtKeyUsage, cas []byte, now time.Time
 	return pki.VerifyChain(chain, parse(cas), now, usage)
 }
 
-// canWait reports whether c may stay in use while the CA that would sign its replacement is not established.
+// canWait reports whether the replacement of c can be postponed until the new CA is established. That is the case while
+// c is valid and not close to its expiry.
 func (c certificate) canWait(trust bundle, now time.Time) bool {
 	return c.verify(trust.PEM(), now) == nil && !overdue(parse(c.Cert)[0], now)
 }
 
-// overdue reports whether c is in the last sixth of its lifetime. Renewal is due in the last third, so half of the time
-// for the renewal has passed.
+// overdue reports whether c is in the last sixth of its lifetime. For example, a certificate for 90 days is due for
+// renewal on day 60, and overdue on day 75.
 func overdue(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) <= c.NotAfter.Sub(pki.RenewalTime(c))/2
 }
@@ -64,8 +72,9 @@ func newCA(in Input, purpose string) (*pki.CA, error) {
 	return pki.NewCA(name, in.Now, caLifetime(in.Cluster))
 }
 
-// rotate creates a successor CA if a rotation is requested or due. The successor becomes the signing CA once it is
-// established in all the bundles, or earlier if the current CA can no longer renew certificates.
+// rotate advances the rotation of i's CA, and modifies i. It creates a successor CA if a rotation is requested or due.
+// The successor becomes the signing CA once it is established in all the bundles, or earlier if the current CA can no
+// longer renew certificates. purpose becomes part of the successor's name.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
 	ca := i.CA.Certificate
 
@@ -121,10 +130,11 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 // choose is like renew, but prefers the certificate in provided, a Secret that the user may have specified. It returns
 // the first of these that applies:
 //
-//  1. The provided certificate, once its CA is established. It is used earlier if current also came from the user, and
-//     cannot wait any longer.
-//  2. current, if it came from the user and is still valid, and the user still specifies a Secret.
-//  3. A certificate from the operator's own CA. This also covers a Secret that stays unusable until current expires,
+//  1. The provided certificate, if its CA is established.
+//  2. The provided certificate, if current also came from the user and cannot wait. The operator cannot renew the
+//     user's certificates, so it cannot bridge the wait by renewing current.
+//  3. current, if it came from the user and is still valid, and the user still specifies a Secret.
+//  4. A certificate from the operator's own CA. This also covers a Secret that stays unusable until current expires,
 //     because no peer accepts an expired certificate.
 func (i issuer) choose(
 	in Input, current certificate, leaf pki.Leaf, trust bundle, provided userSecret,

@@ -24,8 +24,9 @@ import (
 // functions.
 //
 // A rule is a function that returns the operator's next step, or false if it does not apply. want is the spec, seen is
-// the observed state, and seen.Persisted is the stored status. A cluster is "initialized" once it has had all its
-// voters, or has served clients.
+// the observed state, and seen.Persisted is the stored status. A parameter s is a partly filled Step with the caller's
+// reason and message, which the function completes. A cluster is "initialized" once it has had all its voters, or has
+// served clients.
 
 // Restore describes the backup to restore (see api.RaftCluster.InitialRestore).
 type Restore struct {
@@ -181,16 +182,21 @@ func (o Observation) restoreJobSucceeded(run RunJob) bool {
 	return hasClaim && o.outcomeOf(run) == jobSucceeded
 }
 
-// advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. It prepares the member's
-// volume, runs the Job, and handles the Job's failure. run describes the Job that is wanted. The existing Job, if there
-// is one, counts as that Job only if it has the same Key.
+// advanceRestoreJob returns the next step for a restore Job that has not succeeded yet. run describes the Job that is
+// wanted. The existing Job, if there is one, counts as that Job only if it has the same Key. The first matching row
+// applies:
+//
+//	Pods are gone, and the claim is missing      create the claim
+//	Pods are gone, and the volume is growing     wait before creating the Job
+//	the Job has no result                        stop the Pods, start the Job, or wait for it (advanceJob)
+//	the Job could not reach the backups          delete the Job, so that a new Job tries again
+//	the Job has failed for another reason        ask the user
 func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	j := seen.Job
 	claim, hasClaim := seen.claim(run.Member)
 	growsAutomatically := !want.MaxStorage.IsZero()
 
-	// Prepare the volume once the Pods are gone. While Pods remain, the Job counts as unfinished, and advanceJob below
-	// stops them.
+	// Prepare the volume only after the Pods are gone. Until then, advanceJob below stops them.
 	if seen.allPodsStopped() {
 		if !hasClaim {
 			s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
@@ -210,8 +216,7 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 		return advanceJob(want, seen, s, run)
 	}
 
-	// The Job has failed. If it could not reach the backups, delete it so that a new Job tries again. The delays
-	// between a Job's attempts limit the rate of these retries. Any other failure needs the user.
+	// The Job has failed. Recreating it cannot become a busy loop, because Kubernetes pauses between a Job's attempts.
 	if backupsUnreachable {
 		s.Message += ": " + j.Problem
 		return deleteJob(j, s)
@@ -271,10 +276,14 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	return status
 }
 
-// jobPhase returns the phase to show for a restore or a recovery. It changes the previous phase only if that is Running
-// or Failed (Phase.AwaitsJob). The result is then Failed if failed is set, which means that the step waits for the user
-// to fix the Job's failure. It is Running if the step continues the operation. An unrelated step, such as a pause,
-// leaves the phase unchanged.
+// jobPhase returns the phase to show for a restore or a recovery. failed means that the step waits for the user to
+// resolve a failure. jobPhase only switches between Running and Failed, the two phases for which AwaitsJob is true:
+//
+//	before              the step                          result
+//	Running or Failed   waits for the user                Failed
+//	Running or Failed   continues the operation           Running
+//	Running or Failed   is unrelated, such as a pause     unchanged
+//	any other phase     any                               unchanged
 func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 	continues := slices.Contains([]string{api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering,
 		api.ReasonPodBlocked}, step.Reason)

@@ -8,9 +8,10 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// If all members stop at the same time, there may be no leader that sees the last writes. The old leader transfers its
-// leadership while clients are still writing, the new leader may stop before it has listed the backup location, and a
-// follower may acknowledge a write that the leader never applies.
+// The archive is the continuous backup of all changes. Normally only the leader uploads to it, and remembers in a
+// cursor how far it has come. That is not enough if all members stop at the same time. For example, leader A stops and
+// transfers its leadership to B. B commits a few more writes, but stops before it has listed the backup location, and
+// so never uploads them. A follower may even acknowledge a write that no leader has applied.
 //
 // However, every acknowledged write is in the store of the member that acknowledged it. Each member therefore uploads
 // any changes from its own store that the archive lacks when it stops.
@@ -34,10 +35,13 @@ func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
+	// A member that was the leader until a moment ago knows where the archive ends, and saves the time for a listing.
+	// Branch 0 means that the uploader has not been positioned.
 	hasCursor := last != nil && last.branch != 0 && time.Since(last.ended) < handoverTime
 	if hasCursor && last.uploadRest(ctx) == nil {
 		return nil
 	}
+	// Any other member, or a former leader whose upload has failed, must first look up the end of the archive.
 	u := &uploader{Archiver: a}
 	if err := u.seekEnd(ctx); err != nil {
 		return err
@@ -49,8 +53,10 @@ func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
 // the backup location.
 //
 // If the store has nothing to add, or cannot prove that it includes the end of that branch, seekEnd leaves u.branch at
-// 0, and uploadRest then uploads nothing. seekEnd never starts a new branch, because without a read barrier, a lagging
-// store cannot be distinguished from a store that was rolled back.
+// 0, and uploadRest then uploads nothing.
+//
+// A leader starts a new branch if its store was rolled back. seekEnd never does that. A stopping member cannot rely on
+// a linearizable read, so it cannot tell a rollback from merely lagging behind the archive.
 func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.repository, err = u.openRepository(); err != nil {
 		return err
@@ -62,8 +68,9 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 
 	view := u.member.Store.View()
 	defer view.Close()
-	// head summarizes the store's history: its current position, and its digest at the end of the newest branch. Place
-	// returns the branch that this history continues, if any.
+	// Check that the store continues the archive. head holds the store's current position, and the checksum that its
+	// history had at the end of the newest branch. Place compares head with the listing, and returns the branch that
+	// the store continues, if any.
 	head, err := catalog.HeadOf(ctx, view, listing.NewestEnd())
 	if err != nil {
 		return err
@@ -80,8 +87,9 @@ func (u *uploader) seekEnd(ctx context.Context) (err error) {
 	if u.cursor, err = findCursor(ctx, view, []*catalog.Branch{branch}, 0); err != nil {
 		return err
 	}
-	// A mark records which revision was current at a given time. Skip the marks that are already archived, and those
-	// from before the archive's last gap, which could not be restored.
+	// Besides the changes, the uploader sends marks, which record the revision at a given time. It skips the marks that
+	// are already archived. It also skips those from before the archive's last gap, which could not be restored.
+	// RunStart returns the revision at which that gap ends.
 	u.nextMark = u.firstNewMark(u.cursor, kv.Revision(u.repository.RunStart(branch, int64(u.revision))))
 	u.branch = branch.Number
 	return nil

@@ -14,6 +14,14 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// A backup consists of a snapshot and a manifest that describes it. The archive consists of deltas, which hold the
+// changes between backups. A Catalog lists these objects for one cluster, grouped into branches, each of which is one
+// history of that cluster. This file handles two kinds of objects that are listed but cannot be read:
+//
+//   - A backup whose manifest cannot be read is an unreadableBackup. It belongs to no branch.
+//   - A backup whose manifest is intact, but whose snapshot cannot be opened, is found by a probe. It stays in its
+//     branch, and is flagged as Suspect.
+
 // unreadableBackup is a backup whose manifest is inaccessible, damaged, or written by a later release. Only its name
 // and its modification time are known, so each operation assumes the worst case:
 //
@@ -55,14 +63,17 @@ func (c *Catalog) inaccessibleBackups() (names []string) {
 	return names
 }
 
-// unreadableSince returns the error for an unreadable backup, or for a delta from a later release, that was stored at
-// or after since according to the object store's clock. It also returns an error if the cluster could not be listed.
+// unreadableSince returns nil if the catalog is known to miss nothing that was stored at or after since, according to
+// the object store's clock. Otherwise it returns the reason: an unreadable backup, a delta from a later release, or the
+// failure to list the cluster. Callers use it to check that the newest readable state is really the newest.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
 		if !u.isStrayManifest() && !u.stored.Before(since) {
 			return u.err
 		}
 	}
+	// unknownDelta is the newest delta whose name cannot be decoded. laterDeltasErr is set if a later release wrote
+	// any.
 	if c.laterDeltasErr != nil && !c.unknownDelta.Modified.Before(since) {
 		return c.laterDeltasErr
 	}

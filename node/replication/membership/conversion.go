@@ -64,8 +64,10 @@ func (b *Bootstrapper) Conversion() string {
 	return "converting etcd's data"
 }
 
-// convert takes the next step of a conversion. Like all steps in this file, it returns an obstacle if the member has to
-// wait or retry, and otherwise nil. An empty obstacle is a wait that resolves itself, and is not logged.
+// convert takes the next step of a conversion. The Bootstrapper calls it repeatedly until the cluster is open. Like all
+// steps in this file, it returns nil if the next step can follow at once, and otherwise an obstacle, which describes
+// why the member has to wait. An empty obstacle is a wait that resolves itself, and is not logged. retryAfter turns an
+// error into an obstacle, and returns nil for nil.
 func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	s := b.service
 	seen := b.surveyEtcd(ctx)
@@ -75,7 +77,7 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 
 	own := s.Local.Cluster()
 	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Open && a.Cluster == own }) {
-		return &obstacle{} // the cluster is open, and the leader will replicate that entry
+		return &obstacle{} // another member has already applied the entry that opens our cluster
 	}
 
 	plan, blocked := planConversion(s.Self, b.Etcd, seen)
@@ -107,25 +109,29 @@ func (b *Bootstrapper) surveyEtcd(ctx context.Context) survey {
 	return survey{answers: map[string]answer{address: own}}
 }
 
-// importOrWait is the step for a member that has no cluster yet.
+// importOrWait is the step for a member that has no cluster yet. Only the founder, the member with the newest database,
+// imports it.
 func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	if plan.founder.ID != s.Self.ID {
 		return newObstacle("waiting for the member with etcd's newest database to import it and to add this member",
 			"founder", plan.founder.Name)
 	}
+	// The founder has no cluster, so any member that has one (plan.joined) belongs to an earlier attempt.
 	if len(plan.joined) > 0 {
 		return newObstacle("waiting for members to give up an earlier conversion: see their logs",
 			"members", plan.joined)
 	}
 
-	// Stop cancels ctx.
+	// Stop shuts this member down with the given error, and cancels ctx. Block until then, so that no further step
+	// runs.
 	b.Stop(&ImportOrder{Cluster: plan.cluster, PeerAddress: plan.founder.PeerAddress})
 	<-ctx.Done()
 	return nil
 }
 
-// abandon is the step for a member whose cluster was created from etcd files that have changed since.
+// abandon is the step for a member whose cluster was created from etcd files that have changed since. It discards the
+// imported data, and stops the member, which starts the conversion again under a new member ID.
 func (b *Bootstrapper) abandon(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	if slices.Contains(plan.lockedOut, s.Self.ID) {
@@ -146,7 +152,8 @@ func abandonConversion(dir *datadir.Dir) error {
 	return dir.AbandonConversion(raft.MemberID(datadir.RandomID()))
 }
 
-// leadConversion is the step for the leader of the new cluster.
+// leadConversion is the step for the leader of the new cluster. Successive calls add the other members as learners,
+// promote them, lock etcd out on this member, wait until the others have done the same, and open the cluster.
 func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	now := s.Runner.Status()
@@ -174,7 +181,8 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 	return retryAfter(s.OpenToClients(ctx))
 }
 
-// followConversion is the step for the other members of the new cluster.
+// followConversion is the step for the other members of the new cluster. Their only task is to lock etcd out once the
+// membership is complete. Otherwise they wait for the leader, and report an obstacle after an election timeout.
 func (b *Bootstrapper) followConversion(ctx context.Context, plan conversionPlan) *obstacle {
 	s := b.service
 	isLockedOut := slices.Contains(plan.lockedOut, s.Self.ID)
@@ -201,6 +209,9 @@ func (b *Bootstrapper) lockOutEtcd() *obstacle {
 }
 
 // finishConversion records on disk that the conversion is over. If that fails, the next start tries again.
+//
+// A member with etcd files can also reach this point without converting them, if it was added to a cluster that was
+// already open. Such a member has never locked etcd out, and logs a warning.
 func (b *Bootstrapper) finishConversion() {
 	s := b.service
 	hasConverted, err := s.Local.isEtcdLockedOut() // a converted cluster opens only after the lock-out
@@ -222,9 +233,12 @@ func (b *Bootstrapper) finishConversion() {
 	}
 }
 
-// checkNoConversion keeps an empty member from founding a new cluster while it is a member of an etcd cluster that is
-// being converted. Its own --initial-cluster may not include the other members: with kubeadm, the first member lists
-// only itself. However, the converting members dial this member, so it asks the members that have dialed it.
+// checkNoConversion returns an obstacle if an empty member must not found a new cluster, because other members are
+// converting the etcd cluster to which it belongs.
+//
+// For example, member a of the etcd cluster {a, b, c} is started with a wrong --data-dir. With kubeadm, a's
+// --initial-cluster lists only a, so its survey (seen) does not reveal b and c. However, b and c dial a to ask about
+// its etcd files. The member therefore also surveys everyone who has asked it (Transport.Inquirers).
 func (b *Bootstrapper) checkNoConversion(ctx context.Context, seen survey) *obstacle {
 	isKnown := func(address string) bool { return seen.answers[address].Member != 0 || seen.errors[address] != nil }
 	others := b.surveyAt(ctx, slices.DeleteFunc(b.service.Transport.Inquirers(), isKnown))

@@ -7,11 +7,15 @@ import (
 	"slices"
 )
 
-// CheckWrites returns ErrDuplicateKey if the transaction may write a key twice in one revision. It follows etcd's
-// rules: a put conflicts with every other put of its key and with every delete that covers the key, with two
-// exceptions.
-//   - The success and failure branches of a transaction never conflict with each other.
-//   - A nested transaction may delete a key that an earlier nested transaction in the same list has put.
+// CheckWrites returns ErrDuplicateKey if the transaction could write a key twice in one revision. It follows etcd's
+// rules. In these examples, txn{...} is a nested transaction:
+//
+//	put a, put a                    rejected
+//	put a, delete a                 rejected, in either order
+//	success: put a; failure: put a  allowed, because only one branch runs
+//	txn{delete a}, txn{put a}       rejected
+//	txn{put a}, txn{delete a}       allowed, because etcd allows it
+//	delete a, delete a              allowed
 //
 // It takes O(n log n) time for n writes. It stops with an error when ctx is done.
 func (t *Txn) CheckWrites(ctx context.Context) error {
@@ -19,7 +23,8 @@ func (t *Txn) CheckWrites(ctx context.Context) error {
 	return err
 }
 
-// CheckDuplicateWrites is like CheckWrites, and also reports whether the transaction may delete a key that it has put.
+// CheckDuplicateWrites is like CheckWrites. deletesPuts reports whether the transaction contains the allowed case in
+// which a nested transaction deletes a key that an earlier one has put.
 func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err error) {
 	if t.singleWrites() {
 		return false, nil
@@ -34,7 +39,8 @@ func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err e
 	return c.deletesPuts, err
 }
 
-// singleWrites reports whether neither branch has more than one write, which is true for most transactions.
+// singleWrites reports whether each branch has at most one write and no nested transaction, so that nothing can
+// conflict. This is true for most transactions.
 func (t *Txn) singleWrites() bool {
 	for _, ops := range [][]Op{t.Success, t.Failure} {
 		writes := 0
@@ -78,7 +84,8 @@ type writeSpan struct {
 	delete bool
 }
 
-// count counts the writes of each branch and collects the keys that are put.
+// count fills c.writes for t and its nested transactions, and adds the keys that they put to c.keys. It returns the
+// number of writes in both branches.
 func (c *writeCheck) count(t *Txn) int {
 	var n [2]int
 	for i, ops := range [][]Op{t.Success, t.Failure} {
@@ -111,6 +118,7 @@ func (c *writeCheck) txn(t *Txn) error {
 		return err
 	}
 
+	// c.done[from:to] are the small branch's writes. Hide them while the large branch is checked.
 	to := len(c.done)
 	for _, s := range c.done[from:to] {
 		c.add(s, -1)
@@ -126,8 +134,12 @@ func (c *writeCheck) txn(t *Txn) error {
 	return nil
 }
 
-// list checks one branch. The order of its three loops implements etcd's rules: the deletes of this list conflict with
-// all puts in it, but a nested delete comes too late to conflict with the puts of earlier nested transactions.
+// list checks one branch. A conflict is detected only when a put is visited, so a put conflicts with exactly the writes
+// that were visited before it. The order of the three loops therefore implements the rules of CheckWrites:
+//
+//  1. The branch's own deletes come first, so they conflict with all its puts, including nested puts.
+//  2. Nested transactions follow in order, so a nested delete does not conflict with an earlier nested put.
+//  3. The branch's own puts come last, so they conflict with all nested writes.
 func (c *writeCheck) list(ops []Op) error {
 	if err := c.ctx.Err(); err != nil {
 		return err
@@ -190,6 +202,7 @@ func (c *writeCheck) record(s writeSpan) {
 	c.add(s, 1)
 }
 
+// add counts the write s in the trees if by is 1, and takes it out again if by is -1.
 func (c *writeCheck) add(s writeSpan, by int32) {
 	if !s.delete {
 		c.put.add(int(s.lo), by)

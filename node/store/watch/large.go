@@ -10,9 +10,12 @@ import (
 // ErrCanceled is returned by Stream.ReadLarge if it has canceled the watcher.
 var ErrCanceled = errors.New("the watcher was canceled")
 
-// Large is a placeholder in a stream's queue for one watcher's events in one revision. It is used when the revision is
-// too large to queue, or when the queues are full. The stream's sender then reads the events directly from the store
-// with Stream.ReadLarge.
+// Large is a placeholder in a stream's queue for one watcher's events in one revision.
+//
+// Normally the hub, which distributes the store's events to all watchers, copies events into the queue of each client
+// stream. It queues a Large instead if the revision is too large or the queues are full. For example, one DeleteRange
+// of a million keys is one revision with a million events. When the stream's sender reaches the placeholder, it calls
+// Stream.ReadLarge, which reads the events from the store one at a time.
 type Large struct {
 	first  uint32 // index of the watcher's first event within the revision
 	events int    // how many events the watcher receives, or uncounted
@@ -43,7 +46,9 @@ const wireOverhead = 16
 // In both cases r is overwritten with the cancellation response, which the caller must send instead of the events. Any
 // other error means that the store cannot be read.
 func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
-	// Ask for the preceding revision too, which has the keys' previous versions, unless the watcher starts after it.
+	// A compaction does not end the read at once, because the hub keeps a snapshot of the store from before it for a
+	// while. history returns such a snapshot if necessary. The previous versions are in the preceding revision, so ask
+	// for that revision too, unless the watcher starts after it.
 	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
 	if r.Revision < view.Compacted() {
 		compacted := max(view.Compacted(), s.hub.compacted())
@@ -133,7 +138,8 @@ func (s *Stream) abandon(r *Response, canceled Response) {
 		s.endLocked(w, canceled, false)
 		s.hub.enqueue(func(p *pump) { p.remove(w) })
 	}
-	// The address of a watcher's Request identifies its items in the queue.
+	// Drop everything that is queued for the watcher. This includes the cancellation that endLocked has just queued,
+	// because the caller sends r instead. The address of a watcher's Request identifies its items in the queue.
 	for i := range s.mu.items {
 		if s.mu.items[i].Request == &w.Request {
 			s.mu.items[i].dropped = true
