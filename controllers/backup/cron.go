@@ -26,16 +26,8 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 	if last.Sub(now) > time.Minute {
 		due, last = now.Truncate(time.Second), now
 	}
-	// After a long pause, move last forward so that the loop below need not visit every missed run. Look back 1, 2, 4,
-	// ... days from now, and move last to the start of the first such window that contains a run. That assignment also
-	// ends this loop.
-	for window := 24 * time.Hour; window < now.Sub(last)/2; window *= 2 {
-		if from := now.Add(-window); !schedule.Next(from).After(now) {
-			last = from
-		}
-	}
 
-	for next = schedule.Next(last); !next.IsZero() && !next.After(now); next = schedule.Next(next) {
+	for next = schedule.Next(skipOldRuns(schedule, last, now)); isDue(next, now); next = schedule.Next(next) {
 		due = next
 	}
 	if next.IsZero() {
@@ -43,6 +35,21 @@ func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.
 			spec.Schedule)
 	}
 	return due, next, nil
+}
+
+// isDue reports whether the time of a run has come. A schedule returns the zero time if it has no further run.
+func isDue(run, now time.Time) bool { return !run.IsZero() && !run.After(now) }
+
+// skipOldRuns returns a time, not before last, from which to search for the latest run. It only saves time: after a
+// pause of a year, a schedule that runs every minute has missed half a million runs. skipOldRuns looks back 1, 2, 4,
+// ... days from now, and returns the start of the first window that contains a run.
+func skipOldRuns(schedule cron.Schedule, last, now time.Time) time.Time {
+	for window := 24 * time.Hour; window < now.Sub(last)/2; window *= 2 {
+		if from := now.Add(-window); !schedule.Next(from).After(now) {
+			return from
+		}
+	}
+	return last
 }
 
 // parseSchedule parses the spec's schedule in its time zone. The error is used as the status message.

@@ -165,10 +165,17 @@ func (s *Signer) clusterOf(
 		key, err = projectedCluster(pod.Spec.Volumes)
 	}
 
-	switch {
-	case err != nil && s.watches(r.Namespace):
-		return key, denial{err}
-	case err != nil || !s.watches(key.Namespace):
+	// err means that the Pod does not specify a cluster correctly. Only an operator that watches the Pod's namespace
+	// denies the request for that.
+	if err != nil {
+		if s.watches(r.Namespace) {
+			return key, denial{err}
+		}
+		return key, errNotWatched
+	}
+
+	// The cluster may be in another namespace than the Pod, and the cluster's namespace decides who answers.
+	if !s.watches(key.Namespace) {
 		return key, errNotWatched
 	}
 	return key, nil

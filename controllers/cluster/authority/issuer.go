@@ -76,34 +76,44 @@ func newCA(in Input, purpose string) (*pki.CA, error) {
 // The successor becomes the signing CA once it is established in all the bundles, or earlier if the current CA can no
 // longer renew certificates. purpose becomes part of the successor's name.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
-	ca := i.CA.Certificate
-
-	// A CA can renew certificates while it is valid, and is not just about to expire.
-	usable := func(c *x509.Certificate) bool {
-		return !in.Now.Before(c.NotBefore) && c.NotAfter.Sub(in.Now) > min(Lifetime(in.Cluster)/3, time.Hour)
-	}
-
-	// A rotation is due if spec.tls.caLifetime has changed, or the CA is unusable or has reached its renewal time.
-	otherLifetime := (ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate - caLifetime(in.Cluster)).Abs() > time.Second
-	due := otherLifetime || !usable(ca) || !in.Now.Before(pki.RenewalTime(ca))
-	if !requested && !due && i.Next.Cert == nil {
+	current := i.CA.Certificate
+	inProgress := i.Next.Cert != nil
+	if !requested && !inProgress && !isRotationDue(in, current) {
 		return nil
 	}
 
 	// Create a new successor if one is requested, if there is none yet (parsing then fails), or if it is unusable.
 	next, err := pki.ParseCA(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
-	if requested || err != nil || !usable(next.Certificate) {
+	if requested || err != nil || !canRenew(in, next.Certificate) {
 		if next, err = newCA(in, purpose); err != nil {
 			return err
 		}
 		i.Next = certificate{Cert: next.Cert, Key: next.Key}
 	}
 
-	pending := slices.ContainsFunc(bundles, func(b bundle) bool { return !b.isEstablished(next) })
-	if !pending || !usable(ca) {
-		*i = issuer{CA: next}
+	awaitsTrust := slices.ContainsFunc(bundles, func(b bundle) bool { return !b.isEstablished(next) })
+	if awaitsTrust && canRenew(in, current) {
+		return nil
 	}
+	*i = issuer{CA: next}
 	return nil
+}
+
+// canRenew reports whether ca is valid, and is not just about to expire. A certificate cannot outlive its CA, so a CA
+// in its last moments could issue only certificates that expire at once.
+func canRenew(in Input, ca *x509.Certificate) bool {
+	margin := min(Lifetime(in.Cluster)/3, time.Hour)
+	return !in.Now.Before(ca.NotBefore) && ca.NotAfter.Sub(in.Now) > margin
+}
+
+// isRotationDue reports whether ca must be replaced even if the user has not asked for it.
+func isRotationDue(in Input, ca *x509.Certificate) bool {
+	// NotBefore lies pki.Backdate before the CA's creation. Certificates store their times in whole seconds.
+	lifetime := ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate
+	specChanged := (lifetime - caLifetime(in.Cluster)).Abs() > time.Second
+
+	reachedRenewal := !in.Now.Before(pki.RenewalTime(ca))
+	return specChanged || reachedRenewal || !canRenew(in, ca)
 }
 
 // renew returns the certificate that the holder described by leaf should have: either current or a newly issued
@@ -139,18 +149,17 @@ func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle
 func (i issuer) choose(
 	in Input, current certificate, leaf pki.Leaf, trust bundle, provided userSecret,
 ) (certificate, error) {
-	// The operator can renew only a certificate that it has issued itself.
-	renewable := current.Request != ""
+	currentIsFromUser := current.Request == ""
 	if provided.usable() {
 		established := provided.verify(trust.established().PEM(), in.Now) == nil
-		urgent := !renewable && !current.canWait(trust, in.Now)
+		urgent := currentIsFromUser && !current.canWait(trust, in.Now)
 		if established || urgent {
 			return provided.certificate, nil
 		}
 	}
 
 	// The user's new certificate cannot be used yet, so keep the previous one while it is valid.
-	if provided.name != "" && !renewable && current.verify(trust.PEM(), in.Now.Add(userCertMargin)) == nil {
+	if provided.name != "" && currentIsFromUser && current.verify(trust.PEM(), in.Now.Add(userCertMargin)) == nil {
 		return current, nil
 	}
 	return i.renew(in, current, leaf, trust)

@@ -285,13 +285,15 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 //	Running or Failed   is unrelated, such as a pause     unchanged
 //	any other phase     any                               unchanged
 func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
-	continues := slices.Contains([]string{api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering,
-		api.ReasonPodBlocked}, step.Reason)
-
-	switch {
-	case before.AwaitsJob() && failed:
+	if !before.AwaitsJob() {
+		return before
+	}
+	if failed {
 		return api.PhaseFailed
-	case before.AwaitsJob() && continues:
+	}
+
+	switch step.Reason {
+	case api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering, api.ReasonPodBlocked:
 		return api.PhaseRunning
 	}
 	return before
@@ -311,7 +313,8 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 		return
 	}
 
-	status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
+	failed := step.Reason == api.ReasonRestoreFailed
+	status.Phase = jobPhase(status.Phase, step, failed)
 	status.JobError = ""
 	if status.Phase == api.PhaseFailed && job != nil {
 		status.JobError = job.Problem
@@ -325,7 +328,7 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 	case status.Phase == api.PhaseSkipped:
 		status.Message = fmt.Sprintf("nothing was restored, because the volumes already hold a cluster: "+
 			"to replace its data, run kubectl raft restore -n %s %s --to-time TIME", want.Namespace, want.Name)
-	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && delayed:
+	case failed, status.InProgress() && delayed:
 		status.Message = step.Message
 	case status.Phase != api.PhaseFailed:
 		status.Message = ""

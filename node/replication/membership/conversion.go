@@ -75,8 +75,8 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 		return retryAfter(err)
 	}
 
-	own := s.Local.Cluster()
-	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Open && a.Cluster == own }) {
+	ownCluster := s.Local.Cluster() // 0 until this member has imported the database or has been added
+	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Open && a.Cluster == ownCluster }) {
 		return &obstacle{} // another member has already applied the entry that opens our cluster
 	}
 
@@ -84,9 +84,9 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	switch {
 	case blocked != nil:
 		return blocked
-	case own == 0:
+	case ownCluster == 0:
 		return b.importOrWait(ctx, plan)
-	case own != plan.cluster:
+	case ownCluster != plan.cluster:
 		return b.abandon(ctx, plan)
 	case s.Runner.Status().Leads():
 		return b.leadConversion(ctx, plan)
@@ -172,10 +172,13 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 			blocked.message = "waiting for the other members to receive etcd's data: see their logs"
 		}
 		return blocked
+	}
+
 	// The membership is complete. plan.lockedOut lists the voters that have locked etcd out.
-	case !slices.Contains(plan.lockedOut, s.Self.ID):
+	if !slices.Contains(plan.lockedOut, s.Self.ID) {
 		return b.lockOutEtcd()
-	case len(plan.lockedOut) < len(plan.voters):
+	}
+	if len(plan.lockedOut) < len(plan.voters) {
 		return newObstacle("waiting for the other members to lock etcd out: see their logs")
 	}
 	return retryAfter(s.OpenToClients(ctx))

@@ -29,7 +29,7 @@ func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err e
 	if t.singleWrites() {
 		return false, nil
 	}
-	c := writeCheck{ctx: ctx, writes: map[*Txn][2]int{}}
+	c := writeCheck{ctx: ctx, writes: map[*Txn]branchWrites{}}
 	c.count(t)
 	slices.SortFunc(c.keys, bytes.Compare)
 	c.keys = slices.CompactFunc(c.keys, bytes.Equal)
@@ -70,13 +70,16 @@ func (t *Txn) singleWrites() bool {
 // log n times.
 type writeCheck struct {
 	ctx         context.Context
-	writes      map[*Txn][2]int // number of writes in each branch
-	keys        [][]byte        // all keys that are put, sorted; a range of keys is a range of indexes
-	put         fenwickTree     // number of puts of each key
-	deleted     fenwickTree     // deletes that begin at each key, minus those that end there
-	done        []writeSpan     // the writes visited so far, in order
-	deletesPuts bool            // a delete covers a key that was put earlier
+	writes      map[*Txn]branchWrites
+	keys        [][]byte    // all keys that are put, sorted; a range of keys is a range of indexes
+	put         fenwickTree // number of puts of each key
+	deleted     fenwickTree // deletes that begin at each key, minus those that end there
+	done        []writeSpan // the writes visited so far, in order
+	deletesPuts bool        // a delete covers a key that was put earlier
 }
+
+// branchWrites holds the number of writes in each branch of a transaction, including those of nested transactions.
+type branchWrites struct{ success, failure int }
 
 // writeSpan is a put of the key at index lo, or a delete of the keys [lo, hi).
 type writeSpan struct {
@@ -87,29 +90,31 @@ type writeSpan struct {
 // count fills c.writes for t and its nested transactions, and adds the keys that they put to c.keys. It returns the
 // number of writes in both branches.
 func (c *writeCheck) count(t *Txn) int {
-	var n [2]int
-	for i, ops := range [][]Op{t.Success, t.Failure} {
-		for _, op := range ops {
-			switch {
-			case op.Put != nil:
-				c.keys = append(c.keys, op.Put.Key)
-				n[i]++
-			case op.Delete != nil:
-				n[i]++
-			case op.Txn != nil:
-				n[i] += c.count(op.Txn)
-			}
+	n := branchWrites{success: c.countOps(t.Success), failure: c.countOps(t.Failure)}
+	c.writes[t] = n
+	return n.success + n.failure
+}
+
+// countOps is count for one branch.
+func (c *writeCheck) countOps(ops []Op) (writes int) {
+	for _, op := range ops {
+		switch {
+		case op.Put != nil:
+			c.keys = append(c.keys, op.Put.Key)
+			writes++
+		case op.Delete != nil:
+			writes++
+		case op.Txn != nil:
+			writes += c.count(op.Txn)
 		}
 	}
-
-	c.writes[t] = n
-	return n[0] + n[1]
+	return writes
 }
 
 // txn checks both branches of t. Each branch sees the writes before t, and later operations see the writes of both.
 func (c *writeCheck) txn(t *Txn) error {
 	small, large := t.Success, t.Failure
-	if n := c.writes[t]; n[0] > n[1] {
+	if n := c.writes[t]; n.success > n.failure {
 		small, large = large, small
 	}
 
@@ -178,23 +183,32 @@ func (c *writeCheck) list(ops []Op) error {
 
 // addDelete records the delete d. Earlier puts of its keys can only belong to nested transactions, which is allowed.
 func (c *writeCheck) addDelete(d *DeleteRequest) {
-	// Find the indexes [from, to) of the put keys that d covers.
-	lo, hi, one := Bounds(d.Key, d.End)
-	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)
-	to := len(c.keys)
-	if one {
-		to = from
-		if present {
-			to++
-		}
-	} else if hi != nil {
-		to, _ = slices.BinarySearchFunc(c.keys, hi, bytes.Compare)
+	from, to := c.coveredKeys(d)
+	if from >= to {
+		return // no put can conflict with d
 	}
 
-	if from < to {
-		c.deletesPuts = c.deletesPuts || c.put.upTo(to) > c.put.upTo(from)
-		c.record(writeSpan{int32(from), int32(to), true})
+	if c.put.upTo(to) > c.put.upTo(from) {
+		c.deletesPuts = true
 	}
+	c.record(writeSpan{lo: int32(from), hi: int32(to), delete: true})
+}
+
+// coveredKeys returns the indexes [from, to) of the keys in c.keys that d deletes.
+func (c *writeCheck) coveredKeys(d *DeleteRequest) (from, to int) {
+	lo, hi, singleKey := Bounds(d.Key, d.End)
+	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)
+	switch {
+	case singleKey && present:
+		return from, from + 1
+	case singleKey:
+		return from, from
+	case hi == nil: // no upper bound
+		return from, len(c.keys)
+	}
+
+	to, _ = slices.BinarySearchFunc(c.keys, hi, bytes.Compare)
+	return from, to
 }
 
 func (c *writeCheck) record(s writeSpan) {

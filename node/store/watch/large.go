@@ -49,7 +49,7 @@ func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) e
 	// A compaction does not end the read at once, because the hub keeps a snapshot of the store from before it for a
 	// while. history returns such a snapshot if necessary. The previous versions are in the preceding revision, so ask
 	// for that revision too, unless the watcher starts after it.
-	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
+	view := s.hub.history(max(r.Revision-1, r.Request.Start))
 	if r.Revision < view.Compacted() {
 		compacted := max(view.Compacted(), s.hub.compacted())
 		s.abandon(r, Response{CompactRevision: compacted})
@@ -71,12 +71,11 @@ var errComplete = errors.New("all events are read")
 // the events exceed maxBytes.
 func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
 	w := r.watcher
-	l := r.Large
-	at := r.Revision
-	count := 0
+	wanted := r.Large.events // may be uncounted, which delivered never equals
+	delivered := 0
 	bytes := int64(0)
 
-	err := view.RevisionEvents(at, l.first, func(e kv.Event) (err error) {
+	err := view.RevisionEvents(r.Revision, r.Large.first, func(e kv.Event) (err error) {
 		if !w.covers(e.KV.Key) || !w.passesFilters(&e) {
 			return nil
 		}
@@ -90,15 +89,15 @@ func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv
 
 		bytes += int64(wireOverhead + len(e.KV.Key) + len(e.KV.Value) + event.prevBytes())
 		// Fragment means that the client accepts a revision in several messages. A single event is always delivered.
-		if !w.Fragment && count > 0 && bytes > maxBytes {
+		if !w.Fragment && delivered > 0 && bytes > maxBytes {
 			return ErrTooLarge
 		}
 		if err := f(&event.Event, event.Prev); err != nil {
 			return err
 		}
 
-		count++
-		if count == l.events {
+		delivered++
+		if delivered == wanted {
 			return errComplete
 		}
 		return nil
@@ -107,8 +106,8 @@ func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv
 	switch {
 	case errors.Is(err, errComplete):
 		return nil
-	case err == nil && count < l.events:
-		return fmt.Errorf("the history lacks %d events of revision %d: %w", l.events-count, at, kv.ErrCorrupt)
+	case err == nil && delivered < wanted:
+		return fmt.Errorf("the history lacks %d events of revision %d: %w", wanted-delivered, r.Revision, kv.ErrCorrupt)
 	}
 	return err
 }
