@@ -14,8 +14,9 @@ import "slices"
 // Majority returns the quorum size for the given number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// QuorumMargin returns the number of voters that meet condition, minus the number needed for a majority. The result is
-// negative if there is no majority. For a joint configuration it is the smaller margin of the two halves.
+// QuorumMargin returns the number of voters that meet condition, minus the number needed for a majority. For example,
+// it is 1 if four of five voters meet the condition, and -1 if two do. For a joint configuration it is the smaller
+// margin of the two halves, the old and the new voters. Otherwise both halves are the same.
 func (m *Membership) QuorumMargin(condition func(Member) bool) int {
 	marginIn := func(half Suffrage) int {
 		voters, met := 0, 0
@@ -192,9 +193,13 @@ func (o Observation) Joined(r *Status) bool {
 	return r != nil && r.State == StateJoined && (o.ClusterID == "" || r.ClusterID == o.ClusterID)
 }
 
-// find returns the report or the probe of the member that the membership lists as e. If e has not reported, it counts
-// as stopped in two cases: the report under its name comes from another member or from one that has not joined this
-// cluster, or the observation is complete and contains no such name.
+// find returns what is known about the member that the membership lists as e. The first matching row applies:
+//
+//	the observation has                        result
+//	a report with e's ID from this cluster     that report
+//	a silent member with e's name              its probe
+//	another report under e's name              stopped, because something else runs in e's place
+//	nothing under e's name                     stopped if the observation is complete, otherwise unknown
 func (o Observation) find(e Member) ObservedMember {
 	var found ObservedMember
 	if o.Complete {
@@ -265,7 +270,9 @@ func (o Observation) excludesQuorum() bool {
 	return !mayServe || (membership != nil && membership.QuorumMargin(o.mayVote) < 0)
 }
 
-// mayVote reports whether the voter could be part of a quorum, given that no report has proven a quorum.
+// mayVote reports whether the voter could be part of a working quorum that the observer does not see. A silent voter
+// could, unless it is stopped. A voter that has reported has just failed to complete a read, so it is normally not part
+// of such a quorum.
 func (o Observation) mayVote(e Member) bool {
 	m := o.find(e)
 	r := m.Report
@@ -273,8 +280,8 @@ func (o Observation) mayVote(e Member) bool {
 		return m.Probe != ProbeStopped
 	}
 
-	// With these causes, a member's reads fail but it still acknowledges the leader's entries. With a full disk, it
-	// does so only for entries that contain no client command.
+	// The exception is a member whose reads fail for a local cause, while it still acknowledges the leader's entries.
+	// With a full disk, it does so only for entries that contain no client command.
 	causes := []Cause{CauseLagging, CauseStore, CauseDiskFull}
 	onlyReadsFail := r.Unhealthy != nil && slices.Contains(causes, r.Unhealthy.Cause)
 	return onlyReadsFail && r.Leader != ""

@@ -18,8 +18,18 @@ import (
 // (replaceLostMembers). A scale-in goes in the opposite order: it removes the members (removeMembers in members.go),
 // then their Pods (scaleIn), and then their volumes (deleteVolumes).
 //
+// For example, after demo-1 has lost its volume:
+//
+//	step                  membership
+//	before                voter demo-1 (ID x)
+//	addLearners           voter demo-1 (ID x), learner demo-1 (ID y)
+//	replaceLostMembers    voter demo-1 (ID y)
+//
 // The same steps also grow a new cluster from its first member. bootstrapOr reports them as the operation Bootstrap in
 // that case.
+//
+// A member is "desired" if its ordinal is below spec.replicas. keepsUp reports whether a member responds to the leader
+// and has caught up. keepsQuorum checks that for a majority of the voters before and after a change.
 
 // addLearners is the rule that adds all desired members that have an empty volume and are not in the membership yet. It
 // adds them as learners, in one membership change.
@@ -60,9 +70,9 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 	return s, len(names) > 0
 }
 
-// votersOfSameName returns the IDs of the other voters that have the same name as member e. A learner is added when its
-// Pod reports a new ID and an empty volume. The data of these voters is therefore lost, whether or not the Pod responds
-// now.
+// votersOfSameName returns the IDs of the other voters that have the same name as member e. If e is a learner, these
+// are the voters that it replaces. Their data is certainly lost, because e was added only after their Pod had reported
+// an empty volume.
 func votersOfSameName(m *Membership, e admin.Member) []string {
 	return m.ids(func(o admin.Member) bool { return isVoter(o) && o.Name == e.Name && o.ID != e.ID })
 }
@@ -217,6 +227,8 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 		if _, exists := seen.pod(c.Pod); exists {
 			s.Reason, s.Message = api.ReasonRemovingMember, fmt.Sprintf("waiting for the deletion of Pod %s", c.Pod)
 			return s, true
+			// Keep a claim that may hold another program's data, that the spec retains, or whose member is still in the
+			// membership.
 		}
 		if c.Foreign || want.KeepVolumes || m.has(c.MemberID) {
 			continue
@@ -232,7 +244,7 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 }
 
 // relaxDisruptionBudget is the rule that sets minAvailable of the PodDisruptionBudget to the value that the current
-// voters need.
+// voters need. Other rules raise the budget before a membership change, and this rule lowers it afterwards.
 func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	need := budgetFor(m)
 	if *seen.MinAvailable == need {

@@ -13,7 +13,11 @@ import (
 // them, m is the leader's membership, and seen.Persisted is the state that is stored in the RaftCluster's status.
 //
 // A member is "desired" if its ordinal is below spec.replicas. It "keeps up" if it has responded to the leader recently
-// and has caught up. It is "healthy" if it keeps up and does not report a problem of its own.
+// and has caught up. It is "healthy" if it keeps up and does not report a problem of its own. keepsQuorum(leader,
+// before, after, disrupted) checks that a majority of both voter lists keeps up, not counting the disrupted members.
+//
+// A Pod's name outlives its data. If the volume of demo-1 is lost, the Pod returns with a new member ID, and the
+// membership can then list two members named demo-1. The old one is "superseded".
 
 // awaitMembershipChange is the rule that waits for a membership change in progress. The leader completes a joint
 // consensus change by itself, even if it was elected in the middle of the change.
@@ -119,11 +123,13 @@ func (o Observation) superseded(e admin.Member) bool {
 	if !ok || p.Report == nil || p.Report.MemberID == "" || p.Report.MemberID == e.ID {
 		return false
 	}
+	// Believe only an empty member or a member of this cluster. A member of another cluster may be on a wrong volume.
 	return p.Report.State == admin.StateUnjoined || o.isMember(p)
 }
 
-// removeLostMembers is the rule that removes members whose data is lost, if they are learners, or voters that another
-// voter of the same name has already replaced.
+// removeLostMembers is the rule that removes a superseded member in two cases: it is a learner, or its successor with
+// the same name is already a voter. Any other superseded voter stays until replaceLostMembers swaps it for its
+// successor in one change.
 func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	var lost []string
 	for _, e := range m.Members {
@@ -171,6 +177,7 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			return s, true
 		}
 
+		// The corrupt member does not count toward either quorum, even if it still responds.
 		after := without(m.Voters(), ids)
 		if len(after) == 0 || !keepsQuorum(leader, m.Voters(), after, append(seen.terminatingMembers(), ids...)) {
 			s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters before removing it"
@@ -205,6 +212,9 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 //  2. Raises the PodDisruptionBudget, if it does not protect both of these quorums.
 //  3. Transfers leadership, if the leader is to be removed.
 //  4. Changes the membership.
+//
+// Steps 1 and 3 can wait for healthy members forever, if a member needs a pending Pod update to become healthy.
+// orUpdateOfUnhealthy therefore replaces such a wait with that update.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, additional := newLearners(want, seen, m)
@@ -234,10 +244,13 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		return orUpdateOfUnhealthy(want, seen, leader, s), true
 	}
 
+	// budget returns the PodDisruptionBudget's minAvailable for a number of voters.
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
 		s.Action = SetMinAvailable{need}
 		return s, true
 	}
+	// Only a current voter can take over. If none stays, the leader removes itself and promotes the learners in one
+	// change.
 	if slices.Contains(removed, leader.Report.MemberID) {
 		if stay := without(before, removed); len(stay) > 0 {
 			return orUpdateOfUnhealthy(want, seen, leader, transferLeadership(seen, leader, stay, s)), true
@@ -250,7 +263,8 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 }
 
 // transferLeadership turns s into a leadership transfer to the best of the candidates, or into a wait if none is
-// suitable. It prefers a Pod with the newest StatefulSet revision, and then the lowest ordinal.
+// suitable. It prefers a Pod with the newest StatefulSet revision, which a rollout will not restart again, and then the
+// lowest ordinal.
 //
 // Normally only healthy candidates are considered. If there are none, a candidate that merely keeps up is accepted,
 // provided that clients lose nothing by it: the current leader is unhealthy too, or the cluster is not open to clients

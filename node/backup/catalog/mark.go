@@ -50,6 +50,7 @@ func (s markedState) String() string {
 // stateAt returns the state of the branch b (one history of a cluster) at the Unix time at. The caller must have
 // checked with b.hasTime that the branch's marks cover that time.
 func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
+	// A delta without marks says nothing about times.
 	deltas := slices.DeleteFunc(b.OwnDeltas(), func(d format.Delta) bool { return d.Until == 0 })
 
 	var marks []markedState
@@ -170,13 +171,15 @@ func (s markedState) contradicts(other markedState) bool {
 		return (s.repeated || other.repeated) && s.compare(other) != 0
 	}
 
-	// The product is negative if the order of the times is the opposite of the order of the states.
 	near := max(s.time-other.time, other.time-s.time) <= clockCheckWindow
 	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
 }
 
-// mayContradict reports whether the delta could contain a mark that contradicts state. It uses only the delta's name,
-// which avoids downloading most deltas.
+// mayContradict reports whether the delta could contain a mark that contradicts state. It uses only the fields that are
+// encoded in the delta's name, which avoids downloading most deltas.
+//
+// For example, state is revision 20 at second 105. A delta for the seconds 100 to 104 is suspicious if it goes beyond
+// revision 20. A delta for the seconds 106 to 110 is suspicious if it starts below revision 20.
 func mayContradict(d format.Delta, state markedState) bool {
 	near := d.From <= state.time+clockCheckWindow && d.Until >= state.time-clockCheckWindow
 	laterState := d.End.Revision > state.revision || d.AuthVersion > state.users.Version()

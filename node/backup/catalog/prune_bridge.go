@@ -21,8 +21,9 @@ import (
 //
 // A bridge is kept until the backups before it expire.
 
-// keepBridges finds the bridges in c, and takes them off the plan's list of expired backups. It returns an error if the
-// object store fails. Manual backups, which have no schedule, neither need a bridge nor serve as one.
+// keepBridges finds the bridges in c, and takes them off the plan's list of expired backups. It handles each branch,
+// which is one history of the cluster, separately. It returns an error if the object store fails. Manual backups, which
+// have no schedule, neither need a bridge nor serve as one.
 func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) error {
 	isKept := func(m format.Manifest) bool { return m.Schedule != "" && !p.isExpired(m) }
 	for _, b := range c.Branches {
@@ -36,7 +37,8 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 			return err
 		}
 
-		// In each gapless part of the archive, keep the first intact backup that is not manual.
+		// The oldest backup in a run can restore the most revisions of that run. If it has expired, it becomes a
+		// bridge. substitute makes the plan keep it.
 		for _, run := range runs {
 			i := slices.IndexFunc(b.Backups[first:], func(m format.Manifest) bool {
 				return m.Schedule != "" && m.Intact() && run.first <= m.Revision && m.Revision <= run.last
@@ -49,7 +51,9 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 	return nil
 }
 
-// archiveRun is a range of revisions in which the archive has no gap.
+// archiveRun is a range of revisions in which the archive has no gap. first is the revision before the first change, on
+// which the run can be replayed. The deltas [31-40] and [41-50] are thus {30, 40} and {40, 50}, and form the run {30,
+// 50}.
 type archiveRun struct{ first, last int64 }
 
 // listRuns returns the gapless ranges of the deltas that were written to b. It lists the archive again, because the

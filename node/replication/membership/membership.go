@@ -94,6 +94,14 @@ func always(c raft.Change) changePlan {
 
 // changeAndWait makes a change, and waits until it is committed and the configuration is no longer joint. It returns
 // outcome.ErrLeaderChanged if a later leader's log does not contain the change.
+//
+// For example, the change is appended at index 10 in term 2. status.Config is the index of the current membership:
+//
+//	Config        Term   meaning
+//	below 10      2      the status does not show the change yet: wait
+//	below 10      3      a new leader has overwritten the change: fail
+//	10 or above   2      the change is in the log: wait until it is settled
+//	10 or above   3      this may be another leader's change: wait until it is settled, and check its effect
 func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Membership, error) {
 	change, entry, err := s.startChange(ctx, plan)
 	if refusalOf(err) == raft.RefusedNoQuorum {
@@ -105,8 +113,6 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 		return raft.Membership{}, clientError(err)
 	}
 
-	// status.Config is the log index of the current membership. If it is below the index of the change, either the
-	// status does not show the change yet, or a leader of a later term has overwritten it.
 	status, err := s.Runner.AwaitStatus(ctx, func(status *runner.Status) bool {
 		if status.Config < entry.Index {
 			return status.Term > entry.Term // overwritten, so stop waiting
@@ -117,7 +123,6 @@ func (s *Service) changeAndWait(ctx context.Context, plan changePlan) (raft.Memb
 		return raft.Membership{}, err
 	}
 
-	// A later leader may have replaced the entry with a change of its own, so check the effect as well as the index.
 	inForce := status.ConfigSettled() && hasEffect(status.Membership, change)
 	if status.Term > entry.Term && !inForce {
 		return raft.Membership{}, outcome.ErrLeaderChanged
@@ -244,9 +249,13 @@ func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	return nil
 }
 
-// GiveUpLeadership transfers leadership before this member stops. It waits until another member is the leader, for at
-// most timeout. This member must keep running until then, because the next leader may need its vote. If this member
-// steps down only because it has lost its quorum, GiveUpLeadership does not wait for another leader.
+// GiveUpLeadership transfers leadership before this member stops. It blocks for at most timeout, while:
+//
+//   - this member is still the leader, or
+//   - this member has stepped down for a later term, and no successor is elected yet. The candidate may need its vote.
+//
+// It returns at once if no successor can be elected. It also returns if this member has stepped down within its own
+// term, which means that it has lost its quorum.
 func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -254,7 +263,6 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	var ledTerm raft.Term // 0 if this member has not been the leader during this call
 	for ctx.Err() == nil {
 		now := s.Runner.Status()
-		// electing is true if this member has stepped down for a new term, and no successor has been elected yet.
 		electing := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
 		if (!now.Leads() && !electing) || !s.canElectSuccessor(now.Membership) {
 			return

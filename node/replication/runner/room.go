@@ -36,11 +36,19 @@ const (
 // errNoRoom is returned if the volume currently has no room for a snapshot.
 var errNoRoom = errors.New("the volume has no room for the snapshot")
 
-// snapshotRoom records whether the last offered snapshot failed to fit.
+// snapshotRoom remembers what happened to the last snapshot that a peer offered. A sender retries a rejected snapshot,
+// so one shortage spans several attempts. For example:
+//
+//	attempt   what happens                                                  state afterwards
+//	1         the estimated size fits, but the import fills the volume      ranOut is set
+//	2         ranOut counts as a shortage, and no room can be made          unfitBytes is set
+//	3         the volume was enlarged, and the snapshot fits                both are cleared
+//
+// ranOut and unfitBytes are meaningless once the member has applied index, because it then needs no snapshot.
 type snapshotRoom struct {
-	ranOut     atomic.Bool   // the last snapshot filled the volume, although its estimated size fit
-	unfitBytes atomic.Int64  // the size of a snapshot for which no room could be made, or 0
-	index      atomic.Uint64 // the last snapshot's index; the other fields are void once it is applied
+	ranOut     atomic.Bool   // set by the code that receives snapshots; cleared by the next attempt
+	unfitBytes atomic.Int64  // the size of a snapshot for which no room could be made, or 0; see DiskFull
+	index      atomic.Uint64 // the last snapshot's log index
 }
 
 // needsLastSnapshot reports whether the member is still behind the last snapshot that a peer offered. The member may
@@ -71,8 +79,9 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	return r.disk.Store.BeginImport()
 }
 
-// checkRoom returns nil if the snapshot fits now. Otherwise it returns errNoRoom, even if makeRoom has succeeded,
-// because the member then restarts and can only accept the sender's next attempt. Other errors come from the disk.
+// checkRoom returns nil if the snapshot fits now. It is not only a check: it updates r.room, and if the snapshot does
+// not fit, it calls makeRoom, which may restart the member without its store. The result is errNoRoom even then,
+// because only the sender's next attempt can use the new room. Other errors come from the disk.
 func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	needed := int64(meta.Bytes)
 	free, err := r.disk.SnapshotRoom()
@@ -107,8 +116,8 @@ func (r *Runner) checkRoom(meta snapshot.Meta) error {
 	return shortage
 }
 
-// makeRoom restarts the member without its store, to free the missing bytes for a snapshot. If it does not do that, the
-// error explains why.
+// makeRoom restarts the member without its store, to free the missing bytes for a snapshot. It returns nil once the
+// member is stopping. If it keeps the store, the error explains why, and what the administrator can do.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	discardable := r.disk.DiscardableBytes()
 	// The store is already empty. The space may be taken by a damaged store that was moved aside (quarantined).

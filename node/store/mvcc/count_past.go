@@ -24,7 +24,8 @@ import (
 // fewEvents is the number of events up to which a count simply reads them all, without using the cache.
 const fewEvents = 256
 
-// countPast returns the number of keys in the span at the reader's revision, which is not the newest.
+// countPast returns the number of keys in the span at the reader's revision, which is not the newest. It caches an
+// expensive count for the list's next page.
 func (s Reader) countPast(keys Span) (int64, error) {
 	if n, ok, err := s.countByEvents(keys, fewEvents); ok || err != nil {
 		return n, err
@@ -65,7 +66,9 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 // needs a seek for such a key, whereas hundreds of events share one row.
 const eventsPerDeletedKey = 4
 
-// deletedSince estimates how many keys in the span were deleted after the reader's revision. It errs on the high side.
+// deletedSince estimates how many keys in the span were deleted after the reader's revision. A region records only its
+// number of deleted keys and the revision of its last deletion. If that revision is later than the reader's, all of the
+// region's deleted keys count, so the estimate errs on the high side.
 func (s Reader) deletedSince(keys Span) (n int64) {
 	for reg := s.nextRegion(keys); reg != nil; reg = s.nextRegion(keys) {
 		if reg.lastDeletion > s.at {
@@ -82,9 +85,9 @@ func (s Reader) deletedSince(keys Span) (n int64) {
 // pageKeys is a number of keys that a page of a list rarely exceeds.
 const pageKeys = 1 << 14
 
-// countAfter counts keys, which must be a suffix of the span of the cached count earlier. It reads either the keys
-// between the two start keys or the events since the revision, whichever are fewer. Neither number is known in advance,
-// so it tries both with a doubling limit.
+// countAfter counts the span keys, which must be a suffix of earlier.Span. If earlier is [a, z) and keys is [f, z), it
+// can either scan [a, f) and subtract, or read the events since the revision. It alternates between the two with a
+// doubling limit, so it costs at most a small multiple of the cheaper way.
 func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 	for limit := int64(pageKeys); ; limit *= 2 {
 		skipped, ok, err := s.countKeys(Span{earlier.Lo, keys.Lo}, limit)

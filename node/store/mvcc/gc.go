@@ -38,7 +38,7 @@ type purgeStep struct {
 	events int    // events visited in the current phase
 	bytes  int    // total key size of the rows deleted in the current phase
 
-	merged []*rangeSlot // range cache slots of the regions that this step has merged
+	merged []*rangeSlot // slots in the cache of range results, which the merged regions have made invalid
 }
 
 // Purge is the result of one GC step.
@@ -94,17 +94,21 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 	return Purge{Snapshot: snapshot, Swept: swept, Dropped: step.events}, nil
 }
 
-// sweep removes the versions that the next events replaced. It goes one revision beyond State.Purged: the events of
-// that revision stay, but no read needs the versions that they replaced. Otherwise, deleting keys and compacting at
-// that revision would free nothing until the next write, which may be rejected if the disk is full.
+// sweep removes the versions that the next events replaced.
+//
+// It goes one revision beyond State.Purged, which is the last revision whose events may be removed. The events of the
+// following revision stay, but no read needs the versions that they replaced. Without this, a user who deletes keys and
+// compacts at that revision would free nothing until the next write. On a full disk, that write may be rejected.
 func (p *purgeStep) sweep(events int) error {
 	from, upTo := p.state.swept, p.state.Purged+1
-	// Assume that the phase will finish. If it stops at a limit instead, eachBlock sets the position back.
+	// Set the position that is right if the phase finishes. If it stops at a limit instead, runPhase overwrites it.
 	p.state.swept = eventPosition{revision: upTo + 1}
 
 	return p.eachBlock(from, events, &p.state.swept, func(last eventPosition, block []byte) error {
 		err := EachEvent(block, func(e Event) bool {
 			p.events++
+			// The block may begin with events that were swept before. Removing their versions again would subtract them
+			// from UsedBytes twice.
 			if revision := e.KV.ModRevision; from.revision <= revision && revision <= upTo {
 				p.removeVersion(e.KV.Key, e.replaced)
 			}
@@ -134,6 +138,7 @@ func (p *purgeStep) drop(events int) error {
 			return engine.ErrStop
 		}
 
+		// A block's row key is the position of its last event.
 		p.row = last.append(p.row[:0])
 		p.rows.DeleteSized(p.row, len(block))
 		p.state.UsedBytes -= blockRowBytes(block)
@@ -149,11 +154,11 @@ func (p *purgeStep) drop(events int) error {
 	})
 }
 
-// eachBlock runs one phase of the step. It calls f with each block and the position of that block's last event,
-// starting at from, until f returns an error. engine.ErrStop ends the phase without an error.
+// runPhase calls f with each block and the position of that block's last event, starting at from, until f returns an
+// error. engine.ErrStop ends the phase without an error.
 //
-// eachBlock stops early once the phase has visited the given number of events or reached MaxPurgeBytes, and then sets
-// *next to the position at which the next step continues.
+// runPhase stops early once the phase has visited the given number of events or reached MaxPurgeBytes. Only in that
+// case does it set *next, to the position at which the next step continues.
 func (p *purgeStep) eachBlock(
 	from eventPosition,
 	events int,

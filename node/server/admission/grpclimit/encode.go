@@ -53,8 +53,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	c.traffic.sent.Add(uint64(chunks.Len()))
 
-	// The encoded message is smaller than the structs that it was built from, so release the difference. The gRPC
-	// stream, or the HTTP call for a request through the JSON gateway, releases the rest once it is written.
+	// From here on, only the encoding remains in memory. Keep its cost reserved, and release what was reserved for the
+	// structs. The gRPC stream, or the HTTP call for a request through the JSON gateway, releases the rest once it is
+	// written.
 	kept := min(out.reserved, out.call.cost(out.size))
 	out.call.account.Release(out.reserved - kept)
 	if out.call.stream != nil {
@@ -156,9 +157,11 @@ func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
 		case field.Message() == nil, field.IsMap():
+			// Leave scalars and maps in m, for the library to encode.
 			return true
 		case field.IsList():
 			list := value.List()
+			// Overwrite each element as soon as it is encoded, so that it can be freed. A list cannot hold nil.
 			empty := list.NewElement()
 			for i := 0; i < list.Len() && err == nil; i++ {
 				err = e.field(field.Number(), list.Get(i).Message().Interface())
@@ -174,6 +177,7 @@ func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 	return err
 }
 
+// field appends m as the field with the given number: its tag, its size and its content.
 func (e *encoder) field(number protowire.Number, m proto.Message) error {
 	size := proto.Size(m)
 	e.makeRoom(protowire.SizeTag(number) + protowire.SizeVarint(uint64(size)))
@@ -182,9 +186,11 @@ func (e *encoder) field(number protowire.Number, m proto.Message) error {
 	return e.message(m, size)
 }
 
-// makeRoom ensures that the buffer has room for a part of the given size. The next parts probably have a similar size,
-// so a new buffer holds a whole number of such parts: as many as fit into chunkBytes, and at least one. It is never
-// larger than the rest of the message.
+// makeRoom ensures that the buffer has room for a part of the given size.
+//
+// The next parts probably have a similar size, so a new buffer holds a whole number of such parts. For example, parts
+// of 100 KiB get a buffer of about 200 KiB, because the last 56 KiB of a full chunk would stay unused. A buffer holds
+// at least one part, and is never larger than the rest of the message.
 func (e *encoder) makeRoom(bytes int) {
 	if bytes <= cap(e.buffer)-len(e.buffer) {
 		return
@@ -197,8 +203,8 @@ func (e *encoder) makeRoom(bytes int) {
 	e.buffer = make([]byte, 0, min(partsPerChunk*part, max(e.left, bytes)))
 }
 
-// endChunk appends the buffer to the chunks. A buffer that is not nearly full is copied first, because its unused
-// capacity would otherwise stay in memory uncharged.
+// endChunk appends the buffer to the chunks. If more than 1/16 of the buffer is unused, it is copied first, because the
+// unused capacity would otherwise stay in memory uncharged.
 func (e *encoder) endChunk() {
 	chunk := e.buffer
 	if len(chunk) < cap(chunk)-cap(chunk)/16 {
