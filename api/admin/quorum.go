@@ -229,8 +229,10 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 	switch {
 	case !o.Joined(r):
 		return false
-	case r.Quorate || r.Membership == nil:
-		return r.Quorate
+	case r.Quorate:
+		return true
+	case r.Membership == nil: // the other evidence needs a list of voters
+		return false
 	case o.Active != nil:
 		return o.Active(r.MemberID) && r.Membership.QuorumMargin(func(e Member) bool { return o.Active(e.ID) }) >= 0
 	}
@@ -250,24 +252,35 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 //   - No silent member can be serving clients.
 //   - The voters that may still be working are too few for a majority.
 func (o Observation) excludesQuorum() bool {
-	mayServe := !o.Complete // whether a silent or unknown member may be serving clients
-	for _, m := range o.Members {
-		r := m.Report
-		if !o.Joined(r) {
-			mayServe = mayServe || (r == nil && m.Probe.MayServe())
-			continue
-		}
-
-		// If this member follows a silent leader, that leader may have a newer membership, so counting voters would
-		// prove nothing.
-		followsSilentLeader := o.isActive(r.MemberID) && o.find(Member{ID: r.Leader}).Report == nil
-		if r.CompletesReads() || followsSilentLeader {
-			return false
-		}
+	if slices.ContainsFunc(o.Members, o.suggestsQuorum) {
+		return false
+	}
+	if !o.silentMemberMayServe() {
+		return true
 	}
 
 	membership := o.Membership()
-	return !mayServe || (membership != nil && membership.QuorumMargin(o.mayVote) < 0)
+	return membership != nil && membership.QuorumMargin(o.mayVote) < 0
+}
+
+// suggestsQuorum reports whether m's report makes it unsafe to conclude that the quorum is lost.
+func (o Observation) suggestsQuorum(m ObservedMember) bool {
+	r := m.Report
+	if !o.Joined(r) {
+		return false
+	}
+
+	// If this member follows a silent leader, that leader may have a newer membership, so counting voters would prove
+	// nothing.
+	followsSilentLeader := o.isActive(r.MemberID) && o.find(Member{ID: r.Leader}).Report == nil
+	return r.CompletesReads() || followsSilentLeader
+}
+
+// silentMemberMayServe reports whether a member without a report could be serving clients. In an incomplete
+// observation, that could be a member that the observer does not know.
+func (o Observation) silentMemberMayServe() bool {
+	mayServe := func(m ObservedMember) bool { return m.Report == nil && m.Probe.MayServe() }
+	return !o.Complete || slices.ContainsFunc(o.Members, mayServe)
 }
 
 // mayVote reports whether the voter could be part of a working quorum that the observer does not see. A silent voter
@@ -293,20 +306,14 @@ func (o Observation) verdictOf(leader *Status) Verdict {
 	v := Verdict{Quorum: QuorumPresent}
 	var unknown, failingDisks []string
 	for _, e := range leader.Membership.Members {
-		m := o.find(e)
-		progress, _ := leader.ProgressOf(e.ID)
-		// While the cluster is not open to clients, even healthy members are not ready.
-		probeProvesNothing := m.Probe == ProbeUnknown || (m.Probe == ProbeNotReady && !leader.Open)
-
-		// Sort the member into one of the three lists. A member that lags, has diverged or is impaired belongs to none.
-		switch {
-		case m.Report != nil && m.Report.DiskFails():
-			failingDisks = append(failingDisks, e.ID)
-		case !leader.KeepsUp(e.ID) || progress.Diverged != nil:
-		case m.Report != nil && m.Report.Impairment() == "", m.Report == nil && m.Probe == ProbeReady:
+		switch o.healthOf(e, leader) {
+		case healthGood:
 			v.Healthy = append(v.Healthy, e.ID)
-		case m.Report == nil && probeProvesNothing:
+		case healthUnknown:
 			unknown = append(unknown, e.ID)
+		case healthDiskFails:
+			failingDisks = append(failingDisks, e.ID)
+		case healthImpaired:
 		}
 	}
 
@@ -321,4 +328,42 @@ func (o Observation) verdictOf(leader *Status) Verdict {
 		v.Survives = &n
 	}
 	return v
+}
+
+// memberHealth states whether a member could replace a failed leader.
+type memberHealth int
+
+const (
+	healthUnknown memberHealth = iota
+	healthGood
+	healthDiskFails // it cannot write its log
+	healthImpaired  // it could not for any other reason
+)
+
+// healthOf combines the leader's view of e with e's own report or, if e is silent, with its probe.
+func (o Observation) healthOf(e Member, leader *Status) memberHealth {
+	m := o.find(e)
+	if m.Report != nil && m.Report.DiskFails() {
+		return healthDiskFails
+	}
+	if progress, _ := leader.ProgressOf(e.ID); !leader.KeepsUp(e.ID) || progress.Diverged != nil {
+		return healthImpaired
+	}
+
+	if m.Report != nil {
+		if m.Report.Impairment() != "" {
+			return healthImpaired
+		}
+		return healthGood
+	}
+
+	switch {
+	case m.Probe == ProbeReady:
+		return healthGood
+	case m.Probe == ProbeUnknown:
+		return healthUnknown
+	case m.Probe == ProbeNotReady && !leader.Open: // until the cluster is open, even healthy members are not ready
+		return healthUnknown
+	}
+	return healthImpaired
 }

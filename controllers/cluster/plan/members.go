@@ -26,24 +26,31 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 		return Step{}, false
 	}
 
-	// A membership that is not joint does not show which change led to it, so infer the reason from the operation.
-	grows := !seen.Persisted.Initialized || seen.Persisted.Operation.Name() == api.OperationScaleOut
-	isIncoming := func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }
-
-	reason := api.ReasonRemovingMember
-	switch {
-	case !m.Joint && len(m.Learners()) > 0:
-		reason = api.ReasonAddingLearner
-	case slices.ContainsFunc(m.Members, isIncoming), !m.Joint && grows:
-		reason = api.ReasonPromotingLearners
-	}
-
 	return Step{
 		Action:    Wait{},
-		Reason:    reason,
+		Reason:    pendingChangeReason(seen, m),
 		Operation: bootstrapOr(seen, ""),
 		Message:   fmt.Sprintf("waiting for the membership change at index %d to complete", m.Index),
 	}, true
+}
+
+// pendingChangeReason infers what the membership change in progress does. The result is used only for the status.
+func pendingChangeReason(seen Observation, m *Membership) string {
+	isIncoming := func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }
+	switch {
+	case !m.Joint && len(m.Learners()) > 0:
+		return api.ReasonAddingLearner
+	case slices.ContainsFunc(m.Members, isIncoming):
+		return api.ReasonPromotingLearners
+	case m.Joint:
+		return api.ReasonRemovingMember
+	}
+
+	// This is the final entry of a change, which no longer shows what has changed. Go by the running operation.
+	if !seen.Persisted.Initialized || seen.Persisted.Operation.Name() == api.OperationScaleOut {
+		return api.ReasonPromotingLearners
+	}
+	return api.ReasonRemovingMember
 }
 
 // initialize is the rule that records in the status that the cluster has reached the desired number of voters for the
@@ -217,9 +224,10 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 // orUpdateOfUnhealthy therefore replaces such a wait with that update.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
-	_, additional := newLearners(want, seen, m)
-	additional = slices.DeleteFunc(additional, func(id string) bool { return !keepsUp(leader, id) })
-	before, after := m.Voters(), append(without(m.Voters(), removed), additional...)
+	_, promoted := newLearners(want, seen, m)
+	promoted = slices.DeleteFunc(promoted, func(id string) bool { return !keepsUp(leader, id) })
+	before := m.Voters()
+	after := append(without(m.Voters(), removed), promoted...)
 	if len(removed) == 0 || len(after) == 0 {
 		return Step{}, false
 	}
@@ -229,19 +237,13 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		Operation: bootstrapOr(seen, api.OperationScaleIn),
 		Message:   "scaling in: removing members " + m.names(removed),
 	}
+
+	// The old voters only have to commit this change, so it is enough that their Pods are not terminating. The new
+	// voters must carry the cluster afterwards, so members that are failing or losing their claim do not count either.
 	unreliable := append(seen.membersBeingDeleted(), seen.unavailableMembers()...)
 	enoughRemain := countKeepingUp(leader, after, unreliable) >= quorum(len(after))
 	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
-		s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters among the remaining members"
-		// If the StatefulSet was already scaled down, restore its Pods: the remaining members may need them to recover.
-		if n := m.requiredPods(want); seen.StatefulSet.Replicas < n {
-			s.Action, s.Reason = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: n}, api.ReasonMemberUnhealthy
-			s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, "+
-				"but too few of the remaining members are healthy: restoring %d Pods first",
-				seen.StatefulSet.Replicas, n)
-		}
-		// A pending Pod update may be what an unhealthy member needs, so it takes precedence over waiting.
-		return orUpdateOfUnhealthy(want, seen, leader, s), true
+		return orUpdateOfUnhealthy(want, seen, leader, awaitRemainingMembers(want, seen, m, s)), true
 	}
 
 	// budget returns the PodDisruptionBudget's minAvailable for a number of voters.
@@ -257,9 +259,28 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		}
 	}
 
-	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: additional, Remove: removed}
+	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: promoted, Remove: removed}
 	s.Event = api.EventMemberRemoved
 	return s, true
+}
+
+// awaitRemainingMembers completes s for a scale-in that lacks healthy voters. Normally the step waits. If the
+// StatefulSet was already scaled down, the step restores its Pods, because the remaining members may need them to
+// recover.
+func awaitRemainingMembers(want Spec, seen Observation, m *Membership, s Step) Step {
+	needed := m.requiredPods(want)
+	if seen.StatefulSet.Replicas >= needed {
+		s.Action = Wait{}
+		s.Message += "; waiting for more healthy voters among the remaining members"
+		return s
+	}
+
+	s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: needed}
+	s.Reason = api.ReasonMemberUnhealthy
+	s.Message = fmt.Sprintf("the StatefulSet was scaled down to %d replicas, "+
+		"but too few of the remaining members are healthy: restoring %d Pods first",
+		seen.StatefulSet.Replicas, needed)
+	return s
 }
 
 // transferLeadership turns s into a leadership transfer to the best of the candidates, or into a wait if none is
@@ -271,7 +292,8 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 // yet.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
-	if len(healthy) > 0 || (!leader.isImpaired() && leader.Report.Open) {
+	leaderServesWell := !leader.isImpaired() && leader.Report.Open
+	if len(healthy) > 0 || leaderServesWell {
 		candidates = healthy
 	}
 

@@ -171,8 +171,13 @@ func (s markedState) contradicts(other markedState) bool {
 		return (s.repeated || other.repeated) && s.compare(other) != 0
 	}
 
-	near := max(s.time-other.time, other.time-s.time) <= clockCheckWindow
-	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
+	if max(s.time-other.time, other.time-s.time) > clockCheckWindow {
+		return false
+	}
+	if other.time < s.time {
+		return other.compare(s) > 0 // a later state at an earlier time
+	}
+	return other.compare(s) < 0 // an earlier state at a later time
 }
 
 // mayContradict reports whether the delta could contain a mark that contradicts state. It uses only the fields that are
@@ -182,10 +187,16 @@ func (s markedState) contradicts(other markedState) bool {
 // revision 20. A delta for the seconds 106 to 110 is suspicious if it starts below revision 20.
 func mayContradict(d format.Delta, state markedState) bool {
 	near := d.From <= state.time+clockCheckWindow && d.Until >= state.time-clockCheckWindow
-	laterState := d.End.Revision > state.revision || d.AuthVersion > state.users.Version()
-	earlierState := d.Start.Revision < state.revision ||
+	if !near {
+		return false
+	}
+
+	hasLaterState := d.End.Revision > state.revision || d.AuthVersion > state.users.Version()
+	hasEarlierState := d.Start.Revision < state.revision ||
 		(d.Start.Revision == state.revision && d.AuthVersion < state.users.Version())
 
-	// A contradiction is either a later state at an earlier time, or an earlier state at a later time.
-	return near && ((d.From <= state.time && laterState) || (d.Until > state.time && earlierState))
+	// The same second counts only in the first case, because nearestState has chosen that second's earliest state.
+	laterStateTooEarly := hasLaterState && d.From <= state.time
+	earlierStateTooLate := hasEarlierState && d.Until > state.time
+	return laterStateTooEarly || earlierStateTooLate
 }

@@ -28,8 +28,12 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 	isKept := func(m format.Manifest) bool { return m.Schedule != "" && !p.isExpired(m) }
 	for _, b := range c.Branches {
 		// Backups are sorted oldest first. Only an expired backup that follows a kept backup can be a bridge.
-		first := slices.IndexFunc(b.Backups, isKept)
-		if first < 0 || !slices.ContainsFunc(b.Backups[first:], p.isExpired) {
+		oldestKept := slices.IndexFunc(b.Backups, isKept)
+		if oldestKept < 0 {
+			continue
+		}
+		candidates := b.Backups[oldestKept:]
+		if !slices.ContainsFunc(candidates, p.isExpired) {
 			continue
 		}
 		runs, err := r.listRuns(ctx, c, b)
@@ -40,11 +44,11 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 		// The oldest backup in a run can restore the most revisions of that run. If it has expired, it becomes a
 		// bridge. substitute makes the plan keep it.
 		for _, run := range runs {
-			i := slices.IndexFunc(b.Backups[first:], func(m format.Manifest) bool {
+			i := slices.IndexFunc(candidates, func(m format.Manifest) bool {
 				return m.Schedule != "" && m.Intact() && run.first <= m.Revision && m.Revision <= run.last
 			})
-			if i >= 0 && p.isExpired(b.Backups[first+i]) {
-				p.substitute(b.Backups[first+i])
+			if i >= 0 && p.isExpired(candidates[i]) {
+				p.substitute(candidates[i])
 			}
 		}
 	}

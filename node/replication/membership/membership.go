@@ -263,8 +263,11 @@ func (s *Service) GiveUpLeadership(ctx context.Context, timeout time.Duration) {
 	var ledTerm raft.Term // 0 if this member has not been the leader during this call
 	for ctx.Err() == nil {
 		now := s.Runner.Status()
-		electing := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
-		if (!now.Leads() && !electing) || !s.canElectSuccessor(now.Membership) {
+		awaitsSuccessor := ledTerm != 0 && now.Term > ledTerm && now.OtherLeader() == 0
+		if !now.Leads() && !awaitsSuccessor {
+			return
+		}
+		if !s.canElectSuccessor(now.Membership) {
 			return
 		}
 		if now.Leads() {

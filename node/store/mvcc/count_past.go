@@ -42,7 +42,9 @@ func (s Reader) countPast(keys Span) (int64, error) {
 // if that is cheaper.
 func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if earlier, ok := s.store.pastCounts.nearest(s.at, keys); ok {
-		if bytes.Equal(earlier.Lo, keys.Lo) { // countAfter would mistake a nil Lo for "no upper bound"
+		// This is the same span again. countAfter cannot handle that if Lo is nil, because it uses keys.Lo as the end
+		// of a scan, where nil means no upper bound.
+		if bytes.Equal(earlier.Lo, keys.Lo) {
 			return earlier.n, nil
 		}
 		return s.countAfter(earlier, keys)
@@ -53,7 +55,8 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 		return 0, err
 	}
 	// Give up on the events once they cost more than a scan. A scan would visit the present keys and the deleted keys.
-	netDeleted, ok, err := s.netDeletions(keys, present+eventsPerDeletedKey*s.deletedSince(keys))
+	scanCost := present + eventsPerDeletedKey*s.deletedSince(keys) // in events
+	netDeleted, ok, err := s.netDeletions(keys, scanCost)
 	if ok || err != nil {
 		return present + netDeleted, err
 	}

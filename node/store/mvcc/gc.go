@@ -104,7 +104,7 @@ func (p *purgeStep) sweep(events int) error {
 	// Set the position that is right if the phase finishes. If it stops at a limit instead, runPhase overwrites it.
 	p.state.swept = eventPosition{revision: upTo + 1}
 
-	return p.eachBlock(from, events, &p.state.swept, func(last eventPosition, block []byte) error {
+	return p.runPhase(from, events, &p.state.swept, func(last eventPosition, block []byte) error {
 		err := EachEvent(block, func(e Event) bool {
 			p.events++
 			// The block may begin with events that were swept before. Removing their versions again would subtract them
@@ -128,7 +128,7 @@ func (p *purgeStep) drop(events int) error {
 	// As in sweep, assume that the phase will finish.
 	p.state.dropped = eventPosition{revision: p.state.Purged + 1}
 
-	return p.eachBlock(from, events, &p.state.dropped, func(last eventPosition, block []byte) error {
+	return p.runPhase(from, events, &p.state.dropped, func(last eventPosition, block []byte) error {
 		switch {
 		case last.revision > p.state.Purged:
 			return engine.ErrStop
@@ -159,7 +159,7 @@ func (p *purgeStep) drop(events int) error {
 //
 // runPhase stops early once the phase has visited the given number of events or reached MaxPurgeBytes. Only in that
 // case does it set *next, to the position at which the next step continues.
-func (p *purgeStep) eachBlock(
+func (p *purgeStep) runPhase(
 	from eventPosition,
 	events int,
 	next *eventPosition,

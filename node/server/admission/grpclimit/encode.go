@@ -17,6 +17,10 @@ import (
 // ("charged to") the client's account before the response is sent, and is released once its bytes are written. The
 // encoder therefore avoids memory beyond that reservation: it does not hold a large message and its whole encoding at
 // the same time, and it leaves little unused capacity in its buffers.
+//
+// For example, proto.Marshal of a 100 MB range response would need 200 MB: the structs and their encoding. The encoder
+// instead encodes one key-value pair at a time into a list of chunks, and removes each pair from the response, so that
+// the garbage collector can free it. Encoding therefore destroys a large message.
 
 // outgoing is a response together with the memory that is reserved for it.
 type outgoing struct {
@@ -89,7 +93,7 @@ type encoder struct {
 // large parts one by one. The library then encodes what remains.
 func (e *encoder) message(m proto.Message, size int) (err error) {
 	if size > chunkBytes {
-		if page, ok := m.(*pb.RangeResponse); ok && size >= len(page.Kvs)*largeValueBytes {
+		if page, ok := m.(*pb.RangeResponse); ok && hasLargeValues(page, size) {
 			if err := e.largeValues(page); err != nil {
 				return err
 			}
@@ -109,6 +113,11 @@ func (e *encoder) message(m proto.Message, size int) (err error) {
 // key then needs two chunks, whose bookkeeping takes about 100 uncharged bytes. That must be small compared with the
 // value.
 const largeValueBytes = 2 << 10
+
+// hasLargeValues reports whether the pairs in page, whose encoded size is size, average at least largeValueBytes.
+func hasLargeValues(page *pb.RangeResponse, size int) bool {
+	return size >= len(page.Kvs)*largeValueBytes
+}
 
 // The protobuf field numbers of RangeResponse.Kvs and KeyValue.Value.
 const (
@@ -196,7 +205,7 @@ func (e *encoder) makeRoom(bytes int) {
 		return
 	}
 
-	const tagBytes = 16
+	const tagBytes = 16 // enough for the tag and the size that precede each part
 	e.endChunk()
 	part := bytes + tagBytes
 	partsPerChunk := max(1, chunkBytes/part)
