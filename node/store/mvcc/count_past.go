@@ -19,7 +19,16 @@ import (
 //     [f, z) had 95.
 //  3. Scan all keys in the span.
 //
-// In a Reader, s.at is the revision that is being read, and s.revision is the newest revision.
+// The cheapest way is not known in advance, so most functions here take a limit, and return ok = false when they exceed
+// it. countPast chooses the first row that applies:
+//
+//	situation                   way
+//	at most fewEvents events    1
+//	an earlier page is cached   2 or 1, whichever finishes first (countAfter)
+//	otherwise                   1, and 3 if the events turn out to cost more than a scan
+//
+// In a Reader, s.at is the revision that is being read, and s.revision is the newest revision. s.meter limits the work
+// of one request.
 
 // fewEvents is the number of events up to which a count simply reads them all, without using the cache.
 const fewEvents = 256

@@ -15,7 +15,15 @@ import (
 //	sweep   removes replaced versions: put@2 for the event at 5, and put@5 for the event at 7
 //	drop    removes old history blocks, together with the rows of their deletions: delete@7
 //
-// State.swept and State.dropped are the positions in the history at which the two phases continue.
+// State.swept and State.dropped are the positions in the history at which the two phases continue. A position is a
+// revision and the index of an event in it (sub). A block can hold several revisions, and a revision can span several
+// blocks. For example, with Purged = 6:
+//
+//	block   revisions   sweep                      drop
+//	A       2 to 4      all events                 removes the block
+//	B       5 to 9      the events of 5, 6 and 7   keeps the block, because 7 to 9 are still needed
+//
+// After the next compaction, the sweep reads B again, and continues at revision 8.
 //
 // Invariants:
 //   - Every version row is either the current version of a key, or will be removed by a stored event.
@@ -28,7 +36,8 @@ import (
 // the current block.
 const MaxPurgeBytes = 512 << 10
 
-// purgeStep is one commit of GC.
+// purgeStep is one commit of GC. Its index is the tree of regions, the key ranges whose keys the store counts together.
+// Removing deletions can merge small regions.
 type purgeStep struct {
 	db     engine.DB
 	state  *State
