@@ -21,7 +21,9 @@ import (
 // maxPlainTextClients is the maximum length of status.tls.plainTextClients.
 const maxPlainTextClients = 32
 
-// Describe summarizes the stored TLS state s for the planner and for the RaftCluster's status. s may be nil.
+// Describe summarizes the stored TLS state s for the planner and for the RaftCluster's status. s may be nil. Warnings
+// accumulate in the result. Pending explains a change that has not taken effect yet. It holds only one message, so a
+// later check overwrites the message of an earlier check.
 //
 // A change reaches the members in stages. The operator stores it in s and writes it to the members' Secret, and each
 // member later reports that it has loaded the new files. The client TLS mode therefore has three values: wanted by the
@@ -84,8 +86,12 @@ func reportSecretErrors(t *plan.TLS, errs ...error) {
 	}
 }
 
-// describeExpiry adds the earliest expiry of the certificates in use to t, and warns about overdue renewals. The
-// certificates in use are older than those in the state if a Secret cannot be written or a member cannot load it.
+// describeExpiry adds the earliest expiry of the certificates in use to t, and warns about overdue renewals. It cannot
+// take the certificates from s, because a renewal can be stuck at two later stages:
+//  1. A Secret cannot be written. describeExpiry therefore reads the actual Secrets: in.Directory is the content of the
+//     members' Secret, and in.Published is the content of the client Secrets.
+//  2. A member has not loaded its Secret. describeExpiry then assumes that the member still uses the last certificates
+//     that all members had loaded, which expire at s.ConfirmedExpiry.
 func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	inUse := map[string][]byte{
 		"the members' certificate": in.Directory[pki.FileMemberCert],
@@ -157,6 +163,7 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 				until)
 		}
 	}
+	// The old CA is gone from s. The rotation that the status shows lasts until that removal has been delivered too.
 	if in.Cluster.Status.TLS.Rotation != "" && !s.delivered(in) {
 		return api.RotationRetiring, "removing the previous CA: " + s.waitingFor(in)
 	}

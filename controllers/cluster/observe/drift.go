@@ -111,8 +111,16 @@ func (o Observer) read(
 	return true, nil
 }
 
-// compare explains why the existing object have must be applied again, or returns "" if it is up to date. It also
-// records edits in s.Edits, and changes by admission in s.Seen.ChangedByAdmission.
+// compare explains why the existing object have must be applied again, or returns "" if it is up to date:
+//
+//	checksum    difference in the fields            result
+//	any         set by another manager              an edit, which is added to s.Edits
+//	same        a field is gone                     an edit too
+//	different   none, or a field is gone            the desired configuration has changed
+//	same        a value that the operator manages   "", and a note in s.Seen.ChangedByAdmission
+//
+// compare modifies both objects. It first adapts want to the parts of have that an apply must leave alone, and it may
+// clear the managedFields of have.
 func (s *Observation) compare(kind string, have, want client.Object) (string, error) {
 	switch want := want.(type) {
 	case *appsv1.StatefulSet:

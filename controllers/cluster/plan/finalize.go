@@ -37,8 +37,8 @@ import (
 // It is long enough for a node drain, which may happen every day.
 const maxInterruption = 10 * time.Minute
 
-// finalize returns the next step of the finalization, and whether to take it. It is true if the finalization has been
-// requested or is due. Call it only if the planner has nothing else to do.
+// finalize returns the next step of the finalization. The step must be taken only if the boolean result is true. Call
+// finalize only if the planner has nothing else to do.
 func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	upgrade := upgradeStatus(want, seen, now)
 	if upgrade == nil || upgrade.Problem != "" || !seen.isRolledOut(want) {
@@ -77,7 +77,9 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	return s, requested || (due && seen.Blocking.Name == "")
 }
 
-// upgradeStatus computes the new status.upgrade. It returns nil if there is no upgrade to finalize.
+// upgradeStatus computes the new status.upgrade from the stored one. It returns nil if there is no upgrade to finalize,
+// which means that the target is not later than the cluster version. isLater(a, b) reports whether version a is later
+// than version b.
 func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatus {
 	var upgrade api.UpgradeStatus
 	if last := seen.Persisted.Upgrade; last != nil {

@@ -14,8 +14,17 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// addChosenClients adds the client Secrets whose names are specified in the spec. CRD validation ensures that these
-// names differ from each other and from the names of the operator's other Secrets.
+// This file gives applications access to a cluster. An application gets its client certificate in one of two ways:
+//   - It mounts a client Secret that the operator writes. Set.clients lists the Secrets that should exist.
+//   - The kubelet projects a Pod certificate into its Pod. This needs a Kubernetes version with that feature, and an
+//     operator that signs such certificates (Store.Signer). The Pod gets the CAs from a ClusterTrustBundle.
+//
+// Set.state is the cluster's stored TLS state, with its CAs. It is nil if that state has not been created yet or could
+// not be read.
+
+// addChosenClients adds to s.clients the Secrets whose names the user has chosen in the spec. It also records in
+// s.keyNames under which data keys each Secret holds its files. CRD validation ensures that the names differ from each
+// other and from the names of the operator's other Secrets.
 func (s *Set) addChosenClients() {
 	if name := string(s.cluster.Spec.TLS.SharedCASecretName); name != "" {
 		s.clients[name] = userLeaf(api.RootUser)
@@ -31,9 +40,11 @@ func (s *Set) addChosenClients() {
 	}
 }
 
-// addAccessClients adds a client Secret for each ServiceAccount in spec.access that does not specify a Secret. An
-// operator that signs Pod certificates creates no such Secrets. However, it keeps the existing Secrets, because Pods
-// still mount them after a Kubernetes upgrade has made Pod certificates available.
+// addAccessClients adds to s.clients a Secret with a generated name for each ServiceAccount in spec.access for which
+// the user has not chosen a Secret.
+//
+// An operator that signs Pod certificates needs no such Secrets, and creates none. However, it keeps renewing those
+// that exist, because Pods still mount them after a Kubernetes upgrade has made Pod certificates available.
 func (s *Set) addAccessClients() {
 	for _, e := range s.cluster.AccessEntries() {
 		if e.ServiceAccount == "" || e.Certificate != nil {
@@ -48,6 +59,8 @@ func (s *Set) addAccessClients() {
 	}
 }
 
+// leafOf returns the certificate template for an access entry. The certificate identifies the entry's etcd user if it
+// has one, and otherwise its ServiceAccount.
 func leafOf(e api.AccessEntry) pki.Leaf {
 	if e.User != "" {
 		return userLeaf(e.User)
@@ -62,7 +75,8 @@ type trustBundle struct {
 	// object has no UID if the ClusterTrustBundle does not exist. It is nil if the operator does not sign Pod
 	// certificates.
 	object *certificatesv1.ClusterTrustBundle
-	// err is the error from reading the object. It does not stop certificate renewal.
+	// err is the error from reading the object. Only publishTrustBundle reports it, so that it does not stop
+	// certificate renewal.
 	err error
 }
 
@@ -80,6 +94,7 @@ func emptyTrustBundle(cluster client.ObjectKey) *certificatesv1.ClusterTrustBund
 	}
 }
 
+// readTrustBundle reads the ClusterTrustBundle. If it does not exist, the result holds an empty object to be created.
 func (s *Set) readTrustBundle(ctx context.Context, from client.Reader) trustBundle {
 	if !s.store.Signer {
 		return trustBundle{}
@@ -88,15 +103,15 @@ func (s *Set) readTrustBundle(ctx context.Context, from client.Reader) trustBund
 	return trustBundle{object: b, err: client.IgnoreNotFound(from.Get(ctx, client.ObjectKeyFromObject(b), b))}
 }
 
-// trustBundleOutdated reports whether the ClusterTrustBundle, as last read or written, has different CAs than the
-// state.
+// trustBundleOutdated reports whether the ClusterTrustBundle, as last read or written, has different CAs than s.state.
+// It is false if there is no state to compare with.
 func (s *Set) trustBundleOutdated() bool {
 	return s.bundle.object != nil && s.state != nil &&
 		s.bundle.object.Spec.TrustBundle != s.state.TrustBundle()
 }
 
-// publishTrustBundle creates or updates the ClusterTrustBundle to match the state. It fails if the object has changed
-// since it was read.
+// publishTrustBundle creates or updates the ClusterTrustBundle to match s.state. It fails if the object has changed
+// since it was read. s.state must not be nil: the caller, writeAll, publishes nothing without a state.
 func (s *Set) publishTrustBundle(ctx context.Context) error {
 	if s.bundle.object == nil {
 		return nil

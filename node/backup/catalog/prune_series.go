@@ -9,14 +9,28 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// A branch is one history of a cluster in a backup location. A rollback starts a new branch, and a restore starts a new
-// cluster with a branch of its own. A backup schedule prunes its cluster's current branch, and also the branches that
-// this branch has replaced. Otherwise, their backups would never expire. Together, these branches are called the
-// series. This file finds the series, and takes care to leave out an earlier cluster that is still running.
+// This file decides which branches a backup schedule may prune. A branch is one history of a cluster in a backup
+// location. A rollback starts a new branch of the same cluster, and a restore starts a new cluster. The schedule then
+// writes only to the new branch, so the old branch's backups would never expire unless the schedule pruned them too.
+// The current branch and the old branches that are pruned with it are called the series.
+//
+// The danger is that a test restore looks like a real restore, although the original cluster is still in use. For
+// example, cluster A takes hourly backups, the last two at 1:00 and 2:00. Cluster B is restored from A at 2:10, and
+// takes backups every 30 minutes under the same schedule name:
+//
+//	B's backup   is A's branch in B's series?
+//	2:15         no: B has only one backup
+//	2:45, 3:15   no: A's next backup is not overdue yet
+//	3:45         yes, unless A has uploaded anything since B's first backup
+//
+// An old branch must therefore pass two checks. If it belongs to another cluster, that cluster must have missed a
+// backup (stoppedPredecessors). In any case, the branch itself must have ended (hasEnded in findSeries).
+//
+// All times that are compared here come from the object store's clock, because the clusters' clocks may differ.
 
-// findSeries returns the catalogs (listings of one cluster each) and the branches to prune. newest is the backup that
-// the schedule has just taken. The first branch contains newest. It is followed by the branches that it has replaced,
-// newest first. findSeries returns nothing if newest is not listed.
+// findSeries returns the series, and the catalogs (listings of one cluster each) in which it has looked for old
+// branches. newest is the backup that the schedule has just taken. The series begins with the branch of newest,
+// followed by the old branches, latest first. findSeries returns nothing if newest is not listed.
 func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
 	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
@@ -75,6 +89,10 @@ func (c *Catalog) mayHaveGrown() bool {
 // hasMissedBackup reports whether the cluster's next scheduled backup is overdue at the time now. The period is
 // inferred from the last two backups. For example, after backups at 1:00 and 2:00, the next backup counts as missed
 // from 3:30.
+//
+// With fewer than two backups, the period is unknown, and the result is true. A stopped cluster never takes another
+// backup, so false would exempt it from pruning forever. If the cluster is in fact running, hasEnded still protects its
+// branch once it uploads anything.
 func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
 	var times []time.Time
 	for _, b := range c.Branches {
@@ -94,7 +112,9 @@ func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
 	return now.Sub(times[0]) > period+grace
 }
 
-// replacedClusters returns the other clusters that appear in m.Abandoned or m.Replaces.
+// replacedClusters returns the IDs of the other clusters that preceded m's cluster. They come from two lists.
+// m.Replaces has the related branches that existed when m's branch began, by IDs of the form CLUSTER-NUMBER.
+// m.Abandoned has the clusters that a user has explicitly given up for m's cluster.
 func replacedClusters(m format.Manifest) []string {
 	var clusters []string
 	for id := range m.Replaces {

@@ -135,9 +135,8 @@ func (route *Route) checkUnreadable() error {
 
 // unreadableIn performs the check of checkUnreadable for one catalog, and returns the unreadable object's error.
 func (route *Route) unreadableIn(c *Catalog) error {
-	// Decide whether c can hold anything newer than the route's branch. A cluster without a readable branch may belong
-	// to any lineage, so it must be checked. Two kinds of cluster are skipped: an ancestor whose objects could not be
-	// listed, and a cluster that the user has abandoned through an in-place restore or a recovery.
+	// Only the route's lineage matters. A cluster without a readable branch has an unknown lineage, so it is checked
+	// too.
 	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
 	isUnlistedAncestor := c.listErr != nil && route.descendsFrom(c.Cluster) // Route.Unused reports this case
 	if !mayBeOfLineage || isUnlistedAncestor || route.Branch.hasAbandoned(c.Cluster) {
@@ -150,7 +149,13 @@ func (route *Route) descendsFrom(cluster string) bool {
 	return slices.Contains(route.catalog.ancestors, cluster)
 }
 
-// findBases sets Bases, or returns an error if no backup leads to the target state.
+// findBases sets Bases, or returns an error if no backup leads to the target state. For example, with backups at the
+// revisions 10, 30 and 50, and deltas for 11 to 20 and 31 to 60:
+//
+//	target   result
+//	55       the bases 50 and 30; from 10, the deltas have a gap
+//	25       an error, because of that gap
+//	5        an error, because no backup precedes the target
 func (route *Route) findBases(p Point) error {
 	// preceded is set if any backup is old enough, whether or not the deltas after it are complete.
 	preceded := false

@@ -90,7 +90,7 @@ type Service struct {
 	question    raft.Question
 	logIsIntact func() bool // reads the log once, and caches the result
 
-	replaceable atomic.Bool // the store is damaged, and the member is only waiting for its turn
+	replaceable atomic.Bool // the store is damaged, there is a source, and no other member goes first
 	decision    atomic.Pointer[decision]
 }
 
@@ -130,8 +130,14 @@ func (s *Service) Run(ctx context.Context) {
 // awaitTurn restarts the member once it may replace its store. It returns without a restart if an incoming snapshot
 // replaces the store first.
 //
-// In a poll's result, Supported means that another member can send a snapshot, and Denied means that another member is
-// replacing its store or goes first.
+// It polls the other members. In the result, Supported means that another member can send a snapshot. Denied means that
+// another member is replacing its store, or goes first:
+//
+//	Supported   own log is a source   Denied   this member
+//	no          no                    any      waits for a source
+//	yes         any                   yes      waits for its turn
+//	no          yes                   yes      waits for its turn, but only for maxWaitingPolls
+//	either is yes                     no       restarts after confirmingPolls such polls in a row
 func (s *Service) awaitTurn(ctx context.Context) {
 	defer s.replaceable.Store(false)
 
@@ -254,6 +260,8 @@ func (s *Service) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	switch {
 	case replacing || goesFirst:
 		answer.Verdict = raft.VerdictNo
+	// isVerifiedFor is true once the whole store has been checked since this question first arrived. q.Term is no Raft
+	// term here, but the random number that identifies the question.
 	case isMember && canSend && s.checker.isVerifiedFor(from, q.Term):
 		answer.Verdict = raft.VerdictYes
 	}

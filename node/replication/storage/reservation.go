@@ -84,7 +84,8 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 		r.counter = &d.Space.reservedByDeletions
 	}
 
-	// The headroom ensures that large commands leave room for smaller ones.
+	// The headroom ensures that large commands leave room for smaller ones. A repair that deletes keys may take all of
+	// its room, because deleting is the way out of a full disk.
 	headroom := r.bytes
 	if need.isRepairingDeletion {
 		headroom = 0
@@ -103,6 +104,8 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 			others, outcome.ErrBusy)
 	}
 
+	// Charge the expiry to the allowance that all expiries share while the cluster is out of space (see
+	// measureDeletion).
 	if c.IsExpiry() && cluster.Space.Out {
 		d.Space.expired.Add(need.deletionBytes)
 	}
@@ -120,6 +123,7 @@ type demand struct {
 }
 
 // measureDemand computes the demand of c. It returns an error if c would not fit even with no other command in flight.
+// As a side effect, it resets the allowance for lease expiries if the cluster has space.
 func (d *Disk) measureDemand(ctx context.Context, c *command.Command, cluster Cluster) (demand, error) {
 	isRepair := d.Store.Repairs(c)
 	commandBytes, deletesMany := c.DiskBytes()
@@ -149,7 +153,13 @@ func (d *Disk) measureDemand(ctx context.Context, c *command.Command, cluster Cl
 	return need, err
 }
 
-// mayExceedRoom reports whether c is admitted regardless of what other commands have reserved.
+// mayExceedRoom reports whether c is admitted regardless of what other commands have reserved. cluster.Space is the
+// leader's decision for the whole cluster, and d.Space is this member's own disk:
+//
+//	low on space       admitted
+//	the cluster        small repairs, except lease expiries
+//	only this member   every command
+//	neither            no command
 func (d *Disk) mayExceedRoom(c *command.Command, need demand, cluster Cluster) bool {
 	if cluster.Space.Low {
 		// The root user must always be able to free space. Lease expiries are repairs too, but they are not exempt,

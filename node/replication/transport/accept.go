@@ -190,10 +190,17 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 	return notRefused, nil
 }
 
-// checkRollbackReport polls the other members after a dialer has reported that this member's volume was rolled back.
-// The dialer alone is not trusted. The poll's verdict is not needed here: if the report is true, a member at a known
-// address repeats it in the poll's handshake, and that already isolates this member. unjoined is set if this member has
-// no cluster.
+// checkRollbackReport handles a dialer's report that this member's volume was rolled back. A true report must isolate
+// this member, but a dialer alone is not trusted. checkRollbackReport therefore polls the members at known addresses.
+// It ignores their verdict, because the handshakes of the poll do the work:
+//
+//	the other members     this member
+//	know of the rollback  is isolated as soon as one of them repeats the report in its handshake
+//	do not know of it     keeps running
+//	do not answer         trusts the dialer only in the two cases below
+//
+// unjoined is set if this member has no cluster. Nothing happens if another dialer's poll is running, because a real
+// member will dial again.
 func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, report error) {
 	result, _ := t.pollForDialer(cluster, raft.Question{Report: raft.ReportRolledBack})
 	if !result.alone {

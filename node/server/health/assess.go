@@ -220,7 +220,14 @@ func (a *assessor) assess(o observation) Verdict {
 //
 // Sending clients away fails their running requests, so it is worthwhile only if the fault lasts and other members do
 // better. The timer, a.outperformed, measures how long that has been the case. Both results last until the timer is
-// back at 0.
+// back at 0. In each check, the first matching row applies:
+//
+//	situation                                           the timer
+//	not a voter, or the fault has not begun or is over  is reset
+//	other members serve better, or might                counts up, at most to the grace time
+//	there is no leader, so no member can serve          is reset
+//	this member's wait is below the limit again         counts down
+//	this member is stuck, and no peer looks better      pauses
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
 	isVoter := o.voters().Has(o.status.Self)
 	// Either the peers report short waits, or a quorum of them is out of contact and might be serving without us.
@@ -251,6 +258,8 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 		a.outperformed = max(a.outperformed-step, 0)
 	}
 
+	// graceIsOver was computed before the timer moved, so sending clients away starts one check after the timer is
+	// full. Once started, it continues for as long as the timer runs.
 	startsSendingAway := graceIsOver && wait >= a.limit()
 	v.Unhealthy.SendsClientsAway = a.outperformed > 0 && (startsSendingAway || a.last.SendsClientsAway())
 	v.OthersServe = v.Unhealthy.SendsClientsAway && othersServe

@@ -22,9 +22,13 @@ type Chunk struct {
 // Stream reads a range in chunks and passes them to f, which owns them. Together the chunks equal the result of Read. A
 // chunk takes at most the given number of bytes in memory, unless it consists of a single larger key.
 //
-// b.Reserve is called with the size of the largest chunk so far: before the first chunk, and before each larger chunk.
-// That much memory is needed until Stream returns. Both b.Reserve and f may block on the client, because Stream holds
-// no iterator and no row during these calls. Stream stops at their first error, and returns it.
+// b.Reserve is called with the total memory that Stream needs from then on. For example, if bytes is 100, and the keys
+// a, b, c and d take 60, 30, 250 and 20 bytes, the calls are:
+//
+//	b.Reserve(100)   f(a, b)   b.Reserve(250)   f(c)   f(d)
+//
+// Both b.Reserve and f may block on the client, because Stream holds no iterator and no row during these calls. Stream
+// stops at their first error, and returns it.
 //
 // Stream ignores revision filters, and sort orders other than by key, so the caller must reject them. Other errors are
 // ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes, and the errors of ctx and b.Step.
@@ -63,7 +67,7 @@ func (v *View) EachKey(ctx context.Context, key, end []byte, b Budget, f func(ke
 type rangeStream struct {
 	r             *command.RangeRequest
 	maxChunkBytes int // maximum size of a chunk with more than one key, in bytes
-	largest       int // size of the largest chunk so far, in bytes
+	largest       int // memory to reserve: maxChunkBytes, or the size of the largest key if that is more
 	chunk         []KeyValue
 	size          int   // size of chunk, in bytes
 	taken         int64 // keys returned so far, in all chunks

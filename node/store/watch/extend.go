@@ -81,8 +81,9 @@ func (s *Stream) takeSuccessor(r *Response) bool {
 	r.Events = append(r.Events, it.Events...)
 	r.Revision = it.Revision
 	r.successor = it.successor
-	// s.mu.sending is the message whose memory is released when the sender takes the next one. s.mu.joined[0] counts
-	// the responses in it, so that the client gets more time to read it.
+	// s.mu.sending is the message whose memory is released when the sender takes the next one. s.mu.joined counts the
+	// responses that were appended to the current message (index 0) and to the previous message (index 1). Each of them
+	// gives the client more time to read before the stream fails with ErrUnread.
 	s.mu.sending = *r
 	s.mu.joined[0]++
 	s.mu.bytes -= it.bytes

@@ -12,9 +12,15 @@ import (
 // pump is the state of the hub's goroutine, which distributes events to the watchers' queues. No other goroutine
 // accesses it.
 //
-// The pump serves watchers in groups. A group's revision is the last revision that it has delivered, and a watcher's
-// next is the first revision that it still needs. The synced group receives the newest events. A watcher that is behind
-// waits for a catch-up group, which reads older revisions and is merged into the synced group once it has caught up.
+// The pump serves watchers in groups, so that it reads each event once for many watchers. A group's revision is the
+// last revision that it has delivered, and a watcher's next is the first revision that it still needs. The synced group
+// receives the newest events. A catch-up group reads older revisions, and is merged into the synced group once it has
+// caught up. For example, with the synced group at revision 900 and a catch-up group at 500:
+//
+//	a new watcher's next   the watcher
+//	901 or more            joins the synced group
+//	510                    joins the catch-up group, which will soon be there
+//	400                    needs a new catch-up group at 399, and waits if there are too many groups
 //
 // Older revisions come from the ring, which holds the most recent batches of events in memory, or else from the store.
 type pump struct {
@@ -27,13 +33,14 @@ type pump struct {
 	assignNeeded     bool            // assignGroups has to run: waiting has changed, or a catch-up group has ended
 	progressRequests set[*Stream]    // streams with an open progress request
 	progressWatchers set[*watcher]   // watchers with Request.Progress
-	ticks            int64           // Hub.ticks at the last iteration
+	ticks            int64           // Hub.ticks at the last iteration; endUnread runs when it has changed
 	needsRoom        bool            // since the last tick, full queues have slowed down a client that is reading
 }
 
 func (p *pump) run() {
 	for {
 		if p.iterate() {
+			// There may be more to do, so make the select below return at once.
 			wake(p.hub.notify)
 		}
 		select {
@@ -203,8 +210,8 @@ func (p *pump) assignGroups() {
 }
 
 // joinCatchUpGroup adds w to a catch-up group that will soon reach w's next revision, or creates a group at that
-// revision. It returns false if w has to wait because the number of groups is at its limit. If w's next events are
-// compacted and the hub no longer has them, w is canceled.
+// revision. If the events that w needs are gone, it cancels w instead. It returns false only if w must keep waiting,
+// because the number of groups is at its limit.
 func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	ringStart := p.hub.ringStart()
 	inRing := w.next-1 >= ringStart
@@ -214,7 +221,9 @@ func (p *pump) joinCatchUpGroup(w *watcher) bool {
 		return true
 	}
 
-	// Groups that read recent revisions have a separate limit, so that watchers of old revisions cannot starve them.
+	// There are two kinds of group, recent and old, and the limit applies to each kind separately. Watchers of old
+	// revisions therefore cannot starve a watcher that is only slightly behind. A revision is recent if it is in the
+	// ring, or within recentRevisions of the synced group.
 	recent := min(ringStart, p.synced.revision-p.hub.limits.recentRevisions)
 	watcherIsRecent := w.next-1 >= recent
 	groupsOfSameKind := 0
@@ -302,14 +311,15 @@ func (p *pump) advanceCatchUpGroup() bool {
 func (p *pump) answerProgress() {
 	for _, s := range slices.Clone(p.progressRequests.items) {
 		// A progress response promises that all earlier events were sent, so none of the stream's watchers may be
-		// behind.
+		// behind. s.minProgress is the revision that the synced group must reach before an answer is worth trying.
 		if s.behind == 0 && s.minProgress <= p.synced.revision && s.answerProgress(p.synced) {
 			p.progressRequests.remove(s)
 		}
 	}
 }
 
-// notifyIdle sends progress notifications to the watchers that have been idle for the interval.
+// notifyIdle sends a progress notification to each watcher that has been idle for Options.ProgressInterval. If a
+// notification is due but cannot be sent yet, the next tick tries again.
 func (p *pump) notifyIdle(now time.Time) {
 	synced := p.synced
 	for _, w := range p.progressWatchers.items {
