@@ -37,20 +37,14 @@ func Describe(s *State, in Input) plan.TLS {
 		return t
 	}
 
-	want := wantedMode(in.Cluster)
-	t.WantedClients = api.TLSMode(want)
-	t.PublishedClients = api.TLSMode(s.Mode)
-	t.Clients = api.TLSMode(s.ConfirmedMode)
-	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients)
-	t.Status.PlainTextClients, t.Status.RotationRequest = plainTextClients(in.Seen), s.RotationRequest
+	s.describeModes(in, &t)
+	t.Status.PlainTextClients = plainTextClients(in.Seen)
+	t.Status.RotationRequest = s.RotationRequest
 	t.Status.CAExpirationTime = new(metav1.NewTime(expiry(s.MemberIssuer.CA.Cert, s.ClientIssuer.CA.Cert)))
 	t.Status.Rotation, t.Status.Message = s.rotation(in)
-	if s.ConfirmedMode != want || s.Mode != want {
-		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
-	}
 
-	// Report the change as pending until the members present the user's server certificate, because clients may depend
-	// on it. The exception is a user who has set trustDelay, and so expects the old certificate to stay for a while.
+	// A new server certificate from the user is pending until the members present it, because clients may depend on it.
+	// The exception is a user who has set trustDelay, and so expects the old certificate to stay for a while.
 	presented := bytes.Equal(s.Server.Cert, provided.server.Cert) && s.delivered(in)
 	if provided.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
 		t.Pending = fmt.Sprintf("the members do not present the certificate of Secret %s yet: %s",
@@ -61,15 +55,32 @@ func Describe(s *State, in Input) plan.TLS {
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
-	// Warn about a user's Secret once all its CAs are overdue, which means in the last sixth of their lifetime.
-	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
-	for _, o := range []userSecret{provided.member, provided.server, provided.clientCA} {
-		if o.usable() && !slices.ContainsFunc(o.cas, notOverdue) {
+	warnAboutUserCAs(&t, in.Now, provided.member, provided.server, provided.clientCA)
+	return t
+}
+
+// describeModes adds the three values of the client TLS mode to t. A change is pending until they all agree.
+func (s *State) describeModes(in Input, t *plan.TLS) {
+	want := wantedMode(in.Cluster)
+	t.WantedClients = api.TLSMode(want)
+	t.PublishedClients = api.TLSMode(s.Mode)
+	t.Clients = api.TLSMode(s.ConfirmedMode)
+	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients) // keep the old status until a mode is confirmed
+	if s.ConfirmedMode != want || s.Mode != want {
+		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
+	}
+}
+
+// warnAboutUserCAs warns about each user-provided Secret whose CAs are all overdue, which means in the last sixth of
+// their lifetime. If one CA is not overdue, the user has already added a successor.
+func warnAboutUserCAs(t *plan.TLS, now time.Time, secrets ...userSecret) {
+	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, now) }
+	for _, secret := range secrets {
+		if secret.usable() && !slices.ContainsFunc(secret.cas, notOverdue) {
 			t.Warn(fmt.Sprintf("the CA in Secret %s expires at %s: replace it",
-				o.name, formatTime(o.cas[0].NotAfter)))
+				secret.name, formatTime(secret.cas[0].NotAfter)))
 		}
 	}
-	return t
 }
 
 // reportSecretErrors adds the errors from reading user-provided Secrets to t, and skips nil errors. An invalid Secret
@@ -107,19 +118,21 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 		}
 	}
 
-	earliest, digest := expiry(slices.Collect(maps.Values(inUse))...), pki.Digest(s.Directory())
+	earliest := expiry(slices.Collect(maps.Values(inUse))...)
+	currentFiles := pki.Digest(s.Directory())
 	for _, p := range in.Seen.Pods {
-		if p.Report == nil || p.Report.TLS == nil || Uses(p, digest) {
-			continue
+		if p.Report == nil || p.Report.TLS == nil || Uses(p, currentFiles) {
+			continue // the member's files are unknown, or up to date
 		}
 		if problem := p.Report.TLS.Problem; problem != "" {
 			t.Warn(fmt.Sprintf("%s cannot use its new certificates: %s", p.Name, problem))
 		}
 
-		// This member has not loaded the current files, so it may still use the last certificates that all members
-		// confirmed. Their expiry matters only if it is in the future, and not later than the earliest one so far.
-		if !s.ConfirmedExpiry.After(in.Now) || s.ConfirmedExpiry.After(earliest) {
-			continue
+		if !s.ConfirmedExpiry.After(in.Now) {
+			continue // the time is unset or has passed
+		}
+		if s.ConfirmedExpiry.After(earliest) {
+			continue // another certificate expires first
 		}
 		earliest = s.ConfirmedExpiry
 		// As with overdue, warn in the last sixth of the lifetime.
@@ -142,15 +155,17 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 func (s *State) rotation(in Input) (api.RotationStep, string) {
 	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
 	for _, r := range all {
-		switch {
-		case r.Established || r.Replaced: // past the Trusting step
-		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= in.trustDelay(r):
-			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
-		default:
-			until := formatTime(r.DeliveredAt.Add(in.trustDelay(r)))
-			return api.RotationTrusting, fmt.Sprintf(
-				"clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
+		if r.Established || r.Replaced {
+			continue // past the Trusting step
 		}
+
+		inTrustDelay := !r.DeliveredAt.IsZero() && in.Now.Sub(r.DeliveredAt) < in.trustDelay(r)
+		if !inTrustDelay {
+			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
+		}
+		until := formatTime(r.DeliveredAt.Add(in.trustDelay(r)))
+		return api.RotationTrusting, fmt.Sprintf(
+			"clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
 	}
 
 	if slices.ContainsFunc(all, func(r trustedCA) bool { return r.Replaced && r.UnusedAt.IsZero() }) {

@@ -205,18 +205,10 @@ func missingField(have, want any, path string) string {
 	return ""
 }
 
-// missingElement is missingField for lists. For each element of want, it sets i to the index of the matching element of
-// have, or to -1 if there is none.
+// missingElement is missingField for lists.
 func missingElement(have, want []any, path string) string {
-	for i, w := range want {
-		name := nameOf(w)
-		switch {
-		case name == "" && len(have) != len(want): // unnamed elements cannot be matched if the lengths differ
-			i = -1
-		case name == "": // compare with the element at the same index
-		case i >= len(have) || nameOf(have[i]) != name: // try the same index first: mounts can share a name
-			i = slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
-		}
+	for position, w := range want {
+		i := matchingIndex(have, want, position)
 		if i < 0 {
 			return strings.TrimPrefix(path, ".")
 		}
@@ -225,6 +217,25 @@ func missingElement(have, want []any, path string) string {
 		}
 	}
 	return ""
+}
+
+// matchingIndex returns the index of the element of have that corresponds to want[i], or -1 if there is none. Elements
+// with a name are matched by name, because admission may insert others, such as a sidecar container.
+func matchingIndex(have, want []any, i int) int {
+	name := nameOf(want[i])
+	if name == "" {
+		// Only the position identifies the element, and positions are unreliable if the lengths differ.
+		if len(have) != len(want) {
+			return -1
+		}
+		return i
+	}
+
+	// Prefer the same position, because several volume mounts can share a name.
+	if i < len(have) && nameOf(have[i]) == name {
+		return i
+	}
+	return slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
 }
 
 // nameOf returns the "name" field of a list element, or "" if it has none.

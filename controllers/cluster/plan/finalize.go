@@ -56,25 +56,43 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 		return s, true
 	}
 
-	// The user's request counts only if the spec does not roll the upgrade back. With members on 0.3, it counts if the
-	// spec's image is the one in use (seen.Image). It also counts if the spec already asks for 0.4, because that
-	// upgrade is rejected until 0.3 is finalized. It does not count if the spec asks for 0.2.
-	specMinor := minorOf(want.Version)
-	specIsNotOlder := specMinor != nil && !isLater(upgrade.TargetVersion, specMinor.String())
-	staysUpgraded := seen.Image(want) == want.Image || specIsNotOlder
-	requested := want.FinalizeUpgrade == upgrade.TargetVersion && staysUpgraded
-	due := upgrade.InterruptionTime.IsZero() && !upgrade.FinalizationTime.IsZero() &&
-		!now.Before(upgrade.FinalizationTime.Time)
-
 	// Record the decision. An automatic finalization waits while the rollout of another RaftCluster is blocking
-	// (seen.Blocking). UnlessBlocked repeats that check at the time of the write.
+	// (seen.Blocking). UnlessBlocked repeats that check at the time of the write. A user's request does not wait.
+	requested := finalizationRequested(want, seen, upgrade.TargetVersion)
+	automatic := finalizationDue(upgrade, now) && seen.Blocking.Name == ""
 	upgrade.Finalizing = true
 	s.Action = PatchStatus{
 		Image:         seen.Image(want),
 		Upgrade:       upgrade,
 		UnlessBlocked: want.FollowsOperator && !requested,
 	}
-	return s, requested || (due && seen.Blocking.Name == "")
+	return s, requested || automatic
+}
+
+// finalizationRequested reports whether the user has asked to finalize the upgrade to target, and is not rolling that
+// upgrade back. With members on 0.3:
+//
+//	the spec's image   the request
+//	0.2                is ignored, because this is a rollback
+//	0.3                counts
+//	0.4                counts, because that image is rejected until 0.3 is finalized
+func finalizationRequested(want Spec, seen Observation, target string) bool {
+	if want.FinalizeUpgrade != target {
+		return false
+	}
+	if seen.Image(want) == want.Image { // the spec's image is the image in use
+		return true
+	}
+	specMinor := minorOf(want.Version)
+	return specMinor != nil && !isLater(target, specMinor.String())
+}
+
+// finalizationDue reports whether the waiting period for an automatic finalization is over, and is not interrupted.
+func finalizationDue(upgrade *api.UpgradeStatus, now time.Time) bool {
+	if !upgrade.InterruptionTime.IsZero() || upgrade.FinalizationTime.IsZero() {
+		return false
+	}
+	return !now.Before(upgrade.FinalizationTime.Time)
 }
 
 // upgradeStatus computes the new status.upgrade from the stored one. It returns nil if there is no upgrade to finalize,
@@ -87,12 +105,15 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	}
 
 	if seen.allMembersHealthy() {
-		// If the members now run another release, start over with a new target and a new waiting period. A decision to
-		// finalize is kept, however, as long as it is unfinished and the members still support its target.
+		// The target is the highest version that all members support. If they now run another release than the status
+		// records, even another patch release, start over with a new waiting period.
 		supported := seen.supportedByAll()
 		otherRelease := supported != upgrade.TargetVersion || commonVersion(seen) != seen.Persisted.Version
+
+		// Do not start over in the middle of a finalization, because FinalizeUpgrade may already have been sent.
 		unfinished := isLater(upgrade.TargetVersion, seen.clusterVersion())
-		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.TargetVersion, supported)
+		stillSupported := !isLater(upgrade.TargetVersion, supported)
+		staysDecided := upgrade.Finalizing && unfinished && stillSupported
 		if otherRelease && !staysDecided {
 			upgrade = api.UpgradeStatus{TargetVersion: supported}
 		}

@@ -53,7 +53,8 @@ func (s *Set) addAccessClients() {
 
 		// Cluster and namespace names contain no dot, so this name cannot collide with another Secret of the operator.
 		name := fmt.Sprintf("%s-client.%s.%s", s.cluster.Name, e.Namespace, e.ServiceAccount)
-		if !s.store.Signer || s.owned(name) != nil {
+		exists := s.owned(name) != nil
+		if exists || !s.store.Signer {
 			s.clients[name] = leafOf(e)
 		}
 	}
@@ -114,13 +115,13 @@ func (s *Set) trustBundleOutdated() bool {
 // since it was read. s.state must not be nil: the caller, writeAll, publishes nothing without a state.
 func (s *Set) publishTrustBundle(ctx context.Context) error {
 	if s.bundle.object == nil {
-		return nil
+		return nil // the operator does not sign Pod certificates
 	}
 	b := s.bundle.object.DeepCopy()
 	if !s.trustBundleOutdated() && resource.HasMetadata(b.ObjectMeta, s.store.Metadata) {
 		return nil
 	}
-	if s.bundle.err != nil {
+	if s.bundle.err != nil { // without a successful read, it is unknown whether to create or to update
 		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, s.bundle.err)
 	}
 

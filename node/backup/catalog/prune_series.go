@@ -36,6 +36,8 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 	if err != nil {
 		return nil, nil, err
 	}
+	// Branch.Backups includes the backups that a branch has inherited from before a rollback. OwnBackups does not, so
+	// it identifies the branch in which newest was taken.
 	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
 	i := slices.IndexFunc(own.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.OwnBackups(), isNewest) })
 	if i < 0 {
@@ -43,41 +45,69 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 	}
 	current := own.Branches[i]
 
-	// Include earlier clusters only from the schedule's second backup on, and only if they have evidently stopped. The
-	// current cluster may be a test restore of a cluster that is still in use.
-	catalogs := []*Catalog{own}
-	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
-	if slices.ContainsFunc(current.Backups, hasRunBefore) {
-		for _, cluster := range replacedClusters(newest) {
-			// Do not verify signatures, because the earlier cluster may have had another signing key.
-			c, err := r.unverified().RecentCatalog(ctx, cluster)
-			if isInaccessible(err) {
-				continue
-			}
-			if err != nil {
-				return nil, nil, err
-			}
-			// Also leave a cluster alone if it has objects that only a later release can read.
-			hasStopped := c.hasMissedBackup(newest.Schedule, current.lastStored()) && !c.mayHaveGrown()
-			if hasStopped && c.laterReleaseError() == nil {
-				catalogs = append(catalogs, c)
-			}
+	// previous holds the schedule's other backups of this cluster. Inherited backups count, because the schedule has
+	// taken them too.
+	var previous []format.Manifest
+	for _, m := range current.Backups {
+		if m.Schedule == newest.Schedule && !isNewest(m) {
+			previous = append(previous, m)
 		}
 	}
 
-	// A replaced branch b is pruned only if it has evidently ended. Normally current.follows(b) shows that: the current
-	// branch started after b's end.
-	//
-	// After an in-place restore, however, the old cluster counts as replaced even if it kept uploading for a while. Its
-	// branch has ended once a backup of the schedule other than newest is later than b's last object, because b has
-	// then been silent for a whole period of the schedule.
-	hasEnded := func(b *Branch) bool {
-		isLater := func(m format.Manifest) bool { return hasRunBefore(m) && m.Stored.After(b.lastStored()) }
-		return current.Replaces(b) && (current.follows(b) || slices.ContainsFunc(current.Backups, isLater))
+	// A cluster's first backup never prunes another cluster, which has had no time yet to show that it still runs.
+	catalogs := []*Catalog{own}
+	if len(previous) > 0 {
+		now := current.lastStored() // newest was just stored, so this is the present on the object store's clock
+		stopped, err := r.stoppedPredecessors(ctx, newest, now)
+		if err != nil {
+			return nil, nil, err
+		}
+		catalogs = append(catalogs, stopped...)
 	}
-	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !hasEnded(b) })
-	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
-	return catalogs, slices.Insert(replaced, 0, current), nil
+
+	// hasEnded reports whether the current branch has taken the place of b, and b is no longer written to.
+	hasEnded := func(b *Branch) bool {
+		if !current.Replaces(b) {
+			return false // a restore of the newest state would not prefer the current branch to b
+		}
+		if current.follows(b) {
+			return true // the normal case: b has not grown since the current branch began
+		}
+
+		// The user has given up b's cluster, in an in-place restore or a recovery, but one of its members may have kept
+		// uploading. Require a whole period of the schedule without uploads: from a previous backup until newest.
+		return slices.ContainsFunc(previous, func(m format.Manifest) bool { return m.Stored.After(b.lastStored()) })
+	}
+	ended := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !hasEnded(b) })
+	slices.SortStableFunc(ended, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
+	return catalogs, slices.Insert(ended, 0, current), nil
+}
+
+// stoppedPredecessors returns the catalogs of the clusters that newest's cluster has replaced, and that have stopped
+// taking backups by the time now. A cluster is left out in case of doubt, which protects it from pruning.
+func (r Repository) stoppedPredecessors(
+	ctx context.Context, newest format.Manifest, now time.Time,
+) ([]*Catalog, error) {
+	var stopped []*Catalog
+	for _, cluster := range replacedClusters(newest) {
+		// Do not verify signatures, because the earlier cluster may have had another signing key.
+		c, err := r.unverified().RecentCatalog(ctx, cluster)
+		if isInaccessible(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		if !c.hasMissedBackup(newest.Schedule, now) || c.mayHaveGrown() {
+			continue // the cluster might still be running
+		}
+		if c.laterReleaseError() != nil {
+			continue // objects from a later release might depend on the objects that pruning would delete
+		}
+		stopped = append(stopped, c)
+	}
+	return stopped, nil
 }
 
 // mayHaveGrown reports whether the cluster has an unreadable object that is newer than its last branch, which could
@@ -96,7 +126,7 @@ func (c *Catalog) mayHaveGrown() bool {
 func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
 	var times []time.Time
 	for _, b := range c.Branches {
-		for _, m := range b.OwnBackups() {
+		for _, m := range b.OwnBackups() { // b.Backups would count an inherited backup twice
 			if m.Schedule == schedule {
 				times = append(times, m.Stored)
 			}
@@ -106,7 +136,7 @@ func (c *Catalog) hasMissedBackup(schedule string, now time.Time) bool {
 		return true
 	}
 
-	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) }) // newest first
 	period := times[0].Sub(times[1])
 	grace := period / 2 // allows for a backup that takes longer than the previous backup
 	return now.Sub(times[0]) > period+grace

@@ -137,9 +137,18 @@ func (route *Route) checkUnreadable() error {
 func (route *Route) unreadableIn(c *Catalog) error {
 	// Only the route's lineage matters. A cluster without a readable branch has an unknown lineage, so it is checked
 	// too.
-	mayBeOfLineage := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
-	isUnlistedAncestor := c.listErr != nil && route.descendsFrom(c.Cluster) // Route.Unused reports this case
-	if !mayBeOfLineage || isUnlistedAncestor || route.Branch.hasAbandoned(c.Cluster) {
+	mightBeRelated := len(c.Branches) == 0 || c.lineage == route.catalog.lineage
+	if !mightBeRelated {
+		return nil
+	}
+
+	// An ancestor that could not be listed does not block the restore. Route.Unused reports it instead.
+	if c.listErr != nil && route.descendsFrom(c.Cluster) {
+		return nil
+	}
+
+	// The user has given up this cluster, in an in-place restore or a recovery, so its newer backups are unwanted.
+	if route.Branch.hasAbandoned(c.Cluster) {
 		return nil
 	}
 	return c.unreadableSince(route.Branch.lastStored())

@@ -150,19 +150,18 @@ func (s *Service) awaitTurn(ctx context.Context) {
 
 		others := s.poll(ctx)
 		// OutBound is the free space below which the volume counts as full.
-		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
+		bothStoresFit := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
+		hasSource := others.Supported || (bothStoresFit && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 
-		// The source for a new store is either another member, or this member's own complete log if both stores fit.
-		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 		// Answer uses this flag to make members with higher IDs wait. A member that is itself waiting must not set it.
-		s.replaceable.Store(replaceable && !others.Denied)
+		s.replaceable.Store(hasSource && !others.Denied)
 
-		confirmations++
 		waited++
-
-		// Wait for the other member's turn to end. If the own log is the only source, wait only for maxWaitingPolls.
-		mustWait := others.Denied && (others.Supported || waited < maxWaitingPolls)
-		if !replaceable || mustWait {
+		stopsWaiting := !others.Supported && waited >= maxWaitingPolls
+		hasTurn := !others.Denied || stopsWaiting
+		if hasSource && hasTurn {
+			confirmations++
+		} else {
 			confirmations = 0
 		}
 
@@ -218,11 +217,11 @@ func (s *Service) Finish() error {
 //	one member (Supported)    once a snapshot has failed to fit, and no member with a lower ID is replacing its store
 func (s *Service) makeRoom(ctx context.Context) {
 	space := s.cfg.Disk.Space
-	// A snapshot is unfit if it was rejected for lack of space. The second condition anticipates that: at most half of
-	// the volume is usable free space.
+	// The old store is certainly in the way if a snapshot was rejected for lack of space. It might be in the way if at
+	// most half of the volume is usable free space.
 	isInTheWay := s.cfg.Runner.Stats().UnfitSnapshotBytes > 0
-	mayBeInTheWay := space.Free()-space.OutBound() <= space.Size()/2
-	if !s.isQuarantining() || (!isInTheWay && !mayBeInTheWay) {
+	mightBeInTheWay := space.Free()-space.OutBound() <= space.Size()/2
+	if !s.isQuarantining() || (!isInTheWay && !mightBeInTheWay) {
 		return
 	}
 

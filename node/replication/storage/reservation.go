@@ -93,7 +93,8 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 
 	// Add the bytes before checking them. Otherwise two concurrent commands could both take the last free space.
 	others := r.counter.Add(r.bytes) - r.bytes
-	fits := others == 0 || others+r.bytes+headroom <= need.room
+	isAlone := others == 0 // measureDemand has already decided about a command on its own
+	fits := isAlone || others+r.bytes+headroom <= need.room
 	if !fits && !d.mayExceedRoom(c, need, cluster) {
 		r.Release()
 		if cluster.Space.Low && c.Grows() {
@@ -126,10 +127,14 @@ type demand struct {
 // As a side effect, it resets the allowance for lease expiries if the cluster has space.
 func (d *Disk) measureDemand(ctx context.Context, c *command.Command, cluster Cluster) (demand, error) {
 	isRepair := d.Store.Repairs(c)
-	commandBytes, deletesMany := c.DiskBytes()
+	commandBytes, deletesMany := c.DiskBytes() // deletesMany: c deletes ranges or leases
+
+	// Every command starts with the room of an ordinary command, even a repair. Only a repair that deletes ranges or
+	// leases gets the larger room, from measureDeletion below.
+	const asRepair = false
 	need := demand{
 		commandBytes:        commandBytes,
-		room:                d.room(d.Space.Free(), false, cluster),
+		room:                d.room(d.Space.Free(), asRepair, cluster),
 		isRepair:            isRepair,
 		isRepairingDeletion: isRepair && deletesMany,
 	}

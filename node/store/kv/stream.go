@@ -44,7 +44,7 @@ func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b
 	src := v.Within(ctx, b).At(r.Revision)
 	lo, hi, one := command.Bounds(r.Key, r.End)
 	if one {
-		hi = append(slices.Clone(lo), 0)
+		hi = append(slices.Clone(lo), 0) // the range that contains only lo
 	}
 
 	s := rangeStream{r: r, maxChunkBytes: bytes, largest: bytes, hi: hi}
@@ -90,7 +90,7 @@ func (s *rangeStream) run(src mvcc.Reader, lo []byte, b Budget, f func(Chunk) er
 			return f(Chunk{KVs: s.chunk, Last: true, Count: s.count, More: s.taken < s.count && !s.r.CountOnly})
 		}
 
-		if len(s.chunk) > 0 {
+		if len(s.chunk) > 0 { // empty if its first key has to wait for more memory
 			if err := f(Chunk{KVs: s.chunk}); err != nil {
 				return err
 			}
@@ -121,22 +121,22 @@ func (s *rangeStream) visit(src mvcc.Reader, kv KeyValue) error {
 		kv = kv.WithoutValue()
 	}
 
-	// Once the request's limit is reached, the remaining keys are only counted. Otherwise a key starts the next chunk
-	// if it does not fit in this one, or if it is larger than the memory reserved so far, which run then increases.
-	atLimit := s.r.Limit > 0 && s.taken == s.r.Limit
-	size := answerBytes(&kv)
-	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
-	needsMoreRoom := size > s.largest
-	full := !atLimit && (overflows || needsMoreRoom)
-
-	switch {
-	case full:
-		s.next, s.largest = slices.Clone(kv.Key), max(s.largest, size)
-		return engine.ErrStop
-	case atLimit:
+	// Once the request's limit is reached, the remaining keys are only counted.
+	if s.r.Limit > 0 && s.taken == s.r.Limit {
 		rest, err := src.Count(kv.Key, s.hi)
 		s.count += rest
 		return cmp.Or(err, engine.ErrStop)
+	}
+
+	// Leave the key for the next chunk if it does not fit in this one. Do the same if it exceeds the reserved memory,
+	// because run can wait for more memory only between two scans.
+	size := answerBytes(&kv)
+	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
+	needsMoreMemory := size > s.largest
+	if overflows || needsMoreMemory {
+		s.next = slices.Clone(kv.Key)
+		s.largest = max(s.largest, size)
+		return engine.ErrStop
 	}
 
 	kv, err := src.Complete(kv) // copies kv, and reads its value if the scan omitted it

@@ -215,8 +215,9 @@ func (p *pump) assignGroups() {
 func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	ringStart := p.hub.ringStart()
 	inRing := w.next-1 >= ringStart
-	// Compacted events can still be delivered as long as the ring or the hub's history has them.
-	if w.next < p.compacted && !inRing && w.next < p.hub.oldestReadable() {
+	// Compacted events can still be delivered from the ring, or from history that the hub has kept readable.
+	compacted := w.next < p.compacted
+	if compacted && !inRing && w.next < p.hub.oldestReadable() {
 		p.cancel(w, Response{CompactRevision: p.compacted})
 		return true
 	}
@@ -323,14 +324,24 @@ func (p *pump) answerProgress() {
 func (p *pump) notifyIdle(now time.Time) {
 	synced := p.synced
 	for _, w := range p.progressWatchers.items {
-		switch {
-		case w.progressDue == 0: // the watcher is new or has just received an event, so its interval starts now
-		case now.UnixNano() < w.progressDue || !synced.hasCaughtUp(w) || !w.stream.queueProgress(w, synced.revision):
-			continue // not due, or not possible yet: the next tick tries again
+		if w.progressDue == 0 { // the watcher is new or has just received an event
+			p.restartProgressInterval(w, now)
+			continue
 		}
-		w.progressDue = now.UnixNano() + int64(p.hub.opts.ProgressInterval)
-		if p.hub.opts.Rand != nil {
-			w.progressDue += p.hub.opts.Rand.Int64N(int64(p.hub.opts.ProgressInterval)/10 + 1) // up to 10% jitter
+		if now.UnixNano() < w.progressDue || !synced.hasCaughtUp(w) {
+			continue
 		}
+		if queued := w.stream.queueProgress(w, synced.revision); queued {
+			p.restartProgressInterval(w, now)
+		}
+	}
+}
+
+// restartProgressInterval makes w's next progress notification due one interval after now, plus up to 10% jitter.
+func (p *pump) restartProgressInterval(w *watcher, now time.Time) {
+	interval := int64(p.hub.opts.ProgressInterval)
+	w.progressDue = now.UnixNano() + interval
+	if p.hub.opts.Rand != nil {
+		w.progressDue += p.hub.opts.Rand.Int64N(interval/10 + 1)
 	}
 }
