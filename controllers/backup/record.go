@@ -71,8 +71,14 @@ func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unschedu
 	return nil
 }
 
-// endAsRecorded checks whether an unfinished RaftBackup has run before, according to its record. If so, it restores the
-// recorded status or marks the backup as failed, and returns true.
+// endAsRecorded keeps an unfinished RaftBackup from running if its record shows that it has run before. It then sets a
+// final status in b, and returns true:
+//
+//	the record                        b is                            status
+//	is from another namespace         a copy                          failed
+//	has a final status                a backup that lost its status   the recorded status
+//	has no status, and another UID    a copy of an unfinished backup  failed
+//	has no status, and b's UID        the original, still running     unchanged; the result is false
 func endAsRecorded(b *api.RaftBackup) bool {
 	const advice = "it will not run again; to see the stored backups, run raftsman backup list --from LOCATION"
 

@@ -138,8 +138,9 @@ func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	return c.stateCheck.requested, false
 }
 
-// compareState returns this member's own checksum for the heartbeat reply. If the leader reports a divergence, the
-// member verifies it against its own checksum, because the report may refer to a state that has since been replaced.
+// compareState runs on a follower, and returns its checksum for the heartbeat reply. If the leader reports that this
+// member has diverged, compareState also records that. It first verifies the report against its own checksum, because
+// the report may refer to a state that has since been replaced.
 func (c *Core) compareState(b Heartbeat) StateHash {
 	own := c.stateCheck.at(b.StateHash.Index)
 	if b.Diverged && own.Index != 0 && own.Sum != b.StateHash.Sum {

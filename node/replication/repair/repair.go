@@ -259,8 +259,8 @@ func (s *Service) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	switch {
 	case replacing || goesFirst:
 		answer.Verdict = raft.VerdictNo
-	// isVerifiedFor is true once the whole store has been checked since this question first arrived. q.Term is no Raft
-	// term here, but the random number that identifies the question.
+	// isVerifiedFor starts a check of the whole store when a question first arrives, and is true once that check has
+	// passed. q.Term is not a Raft term here, but the random number that identifies the question.
 	case isMember && canSend && s.checker.isVerifiedFor(from, q.Term):
 		answer.Verdict = raft.VerdictYes
 	}

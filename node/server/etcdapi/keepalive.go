@@ -171,6 +171,9 @@ const (
 // failedRenewal records the longest wait of any renewal that failed during the current fault. A client often reopens
 // its stream on the same member, and its leases would not survive the same wait a second time. The first renewal on a
 // new stream therefore skips the waits that have already proved futile.
+//
+// For example, the leader is lost, and the renewal of a short lease fails after lateRenewalTime. The client reconnects
+// to this member. Its next renewal then fails after only minRenewalTime, which leaves it time to try another member.
 type failedRenewal struct {
 	fault  context.Context // identifies the fault; Services.LeaderLost returns a new context for each fault
 	waited time.Duration

@@ -96,7 +96,8 @@ type localAddr struct {
 func (c *conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 
 // Read implements net.Conn. It never reads past the end of a frame, so gRPC has handled each frame before conn examines
-// the next.
+// the next. An iteration at a frame boundary returns no bytes. It only fills c.injected or sets c.unread for the next
+// iteration.
 func (c *conn) Read(b []byte) (n int, err error) {
 	for n == 0 && err == nil && len(b) > 0 {
 		switch {
@@ -189,7 +190,8 @@ func (c *conn) receiveData(f frame) error {
 		announced = int64(binary.BigEndian.Uint32(start[1:]))
 	}
 
-	// ended is nil unless the request is rejected.
+	// charge returns nil if it accepts the frame. If it rejects the request, it returns a channel that is closed when
+	// the stream has ended.
 	ended := c.charge(f, bytes, announced)
 	if ended == nil {
 		return nil
