@@ -108,16 +108,8 @@ func (c *Core) tickStateCheck() {
 		}
 	}
 
-	// Start comparing the newest checksum, unless it is the one that was compared last.
-	missing := slices.ContainsFunc(c.peers, func(p *progress) bool {
-		_, ok := sc.sums[p.id]
-		return !ok
-	})
-	comparisonEnded := sc.requested.Index == 0 || !missing || c.now-sc.requestedAt >= uint64(c.cfg.ElectionTicks)
-	if n := len(sc.hashes); n > 0 && sc.hashes[n-1] != sc.requested && comparisonEnded {
-		sc.requested, sc.requestedAt = sc.hashes[n-1], c.now
-		sc.sums = map[MemberID]uint32{c.cfg.ID: sc.requested.Sum}
-		c.findMajorityHash()
+	if n := len(sc.hashes); n > 0 && sc.hashes[n-1] != sc.requested && !c.comparisonIsRunning() {
+		c.startComparison(sc.hashes[n-1]) // the newest checksum, which has not been compared yet
 	}
 
 	// A diverged leader hands over to a peer that has not diverged.
@@ -127,6 +119,27 @@ func (c *Core) tickStateCheck() {
 	if target := c.bestTransferTarget(); target != nil && target.ready() && !target.differs() {
 		c.startTransfer(target, "its state differs from the majority's")
 	}
+}
+
+// comparisonIsRunning reports whether this leader is still waiting for a peer's checksum. It waits for at most one
+// election timeout, so that a silent peer does not stop all further comparisons.
+func (c *Core) comparisonIsRunning() bool {
+	sc := &c.stateCheck
+	if sc.requested.Index == 0 || c.now-sc.requestedAt >= uint64(c.cfg.ElectionTicks) {
+		return false
+	}
+	return slices.ContainsFunc(c.peers, func(p *progress) bool {
+		_, answered := sc.sums[p.id]
+		return !answered
+	})
+}
+
+// startComparison makes the next heartbeats ask for the peers' checksums at the index of own, the leader's checksum.
+func (c *Core) startComparison(own StateHash) {
+	sc := &c.stateCheck
+	sc.requested, sc.requestedAt = own, c.now
+	sc.sums = map[MemberID]uint32{c.cfg.ID: own.Sum}
+	c.findMajorityHash() // the leader may be a quorum by itself
 }
 
 // hashToCompare returns the checksum to send in a heartbeat to the peer. This is the checksum currently being compared

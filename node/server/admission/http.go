@@ -214,7 +214,8 @@ type body struct {
 func (b *body) decodedGrowth(p []byte) int64 {
 	count := func(c byte) int64 { return int64(bytes.Count(p, []byte{c})) }
 	lists := count('[')
-	if b.hasList = b.hasList || lists > 0; !b.hasList {
+	b.hasList = b.hasList || lists > 0
+	if !b.hasList {
 		return 0
 	}
 	return lists*jsonListBytes + count('{')*MessageBytes + count(',')*ElementBytes

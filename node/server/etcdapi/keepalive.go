@@ -100,18 +100,20 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 
 	var batch []int64
 	defer func() { s.readAhead.Add(-int64(len(batch))) }()
-	for open := true; open || len(batch) > 0; {
-		// A nil channel disables its case: an empty batch is not offered, and a full batch takes no more requests.
+	receiving := true // false once the client's stream has ended
+	for receiving || len(batch) > 0 {
+		// A nil channel disables its case in the select below.
 		in, out := requests, batches
-		if len(batch) == 0 {
-			out = nil
-		} else if !open || len(batch) == maxKeepAliveBatch || s.readAhead.Load() >= maxReadAhead {
-			in = nil
+		switch {
+		case len(batch) == 0:
+			out = nil // there is nothing to offer; the first request is accepted even at maxReadAhead
+		case !receiving, len(batch) == maxKeepAliveBatch, s.readAhead.Load() >= maxReadAhead:
+			in = nil // wait until the batch is taken
 		}
 
 		select {
 		case id, ok := <-in:
-			open = ok
+			receiving = ok
 			if ok {
 				batch = append(batch, id)
 				s.readAhead.Add(1)

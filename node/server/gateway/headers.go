@@ -55,9 +55,9 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 	defer c.mu.Unlock()
 
 	c.lastRead = headerCost(b[max(0, n-readAheadBytes):n])
-	needed := max(c.held, c.lastRead)
-	if !c.handling {
-		needed = c.held + headerCost(b[:n])
+	needed := c.held + headerCost(b[:n]) // incomplete headers accumulate
+	if c.handling {
+		needed = max(c.held, c.lastRead) // the handler charges the body, so only the read-ahead counts
 	}
 	if full := c.holdLocked(needed); full != nil {
 		_ = c.Close() // the bytes are lost, so net/http would report the request as invalid
@@ -71,7 +71,7 @@ func (c *meteredConn) Read(b []byte) (int, error) {
 func (c *meteredConn) holdLocked(needed int64) error {
 	more := max(needed, includedBytes) - max(c.held, includedBytes)
 	switch {
-	case c.account == nil:
+	case c.account == nil: // nothing is charged
 	case more <= 0:
 		c.account.Release(-more)
 	default:
@@ -92,7 +92,7 @@ func (c *meteredConn) setState(state http.ConnState) {
 
 	c.handling = state == http.StateActive || state == http.StateHijacked
 	if c.handling {
-		_ = c.holdLocked(min(c.held, c.lastRead))
+		_ = c.holdLocked(min(c.held, c.lastRead)) // keep only the read-ahead; a decrease cannot fail
 	}
 }
 

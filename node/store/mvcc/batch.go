@@ -105,12 +105,12 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 	written := kv.Meta()
 	b.state.UsedBytes += written.location().rowBytes(kv.Key)
 	switch {
-	case previous.Version == 0:
+	case previous.Version == 0: // the key is new, so the write replaces nothing
 	case previous.ModRevision == kv.ModRevision:
 		// The transaction deletes a key that it has just put, so the deletion overwrites the put's row.
 		b.state.UsedBytes -= previous.location().rowBytes(kv.Key)
 	default:
-		event.SetReplaced(previous)
+		event.SetReplaced(previous) // the previous version stays stored until a compaction
 	}
 
 	if kv.Lease != 0 && kv.Lease != previous.Lease {

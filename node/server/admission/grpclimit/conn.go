@@ -107,9 +107,10 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		case c.unread > 0:
 			n, err = c.in.Read(b[:min(len(b), c.unread)])
 			c.unread -= n
-		// At a frame boundary, pending resets go first. If there are any, the next iteration returns them.
-		case !c.injectResets():
-			err = c.nextFrame()
+		default: // at a frame boundary, where pending resets go before the client's next frame
+			if injected := c.injectResets(); !injected {
+				err = c.nextFrame()
+			}
 		}
 
 		// A timeout that stream.reset has caused only wakes this loop, and must not reach gRPC.
