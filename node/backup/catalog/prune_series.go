@@ -26,7 +26,7 @@ import (
 // An old branch must therefore pass two checks. If it belongs to another cluster, that cluster must have missed a
 // backup (stoppedPredecessors). In any case, the branch itself must have ended (hasEnded in findSeries).
 //
-// All times that are compared here come from the object store's clock, because the clusters' clocks may differ.
+// Manifest.Stored and Branch.lastStored use the object store's clock, so they can be compared between clusters.
 
 // findSeries returns the series, and the catalogs (listings of one cluster each) in which it has looked for old
 // branches. newest is the backup that the schedule has just taken. The series begins with the branch of newest,
