@@ -14,8 +14,15 @@ import (
 
 // The archive consists of deltas, each of which holds the changes in a range of revisions. Deltas can only be restored
 // by replaying them on top of a backup, which is called the base. This file takes base backups on the leader, in the
-// background. A backup is needed if the deltas do not connect to any backup, if replaying them would take too long, or
-// if pruning needs a newer starting point.
+// background. The archive needs a new backup in three cases:
+//
+//	newest backup    deltas           problem                                            field of baseState
+//	revision 50      80 to 100        revisions 51 to 79 cannot be replayed              missing
+//	revision 50      51 to 9000000    the replay would take too long                     replay
+//	very old         all since then   old deltas cannot expire, as the base needs them   neededToPrune
+//
+// The uploader is the leader's loop that stores deltas. It owns baseState, and learns what the backup location holds by
+// listing its objects (a "listing"). A branch is one history of a cluster in that location.
 
 // The pause between backup attempts doubles within these limits, until the archive has the backup that it needs.
 const (
@@ -40,7 +47,8 @@ type baseState struct {
 	// running.
 	result chan backupResult
 	cancel context.CancelFunc
-	// meanwhile holds the deltas that were uploaded during the running attempt.
+	// meanwhile holds the deltas that were uploaded during the running attempt. If the attempt succeeds, replay is
+	// recomputed from the new backup and these deltas.
 	meanwhile []format.Delta
 
 	// pause is the current delay between attempts, and nextAttempt is when it ends.
@@ -87,7 +95,8 @@ func (b *baseState) await(ctx context.Context) {
 // a delta, so that the backup is assigned to that branch.
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
-	// If a copy of this cluster is archiving to the same location, a backup would start a new branch.
+	// duplicates.problem is set if a copy of this cluster is archiving to the same location. A backup would then start
+	// a new branch, so none is taken.
 	if !u.wantsBackup() || b.result != nil || time.Now().Before(b.nextAttempt) || u.duplicates.problem != nil {
 		return
 	}
@@ -118,8 +127,9 @@ func (u *uploader) backupEnded(result backupResult) {
 	b.result = nil
 	b.meanwhile = nil
 
-	// If the backup only shortens the replay, update the state without listing the location. Under heavy writes this
-	// happens every few minutes, and listing such a large archive would delay the uploads.
+	// The common case: the deltas already connected to a backup, and the new backup is on the same branch. It only
+	// shortens the replay, so update the state without a listing. Under heavy writes this happens every few minutes,
+	// and listing such a large archive would delay the uploads.
 	shortensReplay := result.err == nil && !b.missing && result.manifest.Branch == u.branch
 	if shortensReplay {
 		b.replay = catalog.Replay{Base: result.manifest}
@@ -129,7 +139,8 @@ func (u *uploader) backupEnded(result backupResult) {
 		return
 	}
 
-	// The backup has failed, or it may not connect to the deltas. Delay the next attempt in either case.
+	// The backup has failed, or it is not known yet whether the deltas connect to it. Delay the next attempt even after
+	// a success, because backups that never connect would otherwise be taken without a pause.
 	b.pause = min(max(2*b.pause, minBackupPause), maxBackupPause)
 	b.nextAttempt = time.Now().Add(b.pause)
 

@@ -12,14 +12,21 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// boundInterval is how often the size of the retained history is checked. Compacted history is only measured at the
-// second check after the compaction. By then it has usually been archived, and does not have to be read.
+// boundInterval is how often the size of the retained history is checked.
 const boundInterval = 5 * time.Second
 
 // retention prevents the store from purging compacted history that has not been archived yet, up to a size limit. A
 // compaction only hides old revisions from clients. The purge, which follows later, deletes them from disk. The archive
 // is the continuous backup to which the leader uploads all changes. Followers retain history too, because any of them
-// may become the next leader.
+// could become the next leader.
+//
+// For example, with the archive at revision 100 and a compaction at revision 151:
+//
+//	up to 100     released: the store is allowed to purge it
+//	101 to 150    retained only for the archive; this part counts towards the limit
+//	from 151      not compacted, so the store keeps it anyway
+//
+// If the middle part exceeds the limit, it is abandoned: it is released too, and the archive gets a gap.
 type retention struct {
 	member Member
 	// uploadWanted signals the uploader to upload immediately instead of waiting for its interval.
@@ -57,7 +64,8 @@ func (r *retention) released() kv.Revision {
 // revision, so only the history up to Compacted()-1 could be purged.
 func (r *retention) holdsHistory() bool { return r.member.Store.Compacted()-1 > r.released() }
 
-// span is a measured part of the retained history, which starts after the previous span and ends at last.
+// span records the size of a part of the retained history, so that no part is read twice. It starts after the previous
+// span, and ends at last. A span that is only partly released still counts in full.
 type span struct {
 	last  kv.Revision
 	bytes int64
@@ -65,10 +73,13 @@ type span struct {
 
 // enforceBound releases all retained history whenever it exceeds Member.RetainBytes, until ctx is done. Keeping a part
 // of the history would be useless, because the archive would have a gap anyway.
+//
+// Measuring the history means reading it. Each round therefore first wakes the uploader and waits for one interval. By
+// then the history has usually been archived, and nothing is left to measure.
 func (r *retention) enforceBound(ctx context.Context) {
 	var measured []span
 	for {
-		// Read the compacted revision before sleeping, so that the uploader gets one interval to archive that history.
+		// Read this before sleeping. History that is compacted during the sleep is left to the next round.
 		purgeable := r.member.Store.Compacted() - 1
 		if r.holdsHistory() {
 			// Upload early. With a long upload interval, the history could exceed the limit no matter how fast the

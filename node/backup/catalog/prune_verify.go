@@ -23,8 +23,10 @@ import (
 // verifyAnchors verifies the plan's anchors in c, and adds any necessary substitutes to the plan. It returns an error
 // if the object store fails.
 //
-// outdated is true if the plan counted a backup as intact that turned out to be unusable. That backup is then flagged
-// in c, and the caller must plan again. In the second round the anchor is known to be damaged, and gets substitutes.
+// If outdated is true, the caller must plan again and then call verifyAnchors again. In the example with a damaged C:
+//
+//  1. The first plan counts C as intact. Verification fails, which flags C as suspect in c, and outdated is true.
+//  2. The second plan knows that C is not intact. Verification fails again, and C now gets its substitutes.
 func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog) (outdated bool, _ error) {
 	for _, b := range c.Branches {
 		// p.series holds the branches (histories) that this plan prunes.
@@ -60,10 +62,16 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 	return false, nil
 }
 
-// anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. There are two kinds:
+// anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. Several schedules with
+// different retention can share a branch, so expired backups can lie between kept backups:
 //
-//   - The first kept backup after a deleted backup or after deleted deltas.
-//   - The last kept backup before a deleted backup, if the deltas can lead from it to the deleted backup's state.
+//		backup  A     B     C        D        E     F
+//		plan    kept  kept  expired  expired  kept  kept
+//
+//	  - E is an anchor, because it is the first kept backup after a deletion. If the plan deletes the oldest deltas, A is
+//	    an anchor for the same reason.
+//	  - B is an anchor if the archive reaches back to C or D, because their states will then be restored from B and the
+//	    deltas. B is found once for C and once for D, so duplicates are removed at the end.
 func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 	previous := -1 // index of the last kept backup
 	followsDeletion := p.cutsArchive(c)
@@ -103,7 +111,9 @@ func (p *prunePlan) retainsUnreadableBefore(c *Catalog, m format.Manifest) bool 
 	return slices.ContainsFunc(c.untrusted, func(u format.Manifest) bool { return isRetained(u.Stored) })
 }
 
-// keepSubstitute keeps the first of the candidates that is usable, and that is not older than the start of the archive.
+// keepSubstitute verifies the candidates in order, and changes the plan to keep the first usable one. It skips backups
+// from before the start of the archive, because no deltas lead from them to other states. Finding no substitute is not
+// an error.
 func (r Repository) keepSubstitute(
 	ctx context.Context, p *prunePlan, c *Catalog, candidates iter.Seq2[int, format.Manifest],
 ) error {

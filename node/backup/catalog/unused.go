@@ -13,8 +13,17 @@ import (
 //
 // The location holds backups (full snapshots) and deltas (the changes in a range of revisions, with marks that map
 // times to revisions). A branch is one history of a cluster. A lineage is a cluster together with the clusters that
-// were restored or recovered from it. A Route is the plan for one restore: it restores route.Revision of route.Branch,
-// and route.all holds the catalogs of all clusters in the location.
+// were restored or recovered from it. A Route is the plan for one restore: it restores route.Revision of route.Branch.
+// route.catalog lists the objects of that branch's cluster, and route.all holds the catalogs of all clusters.
+//
+// For example, a restore of revision 100 of branch A-1 (the first branch of cluster A) warns in these cases:
+//
+//	the location also holds                                              reported by
+//	deltas of A-1 up to revision 120                                     laterStateNotes
+//	a more recent backup of A-1 with revision 40                         rollbackNotes
+//	branch A-2, or branch B-1 of a cluster that was restored from A      otherBranchNotes
+//	a more recent backup that cannot be read                             describeUnusable
+//	an unrelated cluster that began after A-1 ended, at revision 100     otherClusterNotes
 
 // Unused returns a warning for each piece of data that the restore does not use, and that is or may be newer than the
 // restored state. restored and authVersion are the time of that state and the version of its users and roles.
@@ -99,9 +108,12 @@ func (route *Route) alternativesToSalvage() (notes []string) {
 	return notes
 }
 
-// wasDiscarded reports whether b belongs to another cluster whose data the user has already chosen to discard, so that
-// b needs no warning. Every in-place restore leaves such a branch behind. If b received writes after that restore, and
-// is also newer than the restored state, it does not count as discarded.
+// wasDiscarded reports whether the user has already chosen to discard the data of branch b, so that b needs no warning.
+// That choice is an in-place restore, which "abandons" the old cluster and replaces it with a new cluster. A branch of
+// an abandoned cluster counts as discarded in two cases:
+//
+//  1. It ended no later than the restored state.
+//  2. It has received no writes since the in-place restore.
 func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 	if b.Cluster == route.Branch.Cluster {
 		return false
@@ -110,8 +122,8 @@ func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 		return true
 	}
 
-	// A backup from after an in-place restore (Abandoned is set) records where b ended at the time. b has no writes
-	// beyond that end.
+	// Case 2. The new cluster's backups list the abandoned clusters in Abandoned. They also record in Replaces where
+	// each old branch ended at the time.
 	discards := func(m format.Manifest) bool {
 		end := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 		return m.ClusterID != b.Cluster && len(m.Abandoned) > 0 && end.Revision >= b.End.Revision
@@ -124,12 +136,17 @@ func (route *Route) wasDiscarded(b *Branch, restored time.Time) bool {
 // describeOther returns a warning about b, which is a branch of the route's lineage. It returns "" if b is the route's
 // own branch, or if the route's branch includes all of b's writes.
 //
-// A successor cluster may have started from the end of b, from an earlier state, or from a later state that only a
-// surviving member had. For example, if cluster B succeeds cluster A:
+// The hard case is a branch of an ancestor. Suppose that cluster B succeeded cluster A. B's manifests record the
+// revision of A that B started from, but not the branch. If A has several branches (siblings), B's source has to be
+// inferred from their ends. A restore of B treats branch A-1, which ends at revision 100, as follows:
 //
-//	branch A-1 ends at  B started from  a restore of B warns about
-//	100                 100 or 105      nothing
-//	100                 10              A-1
+//	B started from  A-2 ends at     warning about A-1
+//	100             no A-2          no: B continues A-1
+//	105             no A-2          no: B was recovered from a member that had more than the archive
+//	10              no A-2          yes: B lacks revisions 11 to 100
+//	100             100             yes: B's source could be either branch
+//	105             any revision    yes: A-2 is the later branch, and so the more likely source
+//	unknown         any revision    yes
 func (route *Route) describeOther(b *Branch) string {
 	if b == route.Branch {
 		return ""
@@ -139,11 +156,7 @@ func (route *Route) describeOther(b *Branch) string {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
 
-	// b belongs to an ancestor of the restored cluster. The manifests of that ancestor's successor record the revision
-	// that it started from (inherited), but not the branch. b needs no warning if both of these hold:
-	//
-	//   - The successor started at or after the end of b.
-	//   - No sibling, which is another branch of b's cluster, is as likely to have been the successor's source.
+	// b belongs to an ancestor. inherited is the column "B started from" in the table.
 	successor, inherited := route.successorOf(b.Cluster)
 	siblings := slices.DeleteFunc(route.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b

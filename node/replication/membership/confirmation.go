@@ -15,8 +15,15 @@ import (
 
 // A peer can report things about this member that would stop the member or change its data directory, for example that
 // it was removed or that its volume was rolled back. A single faulty peer must not have that power. Such a report
-// therefore stays pending while the member polls the other members, and takes effect only once a quorum confirms it.
-// reports.go defines the effect of each kind of report.
+// therefore stays pending while the member polls the other members. Each poll has one of these results:
+//
+//	result       meaning                              what happens
+//	Confirmed    a quorum agrees with the report      the callback Confirmed runs, and polling ends
+//	Refuted      a quorum disagrees                   the report is dropped, but a peer can raise it again
+//	neither      too few members have answered so     the report is polled again
+//
+// Independently of that, a report is Supported if at least one member agrees. reports.go defines the callbacks for each
+// kind of report. The type raft.Report is the kind of a report, such as ReportRemoved.
 
 // PendingReport is a peer's report about this member that has not been confirmed yet.
 type PendingReport struct {
@@ -29,7 +36,8 @@ type PendingReport struct {
 	Confirmed func()
 }
 
-// Isolation describes why a member has closed its peer connections until it restarts.
+// Isolation describes why a member has closed its peer connections until it restarts. The code that isolates the member
+// sets it. Nothing in this file reads it.
 type Isolation struct {
 	Report  raft.Report // 0 if the cause is another cluster
 	Problem string
@@ -64,7 +72,8 @@ func (c *PendingReports) Add(report PendingReport) {
 	}
 }
 
-// moveTo moves the newly added reports into open.
+// moveTo moves the newly added reports into open, which holds the reports that CheckReports is polling. Only the
+// goroutine of CheckReports uses open, so polls need no lock and Add never waits for a poll.
 func (c *PendingReports) moveTo(open map[raft.Report]PendingReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,6 +96,7 @@ func (s *Service) CheckReports(ctx context.Context) {
 		s.PendingReports.moveTo(open)
 
 		for kind, report := range open {
+			// The callback has already run for this kind of report, and must not run twice.
 			if confirmed[kind] {
 				delete(open, kind)
 				continue
@@ -115,8 +125,11 @@ func (s *Service) checkReport(ctx context.Context, report PendingReport) transpo
 	return result
 }
 
-// poll asks the other members the question q. For a removal or a divergence (a store whose state differs from the
-// majority's), it first completes q from this member's own state, which may already settle the question.
+// poll asks the other members the question q. An empty result means that the question is still open. For a removal or a
+// divergence (a store whose state differs from the majority's), poll first completes q from this member's own state,
+// which can already settle the question.
+//
+// If a quorum refutes a divergence, poll also clears this member's record of that divergence.
 func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResult {
 	own, err := s.Runner.CoreStatus(ctx)
 	if err != nil {

@@ -206,8 +206,12 @@ func (s *Salvager) readVersion(from *lsm.SalvageReader) error {
 	}, func([]byte) {})
 }
 
-// readMeta reads the row with the store's revision and applied index. The position is unknown if a gap precedes that
-// row, or takes its place. If there is neither the row nor a gap, the store is simply empty.
+// readMeta reads the row with the store's revision and applied index, and sets knowsPosition:
+//
+//	the scan finds                             knowsPosition
+//	the row, and no gap before it              true
+//	a gap before the row, or instead of it     false
+//	neither the row nor a gap                  true: the store is empty
 func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	s.knowsPosition = true
 	found := false
@@ -225,8 +229,10 @@ func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	return err
 }
 
-// copyVersion copies a version row, unless it is newer than the store's revision. Such a row belongs to a large
-// deletion that was being written in several parts, and was never completed.
+// copyVersion copies a version row that was written at revision at. It skips a row that is newer than the store's
+// revision. Such a row belongs to a large deletion that was being written in several parts, and was never completed.
+//
+// If the store's revision is lost, no row is skipped, and the highest revision of any row becomes the store's revision.
 func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err error) {
 	if s.knowsPosition && at > s.meta.Revision {
 		return false, nil
@@ -293,9 +299,15 @@ func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
 }
 
 // fillGaps recovers the keys in gaps from the history, which is a second copy of the recent writes, in revision order.
-// An event is known to be its key's newest only if all later events are readable, so fillGaps uses only the events
-// after the last gap in the history itself. It reports the gaps as losses, unless the history is complete and thus
-// contains all their keys.
+// The history can have a gap of its own:
+//
+//	history:  b@2  c@3  (unreadable)  c@7
+//
+// c@7 is certainly the newest version of c, so it is recovered. b@2 is not used, because the unreadable part could hold
+// a later write to b. fillGaps therefore uses only the events after the history's last gap.
+//
+// The gaps are still reported as losses, because they could have held keys that the history lacks. The exception is a
+// complete history, which contains every key.
 func (s *Salvager) fillGaps(from *lsm.SalvageReader, gaps []Loss) error {
 	// The first pass only finds the end of the last gap in the history. The second pass copies the events after it.
 	var intactFrom []byte
@@ -338,7 +350,8 @@ func (l Loss) encloses(key []byte) bool {
 	return bytes.Compare(l.Key, key) < 0 && (l.End == nil || bytes.Compare(key, l.End) < 0)
 }
 
-// copyOtherRows copies values, leases, users and deduplication windows.
+// copyOtherRows copies large values, leases, users and deduplication windows. A window records which commands were
+// already applied, so that a command that was proposed twice takes effect once.
 func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	var usersLost bool
 	err := errors.Join(
