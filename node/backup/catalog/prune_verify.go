@@ -44,22 +44,37 @@ func (r Repository) verifyAnchors(ctx context.Context, p *prunePlan, c *Catalog)
 				return true, nil
 			}
 
-			// Keep an earlier backup in place of a damaged anchor, or in place of a retained backup whose manifest is
-			// unreadable.
-			if !usable || p.retainsUnreadableBefore(c, anchor) {
-				err = r.keepSubstitute(ctx, p, c, slices.Backward(b.Backups[:i]))
-			}
-			if !usable && err == nil {
-				// Keep a later backup too. There may be no earlier backup, and the anchor's schedule retains the later
-				// states.
-				err = r.keepSubstitute(ctx, p, c, slices.All(b.Backups[i+1:]))
-			}
-			if err != nil {
+			if err := r.keepSubstitutesFor(ctx, p, c, b, i, usable); err != nil {
 				return false, err
 			}
 		}
 	}
 	return false, nil
+}
+
+// keepSubstitutesFor keeps the substitutes that the anchor b.Backups[i] needs, if any. usable is the result of
+// verifying the anchor.
+func (r Repository) keepSubstitutesFor(
+	ctx context.Context, p *prunePlan, c *Catalog, b *Branch, i int, usable bool,
+) error {
+	earlier := slices.Backward(b.Backups[:i])
+	later := slices.All(b.Backups[i+1:])
+
+	if usable {
+		// A backup with an unreadable manifest is missing from b.Backups, so it is never an anchor. If it is too recent
+		// to expire, its state must stay restorable. That takes a backup from before the anchor.
+		if p.retainsUnreadableBefore(c, b.Backups[i]) {
+			return r.keepSubstitute(ctx, p, c, earlier)
+		}
+		return nil
+	}
+
+	// An earlier backup and the deltas after it can reproduce the damaged anchor's state.
+	if err := r.keepSubstitute(ctx, p, c, earlier); err != nil {
+		return err
+	}
+	// There might be no usable earlier backup, so the states after the anchor need a verified backup too.
+	return r.keepSubstitute(ctx, p, c, later)
 }
 
 // anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. Several schedules with

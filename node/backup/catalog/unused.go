@@ -28,56 +28,83 @@ import (
 // Unused returns a warning for each piece of data that the restore does not use, and that is or may be newer than the
 // restored state. restored and authVersion are the time of that state and the version of its users and roles.
 func (route *Route) Unused(restored time.Time, authVersion uint64) []string {
-	notes := route.alternativesToSalvage()
-	// Report later states of the same branch.
+	return slices.Concat(
+		route.alternativesToSalvage(),
+		route.laterStateNotes(authVersion),
+		route.rollbackNotes(),
+		route.otherBranchNotes(restored),
+		route.otherClusterNotes(restored),
+	)
+}
+
+// laterStateNotes warns if the restored branch continues after the restored state. A change of users or roles does not
+// create a revision, so it is checked separately.
+func (route *Route) laterStateNotes(authVersion uint64) []string {
 	end := route.Branch.End
 	switch {
 	case end.Revision > route.Revision:
-		notes = append(notes, fmt.Sprintf("branch %s continues up to revision %d of %s",
-			route.Branch.ID, end.Revision, format.Time(end.Time)))
+		return []string{fmt.Sprintf("branch %s continues up to revision %d of %s",
+			route.Branch.ID, end.Revision, format.Time(end.Time))}
 	case end.AuthVersion > authVersion:
-		notes = append(notes,
-			fmt.Sprintf("branch %s has newer users and roles, as of %s", route.Branch.ID, format.Time(end.Time)))
+		return []string{
+			fmt.Sprintf("branch %s has newer users and roles, as of %s", route.Branch.ID, format.Time(end.Time)),
+		}
 	}
+	return nil
+}
 
-	// Report a backup that is newer but has a lower revision. This happens if the cluster was rolled back, and the
-	// writer continued the branch because it could not read the newest backup.
-	//
-	// Such a backup started after the branch's last mark (end.Time). However, so may an ordinary backup, because a
-	// delta's last writes follow its last mark. The backup must therefore also have been stored after all deltas.
+// rollbackNotes warns about a backup of the restored branch that is more recent than the branch's end, but has a lower
+// revision. A rollback normally starts a new branch. However, a writer that cannot read the newest backup does not
+// notice the rollback, and continues the old branch.
+func (route *Route) rollbackNotes() []string {
 	deltas := route.Branch.OwnDeltas()
-	isLater := func(m format.Manifest) bool {
-		storedLater := func(d format.Delta) bool { return d.Stored.After(m.Stored) }
-		return m.Revision < route.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(deltas, storedLater)
-	}
-	if i := slices.IndexFunc(route.Branch.Backups, isLater); i >= 0 {
-		m := route.Branch.Backups[i]
-		notes = append(notes, fmt.Sprintf("backup %s was taken at %s, but has the lower revision %d, "+
-			"for example after a rollback",
-			m.Name, format.Time(m.Started), m.Revision))
-	}
+	for _, m := range route.Branch.Backups {
+		if m.Revision >= route.Revision || !m.Started.After(route.Branch.End.Time) {
+			continue
+		}
 
-	// Report the other branches of this cluster and its related clusters.
+		// End.Time is only the time of the last mark, and a delta can hold writes after its last mark. If a delta was
+		// stored after the backup, those writes explain the higher revision without a rollback.
+		if slices.ContainsFunc(deltas, func(d format.Delta) bool { return d.Stored.After(m.Stored) }) {
+			continue
+		}
+
+		return []string{fmt.Sprintf("backup %s was taken at %s, but has the lower revision %d, "+
+			"for example after a rollback",
+			m.Name, format.Time(m.Started), m.Revision)}
+	}
+	return nil
+}
+
+// otherBranchNotes warns about the other branches of the restored lineage.
+func (route *Route) otherBranchNotes(restored time.Time) (notes []string) {
 	for _, b := range route.lineage() {
 		if note := route.describeOther(b); note != "" && !route.wasDiscarded(b, restored) {
 			notes = append(notes, note)
 		}
 	}
+	return notes
+}
 
-	// Report unusable objects, and unrelated clusters that may be successors.
+// otherClusterNotes checks every cluster in the location for data that has no known place in the restored lineage.
+func (route *Route) otherClusterNotes(restored time.Time) (notes []string) {
 	for _, c := range route.all {
+		// Within the lineage, an unusable object matters only if it could be newer than the restored state.
 		if c.lineage == route.catalog.lineage {
 			notes = append(notes, c.describeUnusable(restored)...)
 			continue
 		}
-		if len(c.Branches) == 0 { // the user may have meant this cluster, no matter how old it is
+
+		// A cluster without any usable object could be the one that the user meant, no matter how old it is.
+		if len(c.Branches) == 0 {
 			notes = append(notes, c.describeUnusable(time.Time{})...)
 			continue
 		}
 
-		// A cluster that was imported from a snapshot file has no recorded ancestor, because the file contains no
-		// cluster ID.
-		if revision, began := c.Branches[0].Beginning(); revision >= route.Revision && began.After(end.Time) {
+		// A cluster that looks unrelated could be a successor that was imported from a snapshot file. Such a file
+		// contains no cluster ID, so no ancestor is recorded.
+		revision, began := c.Branches[0].Beginning()
+		if revision >= route.Revision && began.After(route.Branch.End.Time) {
 			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this cluster",
 				c.Cluster, format.Time(began)))
 		}

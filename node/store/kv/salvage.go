@@ -249,53 +249,78 @@ func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err
 //	damaged:           ########
 //	result:  a@9, d@5, and unknown keys after a and before d
 func (s *Salvager) copyKeys(from *lsm.SalvageReader) error {
-	var gaps []Loss
-	var openGap *Loss     // the gap that the scan is currently in
-	var resumed []byte    // the row key at which the scan resumed after the last gap
-	var lastCopied []byte // the last row that was copied
+	scan := keyScan{salvager: s}
+	err := from.Rows(mvcc.KindVersion, scan.onRow, scan.onGap)
 
-	// engine.Split cuts the revision off a row key. What remains identifies the user's key, and sorts before all its
-	// versions. If it sorts before resumed, the key's newest version may have been in the gap.
-	hasLastKey := func(row []byte) bool {
-		return lastCopied != nil && bytes.HasPrefix(row, lastCopied[:engine.Split(lastCopied)])
-	}
-	onGap := func(resume []byte) {
-		resumed = bytes.Clone(resume)
-		if openGap != nil || hasLastKey(resume) { // within the last copied key, only older versions are lost
-			return
-		}
-		openGap = &Loss{Kind: LostKeys}
-		if lastCopied != nil {
-			openGap.Key = bytes.Clone(mvcc.KeyOf(lastCopied))
-		}
-	}
-
-	err := from.Rows(mvcc.KindVersion, func(row, value []byte) error {
-		revision, err := mvcc.RevisionOf(row)
-		beginsInGap := bytes.Compare(row[:engine.Split(row)], resumed) < 0
-		if err != nil || beginsInGap || hasLastKey(row) {
-			return err
-		}
-
-		copied, err := s.copyVersion(row, value, revision)
-		if !copied {
-			return nil
-		}
-		lastCopied = append(lastCopied[:0], row...)
-		if openGap != nil {
-			openGap.End = bytes.Clone(mvcc.KeyOf(row))
-			gaps, openGap = append(gaps, *openGap), nil
-		}
-		return err
-	}, onGap)
-
-	if openGap != nil {
-		gaps = append(gaps, *openGap)
+	gaps := scan.gaps
+	if scan.openGap != nil { // the last gap extends to the end of the key space
+		gaps = append(gaps, *scan.openGap)
 	}
 	if err != nil || len(gaps) == 0 {
 		return err
 	}
 	return s.fillGaps(from, gaps)
+}
+
+// keyScan is the state of copyKeys. It turns gaps between rows into losses between keys. A loss opens at the last key
+// that was copied before a gap, and closes at the first key that is copied after the gap.
+//
+// A row key consists of a prefix that identifies the user's key, and a revision. engine.Split returns the length of
+// the prefix. The prefix alone sorts before all versions of the key.
+type keyScan struct {
+	salvager   *Salvager
+	gaps       []Loss // the losses that are closed
+	openGap    *Loss  // the loss whose End is not known yet, or nil
+	resumed    []byte // the row key at which the scan resumed after the last gap
+	lastCopied []byte // the row key that was copied last
+}
+
+// onRow copies a readable row if it is certain to be the newest version of its key.
+func (k *keyScan) onRow(row, value []byte) error {
+	revision, err := mvcc.RevisionOf(row)
+	if err != nil {
+		return err
+	}
+	if k.belongsToLastKey(row) {
+		return nil // an older version, like a@4 in the example
+	}
+	if prefix := row[:engine.Split(row)]; bytes.Compare(prefix, k.resumed) < 0 {
+		return nil // a newer version could be in the gap, like c@7 for c@3
+	}
+
+	copied, err := k.salvager.copyVersion(row, value, revision)
+	if !copied {
+		return nil
+	}
+
+	k.lastCopied = append(k.lastCopied[:0], row...)
+	if k.openGap != nil {
+		k.openGap.End = bytes.Clone(mvcc.KeyOf(row))
+		k.gaps = append(k.gaps, *k.openGap)
+		k.openGap = nil
+	}
+	return err
+}
+
+// onGap records that rows before the row key resume are unreadable.
+func (k *keyScan) onGap(resume []byte) {
+	k.resumed = bytes.Clone(resume)
+	if k.openGap != nil {
+		return // the open loss covers this gap too
+	}
+	if k.belongsToLastKey(resume) {
+		return // the gap holds only older versions of a key that is already copied
+	}
+
+	k.openGap = &Loss{Kind: LostKeys}
+	if k.lastCopied != nil {
+		k.openGap.Key = bytes.Clone(mvcc.KeyOf(k.lastCopied))
+	}
+}
+
+// belongsToLastKey reports whether row is a version of the key that was copied last.
+func (k *keyScan) belongsToLastKey(row []byte) bool {
+	return k.lastCopied != nil && bytes.HasPrefix(row, k.lastCopied[:engine.Split(k.lastCopied)])
 }
 
 // fillGaps recovers the keys in gaps from the history, which is a second copy of the recent writes, in revision order.
