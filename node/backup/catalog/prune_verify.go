@@ -83,10 +83,11 @@ func (r Repository) keepSubstitutesFor(
 //		backup  A     B     C        D        E     F
 //		plan    kept  kept  expired  expired  kept  kept
 //
-//	  - E is an anchor, because it is the first kept backup after a deletion. If the plan deletes the oldest deltas, A is
-//	    an anchor for the same reason.
-//	  - B is an anchor if the archive reaches back to C or D, because their states will then be restored from B and the
-//	    deltas. B is found once for C and once for D, so duplicates are removed at the end.
+// E is an anchor, because it is the first kept backup after a deletion. If the plan deletes the oldest deltas, A is an
+// anchor for the same reason.
+//
+// B is an anchor if the archive reaches back to C or D, because their states will then be restored from B and the
+// deltas. B can be found twice, for C and for D, so duplicates are removed at the end.
 func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 	previous := -1 // index of the last kept backup
 	followsDeletion := p.cutsArchive(c)

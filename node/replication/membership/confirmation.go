@@ -17,10 +17,10 @@ import (
 // it was removed or that its volume was rolled back. A single faulty peer must not have that power. Such a report
 // therefore stays pending while the member polls the other members. Each poll has one of these results:
 //
-//	result       meaning                              what happens
-//	Confirmed    a quorum agrees with the report      the callback Confirmed runs, and polling ends
-//	Refuted      a quorum disagrees                   the report is dropped, but a peer can raise it again
-//	neither      too few members have answered so     the report is polled again
+//	result      meaning                                     what happens
+//	Confirmed   a quorum of other members agrees            the callback Confirmed runs, and polling ends
+//	Refuted     no member agrees, and a quorum disagrees    the report is dropped, but a peer can raise it again
+//	neither     the answers are too few, or mixed           the report is polled again
 //
 // Independently of that, a report is Supported if at least one member agrees. reports.go defines the callbacks for each
 // kind of report. The type raft.Report is the kind of a report, such as ReportRemoved.
@@ -37,7 +37,7 @@ type PendingReport struct {
 }
 
 // Isolation describes why a member has closed its peer connections until it restarts. The code that isolates the member
-// sets it. Nothing in this file reads it.
+// stores it in PendingReports, and the admin port shows it.
 type Isolation struct {
 	Report  raft.Report // 0 if the cause is another cluster
 	Problem string
