@@ -144,8 +144,7 @@ func (l *memlog) holdsSpan(s Span) bool {
 	return l.holds(s.Prev) && l.holds(s.Entries[len(s.Entries)-1].Position())
 }
 
-// differs reports whether the log is known to have a different entry at e.Index. It compares checksums as well as
-// terms, because the same term can have two leaders after disks were restored to an older state.
+// differs reports whether the log is known to have a different entry at e.Index. False means equal or unknown.
 func (l *memlog) differs(e *Entry) bool {
 	if t, known := l.term(e.Index); !known || t != e.Term {
 		// If the term is known, it differs. Otherwise e is beyond the end of the log, or compacted. A compacted entry

@@ -14,13 +14,14 @@ func (c *Core) Step(m Message) error {
 		return fmt.Errorf("message for member %v reached member %v: %w", m.To, c.cfg.ID, ErrMalformed)
 	case m.From == 0 || m.From == c.cfg.ID:
 		return fmt.Errorf("message to member %v names member %v as its sender: %w", m.To, m.From, ErrMalformed)
+	// Every message carries the incarnations of its sender and its receiver. An incarnation is one run of a member, and
+	// its number increases with each restart. ToIncarnation is 0 if the sender does not know it.
 	case m.FromIncarnation < c.incarnations[m.From]:
 		return nil // sent before the sender's last restart
 	}
 
-	// Record the sender's incarnation (the number of its current run) even if the message is addressed to an earlier
-	// incarnation of this member. Otherwise two members that have both restarted would drop each other's messages
-	// forever.
+	// Record the sender's incarnation even if the message is addressed to an earlier incarnation of this member.
+	// Otherwise two members that have both restarted would drop each other's messages forever.
 	c.RecordIncarnation(m.From, m.FromIncarnation)
 	if m.ToIncarnation != 0 && m.ToIncarnation != c.cfg.Incarnation {
 		// The message is addressed to an earlier incarnation, so drop it. A leader or candidate that has not noticed
@@ -131,8 +132,9 @@ func (c *Core) stepLeaderTerm(m Message) error {
 	return nil
 }
 
-// handleTimeoutNow starts an election immediately, provided that this member remains a voter, can read its whole log,
-// and is not already the leader or a candidate in that term. The leader repeats the message until the transfer ends.
+// handleTimeoutNow starts an election immediately, to complete a leadership transfer. The leader repeats the message
+// until the transfer ends, so a member that is already a candidate or the leader ignores it. So does a member that is
+// being removed from the voters, or that has lost entries or is rebuilding its store (see intact).
 func (c *Core) handleTimeoutNow(m Message) {
 	c.followHigherTerm(m)
 	beforeCampaign := c.role == RoleFollower || c.role == RolePreCandidate
@@ -149,8 +151,8 @@ func (c *Core) followHigherTerm(m Message) {
 }
 
 // followLeader accepts the sender as the leader of m.Term. It returns an error if that term already has a different
-// leader. If that leader is this member, it also steps down, because the second leader may be real after disks were
-// rolled back.
+// leader. Raft rules that out, but it can happen after disks were rolled back. If the first leader is this member, it
+// therefore also steps down.
 func (c *Core) followLeader(m Message) error {
 	if first := c.leader; m.Term == c.hard.Term && first != 0 && first != m.From {
 		if c.role == RoleLeader {

@@ -30,9 +30,16 @@ func (s Spec) changesClassOf(c Claim) bool {
 	return c.OtherClass && s.Class != "" && s.isDesired(c.Pod)
 }
 
-// discardsClassOf is like changesClassOf, for the claim of a member that is not a voter yet. It also covers the case
-// that the user has removed the class from the spec. A volume that was created for this new member (CreatedEmpty) is
-// then replaced too, because its class may be what keeps the member from catching up.
+// discardsClassOf reports whether claim c, which belongs to a member that is not a voter yet, should be replaced
+// because of its class. It differs from changesClassOf if the user has removed the class from the spec:
+//
+//	claim with the previous class                    changesClassOf   discardsClassOf
+//	has no volume (Empty)                            true             true
+//	was created for a new member (CreatedEmpty)      false            true
+//	any other                                        false            false
+//
+// A new member's volume is cheap to replace, and its class could be what keeps the member from catching up. The result
+// is always false while a new claim would not get the spec's class.
 func (o Observation) discardsClassOf(want Spec, c Claim) bool {
 	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
@@ -43,14 +50,19 @@ func (o Observation) providesClass() bool {
 }
 
 // changeTemplateClass is the rule that recreates the StatefulSet, leaving its Pods running. That is the only way to
-// change the StorageClass, the VolumeAttributesClass or the size in its claim template.
+// change its claim template. The template is outdated in four cases:
 //
-// The rule does not wait for missing members, which may be missing because the current class provides no volumes. Nor
+//	OtherClass   it has a different StorageClass than the spec
+//	tooSmall     it is smaller than the spec, and volumes are about to be replaced with volumes of that size
+//	tooLarge     it is larger than the spec and every volume, because the user has corrected a mistaken size
+//	attributes   it has a different VolumeAttributesClass, and all existing volumes are already converted
+//
+// The rule does not wait for missing members, which could be missing because the current class provides no volumes. Nor
 // does it wait for the expansion of volumes that are about to be replaced.
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
-	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0 // the user has corrected a size that no volume has
+	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0
 	otherVolumes := set.OtherClass || tooSmall || tooLarge
 	outdated := otherVolumes || seen.changesTemplateAttributes(want)
 	if !outdated || set.Terminating || seen.quorumLost(want) || !seen.canApplyStatefulSet(want) {
@@ -103,7 +115,8 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 }
 
 // changeLearnerClass is the rule that starts to replace a lagging learner whose volume has a previous StorageClass,
-// because the learner may never catch up on that volume.
+// because the learner might never catch up on that volume. It requires two up-to-date voters (hasTwoCopies). With
+// fewer, for example after a recovery, the learner's volume could still be needed.
 func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
 		// Skip a learner that has the name of a voter, because it is already replacing that voter.

@@ -37,10 +37,16 @@ import (
 //     (see checkRestart).
 //   - From Running on, the steps depend only on the status. The only field of the request that is still read is cancel.
 //
-// A rule returns the operator's next step, or false if it does not apply. A finding adds an explanation to the message
-// of a step that a rule has chosen. Step.Recreates names the objects that a step deletes and expects to get back: a Pod
-// (newPod), or a Pod and its claim (newMember). The operator first tests their creation with a dry run, and
-// seen.Refused holds the API server's error if that has failed.
+// Every function here looks at want (the spec) and seen (the observed state), and changes nothing itself. There are
+// three kinds:
+//
+//   - A rule returns the operator's next step, or false if it does not apply. The planner runs one step per reconcile.
+//   - A check that returns a string gives the reason to refuse the restore, or "".
+//   - A check that returns a finding adds an explanation to the message of the step that a rule has chosen.
+//
+// Step.Recreates names the objects that a step deletes and expects to get back: a Pod (newPod), or a Pod and its claim
+// (newMember). The operator first tests their creation with a dry run. seen.Refused holds the API server's error if
+// that has failed.
 
 // RestoreInPlace is spec.restoreInPlace, together with the backup that it resolves to.
 type RestoreInPlace struct {
@@ -58,7 +64,8 @@ func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
 		return nil
 	}
 
-	// Encoding API types cannot fail.
+	// Derive the plan's ID and the new cluster ID from a hash, so that every reconcile computes the same plan without
+	// storing it. Encoding API types cannot fail.
 	abandoned := seen.Persisted.AbandonedClusters
 	facts, _ := json.Marshal([]any{want.UID, request.ClusterID, request.RestoreOptions, abandoned})
 	hash := sha256.Sum256(facts)
@@ -114,6 +121,7 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	if why := checkPodsStop(seen); why != "" {
 		return why
 	}
+	// A cluster that is down anyway loses nothing by being stopped, so this check applies only if it could be serving.
 	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
 		return "the cluster is not stopped, because it could stay down: " + why
 	}
@@ -187,8 +195,9 @@ func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, messa
 	return s
 }
 
-// writeStandby returns the next step of the phase Running: it stops the Pods, runs the Job that writes the standby
-// directory, and records the Job's result.
+// writeStandby returns the next step of the phase Running. Normally, advanceRestoreJob stops the Pods and runs the Job
+// that writes the standby directory, and the Job's success leads to the phase Starting. removeObstacle handles
+// everything that can get in the way.
 func writeStandby(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.InPlace, seen.Job
 	claim, _ := seen.claim(want.Pod(0))
@@ -242,7 +251,8 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, status.OldClusterID))
 }
 
-// othersHoldQuorum reports whether the old cluster could start again without its first member's volume.
+// othersHoldQuorum reports whether the old cluster could start again without its first member's volume. OldVoters is 0
+// unless all members were healthy voters when the restore began, and the result is then false.
 func othersHoldQuorum(want Spec, seen Observation) bool {
 	voters := seen.Persisted.InPlace.OldVoters
 	var others int32
@@ -273,8 +283,6 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	if seen.templateAbandons(status.OldClusterID) {
 		replicas = 1
 	}
-	// isCurrent and isOutdated compare the first Pod with the StatefulSet's template. Both are false if the Pod is
-	// missing or terminating.
 	isCurrent := first.Name != "" && !first.Terminating && !seen.outdated(first)
 	isOutdated := first.Name != "" && !first.Terminating && !isCurrent
 	isEmpty := isCurrent && first.Report != nil && first.Report.State == admin.StateUnjoined
@@ -313,6 +321,8 @@ func (o Observation) templateAbandons(cluster string) bool {
 // a claim cannot be replaced, it is kept, and its member later moves the old data aside.
 func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
 	for _, c := range seen.Claims {
+		// Skip the first member's claim, which holds the restored data, and any claim that a Pod uses or is about to
+		// use.
 		_, hasPod := seen.pod(c.Pod)
 		unused := !hasPod && want.Ordinal(c.Pod) >= max(1, seen.StatefulSet.Replicas)
 		if unused && want.isDesired(c.Pod) && isReplaceable(seen, c) {
@@ -360,6 +370,7 @@ func checkCancelableRestore(s *situation) finding {
 		return finding{}
 	}
 
+	// Mention the rollback only if the restore is in trouble, and old data is left to roll back to.
 	retries := s.seen.Job != nil && s.seen.Job.Problem != ""
 	inTrouble := retries || s.step.Reason != api.ReasonRestoring || s.step.Stalled != ""
 	hasOldData := slices.ContainsFunc(s.seen.Claims, func(c Claim) bool { return c.MemberID != "" && !c.Terminating })
@@ -391,6 +402,7 @@ func checkClosedAfterRestore(s *situation) finding {
 		return finding{}
 	}
 
+	// A restored cluster stays closed in two cases: it was bootstrapped from a backup (isNew), or restored in place.
 	m, initial := leader.membership(), s.seen.Persisted.Restore
 	isNew := !s.seen.Persisted.Initialized && initial != nil && !initial.StartedEmpty
 	if !isNew && !awaitsVoters(s.want, s.seen, m) {

@@ -22,8 +22,13 @@ import (
 //	yes                         yes            damaged: the replay continues at that head (continueAt)
 //	yes                         no             damaged, and the term and vote after it are unknown: Open fails
 //
+// For example, if write 7 fails verification and the head of write 8 lists 7 as durable, 7 is damaged. If only zeros
+// follow write 7, it is torn.
+//
 // Other terms in this file:
 //
+//   - The replay reads the log from its start during Open. r.write is the number of the write that it is reading, r.seg
+//     is that write's segment, and r.i is the segment's index in r.numbers.
 //   - A next record is a kind of record. It ends a segment, and is written once the following segment is durable.
 //   - A seal is a write with only a head. An idle log appends it, without a sync, to prove that the last write is
 //     durable.
@@ -41,9 +46,12 @@ type laterHead struct {
 	head   head
 }
 
-// candidates yields every aligned offset at or after from whose kind byte matches, and where a record of the given size
-// would fit. After damage no length field can be trusted, so the search cannot jump from record to record. It therefore
-// also passes through client values, which cannot forge a record because clients do not know the salt.
+// candidates yields the offsets at or after from where a record of the given kind and size could start. Such an offset
+// is aligned, has the matching kind byte, and leaves room for the record. The caller verifies the checksum.
+//
+// After damage no length field can be trusted, so the search cannot jump from record to record. It therefore also
+// passes through client values. A value cannot pass for a record, because checksums include a salt that clients do not
+// know.
 func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		for at := from; at+size <= s.size; at++ {
@@ -171,8 +179,9 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 	r.hard = h.hard
 	r.write = h.number
 
-	// This head's own write is verified next, and may turn out to be torn. In that case Open must write the summary
-	// again before it clears the torn write. See writeFirst.
+	// The head's own write is verified next, and could turn out to be torn. Open would then clear that write, including
+	// the only summary of the damaged write. Remember the head and the summary, so that writeFirst can save the summary
+	// first.
 	r.summary = bytes.Clone(h.summary)
 	r.tornHead = later
 
@@ -181,6 +190,7 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 
 // forgetEntries marks all entries read so far, and the last index, as unknown.
 func (r *replay) forgetEntries() {
+	// A salvage, which rescues what it can from a log that Open rejects, still has a use for these entries.
 	if r.salvaging {
 		r.fragments = append(r.fragments, fragment{entries: r.known.all(), runs: r.index.runs, commit: r.hard.Commit})
 	}
@@ -237,13 +247,15 @@ func (r *replay) findEnd(bad int64) error {
 		r.i--
 		r.seg = before
 		r.offset = r.previous.end
-		r.unproven = r.offset // createSegment has synced all writes
+		// r.unproven is where the writes without proof begin. There are none here.
+		r.unproven = r.offset
 	}
 
 	switch {
 	case r.write == unknownWrite:
 		return r.seg.corruption(0, "all writes in the log fail verification")
 	case r.write == firstWriteNumber && r.l.opts.Create && r.seg.creationInterrupted():
+		// The crash interrupted the creation of the log itself, so Open creates it again.
 		r.neverCreated = true
 	case r.write == firstWriteNumber && !r.l.opts.Create:
 		// The caller knows that the log was created, and create syncs the first write, so that write was durable.

@@ -9,13 +9,17 @@ import (
 
 // This file decides how much of the log to retain. The log consists of files called segments, and a compaction drops
 // its oldest entries. Every byte of the log takes disk space on each member and is read at each start, so applied
-// entries are kept only for members that may still need them. With the default settings and 64 MiB segments, the log
-// retains:
+// entries are kept only for members that could still need them.
 //
-//	all members are up to date             10,000 to 20,000 entries, but at most 256 MiB
-//	a member lags or receives a snapshot   the entries that it lacks, up to 2 GiB or the store size if that is larger
-//	a member is down                       the same, but beyond 10,000 entries only up to the store size
-//	the disk is short of space ("no room") only a small reserve for followers that nearly keep up
+// Three things make a compaction due. The sizes are for the default settings and 64 MiB segments:
+//
+//	trigger                                   compacts down to        if a follower needs the entries
+//	2 * KeepEntries applied entries           KeepEntries (10,000)    they are kept
+//	more than ordinarySegments (soft limit)   256 MiB                 they are kept
+//	more than keepSegments (hard limit)       2 GiB or the store size they are dropped; the follower gets a snapshot
+//
+// keepsLogFor decides whether a follower counts as needing entries. If the disk is short of space (logHasRoom is
+// false), compactionPointWithoutRoom replaces these triggers.
 
 // ordinarySegments is the maximum number of segments that the log keeps while no member is known to need them. The
 // newest segment may be almost empty. The other three cover a few seconds of peak load, which is the time that a new
@@ -24,10 +28,8 @@ const ordinarySegments = 4
 
 // maybeCompactLog starts a log compaction if one is due.
 func (r *Replica) maybeCompactLog() {
-	// Only one operation at a time may move the start of the log, and switching to a snapshot moves it too. A
-	// compaction must also not overtake the queued repair of a damaged entry, because the log rejects a repair for an
-	// entry that it no longer has. written and repaired are the numbers of the newest durable write and of the newest
-	// repair.
+	// Only one operation at a time is allowed to move the start of the log. That is a running or pending compaction, or
+	// the switch to a snapshot.
 	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
 		return
 	}
@@ -52,9 +54,9 @@ func (r *Replica) maybeCompactLog() {
 // batch.
 const attemptsPerKeepEntries = 4
 
-// compactionPoint returns the index up to which the log should be compacted now, or an index below first if nothing
-// should be compacted. With enough disk space, a compaction is due once the log holds twice KeepEntries applied
-// entries. It is also due whenever there are too many segments, which a few large entries can fill.
+// compactionPoint returns the index up to which the log should be compacted now. first is the log's first index, and a
+// result below first means that nothing should be compacted. If compactionPoint uses the entry count as the trigger, it
+// records the attempt in r.lastCompactionAttempt.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	if !r.logHasRoom() {
 		return r.compactionPointWithoutRoom()
@@ -122,16 +124,17 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 	r.core.SnapshotSent(to, at, ok)
 }
 
-// compactionLimit returns the highest index up to which no follower needs the log.
+// compactionLimit returns the highest index up to which no follower needs the log. As a side effect, it removes the
+// snapshots that are acknowledged or expired from r.snapshotPeers.
 //
 // A peer that receives a snapshot needs the entries after the snapshot. They are kept while the stream is in progress,
-// while an interrupted stream may be resumed, and until the peer has acknowledged the snapshot. If the log were
+// while an interrupted stream can be resumed, and until the peer has acknowledged the snapshot. If the log were
 // compacted up to 800 while a snapshot at 500 is in transit, the peer would need another snapshot right after
 // installing the first.
 //
 // One follower must not fill the disk and make the whole cluster reject writes. The needs of other members are
-// therefore ignored once the log exceeds keepSegments, and mostly ignored if the disk is short of space. Such a
-// follower gets a snapshot instead.
+// therefore ignored once the log exceeds keepSegments. If the disk is short of space, the needs of snapshot receivers
+// are ignored too.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 
@@ -162,17 +165,21 @@ func (r *Replica) compactionLimit() raft.Index {
 	return lowest
 }
 
-// keepsLogFor reports whether the leader keeps the entries that follower p lacks.
+// keepsLogFor reports whether the leader keeps the entries that follower p lacks:
 //
-// For a follower that is down, the leader keeps KeepEntries entries, and more as long as the log is smaller than the
-// store, because until then the entries are cheaper to send than a snapshot. For example, with a 10 GB store, a
-// follower that has missed a million small writes receives only 100 MB.
+//	follower                  the disk has room                  the disk is short of space
+//	needs a snapshot anyway   no                                 no
+//	is up (Active)            yes                                only if it is at most reserveSegments behind
+//	is down                   while entries beat a snapshot      no
+//
+// For a follower that is down, entries beat a snapshot if it lacks at most KeepEntries of them, or if the log is no
+// larger than the store. For example, with a 10 GB store, a follower that has missed a million small writes receives
+// only 100 MB.
 func (r *Replica) keepsLogFor(p raft.Progress) bool {
 	if p.Mode == raft.ModeSnapshot {
 		return false
 	}
 	if p.Active {
-		// If space is short, keep the log only for a follower that is a few segments behind at most.
 		return r.logHasRoom() || !r.lagsBeyondReserve(p.Match)
 	}
 
@@ -194,8 +201,8 @@ func (r *Replica) keepSegments() int {
 // storeSegments returns the store size, expressed as a number of log segments.
 func (r *Replica) storeSegments() int { return int(r.storeBytes / r.log.SegmentBytes()) }
 
-// ReportStoreSize sets the store's size on disk, in bytes. The size is measured elsewhere, because the owner's
-// goroutine must not wait for the disk.
+// ReportStoreSize sets the store's size on disk, in bytes. The size is measured elsewhere, because the goroutine that
+// runs the Replica must not wait for the disk.
 func (r *Replica) ReportStoreSize(bytes int64) { r.storeBytes = bytes }
 
 // LogCompacted reports the result of Env.CompactLog. If err is nil, the log now begins after start. ErrNotDurable is
@@ -203,6 +210,8 @@ func (r *Replica) ReportStoreSize(bytes int64) { r.storeBytes = bytes }
 // error, after which the member must stop.
 func (r *Replica) LogCompacted(start raft.LogStart, err error) error {
 	r.compacting = false
+	// A pending compaction is one that was decided earlier, and has been waiting for a log write or for this
+	// compaction.
 	defer r.startPendingCompaction()
 	switch {
 	case errors.Is(err, ErrNotDurable):

@@ -77,7 +77,8 @@ func streamWithinBudget(
 //	among other such writes     16 KiB: rejected    128 KiB: rejected    1 MiB: applied
 func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Result, error) {
 	c := command.Command{Txn: t}
-	// A small transaction touches only a few single keys. It needs no work limit, so Work stays 0.
+	// A small transaction touches only a few single keys. It needs no work limit, so Work stays 0, which means
+	// unlimited.
 	if !t.IsSmall() {
 		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
 	}
@@ -88,6 +89,7 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 
 	if c.Limits != (command.Limits{}) {
+		// limitedWrites counts the writes with limits that are in progress. 1 means that this write is alone.
 		if s.limitedWrites.Add(1) == 1 {
 			s.raiseLimits(&c, memory)
 		}
@@ -95,13 +97,14 @@ func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Res
 	}
 
 	for {
-		// This also ends the retries for a response that can never fit.
+		// Reserve memory for the response. Await fails if the response can never fit, which ends the retries.
 		if err := memory.Await(ctx, c.Limits.ResponseBytes); err != nil {
 			return kv.Result{}, err
 		}
 
-		// The attempt with the highest work limit is the last one. It sets FreePass, which exempts deleted ranges and
-		// the first two scans of each key from that limit, so that a prefix of any size can be deleted.
+		// Retries raise the work limit up to s.limits.TxnWork, and the attempt with that limit is the last. It sets
+		// FreePass, which exempts deleted ranges and the first two scans of each key from the limit. A prefix of any
+		// size can therefore be deleted, whereas a transaction that scans the same keys many times is still rejected.
 		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
 		canRaiseWork := c.Limits.Work > 0 && !c.Limits.FreePass
 
@@ -132,8 +135,9 @@ func (s *kvServer) raiseLimits(c *command.Command, memory *admission.ResponseMem
 	}
 }
 
-// nextResponseBytes returns the response limit for the next attempt. It grows by limitGrowth only if that much memory
-// is available immediately.
+// nextResponseBytes returns the response limit for the attempt after one that exceeded the given limit. If limitGrowth
+// times as much memory is available immediately, it reserves that memory and returns its size. Otherwise it returns the
+// next larger size that the caller can wait for.
 func nextResponseBytes(memory *admission.ResponseMemory, exceeded int) int {
 	if generous := min(limitGrowth*exceeded, memory.MaxSize()); generous > exceeded && memory.Try(generous) {
 		return generous

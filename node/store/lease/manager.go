@@ -69,9 +69,14 @@ type Timeouts struct {
 // Manager serves lease requests on one member, and expires leases while the member is the leader. It is safe for
 // concurrent use.
 //
-// It wraps a Lessor, which holds the leases and their timers but performs no I/O. The Manager feeds the Lessor the
-// changes that the store applies, and proposes the Work that the Lessor returns: revocations of expired leases, and
-// checkpoints, which save a lease's remaining TTL for the next leader.
+// It wraps a Lessor, which holds the leases and their timers but performs no I/O. Grants and revocations go through the
+// log, whereas a renewal only resets a timer on the leader. A lease expires in these steps:
+//
+//  1. Run calls Decisions, and the Lessor returns the lease as Work. From now on, renewals of the lease have to wait.
+//  2. Run proposes the revocation. If the proposal definitely fails, Proposed hands the lease back to the Lessor.
+//  3. The store applies the revocation, and Applied removes the lease from the Lessor. The waiting renewals fail.
+//
+// Checkpoints take the same path. A checkpoint saves a lease's remaining TTL for the next leader.
 type Manager struct {
 	timeouts Timeouts
 	clock    Clock
@@ -140,8 +145,8 @@ func (m *Manager) Applied(c kv.Changes) error {
 	case c.Switched:
 		m.mu.lessor.Reset(all)
 	case len(c.Leases) > 0 || len(c.RejectedExpiries) > 0:
-		// Rejected expiries are taken from the applied changes rather than from the proposal's result, because that
-		// result never arrives after a timeout.
+		// The store can reject the revocation of an expired lease when it applies it. The lessor learns that here
+		// rather than from the proposal's result, because that result never arrives after a timeout.
 		m.mu.lessor.Failed(Work{Term: c.Term, Expired: c.RejectedExpiries}, m.clock.Now())
 		m.mu.lessor.ApplyChanges(c.Leases, m.clock.Now())
 	case !newTerm: // nothing has changed that Run or a request could be waiting for
@@ -217,8 +222,8 @@ type Decision struct {
 }
 
 // Decisions returns the commands that this member must propose now if it is the leader, and the maximum delay before
-// the next call. Each decision must be proposed exactly once, by this member. A new leader starts its lease timers only
-// after an entry of its own term has been applied, because no entry of an earlier term can follow that entry.
+// the next call. It is not a pure query: the lessor hands out each decision only once, so the caller must propose it,
+// on this member. Decisions also starts and stops the lease timers when the leadership changes.
 func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	leaderTerm := m.log.LeaderTerm()
 	m.mu.Lock()
@@ -228,8 +233,9 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 		m.notifyLocked()
 	}
 
-	// Winning the election is not enough: grants, revocations and checkpoints of the previous leader may still wait for
-	// the applier, and the lessor would answer from outdated leases.
+	// Start the timers only once an entry of this leader's term has been applied. Until then, grants, revocations and
+	// checkpoints of the previous leader could still be waiting for the applier, and the lessor would answer from
+	// outdated leases.
 	if lessor.term != leaderTerm && m.mu.appliedTerm == leaderTerm {
 		lessor.BeginTerm(leaderTerm, now)
 		m.notifyLocked()
@@ -299,9 +305,13 @@ func decisions(w Work, seen uint64) (all []Decision) {
 func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.timeouts.Election.Seconds())) }
 
 // Renew renews the given leases, with a single ReadIndex round for all of them. It returns the TTL of each lease in
-// seconds, or 0 if the lease does not exist or is non-renewable. On error, it returns the results for a prefix of ids.
-// The error is outcome.ErrNotLeader, kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, or an error from
-// Log.Barrier or ctx.
+// seconds, or 0 if the lease does not exist or is non-renewable. It works in two passes:
+//
+//  1. RenewAhead renews every lease for which the store's lag cannot matter. Usually that is all of them.
+//  2. For the rest, Renew waits until the store has caught up, and then calls RenewConfirmed.
+//
+// On error, it returns the results for a prefix of ids. The error is outcome.ErrNotLeader, kv.ErrCorruptAlarm,
+// outcome.ErrUnknown after a timeout, or an error from Log.Barrier or ctx.
 func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
 	if m.log.LeaderTerm() == 0 {
 		return nil, outcome.ErrNotLeader
@@ -314,9 +324,9 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, err
 	}
 
-	// A cluster is frozen, which means that it rejects writes, for example after it was migrated to a new cluster.
-	// There the lease expires and its lock goes to the next client. If the old cluster kept confirming renewals, a
-	// client that is still connected to it would believe that it holds the lock too.
+	// A frozen cluster rejects writes, for example because it was migrated to a new cluster. In the new cluster the
+	// lease expires, and its lock goes to the next client. If the old cluster kept confirming renewals, a client that
+	// is still connected to it would believe that it holds the lock too.
 	if m.store.Frozen() {
 		return nil, kv.ErrCorruptAlarm
 	}
@@ -358,6 +368,9 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 func (m *Manager) RenewAhead(id int64) int64 {
 	// Check the log first, and the lessor second. In the other order, a revocation could be applied between the two
 	// steps, and neither step would see it.
+	//
+	// RenewConfirmed is called without its barrier here. That is safe for a lease that exists and that no unapplied
+	// entry revokes. Every other result is discarded.
 	revoking := m.log.MayRevoke(id)
 	ttl, _, err := m.RenewConfirmed(id)
 	if revoking || err != nil {
@@ -429,7 +442,9 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	return m.awaitAnswer(ctx, query)
 }
 
-// awaitAnswer retries query until its result no longer depends on an entry in flight, or the request times out.
+// awaitAnswer retries query until its result is final, or the request times out. A result is not final in two cases: an
+// expiry or a checkpoint of the lease is in flight, or this member has won an election but its lessor has not begun the
+// term yet.
 func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	timeout := m.clock.After(m.timeouts.Request)
 	for {
@@ -440,6 +455,7 @@ func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan 
 			return err
 		}
 
+		// Wake Run, which begins the term and proposes the work that the answer depends on.
 		m.signal()
 		select {
 		case <-changed:
@@ -451,8 +467,8 @@ func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan 
 	}
 }
 
-// query calls the function query with the lessor, if this member is the leader and the lessor has begun the current
-// term. Otherwise it returns outcome.ErrNotLeader. changed is closed when a retry may get a different result.
+// query runs its argument on the lessor, under the lock. It returns outcome.ErrNotLeader instead unless this member is
+// the leader and the lessor has begun the current term. changed is closed when a retry could get a different result.
 func (m *Manager) query(query func(*Lessor, time.Duration) error) (changed <-chan struct{}, err error) {
 	term := m.log.LeaderTerm()
 	m.mu.Lock()

@@ -37,6 +37,8 @@ type readAhead struct {
 
 // startReadAheadLocked hands lookups to the workers, and starts more workers if the backlog justifies them. urgent
 // holds the events of the response that the sender is waiting for. They take precedence over the events in the queue.
+//
+// For example, with 2 urgent and 3 queued lookups, the sender runs one itself, and the other 4 justify 2 workers.
 func (s *Stream) startReadAheadLocked(urgent []*Event) {
 	limit := s.maxWorkersLocked()
 	if limit <= 0 || !s.mayReadAheadLocked() {
@@ -54,6 +56,8 @@ func (s *Stream) startReadAheadLocked(urgent []*Event) {
 		s.hub.readingAhead.Add(1)
 	}
 
+	// Events are shared and reference-counted. Keep them alive even if the sender finishes with them before a worker
+	// does.
 	s.hub.retain(urgent)
 	s.hub.retain(queued)
 	ahead.pending = slices.Insert(ahead.pending, 0, urgent...)
@@ -80,8 +84,9 @@ func (s *Stream) scanQueueLocked() []*Event {
 	return events
 }
 
-// maxWorkersLocked returns the maximum number of workers for this stream. The limit is divided equally among the
-// streams that read ahead, including this one.
+// maxWorkersLocked returns the maximum number of workers for this stream. The hub's limit is divided equally among the
+// streams that read ahead. Hub.readingAhead counts only the streams that have workers, so a stream without workers adds
+// itself. For example, with a limit of 32 and three streams, each gets (32-1)/3 = 10.
 func (s *Stream) maxWorkersLocked() int {
 	streams := int(s.hub.readingAhead.Load())
 	if s.mu.ahead.workers == 0 {

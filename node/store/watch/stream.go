@@ -9,14 +9,22 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file implements the client's side of the watch hub, which serves all watches of a member. One goroutine of the
-// hub, the "pump", reads the store's events and appends responses to each stream's queue. A sender goroutine for each
-// stream takes the responses out. Streams never touch the pump's state directly, but pass it functions with
-// Hub.enqueue.
+// This file implements the client's side of the watch hub, which serves all watches of a member. Three goroutines work
+// on a stream:
 //
-// The queues are limited in bytes, both for each stream and in total. A watcher whose queue is full is "blocked" until
-// the sender has made room, and then catches up from the store's history. Queued responses have consecutive sequence
-// numbers.
+//	the request handler   calls Watch, Cancel, Reject and Progress, which queue "control responses" or notify the pump
+//	the pump              is the hub's only reader of events, and appends them to each stream's queue (queue.go)
+//	the sender            takes the responses out with Next, and writes them to the client
+//
+// Streams never touch the pump's state directly, but pass it functions with Hub.enqueue.
+//
+// The queues are limited in bytes, both for each stream and in total. A slow client therefore goes through this cycle:
+//
+//  1. The queue is full. The pump stops serving the watcher, and adds it to the stream's blocked set.
+//  2. The sender drains half of the queue, and asks the pump to resume the blocked watchers (requestResumeLocked).
+//  3. The watcher catches up from the store's history, so it misses no event.
+//
+// Queued responses have consecutive sequence numbers, by which other code finds them while the queue moves.
 
 // watcher is one watch on a stream. The pump owns it, except for the fields that the stream's lock guards.
 type watcher struct {
@@ -28,8 +36,9 @@ type watcher struct {
 
 	compactedAtStart kv.Revision // the compact revision when the watcher was created
 
-	// The pump serves watchers in groups that have reached the same revision. A watcher is in its group's index by key,
-	// or in the heap watcherGroup.later while it starts at a revision that the group has not reached.
+	// The pump serves watchers in groups that have reached the same revision, so that it reads each revision once per
+	// group. A group finds its watchers in an index by key. A watcher that starts at a revision which the group has not
+	// reached waits in the heap watcherGroup.later instead.
 	next    kv.Revision   // lower revisions have been queued or are not requested
 	group   *watcherGroup // nil: the watcher waits for a group or for room in its stream
 	bucket  *bucket       // its entry in the group's index; nil while it is in watcherGroup.later
@@ -69,8 +78,8 @@ type item struct {
 	Response
 	bytes   int
 	control bool
-	sealed  bool // no more events may be appended; see Stream.Extend
-	dropped bool // will not be sent; see Stream.abandon
+	sealed  bool // Stream.Extend is merging it into a larger message, so no more events can be appended
+	dropped bool // will not be sent, because its watcher was canceled with an error (Stream.abandon)
 }
 
 // Stream is one client connection, with any number of watchers and a queue of responses. The stream's sender takes the
@@ -85,16 +94,18 @@ type Stream struct {
 		first      uint64   // sequence number of items[0]; numbers start at 1
 		bytes      int      // total size of the events in items
 		sending    Response // the response taken last; charged as queued until the next is taken
-		movedAt    int64    // Hub.ticks when items[0] reached the head of the queue
-		// How many queued responses Extend has merged into sending [0], and into the response before it [1].
+		movedAt    int64    // Hub.ticks when items[0] became the head; detects a client that has stopped reading
+		// Extend can merge queued responses into the message that is being sent, and a client gets more time to read
+		// such a message. joined[0] counts the responses merged into the current message, and joined[1] those merged
+		// into the previous message, which gRPC could still be buffering.
 		joined            [2]int64
 		controls          int
 		ahead             readAhead
 		blocked           set[*watcher] // watchers that wait for room in the queue
 		resumeRequested   bool          // the pump has been notified of the room
 		progressRequested bool          // the pump has been notified of a progress request
-		oldestRequested   kv.Revision   // the revision that progress must reach to answer the oldest request
-		newestRequested   kv.Revision   // the revision that progress must reach to answer all requests
+		oldestRequested   kv.Revision   // the revision that answers the oldest open progress request
+		newestRequested   kv.Revision   // the revision that answers all open progress requests
 		err               error         // why the stream has ended
 	}
 	notify      chan struct{} // signals that there is a response or an error
@@ -142,7 +153,8 @@ func (s *Stream) Watch(ctx context.Context, r Request) (int64, error) {
 		return 0, err
 	}
 
-	// admit runs under the stream's lock, so that the pump starts the watcher before any command removes it.
+	// Hold the stream's lock while admit passes w to the pump. A concurrent Cancel then cannot ask the pump to remove w
+	// before the pump has been asked to start it.
 	revision, ok := s.hub.admit(w)
 	if !ok {
 		return 0, ErrClosed
@@ -216,7 +228,8 @@ func (s *Stream) Cancel(ctx context.Context, id int64) (bool, error) {
 	return true, nil
 }
 
-// endLocked removes a watcher and queues its last response.
+// endLocked removes a watcher, and queues r as its last response. control specifies whether r counts towards
+// maxControls.
 func (s *Stream) endLocked(w *watcher, r Response, control bool) {
 	w.endLocked()
 	delete(s.mu.watchers, w.ID)
@@ -289,9 +302,9 @@ func (s *Stream) Next(ctx context.Context) (Response, error) {
 // was not cached, the result of reading the store now. It is nil if there was no such version or if it is compacted. An
 // error means that the store cannot be read.
 func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
+	// DeferredBytes is nonzero only if the previous version was left to be read from the store.
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil
-		// DeferredBytes is nonzero only if the previous version was left to be read from the store.
 	}
 
 	previous := previousReader{hub: s.hub}
@@ -321,6 +334,8 @@ func (s *Stream) failure() error {
 	return s.mu.err
 }
 
+// dequeue removes the next response from the queue, and reports whether there was one. Calling it also declares that
+// the previous response has been sent, and releases that response's memory.
 func (s *Stream) dequeue() (Response, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -342,6 +357,7 @@ func (s *Stream) dequeue() (Response, bool, error) {
 
 	it := s.popLocked()
 	s.mu.sending = it.Response
+	// A new message starts, so the current message's count becomes the previous message's.
 	s.mu.joined = [2]int64{0, s.mu.joined[0]}
 	s.hub.events.Add(uint64(len(it.Events)))
 	s.requestResumeLocked()
@@ -414,7 +430,8 @@ func (s *Stream) awaitControlRoom(ctx context.Context) error {
 		}
 	}
 
-	// The caller takes one slot. If another one is free, or if the stream has ended, pass the signal on.
+	// controlRoom wakes only one waiter, who must pass the signal on if others can proceed too. That is the case if the
+	// stream has ended, or if there is room for another response after the caller's.
 	if s.mu.err != nil || s.mu.controls < maxControls-1 {
 		wake(s.controlRoom)
 	}
@@ -447,8 +464,9 @@ func (s *Stream) Close() {
 	s.releaseSendingLocked()
 }
 
-// fail ends the stream with the given error, unless it has already ended. The response that is being sent remains
-// charged to the hub.
+// fail ends the stream with the given error, unless it has already ended. It releases the queued responses. The
+// response that is being sent remains charged to the hub, because the sender could still be using it. Next or Close
+// releases it.
 func (s *Stream) fail(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

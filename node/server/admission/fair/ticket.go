@@ -7,13 +7,19 @@ import (
 )
 
 // Ticket holds some amount of a queue's resource, such as memory or processor slots, on behalf of a user. The amount
-// can grow and shrink over the ticket's lifetime.
+// can grow and shrink over the ticket's lifetime. For example, a long job uses a processor slot like this:
+//
+//	call          the ticket holds   meaning
+//	Admit         1 slot             the job starts, perhaps after waiting
+//	Yield         1 slot             its time slice is over; it queues again if other requests are waiting
+//	MarkBlocked   nothing            the job waits for something else, such as the disk; the ticket is "blocked"
+//	Yield         1 slot             the job needs a processor again
+//	Done          nothing            the job has ended
 //
 // Requests that do not fit wait in flows. A flow is the FIFO queue of one user's requests of one kind, and exists only
-// while requests wait in it. Whenever something is released, Queue.dispatchLocked admits waiting requests, from the
-// flow with the earliest virtual clock first.
-//
-// A ticket is "blocked" while its job waits for something else, such as the disk, and has given the resource back.
+// while requests wait in it. Each flow has a virtual clock, which advances with the cost that the flow is served.
+// Whenever something is released, Queue.dispatchLocked admits waiting requests, from the flow with the earliest clock
+// first.
 type Ticket struct {
 	queue *Queue
 	held  atomic.Int64 // written under the queue's lock
@@ -64,8 +70,6 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
 
-	// If no request is waiting, the job continues immediately. A blocked ticket has already released its cost, so it
-	// must take that back first. Any other ticket still holds its cost, and releases it only if it has to queue.
 	switch {
 	case t.blockedIn != nil:
 		t.unblockLocked()
@@ -81,8 +85,9 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 }
 
 // MarkBlocked releases the cost of the admitted request r, whose job continues without using the resource. The ticket
-// counts towards Request.MaxBlocked until the next Yield, Release or Done. If the whole queue already has limit blocked
-// tickets, MarkBlocked does nothing and returns false.
+// stays blocked until the next Yield, Release or Done. There are two limits on blocked tickets: limit applies to the
+// whole queue, and Request.MaxBlocked to the ticket's flow. MarkBlocked checks only the first. If it is reached,
+// MarkBlocked does nothing and returns false.
 func (t *Ticket) MarkBlocked(r Request, limit int64) bool {
 	q := t.queue
 	q.mu.Lock()

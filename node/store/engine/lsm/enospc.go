@@ -213,10 +213,15 @@ func (f *retryFile) writeTable(b []byte) (int, error) {
 	return n, f.save(err)
 }
 
-// checkReserve accounts for a write of the given size, and returns ENOSPC if the table must not grow. It checks the
-// free space every reserveCheckBytes, against one of two limits. Flushes and snapshot loads add data, so they must
-// leave the whole reserve free. Their bytes are counted together, because one flush writes many small tables. A
-// compaction must leave only the manifest's share.
+// checkReserve accounts for a write of the given size, and returns ENOSPC if the table must not grow. Asking for the
+// free space is a system call, so there are two counters, and each triggers a check every reserveCheckBytes:
+//
+//	counter     counts                                        the check requires
+//	fs.added    all flushes and snapshot loads together       the whole reserve
+//	written     this table, whoever writes it                 only the manifest's share
+//
+// The first counter is shared because one flush writes many small tables, none of which would reach the threshold
+// alone.
 func (f *retryFile) checkReserve(bytes int) error {
 	reserve := f.fs.policy.ReserveBytes
 	if f.addsData && f.fs.added.Add(int64(bytes)) >= reserveCheckBytes {
@@ -244,7 +249,7 @@ func (f *retryFile) SyncTo(length int64) (bool, error) {
 	return full, f.save(err)
 }
 
-// Close is like Sync.
+// Close closes the file, and records an error as Sync does.
 func (f *retryFile) Close() error { return f.save(f.File.Close()) }
 
 // save records err as a failed table if the file is a table. It returns err.
