@@ -146,11 +146,21 @@ func (l *memlog) holdsSpan(s Span) bool {
 
 // differs reports whether the log is known to have a different entry at e.Index. False means equal or unknown.
 func (l *memlog) differs(e *Entry) bool {
-	if t, known := l.term(e.Index); !known || t != e.Term {
-		// If the term is known, it differs. Otherwise e is beyond the end of the log, or compacted. A compacted entry
-		// can still be known to differ, because its term cannot be higher than the term at the log's start.
-		return known || (e.Index < l.start.Position.Index && e.Term > l.start.Position.Term)
+	// A compacted entry's term is unknown, but it cannot be higher than the term at the log's start.
+	if e.Index < l.start.Position.Index {
+		return e.Term > l.start.Position.Term
 	}
+
+	t, known := l.term(e.Index)
+	if !known { // e is beyond the end of the log
+		return false
+	}
+	if t != e.Term {
+		return true
+	}
+
+	// Equal terms are not proof, because a term can have two leaders after disks were restored to an older state.
+	// Checksums are available only for the entries in memory.
 	return e.Index >= l.firstInMemory() && l.at(e.Index).Sum != e.Sum
 }
 

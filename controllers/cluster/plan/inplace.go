@@ -208,39 +208,9 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		Restore: &api.RestoreSpec{RestoreOptions: *status.Request},
 	}
 
-	stopped := seen.allPodsStopped()
-	unsuccessful := j != nil && j.Key == run.Key && !j.Succeeded
-	tooSmall := unsuccessful && j.FullVolumeBytes > 0
-	lacksState := unsuccessful && j.NoSuchState && !j.Terminating
-	switch {
-	// Discard the Job if another client has started a Pod, which may have changed the volume. Also discard it if the
-	// claim is being deleted, because the Job's Pod blocks that deletion.
-	case j != nil && !j.Terminating && (!stopped || claim.Terminating):
-		return deleteJob(j, s)
-	case stopped && claim.Terminating:
-		return s.withWait("%s: waiting until claim %s is gone", s.Message, claim.Name)
-	// A claim without a volume whose StorageClass or attributes differ from the spec may never be bound. Replace it.
-	case stopped && claim.Empty && (claim.OtherClass || claim.hasEarlierAttributes(want)):
-		s.Action = DeleteEmptyClaim{claim}
-		return s
-	// The volume cannot hold both copies of the data. Its old data may go if the other members suffice for a rollback.
-	case stopped && tooSmall && othersHoldQuorum(want, seen) && isReplaceable(seen, claim):
-		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
-		s.Message = fmt.Sprintf("volume %s has no room for both the old and the restored data: replacing it",
-			claim.Name)
-		return s
-	// Otherwise the user must make room. A claim without a MemberID has no old data that could be discarded.
-	case tooSmall && claim.MemberID == "":
-		return failedRestore(s, j.Problem+"; raise storage.size")
-	case tooSmall:
-		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to discard the old data of %s, delete claim %s",
-			j.Problem, claim.Pod, claim.Name))
-	case lacksState:
-		// Waiting cannot help: the request is fixed, and no member is running that could still upload the state.
-		return failedRestore(s, "the backups do not have the requested state, so cancel the restore instead of "+
-			"waiting; Job "+j.Name+" reports: "+j.Problem)
+	if step, found := removeObstacle(want, seen, s, run); found {
+		return step
 	}
-
 	if !seen.restoreJobSucceeded(run) {
 		return advanceRestoreJob(want, seen, s, run)
 	}
@@ -249,6 +219,61 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 	restored.RestoreStatus = *restoredStatus(j.Result)
 	return enterPhase(s, &restored, api.PhaseStarting,
 		fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, status.OldClusterID))
+}
+
+// removeObstacle returns the step that deals with a problem of the restore Job or of the first member's claim. It
+// returns false if there is no such problem. run describes the Job that is wanted.
+func removeObstacle(want Spec, seen Observation, s Step, run RunJob) (_ Step, found bool) {
+	j := seen.Job
+	claim, _ := seen.claim(want.Pod(0))
+	stopped := seen.allPodsStopped()
+	// Discard the Job if another client has started a Pod, which could have changed the volume. Also discard it if the
+	// claim is being deleted, because the Job's Pod blocks that deletion.
+	if j != nil && !j.Terminating && (!stopped || claim.Terminating) {
+		return deleteJob(j, s), true
+	}
+	if stopped && claim.Terminating {
+		return s.withWait("%s: waiting until claim %s is gone", s.Message, claim.Name), true
+	}
+
+	// A claim without a volume might never be bound if its StorageClass or attributes differ from the spec.
+	if stopped && claim.Empty && (claim.OtherClass || claim.hasEarlierAttributes(want)) {
+		s.Action = DeleteEmptyClaim{claim}
+		return s, true
+	}
+
+	// The remaining problems are failures that the wanted Job has reported.
+	if j == nil || j.Key != run.Key || j.Succeeded {
+		return Step{}, false
+	}
+	if j.FullVolumeBytes > 0 {
+		return makeRoomForRestore(want, seen, s, claim), true
+	}
+	if j.NoSuchState && !j.Terminating {
+		// Waiting cannot help: the request is fixed, and no member is running that could still upload the state.
+		return failedRestore(s, "the backups do not have the requested state, so cancel the restore instead of "+
+			"waiting; Job "+j.Name+" reports: "+j.Problem), true
+	}
+	return Step{}, false
+}
+
+// makeRoomForRestore returns the next step after the Job has run out of space on claim, which has to hold both the old
+// and the restored data. The operator gives up the old data only if the other members suffice for a rollback. Otherwise
+// the user must decide.
+func makeRoomForRestore(want Spec, seen Observation, s Step, claim Claim) Step {
+	if seen.allPodsStopped() && othersHoldQuorum(want, seen) && isReplaceable(seen, claim) {
+		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
+		s.Message = fmt.Sprintf("volume %s has no room for both the old and the restored data: replacing it",
+			claim.Name)
+		return s
+	}
+
+	problem := seen.Job.Problem
+	if claim.MemberID == "" { // there is no old data that could be discarded
+		return failedRestore(s, problem+"; raise storage.size")
+	}
+	return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to discard the old data of %s, delete claim %s",
+		problem, claim.Pod, claim.Name))
 }
 
 // othersHoldQuorum reports whether the old cluster could start again without its first member's volume. OldVoters is 0
@@ -283,15 +308,18 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 	if seen.templateAbandons(status.OldClusterID) {
 		replicas = 1
 	}
-	isCurrent := first.Name != "" && !first.Terminating && !seen.outdated(first)
-	isOutdated := first.Name != "" && !first.Terminating && !isCurrent
-	isEmpty := isCurrent && first.Report != nil && first.Report.State == admin.StateUnjoined
+	exists := first.Name != "" && !first.Terminating
+	isOutdated := exists && seen.outdated(first) // the Pod was created from an earlier template
+
+	// A member with the current template reports that it has not joined a cluster only if it found no restored data.
+	foundNoData := exists && !isOutdated && first.Report != nil && first.Report.State == admin.StateUnjoined
+	volumeLost := !hasClaim || claim.Terminating || claim.Empty || (foundNoData && replicas == 1)
 
 	switch {
 	case seen.Job != nil:
 		return deleteJob(seen.Job, s)
 	// The restored data is gone, so run the Job again.
-	case !hasClaim || claim.Terminating || claim.Empty || (isEmpty && replicas == 1):
+	case volumeLost:
 		return enterPhase(s, status, api.PhaseRunning, "the restored volume was lost before it served clients")
 	case set.Replicas != replicas:
 		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}

@@ -151,9 +151,9 @@ func (r *replay) continueAt(later *laterHead, bad int64) error {
 	h := &later.head
 	// If the summary covers the only damaged write, the earlier entries stay valid. Otherwise they become unknown.
 	switch {
-	case r.write == unknownWrite:
+	case r.write == unknownWrite: // the replay is only starting, so nothing is known about earlier entries
 		r.forgetEntries()
-	case h.number > r.write+1:
+	case h.number > r.write+1: // several writes are damaged, and the summary covers only the last
 		r.forgetEntries()
 		r.unknownErr = r.seg.corruption(bad, "writes %d to %d fail verification, and no summary of write %d exists",
 			r.write, h.number-1, r.write)

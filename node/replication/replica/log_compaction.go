@@ -30,7 +30,13 @@ const ordinarySegments = 4
 func (r *Replica) maybeCompactLog() {
 	// Only one operation at a time is allowed to move the start of the log. That is a running or pending compaction, or
 	// the switch to a snapshot.
-	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
+	if r.compacting || r.switching() || r.pendingCompaction != nil {
+		return
+	}
+
+	// The log rejects the repair of a damaged entry that it no longer has, so a compaction must not overtake a queued
+	// repair. Log writes are numbered: written is the newest durable write, and repaired is the newest repair.
+	if repairIsQueued := r.written < r.repaired; repairIsQueued {
 		return
 	}
 
@@ -183,11 +189,19 @@ func (r *Replica) keepsLogFor(p raft.Progress) bool {
 		return r.logHasRoom() || !r.lagsBeyondReserve(p.Match)
 	}
 
+	if !r.logHasRoom() {
+		return false
+	}
+
+	// Match is 0 if the follower has not answered this leader yet. Assume then that it needs the whole log.
 	compacted := r.core.BasicStatus().First - 1
-	needsSnapshot := p.Match != 0 && p.Match < compacted // a Match of 0 means that this leader does not know
+	if needsSnapshot := p.Match != 0 && p.Match < compacted; needsSnapshot {
+		return false
+	}
+
 	lacksFewEntries := r.applied <= max(p.Match, compacted)+raft.Index(r.tuning.KeepEntries)
 	smallerThanStore := r.log.Stats().Segments <= r.storeSegments()
-	return !needsSnapshot && r.logHasRoom() && (lacksFewEntries || smallerThanStore)
+	return lacksFewEntries || smallerThanStore
 }
 
 // keepSegments returns the maximum number of segments that the log keeps for other members: KeepSegments, or the store

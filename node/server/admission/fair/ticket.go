@@ -70,15 +70,18 @@ func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
 
-	switch {
-	case t.blockedIn != nil:
+	othersWait := len(t.queue.mu.flows) > 0
+	if t.blockedIn != nil {
+		// A blocked ticket has already released its cost. It can take that back at once only if nobody is waiting.
 		t.unblockLocked()
-		if len(t.queue.mu.flows) == 0 && t.tryGrowLocked(r) {
+		if !othersWait && t.tryGrowLocked(r) {
 			return nil
 		}
-	case len(t.queue.mu.flows) == 0:
-		return nil
-	default:
+	} else {
+		// The ticket still holds its cost, and gives it up only if somebody is waiting.
+		if !othersWait {
+			return nil
+		}
 		t.addLocked(-r.Cost)
 	}
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushFront)
