@@ -80,8 +80,8 @@ func (r Repository) keepSubstitutesFor(
 // anchors returns the indexes of the anchors in b.Backups, which is ordered from old to new. Several schedules with
 // different retention can share a branch, so expired backups can lie between kept backups:
 //
-//		backup  A     B     C        D        E     F
-//		plan    kept  kept  expired  expired  kept  kept
+//	backup  A     B     C        D        E     F
+//	plan    kept  kept  expired  expired  kept  kept
 //
 // E is an anchor, because it is the first kept backup after a deletion. If the plan deletes the oldest deltas, A is an
 // anchor for the same reason.

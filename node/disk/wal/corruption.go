@@ -247,7 +247,7 @@ func (r *replay) findEnd(bad int64) error {
 		r.i--
 		r.seg = before
 		r.offset = r.previous.end
-		// r.unproven is where the writes without proof begin. There are none here.
+		// r.unproven is where the writes without proof begin. There are none, because createSegment syncs all writes.
 		r.unproven = r.offset
 	}
 

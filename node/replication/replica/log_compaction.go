@@ -16,7 +16,7 @@ import (
 //	trigger                                   compacts down to        if a follower needs the entries
 //	2 * KeepEntries applied entries           KeepEntries (10,000)    they are kept
 //	more than ordinarySegments (soft limit)   256 MiB                 they are kept
-//	more than keepSegments (hard limit)       2 GiB or the store size they are dropped; the follower gets a snapshot
+//	more than keepSegments (hard limit)       max(2 GiB, store)       they are dropped; the follower gets a snapshot
 //
 // keepsLogFor decides whether a follower counts as needing entries. If the disk is short of space (logHasRoom is
 // false), compactionPointWithoutRoom replaces these triggers.

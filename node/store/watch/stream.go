@@ -78,7 +78,7 @@ type item struct {
 	Response
 	bytes   int
 	control bool
-	sealed  bool // Stream.Extend is merging it into a larger message, so no more events can be appended
+	sealed  bool // no more events can be appended, so that Stream.Extend can rely on its size
 	dropped bool // will not be sent, because its watcher was canceled with an error (Stream.abandon)
 }
 
