@@ -209,8 +209,8 @@ func (s *Salvager) readVersion(from *lsm.SalvageReader) error {
 // readMeta reads the row with the store's revision and applied index, and sets knowsPosition:
 //
 //	the scan finds                             knowsPosition
-//	the row, and no gap before it              true
-//	a gap before the row, or instead of it     false
+//	the row, with no gap or a gap after it     true
+//	gaps, none of which follows the row        false
 //	neither the row nor a gap                  true: the store is empty
 func (s *Salvager) readMeta(from *lsm.SalvageReader) error {
 	s.knowsPosition = true
