@@ -78,9 +78,11 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 		return 0, c.Objects.Status().Update(ctx, b)
 	}
 
-	// err is handled below, in both branches. A finished backup only needs its Job retired and its record completed.
+	// A read error does not end the reconcile: an unfinished backup shows it in its status.
 	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
 	if !isUnfinished(*b) {
+		// A finished backup only needs its Job retired and its record completed. If it has no record yet, it counts as
+		// unscheduled unless it has an owner.
 		return 0, errors.Join(err, c.retireJob(ctx, b, job), c.saveRecord(ctx, b, metav1.GetControllerOf(b) == nil))
 	}
 
@@ -163,6 +165,7 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 		return fmt.Errorf("waiting for its cluster: %w", err)
 	}
 
+	// completed is a copy of b whose spec includes the cluster's defaults. It is only used to build the Job.
 	completed := b.DeepCopy()
 	completed.Spec = withDefaultsOf(cluster, b.Spec)
 	if !equality.Semantic.DeepEqual(b.Status.Target, completed.Spec.Target) {

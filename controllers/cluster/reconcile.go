@@ -25,7 +25,20 @@ const (
 )
 
 // Reconciler reconciles RaftClusters, one step at a time. In each reconcile, Observer collects the cluster's state, the
-// planner (plan.Next) chooses a step from it, and Actor performs that step.
+// planner (plan.Next) chooses a step from it, and Actor performs that step. An observation has two parts: Want is
+// derived from the spec, and Seen is the actual state.
+//
+// A step is a single action, with a reason and a message for the status. For example, a rolling update repeats "evict
+// one Pod" and "wait for its member" over many reconciles. The result of a step determines what happens next:
+//
+//	result of the step                      the status shows    next reconcile
+//	success                                 the step            see nextReconcile
+//	a write with a RetryKey has failed      the following step  see nextReconcile; the write waits in r.backoff
+//	the API server rejected another step    the rejection       see nextReconcile
+//	outdated observation, temporary error   the step            after retryInterval
+//	any other error                         the step            the work queue's exponential backoff
+//
+// Only steps that write Kubernetes objects or users have a RetryKey. The key identifies the write across reconciles.
 type Reconciler struct {
 	Observer observe.Observer
 	Actor    act.Actor
@@ -37,26 +50,30 @@ type Reconciler struct {
 	// Poll is the interval between status requests to the members while no operation is in progress.
 	Poll time.Duration
 
+	// backoff delays the repetition of steps that have a RetryKey.
 	backoff writeBackoff
 	// unmanagedSince holds, by UID, when this process first saw a cluster that no operator has adopted.
 	unmanagedSince sync.Map
 }
 
-// Reconcile observes the RaftCluster, updates its Secrets and performs one step. The Secrets do not depend on the step,
-// and the step is performed even if the Secrets cannot be updated. Reconcile returns errors from the observation, the
-// step and the status write, except for errors that a quick retry resolves.
+// Reconcile observes the RaftCluster, updates its Secrets and performs one step. The step is performed even if the
+// Secrets cannot be updated. Reconcile returns errors from the observation, the step and the status write, except for
+// errors that a quick retry resolves.
 //
 // A step makes the observation outdated, so each further step needs a new reconcile. The operator therefore keeps no
 // list of remaining steps, and continues after a crash in the same way as after any step.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	c := &api.RaftCluster{}
-	// An operator manages only the clusters that it has adopted, by recording its namespace in their status.
+	// Several operators may run in one Kubernetes cluster. Each manages only the RaftClusters that it has adopted, by
+	// recording its namespace in their status. Check that before Observe contacts any member. An error is ignored here,
+	// because Observe reads the RaftCluster again and handles it.
 	if err := r.Observer.Objects.Get(ctx, request.NamespacedName, c); err == nil && !r.manages(c) {
 		return r.tryAdoption(ctx, c)
 	}
 
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
+		// The RaftCluster was deleted. Drop what this process remembers about it, and delete its CA Secret.
 		r.Observer.Reports.Forget(request.NamespacedName)
 		r.Observer.Absences.Forget(request.NamespacedName)
 		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
@@ -68,21 +85,23 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 
-	// A cluster that is in line for the default image needs to know which other cluster's rollout it is waiting for.
+	// Clusters take turns to roll out the operator's default image. A cluster that waits for its turn, or for the
+	// finalization of that upgrade, needs to know which other cluster blocks it.
 	if observed.Seen.DependsOnOthers(observed.Want) {
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
 
 	// Certificate renewal is not one of the planner's steps. The planner may wait for a quorum for days, and expired
-	// certificates would then keep that quorum from returning.
+	// certificates would then keep that quorum from returning. nextSync is the longest delay until the Secrets need
+	// attention again.
 	nextSync := r.syncSecrets(ctx, observed)
 	result, err := r.takeStep(ctx, observed, r.next(ctx, observed))
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err
 }
 
-// takeStep performs step and reports the result. If the step changes something, the status is written beforehand to
-// announce it. The status is written again at the end, but only if it has changed.
+// takeStep performs step, and writes the status up to twice. If the step changes something, announce writes the status
+// beforehand. Afterwards, report writes the result, if that changes the status.
 func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation, step plan.Step) (ctrl.Result, error) {
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, withStep(logr.FromContextOrDiscard(ctx), step))
@@ -120,7 +139,9 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
 
-	// A status write that starts a rollout or finalizes an upgrade is allowed only while no other cluster blocks it.
+	// Two clusters could both observe that nothing blocks them, and both start a rollout. A status write that starts a
+	// rollout or finalizes an upgrade therefore runs inside unlessBlocked, which checks again. For any other action,
+	// patch is the zero value.
 	var err error
 	if patch, _ := step.Action.(plan.PatchStatus); patch.UnlessBlocked {
 		err = r.Rollouts.unlessBlocked(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
@@ -139,8 +160,8 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	return nil
 }
 
-// handleResult processes the result err of an attempt at step, and returns the step that the status should show. It
-// returns err only if the error is neither handled by the write backoff nor reported in the status.
+// handleResult implements the table at Reconciler. err is the result of performing step. handleResult returns the step
+// that the status should show. It returns nil instead of err if the backoff or the status takes care of the error.
 func (r *Reconciler) handleResult(
 	ctx context.Context, observed *observe.Observation, step plan.Step, err error,
 ) (plan.Step, error) {
@@ -168,7 +189,8 @@ func (r *Reconciler) handleResult(
 	return step, err
 }
 
-// retryCreation makes Kubernetes retry creating a Pod that it has rejected, if a retry is due.
+// retryCreation makes Kubernetes retry creating a Pod that it has rejected, if a retry is due. The StatefulSet
+// controller also retries by itself, so a failure is only logged.
 func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) {
 	at, due := plan.CreationRetry(s.Seen, time.Now())
 	if !due {
@@ -180,12 +202,13 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 	}
 }
 
-// next plans the next step. The planner performs no I/O, so it does not know of two obstacles. If next finds one, it
-// adds that fact to s and plans again:
+// next plans the next step, and may modify s.Seen. The planner performs no I/O, so it can choose a step that must not
+// run now. In two cases, next adds the missing fact to s.Seen and plans again:
 //
 //   - The step deletes an object, and a dry run shows that Kubernetes would refuse to create it again. TryRecreation
-//     records the refusal in s.
-//   - The step is a housekeeping write, which disrupts no member, and is waiting for its backoff delay.
+//     then records the refusal and returns false.
+//   - The step is still in its backoff delay, and is a housekeeping write, which disrupts no member. For example, a
+//     webhook keeps rejecting the update of a Service, while a lost member needs to be replaced.
 func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
 	const maxPlans = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()
@@ -200,6 +223,7 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 			return step
 		}
 		if !step.Housekeeping() {
+			// Scaling the StatefulSet is the only such step. The planner must never assume that it has succeeded.
 			return deferred.AwaitRetry()
 		}
 

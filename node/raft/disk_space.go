@@ -102,9 +102,11 @@ func (c *Core) setClusterSpace(s Space) {
 	}
 }
 
-// Replicated returns the highest index that all responsive members are known to hold. Later entries should stay in the
-// log on every member, because any member may become the leader, and a lagging member that is low on space has no room
-// for a snapshot.
+// Replicated returns the highest index that all responsive members are known to hold. The leader computes it, and
+// followers learn it from heartbeats.
+//
+// Log compaction should keep the later entries on every member. A lagging member that is low on space has no room for a
+// snapshot, so it must catch up from the log, and any member may be the leader by then.
 func (c *Core) Replicated() Index {
 	if c.role != RoleLeader {
 		return c.replicated
@@ -119,8 +121,12 @@ func (c *Core) Replicated() Index {
 	return lowest
 }
 
-// lacksSpaceFor reports whether this member must ignore the append because its disk is full. While the whole cluster is
-// out of space, appends are accepted anyway: the only new entries are repair commands, which every member needs.
+// lacksSpaceFor reports whether this follower must ignore the append because its disk is full. It is the follower's
+// side of the check, and peerLacksSpace is the leader's side. A full follower accepts an append in three cases:
+//
+//   - The whole cluster is out of space. The only new entries are then repair commands, which every member needs.
+//   - The append does not make the log longer.
+//   - The append holds only a few internal entries (see internalOnly).
 func (c *Core) lacksSpaceFor(a Append) bool {
 	if !c.space.Out || c.clusterSpace.Out {
 		return false

@@ -11,9 +11,12 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// This file turns the members' status reports into a verdict (is the cluster available?) and a list of checks. Under
-// the operator there are two more sources, which matter when members do not respond: the readiness of the Pods
-// (Member.Probe), and the verdict that the operator last stored in the RaftCluster (Cluster.Recorded).
+// This file turns what is known about the members into a verdict (is the cluster available?) and a list of checks.
+// There are up to three sources, and the verdict comes from the first that has an answer:
+//
+//	Member.Report      the member's own status; nil if the member has not responded
+//	Member.Probe       the readiness of its Pod; only under the operator
+//	Cluster.Recorded   the verdict that the operator last stored in the RaftCluster; nil without an operator
 //
 // c.Add always adds a check. c.Pass and c.Undetermined add a check only if its topic has none yet. Each check function
 // therefore adds the problems first, and then calls Pass or Undetermined as a fallback, of which only the first call
@@ -120,7 +123,8 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
 		m.Role = string(r.State)
-		m.Ready = r.Ready && r.CompletesReads() // the readiness probe fails only seconds after losing the leader
+		// The readiness probe takes some seconds to fail after the leader is lost, so also require that reads work.
+		m.Ready = r.Ready && r.CompletesReads()
 		m.Version = r.Version
 		m.Disk = diskState(r.Disk)
 	}
@@ -142,7 +146,8 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 			m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
 		}
 		if m.Report == nil && !p.Active && m.Probe.MayServe() {
-			// The leader notices a failed node long before Kubernetes does.
+			// The member answers neither this command nor the leader, although its Pod may still count as ready.
+			// Believe the leader, which notices a failed node long before Kubernetes does.
 			m.Ready, m.Probe = false, admin.ProbeNotReady
 		}
 	}
@@ -251,19 +256,24 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 	return ""
 }
 
-// verdictWithoutMembers returns the verdict when no member of the cluster has responded. It starts from the operator's
-// recorded verdict, and corrects that using Pod readiness, which stays current even if the operator is down. Without
-// reports from members, quorum is based on the Pods too.
+// verdictWithoutMembers returns the verdict when no member of the cluster has responded. quorum is then derived from
+// the Pods alone. The operator's recorded verdict has more detail, but the Pods stay current even if the operator is
+// down. c.Outdated is set if a Pod's readiness has changed since the operator recorded its verdict.
+//
+//	the Pods show              recorded verdict          result
+//	a lost quorum              explains an outage        the recorded verdict
+//	a lost quorum              anything else             Unavailable
+//	no proof of an outage      current                   the recorded verdict
+//	a majority that is ready   outdated                  Available
+//	fewer that are ready       outdated                  Unknown
 func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	recorded := *c.Recorded
 	ready := fmt.Sprintf("%d of %d members are ready", c.countReady(), len(c.Members))
 	explainsOutage := recorded.State == Unavailable || recorded.State == Hibernated || len(c.Members) == 0
 
 	switch {
-	// The Pods prove an outage that the operator has not recorded.
 	case quorum == admin.QuorumLost && !explainsOutage:
 		return Verdict{State: Unavailable, Source: SourcePods, Why: ready}
-	// The recorded verdict explains the outage, or no Pod has changed since it was written.
 	case quorum == admin.QuorumLost || !c.Outdated:
 		return recorded
 	case c.countReady() >= admin.Majority(len(c.Members)):
@@ -322,8 +332,8 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 		}
 	}
 
-	// Both fields are log indexes: the newest at which the members' states differed without a majority, and the newest
-	// at which a majority agreed.
+	// The members compare checksums of their states. Suspected is the newest log index at which the checksums differed
+	// without a majority. Attested is the newest index at which a majority agreed, which clears any earlier suspicion.
 	if leader != nil && leader.Suspected > leader.Attested {
 		c.Add(TopicMembers, Warning, runbookMemberUnhealthy,
 			"the states of the members differ at index %d, and no majority agrees", leader.Suspected)

@@ -13,8 +13,8 @@ import (
 // State holds the CAs, certificates, password hashes and client TLS mode of one cluster. It is stored as JSON in a
 // Secret, so do not change the JSON field names.
 type State struct {
-	// The two issuers hold the CAs that the operator signs with. Shared is an optional client CA whose key is given to
-	// another program.
+	// An issuer holds a CA that the operator signs with: one for the members' certificates, and one for the clients'.
+	// Shared is an optional client CA whose key is given to another program.
 	MemberIssuer issuer   `json:"memberIssuer"`
 	ClientIssuer issuer   `json:"clientIssuer"`
 	Shared       sharedCA `json:"shared,omitzero"`
@@ -24,6 +24,8 @@ type State struct {
 	ClientCA bundle `json:"clientCA"`
 	ServerCA bundle `json:"serverCA"`
 
+	// Member is the certificate for connections among members and with the operator. Server is the certificate that
+	// members present to clients.
 	Member certificate `json:"member"`
 	Server certificate `json:"server"`
 	// Fallback is a server certificate issued by the operator. It is set while Server is user-provided, and serves the

@@ -13,8 +13,12 @@ import (
 )
 
 // This file keeps the members' users, permissions and authentication setting in line with spec.access. The operator
-// sends the whole desired state to one member in a SetAccess request, and compares digests to see whether it is in
-// force.
+// sends the whole desired state to one member in a SetAccess request. The state is "in force" once that member reports
+// the same digest of the users. In all functions, want is derived from the spec, and seen is the observed state.
+//
+// Authentication depends on the client TLS mode (Require, Allow or Disable), because a client without a password can
+// log in only with a certificate. A mode change takes several steps, so there are two modes: WantedClients is in the
+// spec, and PublishedClients is in the members' Secret.
 
 // Users converts the entries of spec.access into users: one user for each ServiceAccount and each named user, with one
 // permission for each key prefix.
@@ -25,6 +29,7 @@ func Users(entries []api.AccessEntry) (users []admin.User) {
 		for _, prefix := range e.Prefixes {
 			p := findOrAdd(&u.Permissions, admin.Permission{Prefix: prefix},
 				func(p admin.Permission) bool { return p.Prefix == prefix })
+			// An entry grants Read, Write or both. Several entries for one prefix add up.
 			p.Read = p.Read || e.Permission != api.PermissionWrite
 			p.Write = p.Write || e.Permission != api.PermissionRead
 		}
@@ -86,14 +91,16 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 // reached a quorum, so that the member's report is current. known is false if there is no such member, or if the action
 // would remove passwords merely because their hashes cannot be read.
 //
-// The action's authentication setting depends on the spec, and on the client TLS mode that is published in the members'
-// Secret:
+// The action's authentication setting follows this table:
 //
-//	the spec has passwords                  enabled
-//	no passwords, Require is published      enabled, unless the spec asks for a mode that allows plain text
-//	no passwords, another mode published    unchanged, so that removing the last password does not open up access
+//	passwords in the spec   published mode   wanted mode      authentication
+//	yes                     any              any              enabled
+//	no                      Require          Require          enabled
+//	no                      Require          Allow, Disable   disabled
+//	no                      Allow, Disable   any              unchanged
 //
-// Package authority publishes a mode other than Require only after the second row has disabled authentication.
+// The third row prepares a mode change: package authority publishes the weaker mode only after authentication is
+// disabled. The last row ensures that removing the last password does not open up access.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {
@@ -103,6 +110,7 @@ func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 		return SetAccess{}, false
 	}
 
+	// Start with the member's current setting, which is the last row of the table.
 	access := admin.Access{
 		Enabled: p.Report.Access.Enabled,
 		Users:   WithPasswords(want.Users, seen.TLS.Passwords.Hashes),
@@ -156,7 +164,8 @@ func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
 	return !known || !action.inForce()
 }
 
-// accessControl computes the AccessControlled condition.
+// accessControl computes the AccessControlled condition. It is True if the members enforce exactly the permissions in
+// the spec. Otherwise, the first matching case explains why they do not.
 func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	action, known := wantedAccess(want, seen)
 	switch {

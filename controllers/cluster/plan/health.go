@@ -16,9 +16,9 @@ import (
 //   - impaired: it is unhealthy, and not just starting.
 //   - failing: it is unhealthy, and has therefore stopped serving clients.
 //
-// While any member is unhealthy, the operator disrupts no healthy member. However, a spec change may be the remedy, so
-// it must be able to reach the unhealthy members. The table shows which of three voters may be restarted, depending on
-// the causes that they report:
+// To disrupt a Pod is to restart or remove it. While any member is unhealthy, the operator disrupts no healthy member.
+// However, a spec change may be the remedy, so it must be able to reach the unhealthy members. The table shows which of
+// three voters may be restarted. The cause Disk means a slow disk, and Lagging means that the member has fallen behind.
 //
 //	db-0     db-1     db-2     may be restarted
 //	healthy  healthy  Disk     db-2
@@ -46,7 +46,8 @@ func (o Observation) isHealthy(leader Pod, id string) bool {
 	return keepsUp(leader, id) && p.unhealthy() == nil
 }
 
-// isFailing reports whether the Pod's member has stopped serving clients because it is unhealthy.
+// isFailing reports whether the Pod's member has stopped serving clients because it is unhealthy. A learner, or a
+// member of a cluster that is not open to clients yet, does not count, because it would not be ready anyway.
 func (p Pod) isFailing() bool {
 	return p.unhealthy() != nil && !p.Report.Ready && p.Report.Open && p.Report.Role != admin.RoleLearner
 }
@@ -69,11 +70,10 @@ func sharesBottleneck(a, b Pod) bool {
 }
 
 // healthObstacle describes the unhealthy members that forbid disrupting a Pod, or returns "" if the Pod may be
-// disrupted. disrupted are the member IDs that belong to that Pod.
+// disrupted. That Pod is the target, and disrupted are its member IDs.
 //
-// The Pod to disrupt is the target. Normally, every other unhealthy member forbids the disruption. There is one
-// exception, so that a fix can reach a cluster with several unhealthy members: the target is unhealthy itself, and
-// enough voters remain without it. The table at the top of this file has examples.
+// Normally, every other unhealthy member forbids the disruption. If the target is dispensable, only the members that
+// are still starting forbid it. This exception lets a fix reach a cluster with several impaired members.
 func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	m := leader.membership()
 	voters := m.Voters()
@@ -100,8 +100,9 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	return describeUnhealthy(obstacles...)
 }
 
-// firstToDisrupt chooses which of pods to disrupt first: unhealthy members before healthy members, then followers
-// before the leader, then the highest ordinal. It returns the zero Pod if pods is empty.
+// firstToDisrupt chooses which of pods to disrupt first. If any are impaired, only those are candidates. Among the
+// candidates, it takes the follower with the highest ordinal, and the leader only if there is no follower. pods must be
+// sorted by ordinal. It returns the zero Pod if pods is empty.
 func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	anyImpaired := slices.ContainsFunc(pods, Pod.isImpaired)
 	for _, p := range slices.Backward(pods) {

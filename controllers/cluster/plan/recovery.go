@@ -15,12 +15,13 @@ import (
 // A recovery resolves a permanent quorum loss. It turns the volume of one member, the survivor, into a new
 // single-member cluster, which the other members then join with empty data. Writes that the survivor lacks are lost, so
 // the operator first shows a plan in status.recovery, and the user confirms it by copying the plan's ID into the spec.
-// The recovery then goes through these phases:
+// The recovery goes through these phases:
 //
+//   - Planned: the plan waits for the user's confirmation (proposeRecovery).
 //   - Stopping: the Pods are stopped, and a Job is created. The recovery has a new cluster ID from this phase on.
-//   - Running: the Job converts the survivor's volume.
+//   - Running: the Job converts the survivor's volume (runRecovery, which also handles Stopping and Failed).
 //   - Starting: the new ID replaces the old ID, which is listed as "abandoned", and the Pods start again. A member that
-//     finds data of an abandoned cluster moves it aside.
+//     finds data of an abandoned cluster moves it aside (finishRecovery).
 //   - Complete: the survivor is the first member of the new cluster.
 //
 // These safeguards prevent needless data loss and split brain:
@@ -97,8 +98,8 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 
-	// An image with which the members have not been healthy yet is deferred, so that the recovery does not depend on
-	// it.
+	// The recovery starts all members at once. If the spec has an image that the members have not run successfully yet,
+	// that image is deferred until the cluster works again.
 	stopping := status.DeepCopy()
 	stopping.Phase = api.PhaseStopping
 	return Step{
@@ -299,7 +300,7 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		return finishRecovery(want, seen, s), true
 	}
 
-	// The recovery is only planned.
+	// The recovery is only planned. Drop the plan if the quorum has returned, or the user has withdrawn the request.
 	s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
 	s.Operation = ""
 	s.Message = "dropping the plan of a recovery that is not needed or not requested"
@@ -322,22 +323,24 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		canceled = checkStopping(want, seen)
 	}
 
-	// Handle a cancellation, a failed Job whose volume is gone, and the start of the phase Running. The Job's key is
-	// the new cluster ID, which identifies the recovery that the Job was created for.
 	switch {
 	case !hasJob && canceled != "":
+		// No Job has touched the volume yet, so it is safe to cancel.
 		s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}
 		s.Message = "the recovery is canceled: " + canceled
 		return s
 	case j != nil && j.Failed && volumeGone:
+		// The user has given up on the survivor. Once the failed Job is gone, the case above cancels the recovery.
 		return deleteJob(j, s)
 	case hasJob && j.Key == status.NewClusterID && stopping:
+		// The Job for this recovery now exists. Its key is the new cluster ID, which tells it from an earlier Job.
 		running := status.DeepCopy()
 		running.Phase = api.PhaseRunning
 		s.Action = PatchStatus{Recovery: running}
 		return s
 	}
 
+	// advanceJob stops the Pods, creates the Job and waits for it, one step at a time.
 	run := RunJob{Member: status.Survivor, Image: seen.Image(want), Key: status.NewClusterID}
 	switch seen.outcomeOf(run) {
 	case jobUnfinished:

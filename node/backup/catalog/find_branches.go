@@ -81,9 +81,9 @@ func (r Repository) findBranches(
 	return all, nil
 }
 
-// split returns a Branch for each history among the objects with the given branch number. There is more than one
-// history only if several copies of the cluster wrote to the branch at the same time. The additional histories get a
-// digest as an ID suffix.
+// split returns a Branch for each history among unplaced, the objects with the given branch number. Normally there is
+// one history. There are more if several copies of the cluster wrote under this number at the same time. Each round
+// builds one Branch from the newest remaining object, and leaves the conflicting objects for the next round.
 func (f *branchFinder) split(ctx context.Context, number int, unplaced []object) ([]*Branch, error) {
 	var branches []*Branch
 	id := format.BranchID(f.cluster, number)
@@ -100,6 +100,8 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 		branches = append(branches, b)
 
 		unplaced = conflicting
+		// The next branch has the same number, so its ID gets a suffix: the digest of the oldest remaining object.
+		// Unlike the newest object, that one stays the same while the history grows.
 		if len(conflicting) > 0 {
 			id = fmt.Sprintf("%s.%.8s", format.BranchID(f.cluster, number), conflicting[len(conflicting)-1].end.Digest)
 		}
@@ -108,11 +110,18 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 	return branches, nil
 }
 
-// walkBack fills b with the history that ends at own[0]. own holds the unassigned objects with b's number, highest
+// walkBack fills b with the history that ends at own[0]. own holds the unplaced objects with b's number, highest
 // revision first. walkBack returns the objects in own that belong to a different history.
 //
-// Positions cannot be compared across a gap in the archive. In that case, objects in own are assumed to be part of the
-// history, and all other objects are assumed not to be.
+// It compares the end of each candidate with the history that it has accepted so far:
+//
+//	at the candidate's end revision   candidate in own   other candidate
+//	the history has the same digest   accepted           accepted (inherited)
+//	the history has another digest    conflicting        skipped
+//	the history is unknown            accepted           skipped
+//
+// The history is unknown before the first object is accepted, and across a gap in the archive. The branch number is
+// then the only evidence.
 func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (conflicting []object, err error) {
 	var h history
 	for _, o := range f.candidates(b.Number, own) {
@@ -121,8 +130,6 @@ func (f *branchFinder) walkBack(ctx context.Context, b *Branch, own []object) (c
 			return nil, err
 		}
 
-		// Accept an object that ends on the history. If a gap hides the history at that revision, accept only an own
-		// object. Any other own object belongs to a different history.
 		endsOnHistory := known && position == o.end
 		switch {
 		case endsOnHistory, !known && o.own:
@@ -145,7 +152,8 @@ type candidate struct {
 	own bool
 }
 
-// candidates returns the objects in own, plus the objects that the branch may have inherited, highest revision first.
+// candidates returns the objects in own, plus the objects that the branch may have inherited, highest revision first. A
+// branch can inherit from a lower number, and from the common past of another history with the same number.
 func (f *branchFinder) candidates(number int, own []object) []candidate {
 	var all []candidate
 	for _, o := range own {
@@ -189,8 +197,8 @@ func compareBackups(a, b format.Manifest) int {
 type history struct {
 	// end is the end position of the most recently accepted object.
 	end format.Position
-	// open holds the accepted deltas that start at or before that position, and may therefore contain the end of the
-	// next candidate.
+	// open holds the accepted deltas that the walk has not passed yet. For example, after [11-20] was accepted, it
+	// stays open until the walk asks for a revision below the delta's start. It provides the position at revision 15.
 	open []format.Delta
 }
 
@@ -201,8 +209,9 @@ func (h *history) add(o object) {
 	}
 }
 
-// positionIn returns the position of h at the given revision. It downloads a delta if the revision lies inside that
-// delta. known is false if no readable object covers the revision. Callers must request revisions in descending order.
+// positionIn returns the position of h at the given revision. known is false if no readable object covers the revision.
+// It downloads a delta if the revision lies inside that delta. It also drops the deltas that start after the revision
+// from h.open, so callers must request revisions in descending order.
 func (f *branchFinder) positionIn(
 	ctx context.Context, h *history, revision int64,
 ) (_ format.Position, known bool, _ error) {

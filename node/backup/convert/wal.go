@@ -45,16 +45,17 @@ var errDamagedLog = errors.New("the log is damaged")
 // logSummary holds the information that the conversion needs from etcd's log.
 type logSummary struct {
 	member, cluster uint64
-	// firstIndex is the starting index of the first file that was read.
+	// firstIndex is the index in the name of the first file that was read.
 	firstIndex uint64
 	// lastIndex is the index of the last entry, and lastTerm is the term of the last entry or snapshot.
 	lastIndex, lastTerm uint64
 	// commit is an index that is known to be committed, and snapshot is the index of the last snapshot.
 	commit, snapshot uint64
-	// requests lists the entries whose loss a client could notice. Writes that the database already contains, which are
-	// those up to the index applied, are omitted.
+	// requests lists the entries whose loss a client could notice, in log order: all membership changes, all v2 writes,
+	// and the v3 writes after the index applied.
 	requests []request
-	applied  uint64
+	// applied is the index of the last entry that the member's database contains.
+	applied uint64
 }
 
 // request is a log entry whose loss a client could notice.
@@ -153,6 +154,7 @@ func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error 
 	for offset := int64(0); offset+frameHeaderBytes <= info.Size(); offset += int64(len(frame)) {
 		var header uint64
 		if err := binary.Read(in, binary.LittleEndian, &header); err != nil || header == 0 {
+			// A header of zeros is the start of the preallocated space, and ends the file without an error.
 			return err
 		}
 		offset += frameHeaderBytes
@@ -174,6 +176,7 @@ func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error 
 		switch {
 		case s.addRecord(frame[:size], checksum):
 		case isLast && hasZeroSector(frame, offset):
+			// A power loss has torn the last write, so the log ends here.
 			return nil
 		default:
 			return fmt.Errorf("%w at offset %d", errDamagedLog, offset)
@@ -196,7 +199,10 @@ func hasZeroSector(data []byte, offset int64) bool {
 	return false
 }
 
-// addRecord adds a record to the summary. It returns false if the record is damaged.
+// addRecord adds a record to the summary, and updates the running checksum. It returns false if the record is damaged
+// or has an unknown type.
+//
+// The type message is an encoded protobuf, whose methods read a field by its number.
 func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 	record := message(encoded)
 	if !record.isValid() {

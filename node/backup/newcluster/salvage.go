@@ -17,9 +17,12 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Salvaging is the last resort if a damaged data directory holds the only copy of the data. If the write-ahead log is
-// complete from its first entry, the state is rebuilt from the log alone. Otherwise, all readable data is copied from
-// the store, and the readable log entries are applied up to the first gap.
+// Salvaging is the last resort if a damaged data directory holds the only copy of the data. There are two methods:
+//
+//  1. If the write-ahead log is complete from its first entry, the state is rebuilt from the log alone.
+//  2. Otherwise, all readable data is copied from the store, and the later log entries are applied up to the first gap.
+//     For example, if the store has applied entry 10 and the log holds 11, 12 and 14, the result ends at entry 12.
+//     Entries 13 and 14 are reported as lost.
 //
 // Losses go to two places. The report callback shows each loss to the user. Stopped.Salvage holds a summary, which is
 // stored in the manifest of the backup that is made from the result.
@@ -130,7 +133,6 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		return s.catchUp(logDir, salt)
 	}
 
-	// Otherwise, copy the readable data from the store, and apply the readable log entries on top.
 	from, err := s.chooseStore(dir, report)
 	if err != nil {
 		return err
@@ -161,7 +163,8 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	return nil
 }
 
-// copyDamagedLog copies each log segment up to its first unreadable block, and reports whether the copy is complete.
+// copyDamagedLog copies each log segment up to its first unreadable block, and reports whether the copy is complete. An
+// I/O error (EIO) is tolerated both for a single file, so that the other files are still copied, and for the directory.
 func (s *Stopped) copyDamagedLog(from, to string) (complete bool, err error) {
 	complete = true
 	tolerate := func(err error) error {
@@ -236,6 +239,7 @@ func (s *Stopped) chooseStore(dir *datadir.Dir, report func(kv.Loss)) (path stri
 // applied. The salvager applies an entry only if nothing that the entry may depend on is missing, and applies none
 // after the first one that it skips. Its Position is therefore the last entry that the result contains.
 func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report func(kv.Loss)) (err error) {
+	// known is false if the store has lost the record of which entry it applied last.
 	stored, known := to.Position()
 	storeEnd := raft.Position{Index: raft.Index(stored.Index), Term: raft.Term(stored.Term)}
 	log, err := wal.Salvage(vfs.ReadOnlyOS(), logDir, salt, storeEnd)
@@ -245,7 +249,8 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64, report
 	defer func() { err = errors.Join(err, log.Close()) }()
 	s.warnOfTornEnd(log.TornBytes)
 
-	// The store only applies entries from the log, so a log that ends before the store has lost its end.
+	// The store applies only entries from the log. If the log ends before the store does, its end has been lost, and
+	// there is no way to tell how many entries followed.
 	if max(log.LastIndex, log.Restored.LogStart.Position.Index) < storeEnd.Index {
 		log.EndUnknown = true
 	}

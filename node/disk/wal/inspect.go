@@ -49,6 +49,8 @@ func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) 
 		return fmt.Errorf("log %s: %w", dir, err)
 	}
 
+	// Reuse the reader with which Open replays the log. It does not return read errors, but stores them in r.readErr.
+	// After such an error the data looks damaged, so the loop checks r.readErr before it shows each record.
 	r := &replay{l: newReader(fsys, dir, salt)}
 	defer func() { err = errors.Join(err, r.l.Close()) }()
 
@@ -99,7 +101,9 @@ func RecoverSalt(fsys vfs.FS, dir string) uint64 {
 	return 0
 }
 
-// inspect yields the segment's records and damaged ranges. It checks every aligned offset for a record.
+// inspect yields the segment's records and damaged ranges. Where it finds no valid record, it advances by the record
+// alignment and tries again. A damaged range starts at the first such offset that is not all zeros, and ends at the
+// next valid record or at the end of the segment. Zeros alone are not damage, because segments are preallocated.
 func (s *segment) inspect() iter.Seq[RecordInfo] {
 	return func(yield func(RecordInfo) bool) {
 		_, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), s.number)
@@ -141,6 +145,7 @@ func (s *segment) inspect() iter.Seq[RecordInfo] {
 				}
 			}
 
+			// If a head record is damaged, the records after it lie beyond writeEnd, and get no write number.
 			if at < writeEnd {
 				info.Write = write
 			}

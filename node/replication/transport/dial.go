@@ -11,10 +11,20 @@ import (
 )
 
 // This file is the dialing side of a peer connection. Addresses change, so a peer is searched for at several addresses,
-// and the handshake reveals who answers at each. An address from the membership or from discovery is "known", and the
-// member that answers there is trusted. An address that a peer reports for itself is not.
+// and the handshake reveals who answers at each. dialPeer tries them in this order:
+//
+//	source of the address                     trusted   dialed with
+//	where the peer last answered              yes       connect
+//	the membership ("hints")                  yes       connect
+//	discovery, which lists all members        yes       connect
+//	the peer's own hello, when it dialed us   no        open
+//
+// A trusted address is also called "known". The last kind is not trusted, because any dialer can state an address and
+// answer there. Trust matters because an answer can make this member isolate itself (see handleRefusal).
 
-// open dials address and verifies that the intended member answers there. If intended is 0, any member may answer.
+// open dials address, performs the handshake, and verifies that the intended member answers there. If intended is 0,
+// any member may answer. kind is the purpose of the connection, such as kindRequests. The answer may be set even after
+// an error, and then shows who has refused the connection.
 func (t *Transport) open(
 	ctx context.Context,
 	kind uint8,
@@ -75,9 +85,9 @@ func (t *Transport) handleRefusal(answer hello, err error) raft.Report {
 	return 0
 }
 
-// setLastAddress records the address at which member id answered. Only a successful handshake replaces an existing
-// address. A member that answers where a different member was expected may be a copy, and must not be dialed in place
-// of its original.
+// setLastAddress records the address at which member id answered. connected is false if the handshake failed, as when
+// member A was dialed and member B answered. The address is then recorded for B only if B has none yet. The process
+// that answered may be a copy of B, and must not be dialed in place of the original.
 func (t *Transport) setLastAddress(id raft.MemberID, address string, connected bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -167,9 +177,8 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	return c, answer, nil
 }
 
-// addresses returns the addresses of member id. last is the address at which it last answered, and hints are its
-// addresses in the membership. Both are trusted. reported is the address from the member's own hello, and is not
-// trusted, because any dialer can choose an address and answer there.
+// addresses returns the addresses of member id: where it last answered, its addresses in the membership, and the
+// untrusted address from its own hello.
 func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

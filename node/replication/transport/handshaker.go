@@ -27,15 +27,21 @@ import (
 // the sender's run ID, a random number that distinguishes two processes with the same incarnation. Each side then
 // checks both members:
 //
-//   - CheckRollback: has the peer seen a newer state of this member than this member's volume holds?
-//   - Supersedes: has this member seen a later incarnation of the peer, or another process with the same incarnation?
+//   - CheckRollback: was this member rolled back? For example, the peer has seen this member in incarnation 9, but this
+//     member is now running incarnation 7. The handshake fails with ErrRolledBack.
+//   - Supersedes: was the peer rolled back or copied? This member has seen a later incarnation of the peer, or another
+//     process with the same incarnation. It refuses the connection.
 //
 // Invariant: no Raft message is exchanged before both sides have checked the last-seen messages. Otherwise a member on
 // a restored volume could vote a second time in a term before it is detected.
 type handshaker struct {
-	cfg     *Config
+	// cfg provides this member's identity and the state of its disk.
+	cfg *Config
+	// records holds the PeerRecord for each peer.
 	records records
-	poll    func(raft.ClusterID, raft.Question) (result PollResult, ok bool)
+	// poll asks the other members of a cluster a question, such as whether this member was added. ok is false if the
+	// poll did not run, because another poll is in progress.
+	poll func(raft.ClusterID, raft.Question) (result PollResult, ok bool)
 }
 
 // dial performs the handshake on a connection that this member has opened. intended is the member that must answer, or
@@ -72,9 +78,9 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	return answer, c.SetDeadline(time.Time{})
 }
 
-// answer is the acceptor's side of the handshake, after it has read and checked the dialer's hello, in. r is the reason
-// to refuse the dialer, or notRefused. mayJoin is set if this member has no cluster yet, and may join the dialer's.
-// answer also sets in.RunID.
+// answer is the acceptor's side of the handshake. The caller has already read the dialer's hello, in, and has run
+// checkHello and checkIncarnation on it. r is their result: the reason to refuse the dialer, or notRefused. mayJoin is
+// set if this member has no cluster yet, and is allowed to join the dialer's. answer also sets in.RunID.
 //
 // After an error, the caller must not read from the connection. The error matches ErrRolledBack if the dialer has seen
 // a newer state of this member.
@@ -93,6 +99,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) erro
 		return err
 	}
 
+	// The dialer can be refused twice: in the hello above, or in the last-seen message. Both end in the error below.
 	if r == notRefused && !isInquiry(in.kind) {
 		var err error
 		if r, err = h.answerLastSeen(c, in, mayJoin); err != nil {
@@ -106,8 +113,9 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) erro
 	return nil
 }
 
-// joinCluster makes this member, which has no cluster yet, join the dialer's cluster if a quorum of that cluster
-// confirms that the member was added. If the poll finds no other member to ask, the member trusts the dialer and joins.
+// joinCluster makes this member, which has no cluster yet, join the dialer's cluster. Joining is durable, so the
+// dialer's word is not enough: a quorum of that cluster must confirm that the member was added. The exception is a poll
+// that finds no other member to ask (result.alone). joinCluster returns notRefused if the member has joined.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	// ok is false if the poll did not run because another one is in progress. The dialer will then try again.
 	result, ok := h.poll(cluster, raft.Question{Report: raft.ReportAdded})

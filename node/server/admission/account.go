@@ -27,20 +27,24 @@ const (
 	ResponseTimeout = 30 * time.Second
 )
 
-// These are the values of fair.Request.Headroom for the different uses of memory, from the least to the most urgent.
-// With a headroom of N, a reservation succeeds only if 1/N of the user's total remains free afterwards, so a larger N
-// is less strict. For example, responses must leave 1/16 free, but incoming requests only 1/32. A user whose responses
-// have filled the memory can therefore still send requests.
+// A headroom of N (fair.Request.Headroom) means that a reservation succeeds only if 1/N of the user's total remains
+// free afterwards. A larger N is therefore less strict. As a user's memory fills up, the least urgent uses fail first.
+// For a total of 64 MiB:
+//
+//	use                                         headroom   must leave free
+//	long-lived stream state, such as watchers   8          8 MiB
+//	responses                                   16         4 MiB
+//	incoming requests                           32         2 MiB
+//	incoming requests on a quiet connection     64         1 MiB
+//
+// A user whose responses have filled the memory can thus still send requests.
 const (
-	// Long-lived state of streams, such as watchers.
-	headroomStream = 8
-	// Responses.
+	headroomStream   = 8
 	headroomResponse = 16
-	// Incoming requests.
 	headroomArriving = 32
-	// Incoming requests on a connection that holds at most smallBytes.
-	headroomSmall = 64
+	headroomSmall    = 64
 
+	// smallBytes is the most memory that a quiet connection holds, including the request that is arriving.
 	smallBytes = ConnectionBytes + 96<<10
 )
 
@@ -118,8 +122,8 @@ func (a *Account) leaveLocked() {
 	}
 }
 
-// Reserve reserves memory without waiting, for bytes that are already arriving. It may evict connections to make room.
-// The error matches ErrFull.
+// Reserve reserves memory without waiting, for bytes that are already arriving. If the memory is full, it tries to make
+// room by closing connections (evictFor). The error matches ErrFull.
 func (a *Account) Reserve(bytes int64) error {
 	r := fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes)}
 	if a.tryGrow(r) || a.evictFor(r) {
@@ -133,11 +137,12 @@ func (a *Account) Reserve(bytes int64) error {
 	return a.LogRejection(a.controller.memory.Reject(bytes))
 }
 
-// tryGrow reserves memory if it is available now, and reports whether it did.
+// tryGrow reserves memory without waiting, and reports whether it did.
 //
-// There is one exception, for a request on a connection that holds little memory (headroomSmall). The watch events of
-// one revision are queued all at once, so they can take the memory that should have stayed free for such requests. The
-// request may then exceed the limit by as much as the events hold, but by at most 1/16 of the request memory.
+// A request on a quiet connection (headroomSmall) may succeed even if the memory is full. The reason is that the watch
+// events of one revision are queued all at once, and can take the memory that should have stayed free for such
+// requests. The request may then borrow: it may exceed the limit by as much as the events hold, but by at most 1/16 of
+// the request memory.
 func (a *Account) tryGrow(r fair.Request) bool {
 	if a.memory.TryGrow(r) {
 		return true
@@ -161,8 +166,8 @@ func (a *Account) headroomOfArriving(bytes int64) int64 {
 	return headroomArriving
 }
 
-// AwaitRequest is like Reserve, but waits for up to RequestTimeout. The error matches ErrFull or is the context's
-// error.
+// AwaitRequest reserves memory for decoding a request, and waits for up to RequestTimeout. It immediately rejects a
+// request that needs more than the largest allowed response. The error matches ErrFull or is the context's error.
 func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
 	if bytes > a.controller.MaxResponseBytes() {
 		return a.LogRejection(a.controller.memory.Reject(bytes))

@@ -27,9 +27,17 @@ type Contents struct {
 // Loader fills an empty store from a backup or from etcd. It writes the source's state and then its later events at
 // their original revisions, bypassing the log. It reads no clock, so no lease expires while it works.
 //
-// Store.Load writes the state, Replay adds the later events one by one, and Finish adds the users and leases. Replay
-// collects the events of one revision in pending, and writes them together when the next revision begins. A revision
-// that deletes very many keys is written in several parts instead.
+// Store.Load writes the state, Replay adds the later events one by one, and Finish adds the users and leases. For
+// example, for a backup at revision 7:
+//
+//	Load               writes the current version of each key, as of revision 7
+//	Replay(put a@8)    collects the event in pending
+//	Replay(put b@8)    collects the event in pending
+//	Replay(put a@9)    writes both events of revision 8, and then collects this event
+//	Finish             writes revision 9, the leases and the users
+//
+// Writes go into a batch in memory, which is committed between two revisions once it is full. A single revision can be
+// too large for memory, if it deletes very many keys. Replay then writes that revision in several parts.
 //
 // A load consists of many batches. After an error, or a crash before Finish has returned, the store is incomplete and
 // the caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and an error from
@@ -108,10 +116,8 @@ func (l *Loader) Close() { l.b.end() }
 
 // writeVersion writes kv as the only version of its key. newest is the revision of the loaded state.
 //
-// Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. Between
-// two revisions, a full batch is committed. That is not possible within a revision, because its events are numbered
-// within one batch. There, WritePartial moves the writes to the database ahead of the commit instead. BeforeDeletion
-// does the same when deletions have used too much memory.
+// Memory must be bounded for any input, because a forged backup is detected only by the checksum at its end. The switch
+// below frees memory in one of three ways.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
@@ -128,10 +134,14 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	var err error
 	switch {
 	case beginsRevision && l.full():
+		// Between two revisions, a full batch can simply be committed.
 		err = l.commitBatch()
 	case b.keys.Bytes() >= loadBatchBytes:
+		// A commit is not possible within a revision, because its events are numbered within one batch. Move the writes
+		// to the database ahead of the commit instead.
 		err = b.keys.WritePartial()
 	case kv.Version == 0:
+		// Version 0 is a deletion, which needs extra memory. This moves the writes too if deletions use too much.
 		err = b.keys.BeforeDeletion(kv.Key)
 	}
 	if err != nil {
@@ -192,7 +202,8 @@ func (l *Loader) Revision() Revision {
 // revisions. Events at or before Revision are skipped, so two histories may overlap if Commit is called between them.
 // The store takes ownership of the event. The error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
-	// An event of any other revision ends the pending one. Writing that revision advances l.Revision().
+	// If kv does not belong to the revision that is being collected, that revision is complete. Writing it advances
+	// l.Revision(), so the switch below compares kv with the new value.
 	if kv.ModRevision != l.Revision()+1 {
 		if err := l.writePending(); err != nil {
 			return err
@@ -219,6 +230,7 @@ func (l *Loader) Replay(kv KeyValue) error {
 		l.pendingBytes += mvcc.RemovalBytes(kv.Key)
 	}
 
+	// A put with this lease proves that the lease was granted again; see the field nonRenewable.
 	delete(l.nonRenewable, kv.Lease)
 	l.pending = append(l.pending, kv)
 	return nil
@@ -254,7 +266,16 @@ func (l *Loader) writePart() error {
 	return l.writeEvents(l.partial)
 }
 
-// writeEvents writes the pending events.
+// writeEvents writes the pending events, which all belong to one revision. That revision may have several events for
+// the same key:
+//
+//	events for the key   written         checked against the previous version
+//	one event            that event      yes
+//	put, delete          both events     yes
+//	any other sequence   the last event  no, because the events before it were dropped
+//
+// Raftsman's history can hold only the first two forms. The third comes from etcd, which also allows a put after the
+// deletion of an open-ended range.
 func (l *Loader) writeEvents(txn *txnExecution) error {
 	events := l.pending
 	l.pending, l.pendingBytes = nil, 0
@@ -297,7 +318,9 @@ func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 		return err
 	}
 
-	if kv.Version > 0 && previous.ModRevision == kv.ModRevision { // an earlier part of the revision has changed the key
+	// This is the third case in the table at writeEvents, but spread over several parts of one revision. The earlier
+	// event is already written, and can no longer be dropped.
+	if kv.Version > 0 && previous.ModRevision == kv.ModRevision {
 		return fmt.Errorf("%s, and that revision also deletes it among thousands of keys: "+
 			"compact the source at a later revision, and start again: %w", describeVersion(&kv), ErrMalformed)
 	}
@@ -401,13 +424,15 @@ func (l *Loader) Finish(c Completion) error {
 	b, s := l.b, l.b.s
 	for _, lease := range c.Leases {
 		lease.Granted = b.meta.Index
-		// A lease is non-renewable if it was granted before the log index renewableFrom.
+		// A lease is non-renewable if it was granted before the log index renewableFrom. Granted 0 and renewableFrom 1
+		// therefore make exactly these leases non-renewable.
 		if l.nonRenewable[lease.ID] {
 			lease.Granted = 0
 			b.meta.renewableFrom = 1
 		}
 
 		b.setLease(lease, false)
+		// Commit in between, so that millions of leases do not pile up in one batch.
 		if len(b.leases.changes) < maxReusedLeases {
 			continue
 		}

@@ -16,13 +16,17 @@ type metaCache struct {
 	shift  int // number of bits to shift a hash right to get its shard
 }
 
-// cacheShard is a hash table with open addressing. A key's hash selects cacheWays consecutive slots, and the key may be
-// in any of them.
+// cacheShard is a hash table with open addressing. A key's hash selects a window of cacheWays consecutive slots, and
+// the key may be in any of them. If the window is full, a new key evicts the oldest key in it.
 //
 // To avoid work for the garbage collector, the slots contain no pointers. The keys are stored in one ring buffer, in
 // which new keys overwrite the oldest, and a slot holds its key's offset. Offsets count all bytes ever written, so they
-// show whether a key is still in the ring. For example, with a ring of 100 bytes and 250 bytes written, a key at offset
-// 170 is at ring[70], and a key at offset 130 has been overwritten. Its slot no longer matches any key.
+// show whether a key is still in the ring. For example, with a ring of 100 bytes and 250 bytes written:
+//
+//	offset 170   80 bytes ago    the key is at ring[70]
+//	offset 130   120 bytes ago   the key was overwritten, so its slot matches no key
+//
+// A shard starts small. Until it has maxSlots slots, it doubles instead of overwriting keys in the ring.
 type cacheShard struct {
 	hashes   []uint64 // one per slot, 0 if empty; a separate array, so that a search reads little memory
 	slots    []cacheSlot
@@ -66,8 +70,8 @@ func (s *cacheSlot) set(p Meta) {
 const (
 	// cacheWays is the number of consecutive slots that a key may use. With fewer, a nearly full table loses many keys.
 	cacheWays = 32
-	// cacheFull is the load, in eighths, above which a shard grows if a new key finds no free slot. At a lower load,
-	// that key evicts another key instead, because a larger table would be mostly empty.
+	// cacheFull is the load, in eighths (75 %), above which a shard grows if a new key's window is full. At a lower
+	// load, that key evicts another key instead, because a larger table would be mostly empty.
 	cacheFull = 6
 	// cacheKeyBytes is the ring size per slot. All keys fit if their average length does not exceed it.
 	cacheKeyBytes = 32
@@ -157,7 +161,8 @@ func (c *cacheShard) get(key []byte, hash uint64) (Meta, bool) {
 	return Meta{}, false
 }
 
-// put caches p for key, unless the key is empty, or so long that it would overwrite much of the ring.
+// put caches p for key. It skips an empty key, and a key that is longer than a quarter of the largest ring or does not
+// fit in cacheSlot.len.
 func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	if len(key) == 0 || len(key) > min(cacheKeyBytes*c.maxSlots/4, math.MaxUint16) {
 		return
@@ -175,8 +180,7 @@ func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	c.slots[i].set(p)
 }
 
-// fits reports whether a new key can be added without growing the shard. It needs an empty slot, unless the load is low
-// enough to evict another key, and it must fit into the ring without overwriting other keys.
+// fits reports whether a new key should be added without growing the shard first.
 func (c *cacheShard) fits(key []byte, hash uint64) bool {
 	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/8*cacheFull
 	return hasSlot && c.at+uint64(len(key)) <= uint64(len(c.ring))

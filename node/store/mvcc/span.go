@@ -47,8 +47,12 @@ func (c Coverage) Overlaps(s Span) bool {
 	return i < len(c) && s.endsAfter(c[i].Lo)
 }
 
-// Add adds s to the set, and returns the parts of s that were not covered before, in order. For example, adding [a,e)
-// to a set that holds [b,c) returns [a,b) and [c,e).
+// Add adds s to the set, and returns the parts of s that were not covered before, in order. For example:
+//
+//	set before   [a,c)       [e,f)
+//	s               [b,            h)
+//	added             [c,e)     [f,h)
+//	set after    [a,               h)
 func (c *Coverage) Add(s Span) (added []Span) {
 	if s.empty() {
 		return nil

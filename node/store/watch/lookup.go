@@ -10,14 +10,22 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Previous versions, and the large values of old events, require random disk reads, which this package calls lookups.
-// On a network volume each lookup takes a millisecond, so a single goroutine could not keep up with 1,000 writes per
-// second. The pump, which distributes events to all streams, therefore only records which data an event is missing. The
-// first stream that needs the event does the lookup, for several events in parallel (read_ahead.go).
+// An event in a stream's queue may lack two things: the key's previous version (for watchers with PrevKV), and a large
+// value if the event was read from the store. Fetching either is a random disk read, called a lookup. On a network
+// volume each lookup takes a millisecond, so a single goroutine could not keep up with 1,000 writes per second. The
+// work is therefore divided:
+//
+//  1. The pump, the one goroutine that distributes events to all streams, only records what an event lacks.
+//  2. Before a stream sends a response, its sender calls complete, which runs the lookups for the response's events.
+//  3. Meanwhile, the stream's read-ahead workers run the lookups for later events (read_ahead.go).
+//
+// Streams share events, so each lookup runs only once. The first goroutine to set lookup.begun runs it, and all others
+// wait for lookup.done.
 
 // lookup describes the data that an event is missing, and the state of reading it. The pump sets value and previous
 // before it queues the event.
 type lookup struct {
+	// value is set if the event lacks its value, and previous if it lacks the previous version.
 	value    bool
 	previous bool
 
@@ -33,7 +41,8 @@ func (e *Event) addLookup() *lookup {
 	return e.lookup
 }
 
-// needsLookup reports whether the watcher must wait for the lookup of e before it can send e.
+// needsLookup reports whether the watcher with request r must wait for the lookup of e before it can send e. Every
+// watcher needs the value, but only a watcher with PrevKV needs the previous version.
 func (r *Request) needsLookup(e *Event) bool { return e.lookup != nil && (e.lookup.value || r.PrevKV) }
 
 // complete fills in the missing values and previous versions of r's events. If a value is compacted, or the events do
@@ -103,7 +112,9 @@ func (s *Stream) runLookups(r *Response) error {
 		return err
 	}
 	s.startReadAheadLocked(missing)
-	s.hub.retain(missing) // if the stream ends meanwhile, it releases its own references
+	// Events are reference-counted, so that the hub can account for their memory. If the stream ends during the
+	// lookups, it releases its queue's references, so take separate ones.
+	s.hub.retain(missing)
 	s.mu.Unlock()
 	defer s.hub.release(missing)
 
@@ -119,8 +130,8 @@ func (s *Stream) runLookups(r *Response) error {
 	return nil
 }
 
-// lookUp runs the lookup of e, unless another goroutine has started it. The caller must hold a reference to e (see
-// Hub.retain).
+// lookUp runs the lookup of e, unless another goroutine has started it. It stores the results in e, and any error in
+// e.lookup.err. The caller must hold a reference to e (see Hub.retain).
 func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	h := s.hub
 	l := e.lookup
@@ -129,6 +140,7 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	}
 	defer close(l.done)
 
+	// lookupSlots is a semaphore that limits the concurrent lookups of all streams.
 	h.lookupSlots <- struct{}{}
 	defer func() { <-h.lookupSlots }()
 
@@ -140,13 +152,15 @@ func (s *Stream) lookUp(e *Event, previous *previousReader) {
 	}
 
 	e.Prev, l.err = previous.read(e)
-	// If the stream has no memory to keep the previous version, record only its size. It is read again when it is sent.
+	// Charge the previous version to this stream. If that exceeds a memory limit, undo the charge and keep only the
+	// size. The version is then read again when it is sent.
 	size := e.prevBytes()
 	if !h.mayCache(s.cachedBytes.Add(int64(size))) {
 		s.cachedBytes.Add(-int64(size))
 		e.Prev = nil
 		e.DeferredBytes = size
 	}
+	// Charge the hub too. This adds nothing if e.Prev was dropped above.
 	h.addQueued(e.prevBytes())
 }
 

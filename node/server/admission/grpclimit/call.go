@@ -13,9 +13,16 @@ import (
 )
 
 // This file charges the memory of an RPC to its connection's account, which draws on the memory that all clients share.
-// A request is charged twice: by its stream for the bytes that arrive, and by the call for decoding them. A response is
-// charged until it has been written. Encoding a large message also needs a slot, which is a permit to use one
-// processor.
+// To charge, or reserve, is to count bytes against that account until they are released. An RPC has these charges:
+//
+//	memory                 charged by                     released
+//	request on the wire    the stream, as bytes arrive    by the stream, or by releaseRequest
+//	decoded request        reserveDecoded                 by releaseRequest or end
+//	unary response         the handler, and then respond  once it has been written
+//	message of a stream    admitMessage                   once it has been written
+//
+// Here, a stream is the HTTP/2 stream that carries the RPC. Encoding a large message also needs a slot, which is a
+// permit to use one processor.
 
 const (
 	// messageOverhead is the bookkeeping memory for a message that is being sent.
@@ -115,6 +122,7 @@ func (c *call) reserveDecoded(bytes int64) error {
 	defer c.mu.Unlock()
 
 	if c.mu.ended {
+		// The handler has returned during the wait, so nothing would release these bytes later.
 		c.account.Release(bytes)
 		return context.Canceled
 	}
@@ -146,8 +154,9 @@ func (c *call) end() {
 // cost returns the memory to charge for an outgoing message of the given size.
 func (c *call) cost(size int) int64 { return c.response.Copies*int64(size) + messageOverhead }
 
-// respond transfers the call's response memory to the outgoing unary response, and reserves more if necessary. If that
-// fails, it returns admission.ErrResponseDropped.
+// respond prepares a unary response for sending. The memory that the handler has reserved moves from the call to the
+// result, which holds it until the response has been written. If the response needs more memory and none is free,
+// respond returns admission.ErrResponseDropped.
 func (c *call) respond(response proto.Message) (*outgoing, error) {
 	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.response.Bytes}
 
@@ -201,6 +210,7 @@ func admitMessage(ctx context.Context, size int) (*outgoing, error) {
 
 	if size > admission.LargeMessageBytes {
 		out.slot = c.account.MessageSlot(ctx)
+		// Step waits until the slot holds a processor.
 		if err := out.slot.Step(); err != nil {
 			out.slot.Release()
 			c.account.Release(out.reserved)

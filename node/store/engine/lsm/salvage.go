@@ -20,7 +20,8 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// SalvageReader reads the intact rows of a corrupt database, and skips the key ranges that are unreadable.
+// SalvageReader reads the intact rows (key-value pairs) of a corrupt Pebble database, and skips the key ranges that are
+// unreadable.
 //
 // It reads through Pebble, which fails if any level that may hold a key is unreadable at that key. A row that a corrupt
 // table has replaced or deleted therefore never reappears from an older table.
@@ -30,9 +31,11 @@ type SalvageReader struct {
 	edges map[string][][]byte // cached boundaries of corrupt tables, by path; see edgeAfter
 }
 
-// OpenForSalvage opens the store in dir read-only. No other process may have the store open. It tolerates missing
-// tables, a missing file "current", and a missing manifest marker file. The error matches engine.ErrCorrupt if none of
-// the generation's manifests is readable.
+// OpenForSalvage opens the store in dir read-only. No other process may have the store open.
+//
+// A store directory holds one or more generations, each of which is a Pebble database. The file "current" names the
+// generation in use. OpenForSalvage tolerates the loss of that file, of tables, and of Pebble's manifest marker file.
+// The error matches engine.ErrCorrupt if none of the generation's manifests is readable.
 func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
 	files := &salvageFS{FS: opts.FS}
 	opts.FS = files
@@ -137,6 +140,7 @@ func (r *SalvageReader) read(from, limit []byte, row func(key, value []byte) err
 		if err := row(it.Key(), it.Value()); err != nil {
 			return nil, nil, err
 		}
+		// Appending a zero byte gives the smallest key after this row.
 		next = append(append(next[:0], it.Key()...), 0)
 	}
 
