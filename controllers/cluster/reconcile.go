@@ -95,7 +95,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	// certificates would then keep that quorum from returning. nextSync is the longest delay until the Secrets need
 	// attention again.
 	nextSync := r.syncSecrets(ctx, observed)
-	result, err := r.takeStep(ctx, observed, r.next(ctx, observed))
+	step := r.next(ctx, observed)
+	result, err := r.takeStep(ctx, observed, step)
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err
 }
@@ -113,20 +114,23 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
-	err := r.perform(ctx, observed, step)
+	stepErr := r.perform(ctx, observed, step)
 
-	// A PatchStatus step has written the status itself, and the observation is outdated afterwards. Only after other
-	// steps is the status written again, to report their result.
-	if !writesStatus(step) {
-		step, err = r.handleResult(ctx, observed, step, err)
-		err = errors.Join(err, r.report(ctx, observed, step))
-	} else if err == nil {
+	// A PatchStatus step is itself a status write. It makes the observation outdated, so no second write follows.
+	if writesStatus(step) {
+		if stepErr != nil {
+			return r.retry(ctx, stepErr)
+		}
 		r.recordStatusChanges(observed.Cluster, before, step)
+		return ctrl.Result{RequeueAfter: r.nextReconcile(step)}, nil
 	}
-	if err != nil {
+
+	shown, unhandledErr := r.handleResult(ctx, observed, step, stepErr)
+	reportErr := r.report(ctx, observed, shown)
+	if err := errors.Join(unhandledErr, reportErr); err != nil {
 		return r.retry(ctx, err)
 	}
-	return ctrl.Result{RequeueAfter: r.nextReconcile(step)}, nil
+	return ctrl.Result{RequeueAfter: r.nextReconcile(shown)}, nil
 }
 
 func writesStatus(step plan.Step) bool {

@@ -131,15 +131,17 @@ func (c *Core) lacksSpaceFor(a Append) bool {
 	if !c.space.Out || c.clusterSpace.Out {
 		return false
 	}
-	// Ignore only an append that would make the log longer, and that is more than a few internal entries.
-	return a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index && !internalOnly(a.Entries)
+	extendsLog := a.Prev.Index+Index(len(a.Entries)) > c.log.last.Index
+	return extendsLog && !internalOnly(a.Entries)
 }
 
 // peerLacksSpace reports whether the leader should withhold entries from the peer because the peer's disk is full.
 func (c *Core) peerLacksSpace(p *progress) bool {
 	switch {
-	case !p.space.Out || p.next > c.log.last.Index:
+	case !p.space.Out:
 		return false
+	case p.next > c.log.last.Index:
+		return false // there is nothing to send
 	case p.next <= c.log.start.Position.Index:
 		return false // the peer needs a snapshot, which may be smaller than its current store
 	case p.next < c.log.firstInMemory():

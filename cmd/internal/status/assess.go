@@ -236,24 +236,28 @@ func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict 
 
 // restriction describes which requests an available cluster rejects, or returns "" if no restriction is known.
 func (c *Cluster) restriction(leader *admin.Status) string {
-	isFull := func(r *admin.Status) bool { return r.Disk != nil && r.Disk.Out }
-	hasSpace := func(e admin.Member) bool {
-		reportsFull := func(r *admin.Status) bool { return r.MemberID == e.ID && isFull(r) }
-		return leader.KeepsUp(e.ID) && !slices.ContainsFunc(c.joined(), reportsFull)
-	}
-
 	switch {
 	case leader == nil:
 		return ""
 	case len(leader.Alarms) > 0:
 		return "an alarm blocks writes"
-	// If the leader's disk is completely full, or too few other disks have any space left, even deletes are restricted.
-	case leader.NoSpace && (isFull(leader) || leader.Membership.QuorumMargin(hasSpace) < 0):
+	case leader.NoSpace && c.isOutOfSpace(leader):
 		return "only for reads and for deletes by root, because disks are full"
 	case leader.NoSpace:
 		return "only for reads and deletes, because disk space is low"
 	}
 	return ""
+}
+
+// isOutOfSpace reports whether the leader's disk is completely full, or the voters that keep up and have space left
+// form no quorum.
+func (c *Cluster) isOutOfSpace(leader *admin.Status) bool {
+	isFull := func(r *admin.Status) bool { return r.Disk != nil && r.Disk.Out }
+	hasSpace := func(e admin.Member) bool {
+		reportsFull := func(r *admin.Status) bool { return r.MemberID == e.ID && isFull(r) }
+		return leader.KeepsUp(e.ID) && !slices.ContainsFunc(c.joined(), reportsFull)
+	}
+	return isFull(leader) || leader.Membership.QuorumMargin(hasSpace) < 0
 }
 
 // verdictWithoutMembers returns the verdict when no member of the cluster has responded. quorum is then derived from

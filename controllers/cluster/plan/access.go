@@ -69,7 +69,8 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 	}
 
 	action, known := wantedAccess(want, seen)
-	if _, deferred := seen.deferredAccess(); !known || deferred || action.inForce() {
+	_, awaitsRetry := seen.deferredAccess()
+	if !known || awaitsRetry || action.inForce() {
 		return Step{}, false
 	}
 

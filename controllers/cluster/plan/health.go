@@ -76,28 +76,34 @@ func sharesBottleneck(a, b Pod) bool {
 // are still starting forbid it. This exception lets a fix reach a cluster with several impaired members.
 func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 	m := leader.membership()
-	voters := m.Voters()
-	target, _ := find(o.Pods, func(p Pod) bool { return p.joined() && slices.Contains(disrupted, p.Report.MemberID) })
-	targetIsHealthy := slices.ContainsFunc(disrupted, func(id string) bool { return o.isHealthy(leader, id) })
+	dispensable := o.isDispensable(leader, disrupted)
 
-	// Count the voters that would remain. A member that has stopped serving clients still counts if it is short of the
-	// same resource as the target, because the quorum gets no slower by relying on it.
-	failed := o.memberIDs(func(p Pod) bool { return p.Terminating || (p.isFailing() && !sharesBottleneck(p, target)) })
-	remaining := countKeepingUp(leader, voters, append(failed, disrupted...))
-	// If the target is itself unhealthy and the remaining voters satisfy the PodDisruptionBudget, the other impaired
-	// members are tolerated.
-	dispensable := !targetIsHealthy && remaining >= budget(len(voters))
-
-	// Collect the other members that are not tolerated. describeUnhealthy skips the healthy ones among them.
-	var obstacles []Pod
+	var others []Pod
 	for _, p := range o.Pods {
 		isOther := p.joined() && m.has(p.Report.MemberID) && !slices.Contains(disrupted, p.Report.MemberID)
 		tolerated := dispensable && p.isImpaired()
 		if isOther && !tolerated {
-			obstacles = append(obstacles, p)
+			others = append(others, p)
 		}
 	}
-	return describeUnhealthy(obstacles...)
+	return describeUnhealthy(others...) // skips the healthy members
+}
+
+// isDispensable reports whether the target, the Pod with the member IDs in disrupted, is not healthy, and enough usable
+// voters remain without it to satisfy the PodDisruptionBudget.
+//
+// A failing voter is usable only if it is short of the same resource as the target. That is the difference between the
+// last two rows of the table at the top of this file.
+func (o Observation) isDispensable(leader Pod, disrupted []string) bool {
+	target, _ := find(o.Pods, func(p Pod) bool { return p.joined() && slices.Contains(disrupted, p.Report.MemberID) })
+	targetIsHealthy := slices.ContainsFunc(disrupted, func(id string) bool { return o.isHealthy(leader, id) })
+
+	unusable := o.memberIDs(func(p Pod) bool {
+		return p.Terminating || (p.isFailing() && !sharesBottleneck(p, target))
+	})
+	voters := leader.membership().Voters()
+	remaining := countKeepingUp(leader, voters, append(unusable, disrupted...))
+	return !targetIsHealthy && remaining >= budget(len(voters))
 }
 
 // firstToDisrupt chooses which of pods to disrupt first. If any are impaired, only those are candidates. Among the
@@ -106,10 +112,12 @@ func (o Observation) healthObstacle(leader Pod, disrupted ...string) string {
 func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	anyImpaired := slices.ContainsFunc(pods, Pod.isImpaired)
 	for _, p := range slices.Backward(pods) {
-		// Consider only the impaired Pods if there are any. Take the highest ordinal, and move on only if it is the
-		// leader.
-		if p.isImpaired() == anyImpaired && (first.Name == "" || first.Name == leader.Name) {
-			first = p
+		if anyImpaired && !p.isImpaired() {
+			continue
+		}
+		first = p
+		if p.Name != leader.Name {
+			break
 		}
 	}
 	return first

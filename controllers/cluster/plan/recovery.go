@@ -179,10 +179,11 @@ func checkNewerLogs(seen Observation, survivor Pod) string {
 // checkAbandon explains how to correct spec.recovery.abandon, unless it lists all members except the survivor. The list
 // may also include Pods outside the membership, because the user cannot always tell them apart in the status.
 func checkAbandon(want Spec, m *Membership, survivor Pod) string {
-	isKept := func(name string) bool { return !slices.Contains(want.Recovery.Abandon, api.ObjectName(name)) }
+	isAbandoned := func(name string) bool { return slices.Contains(want.Recovery.Abandon, api.ObjectName(name)) }
+	isKept := func(name string) bool { return !isAbandoned(name) }
 
 	others := otherMembers(want, m, survivor.Name)
-	if !isKept(survivor.Name) || slices.ContainsFunc(others, isKept) {
+	if isAbandoned(survivor.Name) || slices.ContainsFunc(others, isKept) {
 		return fmt.Sprintf("the recovery keeps only the survivor: set abandon to [%s]", strings.Join(others, ", "))
 	}
 	return ""
@@ -313,7 +314,7 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	status, j := seen.Persisted.Recovery, seen.Job
 	claim, exists := seen.claim(status.Survivor)
 	volumeGone := !exists || claim.Terminating
-	hasJob := j != nil && !j.Foreign
+	hasJob := j != nil && !j.Foreign // a foreign Job has the same name, but belongs to something else
 	stopping := status.Phase == api.PhaseStopping
 
 	var canceled string

@@ -159,7 +159,9 @@ func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error 
 		}
 		offset += frameHeaderBytes
 
-		size, padding := int64(header&(1<<56-1)), int64(header>>56&7)
+		const lengthBits, paddingMask = 56, 7 // see the frame layout at the top of this file
+		size := int64(header & (1<<lengthBits - 1))
+		padding := int64((header >> lengthBits) & paddingMask)
 		isCut := offset+size+padding > info.Size()
 		if isCut && isLast {
 			return nil
@@ -173,8 +175,10 @@ func (s *logSummary) readFile(path string, checksum *uint32, isLast bool) error 
 			return err
 		}
 
+		intact := s.addRecord(frame[:size], checksum)
 		switch {
-		case s.addRecord(frame[:size], checksum):
+		case intact:
+			continue
 		case isLast && hasZeroSector(frame, offset):
 			// A power loss has torn the last write, so the log ends here.
 			return nil
@@ -204,15 +208,15 @@ func hasZeroSector(data []byte, offset int64) bool {
 //
 // The type message is an encoded protobuf, whose methods read a field by its number.
 func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
+	const typeField, checksumField, dataField = 1, 2, 3
 	record := message(encoded)
 	if !record.isValid() {
 		return false
 	}
-	kind := record.number(1)
-	want := uint32(record.number(2))
-	data := message(record.bytes(3))
+	kind := record.number(typeField)
+	want := uint32(record.number(checksumField))
+	data := message(record.bytes(dataField))
 
-	// A message is an encoded protobuf, whose methods read a field by its number.
 	if kind == recordChecksum && *checksum == 0 { // the first file to be read provides the initial checksum
 		*checksum = want
 	}
@@ -223,24 +227,31 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 
 	switch kind {
 	case recordMetadata:
-		s.member, s.cluster = data.number(1), data.number(2)
+		const memberField, clusterField = 1, 2
+		s.member, s.cluster = data.number(memberField), data.number(clusterField)
 	case recordEntry:
 		s.addEntry(data)
 	case recordState:
-		s.commit = data.number(3)
+		const commitField = 3
+		s.commit = data.number(commitField)
+	case recordChecksum: // it has no data
 	case recordSnapshot:
-		s.snapshot = max(s.snapshot, data.number(1))
-		s.lastTerm = max(s.lastTerm, data.number(2))
+		const indexField, termField = 1, 2
+		s.snapshot = max(s.snapshot, data.number(indexField))
+		s.lastTerm = max(s.lastTerm, data.number(termField))
+	default:
+		return false
 	}
-	return recordMetadata <= kind && kind <= recordSnapshot
+	return true
 }
 
 func (s *logSummary) addEntry(entry message) {
-	const normalEntry = 0
-	kind := entry.number(1)
-	s.lastTerm = entry.number(2)
-	index := entry.number(3)
-	data := message(entry.bytes(4))
+	const typeField, termField, indexField, dataField = 1, 2, 3, 4
+	const normalEntry = 0 // the other types are membership changes
+	kind := entry.number(typeField)
+	s.lastTerm = entry.number(termField)
+	index := entry.number(indexField)
+	data := message(entry.bytes(dataField))
 	s.lastIndex = index
 
 	// etcd never truncates a log file. Instead, a new entry supersedes all earlier entries with the same or a higher

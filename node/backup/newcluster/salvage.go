@@ -121,8 +121,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		salt = wal.RecoverSalt(vfs.OS(), logDir)
 	}
 
-	// If the log is complete, rebuild the store from the log alone. A log whose end was zeroed also looks complete, so
-	// this is only valid if the store has not applied any later entries.
+	// A log whose end was zeroed also looks complete, so the log must reach at least as far as the store.
 	end, tornBytes, whole := checkWholeLog(logDir, salt)
 	if copied && whole && uint64(end) >= readablePosition(dir) {
 		s.warnOfTornEnd(tornBytes)
@@ -132,7 +131,12 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 		}
 		return s.catchUp(logDir, salt)
 	}
+	return s.salvageStoreAndLog(dir, storeDir, salt, report)
+}
 
+// salvageStoreAndLog is the second method. It copies the readable data from the member's store into storeDir, and
+// applies the readable log entries on top.
+func (s *Stopped) salvageStoreAndLog(dir *datadir.Dir, storeDir string, salt uint64, report func(kv.Loss)) error {
 	from, err := s.chooseStore(dir, report)
 	if err != nil {
 		return err

@@ -106,75 +106,98 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 	return answer.Identity, c.Close()
 }
 
-// dialPeer connects to member id. It tries the address that worked last, then the addresses in the membership, then all
-// addresses from discovery, and finally the address that the peer reported for itself. Along the way it records the
-// addresses of other members that answer.
+// dialPeer connects to member id, trying the addresses in the order of the table above. Along the way it records the
+// addresses of other members that answer. The error is a dialError.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
 	last, hints, reported := t.addresses(id)
-	tried := map[string]bool{}
-	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
-	obstacle := ObstacleNone
-	var occupant Occupant
-
-	// try dials the addresses that have not been tried yet, until the peer answers. It collects the errors, the most
-	// informative kind of failure (obstacle), and any other member that answers at the peer's own address (occupant).
-	try := func(addresses []string) (net.Conn, hello, bool) {
-		for _, address := range addresses {
-			if address == "" || tried[address] || ctx.Err() != nil {
-				continue
-			}
-			tried[address] = true
-
-			c, answer, err := t.connect(ctx, kind, address, id)
-			if err == nil {
-				return c, answer, true
-			}
-
-			// Discovery also returns the addresses of other members. Report their refusals only as the first failure,
-			// because they would otherwise bury the real cause.
-			isOther := answer.Member != 0 && answer.Member != id
-			isFirstFailure := len(errs) == 1
-			if !isOther || isFirstFailure {
-				errs = append(errs, err)
-			}
-			if !isOther {
-				obstacle = max(obstacle, obstacleOf(err))
-			}
-			if isOther && slices.Contains(hints, address) {
-				occupant = Occupant{Identity: answer.Identity, DialedAt: address}
-			}
-		}
-		return nil, hello{}, false
+	search := peerSearch{
+		transport: t,
+		kind:      kind,
+		peer:      id,
+		hints:     hints,
+		tried:     map[string]bool{},
+		errs:      []error{fmt.Errorf("member %v does not answer at any known address", id)},
 	}
-
-	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
+	if c, answer, ok := search.try(ctx, slices.Concat([]string{last}, hints)); ok {
 		return c, answer, nil
 	}
 
-	// A discovered address may belong to any member, so a failure there does not count as an obstacle for this peer.
-	peerObstacle := max(obstacle, occupant.obstacle())
+	// Take the obstacle now. A discovered address may belong to any member, so a failure there says nothing about this
+	// peer.
+	obstacle := max(search.obstacle, search.occupant.obstacle())
 	if t.cfg.Discover != nil {
 		discovered, err := t.cfg.Discover(ctx)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("discover peers: %w", err))
-			peerObstacle = max(peerObstacle, obstacleOf(err))
+			search.errs = append(search.errs, fmt.Errorf("discover peers: %w", err))
+			obstacle = max(obstacle, obstacleOf(err))
 		}
-		if c, answer, ok := try(discovered); ok {
+		if c, answer, ok := search.try(ctx, discovered); ok {
 			return c, answer, nil
 		}
 	}
 
-	if reported == "" || tried[reported] {
-		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle, occupant}
+	if reported != "" && !search.tried[reported] {
+		// This address is not trusted, so the answer is neither recorded nor acted on.
+		c, answer, err := t.open(ctx, kind, reported, id)
+		if err == nil {
+			answer.unknownAddress = reported
+			return c, answer, nil
+		}
+		search.errs = append(search.errs, err)
+	}
+	return nil, hello{}, dialError{errors.Join(search.errs...), obstacle, search.occupant}
+}
+
+// peerSearch holds the state of one call to dialPeer.
+type peerSearch struct {
+	transport *Transport
+	kind      uint8
+	peer      raft.MemberID
+	hints     []string        // the peer's addresses in the membership
+	tried     map[string]bool // by address
+
+	// errs holds a summary, followed by the failures that are worth showing.
+	errs []error
+	// obstacle is the kind of failure to show in the peer's status. A higher value is more informative.
+	obstacle Obstacle
+	// occupant is a different member that has answered at one of the hints, if any.
+	occupant Occupant
+}
+
+// try dials the trusted addresses that have not been tried yet, and reports whether the peer has answered at one.
+func (s *peerSearch) try(ctx context.Context, addresses []string) (net.Conn, hello, bool) {
+	for _, address := range addresses {
+		if address == "" || s.tried[address] || ctx.Err() != nil {
+			continue
+		}
+		s.tried[address] = true
+
+		c, answer, err := s.transport.connect(ctx, s.kind, address, s.peer)
+		if err == nil {
+			return c, answer, true
+		}
+		s.recordFailure(address, answer, err)
+	}
+	return nil, hello{}, false
+}
+
+// recordFailure records why the peer could not be reached at address.
+func (s *peerSearch) recordFailure(address string, answer hello, err error) {
+	otherMemberAnswered := answer.Member != 0 && answer.Member != s.peer
+	if !otherMemberAnswered {
+		s.errs = append(s.errs, err)
+		s.obstacle = max(s.obstacle, obstacleOf(err))
+		return
 	}
 
-	// This is not a known address, so use open instead of connect: the answer is neither recorded nor acted on.
-	c, answer, err := t.open(ctx, kind, reported, id)
-	if err != nil {
-		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle, occupant}
+	// Discovery lists all members, so refusals from other members are normal, and would bury the real cause. Keep such
+	// a refusal only if it is the first failure.
+	if onlySummary := len(s.errs) == 1; onlySummary {
+		s.errs = append(s.errs, err)
 	}
-	answer.unknownAddress = reported
-	return c, answer, nil
+	if slices.Contains(s.hints, address) {
+		s.occupant = Occupant{Identity: answer.Identity, DialedAt: address}
+	}
 }
 
 // addresses returns the addresses of member id: where it last answered, its addresses in the membership, and the

@@ -117,10 +117,9 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) erro
 // dialer's word is not enough: a quorum of that cluster must confirm that the member was added. The exception is a poll
 // that finds no other member to ask (result.alone). joinCluster returns notRefused if the member has joined.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
-	// ok is false if the poll did not run because another one is in progress. The dialer will then try again.
-	result, ok := h.poll(cluster, raft.Question{Report: raft.ReportAdded})
+	result, polled := h.poll(cluster, raft.Question{Report: raft.ReportAdded})
 	if !result.Confirmed && !result.alone {
-		if ok {
+		if polled { // otherwise nothing is known to be wrong, and the dialer will try again
 			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
 				"cluster", cluster.String(),
 				"next", "if this repeats, check that --initial-cluster or --discover points to one of its members")

@@ -148,12 +148,16 @@ func (a *Account) tryGrow(r fair.Request) bool {
 		return true
 	}
 
-	c := a.controller
-	borrowable := min(c.events.Held(), c.Limit()/headroomResponse)
-	if r.Headroom != headroomSmall || c.memory.Missing(a.User(), r) > borrowable || a.isClosed() {
+	if r.Headroom != headroomSmall {
 		return false
 	}
-	a.memory.Add(r.Cost)
+
+	c := a.controller
+	borrowable := min(c.events.Held(), c.Limit()/headroomResponse)
+	if c.memory.Missing(a.User(), r) > borrowable || a.isClosed() {
+		return false
+	}
+	a.memory.Add(r.Cost) // Add ignores the limit
 	return true
 }
 
@@ -231,7 +235,8 @@ func (a *Account) await(ctx context.Context, r fair.Request) error {
 		return nil
 	}
 
-	defer a.controller.noteWaiting()()
+	stopWaiting := a.controller.noteWaiting()
+	defer stopWaiting()
 	return a.controller.logIfFull(a.User(), a.memory.Admit(ctx, r))
 }
 

@@ -285,19 +285,24 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 		key := string(events[i].Key)
 		byKey[key] = append(byKey[key], i)
 	}
-	txn.deletesPuts = txn.deletesPuts || len(byKey) < len(events)
+	if hasRepeatedKey := len(byKey) < len(events); hasRepeatedKey {
+		txn.deletesPuts = true // the revision may delete a key that it has put
+	}
 
 	for i, kv := range events {
-		// Our history can hold two events for a key in one revision only as a put followed by a deletion. etcd also
-		// allows a put after the deletion of an open-ended range. For such sequences, only the last event is kept.
 		same := byKey[string(kv.Key)]
 		putThenDeletion := len(same) == 2 && events[same[0]].Version > 0 && events[same[1]].Version == 0
-		keepsAll := len(same) == 1 || putThenDeletion
 		isLast := i == same[len(same)-1]
-		if !keepsAll && !isLast {
-			continue
+
+		const verified, unverified = true, false
+		var err error
+		switch {
+		case len(same) == 1, putThenDeletion:
+			err = txn.replay(kv, verified)
+		case isLast:
+			err = txn.replay(kv, unverified)
 		}
-		if err := txn.replay(kv, keepsAll); err != nil {
+		if err != nil {
 			return err
 		}
 	}

@@ -87,9 +87,11 @@ func newMetaCache(slots int) metaCache {
 		n = cacheShards
 	}
 
-	// The top log2(n) bits of a hash select the shard, so the shift is 58 for 64 shards, and 64 for a single shard.
+	// The top log2(n) bits of a hash select the shard.
+	shardBits := bits.TrailingZeros(uint(n))
+	c := metaCache{shards: make([]cacheShard, n), shift: 64 - shardBits}
+
 	// Each shard may grow to the largest power of two within its share of the slots.
-	c := metaCache{shards: make([]cacheShard, n), shift: 65 - bits.Len(uint(n))}
 	limit := cacheWays
 	for 2*limit <= slots/n {
 		limit *= 2
@@ -128,17 +130,20 @@ func (c *metaCache) update(key []byte, hash uint64, p Meta) {
 // size returns the number of slots without the extra slots at the end. It is a power of two.
 func (c *cacheShard) size() int { return len(c.slots) - cacheWays }
 
-// first returns the index of a key's first slot. It ignores the lowest bit of the hash, which is always set in a stored
-// hash, so that grow can pass stored hashes.
-func (c *cacheShard) first(hash uint64) int { return int(hash >> 1 & uint64(c.size()-1)) }
-
-// find returns the index of key's slot, or -1. Hashes are stored with their lowest bit set, because 0 marks an empty
+// storedHash returns the form of a hash that cacheShard.hashes holds. Its lowest bit is set, because 0 marks an empty
 // slot.
+func storedHash(hash uint64) uint64 { return hash | 1 }
+
+// first returns the index of the first slot in a key's window. It ignores the lowest bit, so a hash and its storedHash
+// select the same window. grow relies on that.
+func (c *cacheShard) first(hash uint64) int { return int((hash >> 1) & uint64(c.size()-1)) }
+
+// find returns the index of key's slot, or -1.
 func (c *cacheShard) find(key []byte, hash uint64) int {
 	first := c.first(hash)
 	for i, h := range c.hashes[first : first+cacheWays] {
 		s := &c.slots[first+i]
-		if h == hash|1 && int(s.len) == len(key) && bytes.Equal(c.key(s), key) {
+		if h == storedHash(hash) && int(s.len) == len(key) && bytes.Equal(c.key(s), key) {
 			return first + i
 		}
 	}
@@ -182,8 +187,10 @@ func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 
 // fits reports whether a new key should be added without growing the shard first.
 func (c *cacheShard) fits(key []byte, hash uint64) bool {
-	hasSlot := c.hashes[c.victim(hash)] == 0 || c.used <= c.size()/8*cacheFull
-	return hasSlot && c.at+uint64(len(key)) <= uint64(len(c.ring))
+	hasEmptySlot := c.hashes[c.victim(hash)] == 0
+	mayEvict := c.used <= c.size()/8*cacheFull
+	ringHasRoom := c.at+uint64(len(key)) <= uint64(len(c.ring))
+	return (hasEmptySlot || mayEvict) && ringHasRoom
 }
 
 // enter assigns slot i to key, and copies the key into the ring.
@@ -196,7 +203,7 @@ func (c *cacheShard) enter(i int, key []byte, hash uint64) {
 	if c.hashes[i] == 0 {
 		c.used++
 	}
-	c.hashes[i] = hash | 1
+	c.hashes[i] = storedHash(hash)
 	c.slots[i].at, c.slots[i].len = c.at, uint16(len(key))
 	c.at += uint64(len(key))
 }

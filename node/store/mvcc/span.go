@@ -58,34 +58,45 @@ func (c *Coverage) Add(s Span) (added []Span) {
 		return nil
 	}
 
-	// Visit the existing spans that overlap s, from left to right. They are spans[from:to], and are replaced by union,
-	// which covers them and s. rest is the part of s to the right of the spans visited so far.
+	// Find the spans that overlap s.
 	spans := *c
 	from := spans.search(s.Lo)
-	to, union := from, s
-	rest, hasRest := s, true
-	for ; to < len(spans) && s.endsAfter(spans[to].Lo); to++ {
-		old := spans[to]
-		switch bytes.Compare(old.Lo, rest.Lo) {
-		// The old span begins before s. Only the first overlapping span can do that.
-		case -1:
-			union.Lo = old.Lo
-		// There is an uncovered gap before the old span.
-		case 1:
-			added = append(added, Span{rest.Lo, old.Lo})
-		}
+	to := from
+	for to < len(spans) && s.endsAfter(spans[to].Lo) {
+		to++
+	}
+	overlapping := spans[from:to]
+	added = s.gapsBetween(overlapping)
 
-		rest.Lo = old.Hi
-		hasRest = old.Hi != nil && s.endsAfter(old.Hi)
-		// If the old span reaches to the end of s or beyond, the union ends where the old span ends.
-		if !hasRest {
-			union.Hi = old.Hi
+	// Replace them with one span that also covers s. Only the first and the last of them can extend beyond s.
+	union := s
+	if len(overlapping) > 0 {
+		first, last := overlapping[0], overlapping[len(overlapping)-1]
+		if bytes.Compare(first.Lo, s.Lo) < 0 {
+			union.Lo = first.Lo
+		}
+		if !s.endsLaterThan(last) {
+			union.Hi = last.Hi
 		}
 	}
-
 	*c = slices.Replace(spans, from, to, union)
-	if hasRest {
-		added = append(added, rest)
-	}
 	return added
 }
+
+// gapsBetween returns the parts of s that the given spans do not cover. They must be sorted, and all overlap s.
+func (s Span) gapsBetween(overlapping []Span) (gaps []Span) {
+	rest := s // the part of s to the right of the spans visited so far
+	for _, covered := range overlapping {
+		if bytes.Compare(rest.Lo, covered.Lo) < 0 {
+			gaps = append(gaps, Span{rest.Lo, covered.Lo})
+		}
+		if !s.endsLaterThan(covered) {
+			return gaps
+		}
+		rest.Lo = covered.Hi
+	}
+	return append(gaps, rest)
+}
+
+// endsLaterThan reports whether the upper bound of s is above the upper bound of other.
+func (s Span) endsLaterThan(other Span) bool { return other.Hi != nil && s.endsAfter(other.Hi) }

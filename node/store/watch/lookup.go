@@ -60,13 +60,17 @@ func (s *Stream) complete(r *Response) error {
 
 	s.releaseCachedBytes(r)
 
-	// A watcher that accepts no fragments must receive each revision in one message. Check only responses with a single
-	// revision, because several revisions are joined only while the response is small. A single event is always sent.
-	indivisible := len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
-	if indivisible && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
+	if r.isIndivisible() && r.Request.messageBytes(r.Events) > s.hub.opts.MessageBytes {
 		s.abandon(r, Response{Err: ErrTooLarge})
 	}
 	return nil
+}
+
+// isIndivisible reports whether r holds several events of one revision for a watcher that accepts no fragments. Such a
+// response must fit in one message. Other responses need no size check: a single event is always sent, and several
+// revisions are joined only while the response is small.
+func (r *Response) isIndivisible() bool {
+	return len(r.Events) > 1 && !r.Request.Fragment && r.Events[0].KV.ModRevision == r.Revision
 }
 
 // awaitLookups runs or waits for the lookups that a response needs, and returns the first error.

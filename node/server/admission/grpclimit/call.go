@@ -160,9 +160,10 @@ func (c *call) cost(size int) int64 { return c.response.Copies*int64(size) + mes
 func (c *call) respond(response proto.Message) (*outgoing, error) {
 	out := &outgoing{call: c, message: response, size: proto.Size(response), reserved: c.response.Bytes}
 
-	// Handlers do not reserve memory for responses that contain no keys, such as a user list, so reserve it now. The
-	// request's own charge already covers IncludedResponseBytes, and a tiny shortfall is ignored.
-	if missing := c.cost(out.size) - admission.IncludedResponseBytes - out.reserved; missing > messageOverhead {
+	// Handlers reserve memory only for responses that contain keys. For others, such as a user list, reserve it now.
+	// The charge for every request already includes a small response, and a tiny shortfall is ignored.
+	covered := out.reserved + admission.IncludedResponseBytes
+	if missing := c.cost(out.size) - covered; missing > messageOverhead {
 		if c.account.Reserve(missing) != nil {
 			return nil, admission.ErrResponseDropped
 		}
