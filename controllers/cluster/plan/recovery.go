@@ -36,8 +36,10 @@ import (
 //   - No Pod starts again before its template lists the old cluster as abandoned. Otherwise, old members that return
 //     could form their old quorum behind the same Service.
 //
-// Each step depends only on status.recovery and the observation, so the operator can be interrupted at any time. A
-// PatchStatus with an empty RecoveryStatus removes status.recovery.
+// Each step depends only on want (the spec) and seen (the observation), so the operator can be interrupted at any time.
+// seen.Persisted is the stored status of the RaftCluster, and seen.Persisted.Recovery is status.recovery. A PatchStatus
+// with an empty RecoveryStatus removes that field. The actions None and Wait change nothing. Step.Stalled, if set, is
+// the reason for the Stalled condition.
 
 // minObservationGap is the minimum time between the two observations. They are also at least three election timeouts
 // apart.

@@ -105,7 +105,13 @@ func (r *SalvageReader) Close() error { return r.db.Close() }
 //	result:     a  b c  d  -gap-  h i  k m    e is left out too: the damaged block may delete it
 //
 // Pebble may fail before it has returned all intact rows. After an error, Rows therefore retries with the table's next
-// edge as the upper bound. Only if that fails too does it report a gap up to that edge, and continue from there.
+// edge as the upper bound. Only if no narrower range is left does it report a gap. If Pebble fails after the row c in
+// the example, the next reads are:
+//
+//	(c, d]     returns d
+//	(d, end)   fails, and the next edge is after g
+//	(d, g]     fails, and no edge is left within the range: a gap
+//	(g, end)   returns h, i, k and m
 func (r *SalvageReader) Rows(kind byte, row func(key, value []byte) error, gap func(resume []byte)) error {
 	from, end := []byte{kind}, []byte{kind + 1}
 	for limit := end; bytes.Compare(from, end) < 0; {
