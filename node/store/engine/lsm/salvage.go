@@ -73,10 +73,8 @@ func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
 // generation, which must have been current at some time, whereas a later generation may be an unfinished import.
 func (e *Engine) likelyGeneration() (string, error) {
 	number, ok, err := e.Current()
-	if ok {
-		return generationName(number), err
-	}
-	if err != nil && !errors.Is(err, engine.ErrCorrupt) {
+	failedWithoutCorruption := err != nil && !errors.Is(err, engine.ErrCorrupt)
+	if ok || failedWithoutCorruption {
 		return generationName(number), err
 	}
 
