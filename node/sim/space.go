@@ -5,6 +5,17 @@ import (
 	"syscall"
 )
 
+// This file simulates a lack of disk space. A host is one simulated machine, and h.w is the simulated world. Two
+// separate faults are injected, and the member must survive both by waiting:
+//
+//	fault                   what fails                   what the member does
+//	diskFault.full          creating a log segment       the log writer keeps its batch, and retries every second
+//	diskFault.flushFails    flushing the store           the applier fills the memtables, and then waits
+//
+// The same failure without its fault is a bug, and fails the run. h.w.count only records, for the test's coverage
+// report, that a situation has occurred. h.stoppedBy(err) returns true for any error, after it has either crashed the
+// simulated process or failed the run.
+
 // Free space thresholds, in bytes. A disk is low on space below lowBytes, and out of space below outBytes. A real
 // member would use the same thresholds with log segments of this size.
 const (
@@ -12,7 +23,8 @@ const (
 	outBytes = 2 * segmentBytes
 )
 
-// fillDisk shrinks the host's disk so that little or no free space remains.
+// fillDisk shrinks the host's disk so that at most twice lowBytes remain free. The amount is random, so the disk may
+// start out of space, low on space, or just above both thresholds.
 func (h *host) fillDisk() {
 	// The disk has no size limit by default. Give it a huge one, in order to measure how much is in use.
 	h.disk.SetSize(1 << 40)
@@ -45,15 +57,16 @@ func (h *host) measureSpace() {
 	h.pump()
 }
 
-// reserveLog prepares the log's disk space for the next write, as a real member does after each write.
+// reserveLog preallocates the next log segment, as a real member does after each write. A full disk is not an error
+// here. It shows in Space.NeedsRetry instead.
 func (h *host) reserveLog() {
 	if !h.stoppedBy(h.storage.Reserve()) {
 		h.checkSpace()
 	}
 }
 
-// checkSpace records whether the log has run out of space, in which case it keeps its data and retries. The run fails
-// if this happens on a disk that is not full.
+// checkSpace is called after each log operation that needs disk space. It updates h.logFull, and fails the run if the
+// log has just run out of space although no fault has filled the disk.
 func (h *host) checkSpace() {
 	full := h.storage.Space.NeedsRetry()
 	switch {
@@ -65,12 +78,13 @@ func (h *host) checkSpace() {
 	h.logFull = full
 }
 
-// maxUnflushed is the number of applier runs after which the simulated memtables are full, while the store cannot
-// flush.
+// maxUnflushed stands for the size of the memtables. It is the number of applier runs that fit into them after a flush
+// has failed.
 const maxUnflushed = 32
 
-// storeWaits reports whether err comes from a flush that failed because the disk is full. The store then waits and
-// retries, as in node/store/engine/lsm/enospc.go.
+// storeWaits handles the result of a flush. If err comes from the injected lack of space, it puts the store into the
+// waiting state (h.waitsForSpace) and returns true. The caller then flushes again later, as a real store does
+// (node/store/engine/lsm/enospc.go). For any other result, it returns false and changes nothing.
 func (h *host) storeWaits(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) || !h.diskFault.flushFails {
 		return false
@@ -83,7 +97,7 @@ func (h *host) storeWaits(err error) bool {
 	return true
 }
 
-// flushed records that a flush has succeeded.
+// flushed ends the waiting state, because a flush has succeeded and has emptied the memtables.
 func (h *host) flushed() {
 	if h.waitsForSpace {
 		h.w.count("store found space again")
@@ -91,8 +105,8 @@ func (h *host) flushed() {
 	h.waitsForSpace, h.unflushed = false, 0
 }
 
-// applierWaits is called before each applier run, and reports whether the run must be skipped. While the store cannot
-// flush, maxUnflushed runs still fit into the memtables. After that, nothing is applied until the disk fault is over.
+// applierWaits reports whether the next applier run must be skipped, because the memtables are full. Call it exactly
+// once before each run, because it also counts the run in h.unflushed.
 func (h *host) applierWaits() bool {
 	if !h.waitsForSpace {
 		return false

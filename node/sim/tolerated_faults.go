@@ -23,8 +23,9 @@ import (
 // Otherwise the second half is empty.
 type voters [2][]*host
 
-// voters returns the voters of the current leader's membership. certain reports whether that leader has the newest term
-// and has committed the membership.
+// voters returns the voters of the current leader's membership. certain reports whether that leader has the newest
+// term, has committed the membership, and knows of every commit so far. Otherwise other hosts may turn out to be the
+// voters, so no damage is allowed.
 func (w *World) voters() (v voters, certain bool) {
 	l := w.leader()
 	if l == nil {
@@ -182,9 +183,9 @@ func (v voters) canRebuildStores() bool {
 	return true
 }
 
-// haveStateFor reports whether some voter can supply a snapshot from which h can continue with its own log. A log that
-// was never compacted needs no snapshot. Otherwise some intact store must have reached the start of h's log, or be able
-// to reach it by applying its own entries, none of which may be lost.
+// haveStateFor reports whether some voter can supply a snapshot for rebuilding h's store. For example, if h's log
+// begins after index 100, the snapshot must cover at least the entries up to 100. h replays the rest from its log. A
+// log that was never compacted needs no snapshot.
 func (v voters) haveStateFor(h *host) bool {
 	start := h.checked.log.start
 	term := h.w.checker.committedTerm(start)

@@ -12,7 +12,14 @@ import (
 )
 
 // hints holds the follow-up commands that revert suggests to the user. They repeat the user's connection flags, so that
-// they reach the same cluster. They omit --yes, so that the user reviews the new plan.
+// they reach the same cluster. They omit --yes, so that the user reviews the new plan. For example, with R for `kubectl
+// raft revert demo`, and the connection flag --context:
+//
+//	user        R --context c --prefix /a --to-revision 7 --deleted-only --yes
+//	resume      R --context c --prefix /a --to-revision 7 --deleted-only
+//	base        R --context c --prefix /a
+//	fromCopy    kubectl raft clone demo COPY --context c --to-revision 7
+//	            R --context c --prefix /a --deleted-only --from COPY
 type hints struct {
 	resume string // repeats this revert; the caller may append --keep-after
 	base   string // has only the connection flags and the prefix

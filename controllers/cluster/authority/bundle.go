@@ -9,11 +9,17 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// bundle is a list of trusted CAs, as in a ca.crt file, together with the rotation progress of each CA.
+// bundle is a list of trusted CAs, as in a ca.crt file, together with the rotation progress of each CA. Everyone must
+// trust a CA before its first certificate is used, and until its last certificate is gone. A rotation from the CA old
+// to the CA new therefore has these steps:
 //
-// A new CA is first added to the bundle. Once the bundle has been delivered (all members and client Secrets have it),
-// and a delay has passed, the CA is established, and its certificates may be used. The previous CA is marked as
-// replaced, becomes unused when its certificates have been replaced, and is finally removed.
+//	step                                                     recorded by    as
+//	new is added to the bundle                               setCurrent
+//	all members and client Secrets have that bundle          establish      new.DeliveredAt
+//	a delay has passed, so certificates of new may be used   establish      new.Established
+//	new takes over the signing                               setCurrent     old.Replaced
+//	no certificate of old is in use any more                 retire         old.UnusedAt
+//	copies of those certificates have had time to expire     retire         old is removed
 type bundle []trustedCA
 
 // trustedCA is a CA in a bundle, with its progress through the steps of a rotation.
@@ -71,8 +77,11 @@ func (b *bundle) add(cas []*x509.Certificate, fromUser bool) {
 	}
 }
 
-// setCurrent adds the CAs of the issuer and of the user's Secret to the bundle, and marks all other CAs as replaced.
-// While the user's Secret is unusable, the CAs that it provided earlier are left unchanged.
+// setCurrent marks all CAs as replaced, except the current ones, which it adds if necessary. The current CAs are the
+// CAs in the user's Secret, the issuer's signing CA, and that CA's prepared successor (from.Next).
+//
+// If the user's Secret is unusable (provided.err), the CAs that it provided earlier are not marked. Otherwise a
+// temporary error would retire CAs that are still needed.
 func (b *bundle) setCurrent(from issuer, provided userSecret) {
 	for i, r := range *b {
 		if !r.FromUser || provided.err == nil {
@@ -83,8 +92,8 @@ func (b *bundle) setCurrent(from issuer, provided userSecret) {
 	b.add(append(parse(from.CA.Cert), parse(from.Next.Cert)...), false)
 }
 
-// establish marks each CA as established that was delivered at least delay(CA) ago. Call it only while all members and
-// Secrets have the current bundle.
+// establish records the delivery time of each CA that has none yet, and marks a CA as established once delay(CA) has
+// passed since. Call it only while all members and Secrets have the current bundle.
 func (b bundle) establish(now time.Time, delay func(trustedCA) time.Duration) {
 	for i := range b {
 		r := &b[i]
@@ -99,8 +108,9 @@ func (b bundle) establish(now time.Time, delay func(trustedCA) time.Duration) {
 // they have loaded.
 func noDelay(trustedCA) time.Duration { return 0 }
 
-// retire removes the replaced CAs that no certificate in inUse has needed for the duration keep, or for the CA's
-// PodLifetime if that is longer. Call it only while all members and Secrets have the certificates in inUse.
+// retire records when a replaced CA became unused, which means that it verifies none of the certificates in inUse. It
+// removes the CA once keep has passed since, or the CA's PodLifetime if that is longer. Call it only while all members
+// and Secrets have the certificates in inUse.
 func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate) {
 	for i, r := range *b {
 		needs := func(c certificate) bool { return c.verify(r.Cert, now) == nil }

@@ -10,9 +10,13 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file chooses the one step that a reconcile performs. want is the desired state from the RaftCluster's spec. seen
-// is the observed state: the Kubernetes objects, each member's status (its report), and the values that the operator
-// has saved in the RaftCluster's status (seen.Persisted).
+// This file chooses the one step that a reconcile performs. Next tries a list of rules in order of priority, and takes
+// the step of the first rule that applies. The file holds that list, and the rules for the Kubernetes objects, for
+// hibernation and for dead Pods. The other rules are in the other files of the package.
+//
+// Each rule compares want with seen. want is the desired state, from the RaftCluster's spec. seen is the observed
+// state: the Kubernetes objects, each member's status (its report), and the values that the operator has saved in the
+// RaftCluster's status (seen.Persisted). A claim is a PersistentVolumeClaim.
 
 // DefaultDeadline is how long an operation may make no progress before the cluster is reported as stalled, unless the
 // spec sets another deadline. The operator keeps trying after the deadline.
@@ -154,7 +158,8 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 			step = s
 		}
 	}
-	// A wait belongs to the operation that is already in progress.
+	// A wait belongs to the operation in progress, such as a rolling update, so the status keeps showing that
+	// operation.
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
@@ -164,12 +169,13 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	for _, check := range checks {
 		s.step.add(check(s))
 	}
-	// A rollout that is queued may start if the step changes nothing.
+	// Clusters that use the operator's default image take turns to roll out a new image. If it is this cluster's turn
+	// and the step changes nothing, return the step that starts the rollout instead.
 	return orStartOfRollout(want, seen, s.step)
 }
 
-// firstStep returns the step of the first rule that applies and is not withheld. A step is withheld if it deletes an
-// object that Kubernetes would refuse to create again (see Recreation).
+// firstStep returns the step of the first rule that applies and is not withheld. withheld remembers the first step that
+// it has skipped.
 func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding) Step {
 	for _, r := range rules {
 		if s, ok := r(want, seen); ok && withheld.allows(s) {
@@ -195,8 +201,10 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 	return Step{Action: None{}, Reason: api.ReasonQuorumHealthy, Message: "all members are healthy and up to date"}
 }
 
-// CreationRetry returns the value for api.AnnotationCreationRetriedAt that makes Kubernetes retry creating a Pod that
-// it has rejected, for example because of a quota. A retry is due once a minute, and due is false at other times.
+// CreationRetry decides whether to make the StatefulSet controller retry a rejected Pod creation, for example after a
+// quota was raised. On its own, the controller waits up to 17 minutes, but any change to the StatefulSet makes it retry
+// at once. If due is true, the caller therefore writes at to the annotation api.AnnotationCreationRetriedAt. at is the
+// current minute, so a retry is due at most once a minute.
 func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 	if len(seen.Blocked) == 0 {
 		return "", false
@@ -285,7 +293,9 @@ func appliedMinAvailable(want Spec, seen Observation) int32 {
 	return current
 }
 
-// podsBeforeDeletion returns the number of Pods that an existing cluster had before its StatefulSet was deleted.
+// podsBeforeDeletion estimates how many Pods an existing cluster had before its StatefulSet was deleted or scaled down.
+// It finds the highest ordinal that is still in use. For example, if the only traces are the Pod demo-1 and the claim
+// of demo-4, the result is 5. Without any trace, it returns the size in the spec.
 func podsBeforeDeletion(want Spec, seen Observation) int32 {
 	if seen.Persisted.HibernatedReplicas > 0 && want.Replicas == 0 {
 		return 0
@@ -358,9 +368,8 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// restorePods is the rule that brings back the members' Pods after another client has scaled the StatefulSet down.
-// Without a quorum it restores the Pods of all members, and otherwise only the Pods of members that the spec keeps.
-// Surplus Pods do no harm, and are deleted later.
+// restorePods is the rule that brings back the members' Pods after another client has scaled the StatefulSet down. It
+// never scales down, because surplus Pods do no harm, and the rule scaleIn deletes them later.
 func restorePods(want Spec, seen Observation) (Step, bool) {
 	if !seen.Persisted.Initialized {
 		return Step{}, false
@@ -393,10 +402,9 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
-// deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member, so that the user can
-// revert a bad template. A Pod is dead if it is not ready, its member does not respond, and its container is not
-// running. A running container may be unreachable only for the operator, and still be part of the quorum. That last
-// condition is dropped before a cluster exists, because there is no quorum to protect yet.
+// deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member. For example, a bad
+// image has made a Pod crash, and the user has reverted the spec. The Pod gets the good image only when it is
+// recreated.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }

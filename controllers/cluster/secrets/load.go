@@ -2,11 +2,7 @@
 // the results, creates the backup signing key, and holds the operator's own client certificates. Errors are reported as
 // part of the observation, and never stop a reconcile.
 //
-// The state (CAs, certificates and password hashes) is stored in one Secret in the operator's namespace, the CA Secret.
-// The CA Secret is always read from the API server, so that an outdated cache cannot bring back an old CA or password.
-// User-provided Secrets are also read from the API server, because they have no label by which a cache could select
-// them. The members' Secret and the client Secrets in the cluster's namespace are copies of parts of the state. These
-// copies are read from the cache as long as they match the state.
+// //
 package secrets
 
 import (

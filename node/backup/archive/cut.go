@@ -10,13 +10,20 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// This file builds ("cuts") the next delta, which is the archive object with the changes since the last upload. A delta
-// normally ends at the store's current revision. It ends earlier if it is full, at the revision of a backup, or before
-// a revision that is too large to archive.
+// This file builds ("cuts") the next delta, which is the archive object with the changes since the last upload. For
+// example, the archive ends at revision 100, and the store is at 200:
+//
+//	situation                                    the delta ends at
+//	normally                                     200
+//	the events up to 130 reach deltaBytes        130
+//	the member has taken a backup at 150         150 (see boundary)
+//	revision 170 is too large for any delta      169, and the archive has a gap at 170
 //
 // Besides events, a delta holds marks. A mark is a (time, revision) pair that the member records each second, so that a
-// restore can find the revision for a given time. Changes to users and roles create no revision and no event, so each
-// mark also carries the users and roles of its moment, and a delta records those at its end.
+// restore can find the revision for a given time.
+//
+// Changes to users and roles create no revision and no event, so the store has no history of them. Instead, each mark
+// carries a copy of the users and roles at its time, and each delta ends with such a copy too.
 
 // deltaBytes is the target size of a delta's events. Once it is reached, the delta ends after the current revision.
 const deltaBytes = 4 << 20
@@ -184,11 +191,12 @@ func (d *pendingDelta) addMarks(view *kv.View, marks []mark) error {
 	return d.endWith(users)
 }
 
-// endWith sets the users and roles at the end of the delta. Normally it uses the argument later, which holds the first
-// known users and roles after the delta's last revision.
+// endWith sets the users and roles at the end of the delta. If the delta ends early, their state at its last revision
+// is unknown. The argument later, the first state known after that revision, is then the best approximation.
 //
-// A delta that ends at a backup's revision uses the backup's users and roles instead. Changes to users create no
-// revision, so the argument may include changes that the cluster only made after further writes.
+// If the delta ends at a backup's revision, the backup has the exact state, so later is not used. For example, a backup
+// is taken at revision 150, revision 151 is written, and then a user is added. later includes that user, but a restore
+// of revision 150 must not.
 func (d *pendingDelta) endWith(later *auth.State) error {
 	switch {
 	case d.backupUsers == nil:

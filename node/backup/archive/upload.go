@@ -195,7 +195,8 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 		}
 	}
 
-	// The delta stops before a revision that is too large for any delta, which leaves a gap in the archive.
+	// The delta stops before a revision that is too large for any delta. The next cut then fails with errTooLarge, and
+	// iterate makes the archive continue after that gap.
 	if d.beforeGap {
 		u.tooLarge = u.revision + 1
 		logging.Warn(u.member.Log, "a revision deletes too many keys for the archive, continuing from a new backup",
@@ -205,8 +206,8 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	u.status.Revision = int64(u.revision)
 	u.retention.setArchived(u.revision)
 
-	// Advance the status even if the marks have not been uploaded yet, because the archive already contains their
-	// state.
+	// Until is the time up to which all writes are archived, so it advances even if the delta was not due. In contrast,
+	// RestorableTime is the newest time that a restore accepts, so it advances only when a mark is uploaded.
 	if n := len(d.marks); n > 0 && !u.base.missing {
 		u.status.Until = time.Unix(d.marks[n-1].time, 0).UTC()
 		u.status.untilRecorded = d.marks[n-1].recorded
@@ -214,12 +215,8 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 	return d.more, nil
 }
 
-// due reports whether the delta must be uploaded now. That is the case if any of these holds:
-//
-//   - It starts a new sequence of deltas.
-//   - It has changes to the keys or users.
-//   - It has marks, and either idleInterval has passed or a gap follows it.
-//   - It has the first mark after a write.
+// due reports whether the delta must be uploaded now. A write is uploaded at once, but an idle cluster uploads its
+// marks only once per idleInterval. A delta that is not due is dropped, and the next delta includes its marks again.
 func (u *uploader) due(d *pendingDelta) bool {
 	if u.previous == nil {
 		return true
@@ -231,9 +228,8 @@ func (u *uploader) due(d *pendingDelta) bool {
 	return hasChanges || marksAreDue || u.lastMarkedRevision(d) > u.status.RestorableRevision
 }
 
-// lastMarkedRevision returns the revision of the delta's last mark, or 0 if the delta has no mark at or after the base
-// backup. due uses it to upload the first mark after a write immediately, so that the latest restorable time of an idle
-// cluster covers every write.
+// lastMarkedRevision returns the revision of the delta's last mark. It returns 0 if there is no mark, or if a restore
+// cannot reach the mark because no base backup precedes it.
 func (u *uploader) lastMarkedRevision(d *pendingDelta) int64 {
 	n := len(d.marks)
 	if n == 0 || u.base.missing || int64(d.marks[n-1].revision) < u.base.replay.Base.Revision {
@@ -270,7 +266,8 @@ func (u *uploader) upload(ctx context.Context, d *pendingDelta) error {
 	return nil
 }
 
-// errLostDelta is wrapped by the error that checkDelta returns for an unusable delta.
+// errLostDelta is wrapped by the error that checkDelta returns for an unusable delta. Its text is the advice in that
+// error.
 var errLostDelta = errors.New("check that the location is intact, and that no other program changes it")
 
 // maxDistrusted limits the number of damaged deltas that an uploader remembers.

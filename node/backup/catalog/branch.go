@@ -10,14 +10,19 @@ import (
 )
 
 // Branch is one history of a cluster: a set of backups and deltas within which each revision identifies exactly one
-// state. A cluster starts a new branch when its history diverges from the stored history, for example after a rollback.
+// state. A backup, described by its manifest, is a full copy of the data. A delta holds the changes in a range of
+// revisions, and marks, which are (time, revision) pairs. The deltas together are the archive. An object is intact
+// unless it is Suspect, that is, known to be damaged.
 //
-// A backup, described by its manifest, is a full copy of the data. A delta holds the changes in a range of revisions,
-// and marks, which are (time, revision) pairs. The deltas together are the archive. An object is intact unless it is
-// Suspect, that is, known to be damaged.
+// A cluster starts a new branch when its history diverges from the stored history. In this example, the cluster's
+// volumes were rolled back from revision 30 to 20, so revision 25 means a different state in each branch:
+//
+//	branch 1    backup at 10, delta 11-20, delta 21-30
+//	branch 2    (inherits up to 20)        backup at 22, delta 23-27
 //
 // A branch's "own" objects are the objects that were written to it. It also inherits the objects of earlier branches
-// from before the histories diverged.
+// from before the histories diverged. A restore can use both kinds. Only the own objects show when the branch began and
+// ended.
 type Branch struct {
 	// ID is unique within the repository.
 	ID      string
@@ -94,9 +99,16 @@ func (b *Branch) lastStored() time.Time {
 
 // Replaces reports whether b supersedes other as the source of the newest state.
 //
-// Normally, b replaces other if it started after other had ended. A user can override that with an in-place restore,
-// which "abandons" the old cluster for the new one. The new cluster then replaces the old cluster even if the old
-// cluster uploads later. If each cluster has abandoned the other, the normal rule applies.
+// Comparing the two ends is not enough. In the example at Branch, branch 2 is the newer one although it ends at a lower
+// revision. The first backup of each branch therefore records where all related branches ended at that time
+// (Manifest.Replaces). The result depends on what happened to other afterwards:
+//
+//	other has not grown since    b replaces other
+//	other has grown              neither replaces the other: both were live, so the user must choose
+//
+// A user can override that rule with an in-place restore, which "abandons" the old cluster for the new one. The new
+// cluster then replaces the old cluster even if the old cluster uploads later. If each cluster has abandoned the other,
+// the normal rule applies.
 func (b *Branch) Replaces(other *Branch) bool {
 	// If exactly one of the two has abandoned the other, that one wins.
 	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
@@ -120,8 +132,7 @@ func (b *Branch) follows(other *Branch) bool {
 	return slices.ContainsFunc(backups, func(m format.Manifest) bool { return other.isReplacedBy(m) })
 }
 
-// isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since. The first backup of each
-// branch records where all related branches ended at that time (Manifest.Replaces).
+// isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since.
 func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	end, recorded := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 
@@ -139,11 +150,12 @@ func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	return recorded && !grown
 }
 
-// recordEnd adds b's end to ends, which becomes Manifest.Replaces.
+// recordEnd adds b's end to ends, which becomes Manifest.Replaces. Pruning must never make a branch appear to have
+// grown beyond its recorded end. That leads to two choices:
 //
-// Several histories can have the same branch number, and differ only in a suffix of their ID. They share one entry with
-// the latest of their ends, because the suffixes change when objects are pruned. The entry gets the latest time of any
-// object, so that pruning can never make the branch appear to have grown.
+//   - The entry gets the latest time of any own object, not only of the last object, which may be pruned.
+//   - Histories with the same branch number share one entry, with the latest of their ends. Their IDs differ in a
+//     suffix, but that suffix changes when objects are pruned.
 func (b *Branch) recordEnd(ends map[string]format.End) {
 	id := format.BranchID(b.Cluster, b.Number)
 	end := ends[id]
@@ -216,8 +228,9 @@ func unreplaced(branches []*Branch) []*Branch {
 	return slices.DeleteFunc(slices.Clone(branches), func(b *Branch) bool { return replacementOf(b, branches) != nil })
 }
 
-// Chain returns the deltas to replay, in order, to get from revision from to revision to. reached is the last revision
-// in those deltas, which is less than to if the archive has a gap or ends too early.
+// Chain returns the deltas to replay, in order, to get from revision from to revision to. deltas must be sorted. They
+// can overlap, because a new leader may upload the same revisions again. reached is the last revision in the chain. It
+// is less than to if the archive has a gap or ends too early.
 func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached int64) {
 	reached = from
 	for _, d := range deltas {
@@ -243,7 +256,8 @@ type Range struct {
 }
 
 // Ranges returns the ranges that are restorable according to the listing, oldest first. Each gap in the archive ends a
-// range.
+// range, and the next backup starts a new range. For example, with backups at 10, 15 and 40, and the deltas 11-20 and
+// 31-50, the ranges are 10 to 20 and 40 to 50.
 func (b *Branch) Ranges() []Range {
 	deltas := b.intactDeltas()
 

@@ -5,8 +5,15 @@ import (
 	"slices"
 )
 
-// Lineage is a group of related clusters: an original cluster, and all clusters that were directly or indirectly
-// restored from it, recovered from it, or restored in its place. Earlier clusters come first.
+// Lineage is a group of related clusters, earlier clusters first. Every restore and recovery creates a new cluster ID,
+// so one database has several IDs over time. For example, a repository holds the backups of four clusters:
+//
+//	A    the original
+//	B    restored from a backup of A    A is B's ancestor
+//	C    took B's place                 C has abandoned B
+//	X    another database
+//
+// The lineages are [A B C] and [X]. Each Catalog lists one cluster's objects, grouped into branches (histories).
 type Lineage []*Catalog
 
 // Lineages groups the catalogs by lineage. It skips catalogs without branches.
@@ -33,8 +40,8 @@ func Lineages(all []*Catalog) []Lineage {
 	return lineages
 }
 
-// inferAncestors fills in the ancestors of each cluster that has no backup, if the backups of a later cluster list
-// them.
+// inferAncestors fills in the ancestors of each cluster that has no backup. Only backups record ancestors, nearest
+// first. For example, if C's backups list the ancestors [B A], then B's ancestors are [A].
 func inferAncestors(all []*Catalog) {
 	for _, c := range all {
 		if c.hasBackups() {

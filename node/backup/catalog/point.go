@@ -12,14 +12,24 @@ import (
 )
 
 // This file chooses the branch to restore from. A branch is one history of a cluster, and a repository can contain many
-// branches of several clusters. If the user's request matches no branch or several branches, the restore fails with an
-// error that lists the choices. It never guesses. The file uses these terms:
+// branches of several clusters. For example, cluster A was restored in place as cluster B at 12:00:
 //
-//   - A branch consists of backups (snapshots) and deltas (ranges of changes). It inherits those from before it
-//     diverged from an earlier branch, and the others are its "own". A "mark" in a delta records the revision at a
+//	branch of A    09:00 to 12:00, revisions 1 to 900
+//	branch of B    12:00 to now,   revisions 500 to 700
+//
+//	request             result
+//	the newest state    B, which has replaced A
+//	11:00               A, the only branch with that time
+//	revision 600        an error, because both branches have it
+//
+// If the request matches no branch or several branches, the restore fails with an error that lists the choices. It
+// never guesses. The file uses these terms:
+//
+//   - A branch consists of backups (snapshots) and deltas (ranges of changes). It inherits the objects from before it
+//     diverged from an earlier branch. The other objects are its "own". A "mark" in a delta records the revision at a
 //     given second.
-//   - A branch "replaces" another if that branch had ended when it began.
-//   - A cluster "abandons" another if it took its place through an in-place restore or a recovery.
+//   - Branch B "replaces" branch A if A had ended when B began.
+//   - Cluster B "abandons" cluster A if B took A's place through an in-place restore or a recovery.
 //   - A backup is "untrusted" if it is not signed by any of the user's public keys.
 
 // Point specifies the state to restore. The zero value selects the newest state, provided that all clusters in the
@@ -149,7 +159,8 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 			r.Store, describe(everything))
 	}
 
-	// A time or a revision must not select between unrelated clusters, even if only one of them contains it.
+	// Unrelated clusters share a repository only by accident or for convenience. A time or a revision must not select
+	// between them, even if only one of them contains it, because the user could get the wrong cluster's data.
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
 	if !namesCluster && len(Lineages(all)) > 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
@@ -173,7 +184,8 @@ func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Bra
 	}
 
 	candidates := unreplaced(scope)
-	// If the user has specified a cluster that outlived its successors, choose that cluster.
+	// Suppose that the user asks for cluster A, and once made a test restore of A as cluster T. T is a successor of A,
+	// and neither replaces the other, because A kept running. If A was still written after T had ended, choose A.
 	if i := slices.IndexFunc(candidates, func(b *Branch) bool { return b.outlived(candidates, p.Cluster) }); i >= 0 {
 		candidates = candidates[i : i+1]
 	}
@@ -227,8 +239,11 @@ func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	return nil
 }
 
-// fits reports whether b may contain the backup, time or revision that p specifies. It must not be called for the
-// newest state.
+// fits reports whether b is a candidate for the backup, time or revision that p specifies. It does not check for gaps.
+// p must not request the newest state.
+//
+// Inherited states normally do not count. Otherwise a state from before a divergence would match several branches, and
+// be rejected as ambiguous. A backup that is only the start of a replay may be inherited.
 func (b *Branch) fits(p Point) bool {
 	isNamed := func(m format.Manifest) bool { return m.Name == p.Backup }
 	switch {

@@ -67,8 +67,15 @@ type expectedObject struct {
 	decodedBytes int64
 }
 
-// download decrypts and decompresses stored, and passes the result to use. The error wraps format.ErrDamaged if the
-// object's checksum does not match want.
+// download decrypts and decompresses stored, and passes the result to use. The checksum is known only at the end, so
+// use sees unverified data. Damaged data can make the decoding or use fail in any way, so the checksum decides which
+// error to return:
+//
+//	checksum    decoding and use    result
+//	matches     succeed             nil
+//	matches     fail                their error, such as a wrong key
+//	differs     any                 format.ErrDamaged
+//	unknown     any                 the error that has interrupted the download
 func (r restorer) download(
 	ctx context.Context, stored io.Reader, want expectedObject, use func(io.Reader) error,
 ) error {
@@ -91,9 +98,8 @@ func (r restorer) download(
 		return decodeErr
 	}
 
-	// Read the rest of the object even after an error, because only the checksum distinguishes damage from a failed
-	// transfer or a wrong key. Damaged data can make use fail in any way, so a checksum mismatch takes precedence over
-	// that error.
+	// Read the rest of the object to complete the checksum, even after an error. That can take long, so show progress.
+	// remaining.N includes the one extra byte from above.
 	var meter *progress.Meter
 	if decodeErr != nil && remaining.N > 1 {
 		meter = r.Progress.Bytes("checking the rest of the object", remaining.N-1)

@@ -2,9 +2,14 @@ package runner
 
 import "raftsman.dev/node/replication/replica"
 
-// Purging compacted history from the store does not free disk space right away. The space is freed by the storage
-// engine's own compactions, which are triggered by writes. If few writes follow, as after a large deletion or on a full
-// disk, the space stays in use. The reclaimer then frees it by rewriting the store.
+// Deleted data leaves the disk in three steps:
+//
+//  1. A compaction (as in etcd) makes the history before a revision unreadable.
+//  2. The applier purges that history: it deletes the rows, in many small steps.
+//  3. The storage engine drops the deleted rows when it next rewrites their files.
+//
+// Step 3 is normally triggered by writes. If few writes follow, as after a large deletion or on a full disk, the space
+// stays in use. The reclaimer in this file then forces step 3 by rewriting the whole store.
 
 // minWasteBytes is how far the store's size may exceed twice its used size before the store is rewritten.
 const minWasteBytes = 128 << 20
@@ -16,17 +21,27 @@ type waste struct {
 	remaining int64
 }
 
-// tooMuch reports whether a rewrite would free more bytes than it writes. size is the store's size on disk, and used is
-// the size of its live data, which a rewrite copies. Twice w.remaining is added to the threshold, so that a rewrite
-// that has freed little is not repeated at once.
+// tooMuch reports whether a rewrite would free clearly more bytes than it writes. size is the store's size on disk, and
+// used is the size of its live data, which a rewrite copies. For example, with 1 GiB of live data:
+//
+//	left by the last rewrite    rewrite if the unused space exceeds
+//	0                           1 GiB + 128 MiB
+//	2 GiB                       1 GiB + 128 MiB + 2 × 2 GiB
+//
+// The last term keeps a rewrite that has freed little from being repeated at once. tooMuch also lowers w.remaining if
+// some of that space has been freed since.
 func (w *waste) tooMuch(size, used int64) bool {
 	unused := max(size-used, 0)
 	w.remaining = min(w.remaining, unused)
 	return unused > used+minWasteBytes+2*w.remaining
 }
 
-// runReclaimer is the reclaimer's loop. It frees the disk space of purged history while the disk is low on space or
-// most of the store is unused. It also reports the store's size to the replica.
+// runReclaimer is the reclaimer's loop, which is woken after each measurement of the free disk space. It reports the
+// store's size to the replica. If history was purged since the last rewrite, it rewrites the store in three cases:
+//
+//   - The disk is low on space. The rewrite cannot wait for the purge to finish.
+//   - The disk was low on space at the last rewrite. This rewrite frees the history that was purged since.
+//   - The purge is finished, and most of the store is unused.
 func (r *Runner) runReclaimer() {
 	store := r.disk.Store
 	var waste waste
@@ -34,8 +49,7 @@ func (r *Runner) runReclaimer() {
 	// purgedAtRewrite is the number of purge steps at the last rewrite. It starts at -1, because an earlier process may
 	// have purged history.
 	purgedAtRewrite := int64(-1)
-	// wasLow is set if space was low at the last rewrite. That rewrite did not wait for the purge to finish, so one
-	// more must follow for the history that was purged meanwhile.
+	// wasLow is set if space was low at the last rewrite.
 	wasLow := false
 
 	for {

@@ -14,17 +14,24 @@ const timeSlice = 2 * time.Millisecond
 // LargeMessageBytes is the size above which a message is decoded or encoded in a slot.
 const LargeMessageBytes = 16 << 10
 
-// Slot is one request's permit to use a CPU. There are as many permits as processors. The Go scheduler runs all
-// runnable goroutines round-robin, so without slots a thousand concurrent scans would delay each step of the Raft loop
-// by a thousand time slices.
+// Slot is one request's permit to use a CPU. There are as many permits, called processors, as CPUs. The Go scheduler
+// runs all runnable goroutines round-robin, so without slots a thousand concurrent scans would delay each step of the
+// Raft loop by a thousand time slices.
 //
 // The request calls Step before each part of its work, and Release when it has finished or has to wait for something
-// else. Slots wait for a processor in flows, which are FIFO queues. Each user has one flow for each expected duration
-// of the work (fair.Length), so that short work overtakes long work. Users get fair shares of the processors.
+// else. A slot is in one of three states:
 //
-// A read can block on the disk while it holds a processor. A "block timer" therefore runs during each step. If it
-// fires, the slot is marked as blocked and loses its processor until the next Step. A Slot is not safe for concurrent
-// use.
+//	state      meaning                             the next Step
+//	idle       it holds no processor               waits for a processor
+//	running    it holds a processor                returns at once, or queues again if timeSlice is over
+//	blocked    a slow step has lost its processor  queues again
+//
+// The state blocked exists because a read can wait for the disk, which would leave its processor unused. A "block
+// timer" (detector) therefore runs during each step of a read. If the timer fires, the processor goes to other work.
+//
+// Slots wait in flows, which are FIFO queues. Each user has one flow for each expected duration of the work
+// (fair.Length), so that short work overtakes long work. Users get fair shares of the processors. A Slot is not safe
+// for concurrent use.
 type Slot struct {
 	ctx        context.Context
 	controller *Controller
@@ -91,7 +98,7 @@ func (a *Account) RunLogin(ctx context.Context, name string, check func() error)
 	return a.BackgroundSlot(ctx, name).Run(check)
 }
 
-// SetApplying takes a processor for the applier if working is true, and returns the processor otherwise. The applier
+// SetApplying takes a processor for the applier if working is true, and gives the processor back otherwise. The applier
 // never waits for a processor, because every write and every linearizable read depends on that one goroutine.
 func (c *Controller) SetApplying(working bool) {
 	if working {
@@ -140,8 +147,11 @@ func (s *Slot) request() fair.Request {
 // errLongRead aborts one attempt in ResponseMemory.Scan, which then restarts the read.
 var errLongRead = errors.New("the read must wait behind other long work")
 
-// stepOfScan is Step for a read that has turned out to have at least the given length. If the read has to move to a
-// flow that has a backlog, stepOfScan returns errLongRead so that the read restarts behind that backlog.
+// stepOfScan is Step for a read whose length becomes known only as it runs. For example, a range read starts as
+// fair.Short, and turns out to be fair.Long. It then moves to the user's flow for long work.
+//
+// If other reads are waiting in the new flow, stepOfScan returns errLongRead, and the read restarts behind them. It
+// must not simply wait, because any number of reads could then pause with their iterators open.
 func (s *Slot) stepOfScan(length fair.Length) error {
 	if length <= s.length {
 		return s.Step()
@@ -200,11 +210,13 @@ func (s *Slot) endSlice() {
 	}
 }
 
-// waitForProcessor throttles library code that may block at any point, and so cannot hold a Slot. It waits for a
-// processor, and leaves the release to a new goroutine, which makes the Go scheduler choose the moment:
+// waitForProcessor throttles library code that may block at any point. Such code cannot hold a Slot, because it would
+// not call Release before it blocks. waitForProcessor therefore waits for a processor, and starts a goroutine that
+// releases it. The Go scheduler then chooses the moment of the release:
 //
-//   - On an idle member, that goroutine runs immediately, and the caller is not throttled.
-//   - On a busy member, it gets no CPU until the caller blocks, so the caller keeps the processor while it computes.
+//   - On an idle member, the goroutine runs immediately, and the caller is not throttled.
+//   - On a busy member, the goroutine gets no CPU until the caller blocks. The caller thus keeps the processor while it
+//     computes, as if it held a Slot.
 func (a *Account) waitForProcessor() {
 	slot := a.MessageSlot(context.Background())
 	_ = slot.Step() // after a timeout, the caller continues without a processor

@@ -12,11 +12,15 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// policy specifies who may connect to one port, according to one version of the TLS files. It is immutable.
+// policy specifies who may connect to one port, according to one version of the TLS files. It is immutable. There are
+// two kinds of ports:
 //
-// The peer and admin ports require a role, member or operator, which a certificate states in its identity (a URI; see
-// pki.Identity). For the client and metrics ports, Port.role returns "". An "ordinary" certificate has no identity,
-// like the certificates of an etcd cluster.
+//	port               Port.role           the other side's certificate
+//	peer, admin        member, operator    is required, and must state that role
+//	client, metrics    ""                  must state no role, and must not be revoked
+//
+// A certificate states its role and its cluster in a URI, called its identity (pki.Identity). The certificates of an
+// etcd cluster have no identity, and are called "ordinary". Options.OrdinaryPeers allows them for members.
 //
 // The files come from etcd's flags, or from the TLS directory (Options.Dir, --tls-dir), which the operator writes.
 type policy struct {
@@ -111,7 +115,8 @@ const restoreRevocationList = "restore the revocation list or, to revoke nothing
 	pki.NoRevocationList + " into that file"
 
 // revoked returns the revoked client certificates, from --client-crl-file if that is set, and otherwise from the TLS
-// directory.
+// directory. An empty file is an error, because a truncated list must not lift all revocations. A file that revokes
+// nothing contains the word pki.NoRevocationList.
 func (o Options) revoked(c contents) (pki.Revoked, error) {
 	flag, path := "--client-crl-file", o.ClientCRL
 	if path == "" {
@@ -236,8 +241,9 @@ var (
 		"the port does not use TLS: connect in plain text, or check its certificate flags and mode")
 )
 
-// recheck checks a connection that an earlier policy admitted. It returns nil if the connection may stay open, and
-// otherwise the reason to close it.
+// recheck checks an open connection after the TLS files have changed, so that a revocation also affects clients that
+// stay connected. It returns nil if the connection may stay open, and otherwise the reason to close it. A role is
+// verified as of the time of the handshake (c.since), so a certificate that has merely expired closes no connection.
 func (p *policy) recheck(c *conn) error {
 	switch {
 	case c.exempt: // plain text on an address that always allows it

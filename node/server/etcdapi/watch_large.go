@@ -51,9 +51,14 @@ func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(
 	})
 }
 
-// reserveReader reserves the memory that readLarge and its caller hold while they wait for the client or for a slot.
-// That is one event of the maximum size. The amount doubles if events include their previous version, and doubles again
-// if a fragment with another such event is waiting to be sent.
+// reserveReader reserves the memory that a stream holds while it reads a large revision, and has to wait for the client
+// or for a slot. The unit is one key and value of the maximum size:
+//
+//	watcher's options    units
+//	none                 1    the current event
+//	PrevKV               2    the event and its previous version
+//	Fragment             2    the event, and a full fragment that is waiting to be sent
+//	both                 4
 //
 // It waits without a timeout, because thousands of watchers may need to read the same revision. The wait is still
 // finite, because streams that are not being read are ended. The error is the context's.

@@ -6,7 +6,15 @@ import (
 )
 
 // Managed is the set of users and roles that the Kubernetes operator manages. A single change replaces the whole set,
-// so a permission that is in both the old and the new set is never missing in between.
+// so a permission that is in both the old and the new set is never missing in between. Other users are not affected.
+//
+// Each managed user has one role of its own, which holds its permissions. There are two kinds of managed users:
+//
+//	kind              field    user name     role name            password
+//	ServiceAccount    Roles    Prefix+"x"    the user's name      none
+//	named user        Named    "app"         raftsman:user:app    optional
+//
+// A ServiceAccount is fully described by its role, so the field Roles stands for both the role and the user.
 type Managed struct {
 	// Prefix is the name prefix that identifies the users and roles in Roles. No other user or role may have it.
 	Prefix string
@@ -19,8 +27,8 @@ type Managed struct {
 	Named []NamedUser
 }
 
-// Managed returns the managed users and roles for the given prefix. intact is false if the users no longer match the
-// roles, for example after a manual edit.
+// Managed extracts the managed users and roles from s. intact is false if a manual edit has left a state that a Managed
+// cannot express, such as a managed role without its user, or a ServiceAccount with a password.
 func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	m = Managed{Prefix: prefix, Enabled: s.enabled}
 	m.Roles = slices.DeleteFunc(slices.Clone(s.roles), func(r Role) bool { return !m.owns(r.Name) })
@@ -34,6 +42,7 @@ func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	return m, intact && namedIntact
 }
 
+// hasManagedForm reports whether u looks like a ServiceAccount: it has no password, and only the role of its own name.
 func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Roles, []string{u.Name}) }
 
 func (m Managed) owns(name string) bool { return strings.HasPrefix(name, m.Prefix) }
@@ -67,6 +76,7 @@ func (m Managed) valid() bool {
 	return sorted && !m.owns(Root) && validRoles(m.Roles)
 }
 
+// setManaged replaces all managed users and roles with m. tokenKey is used only to enable authentication.
 func (s *State) setManaged(m Managed, tokenKey string) error {
 	if !m.valid() {
 		return ErrInvalidChange
@@ -85,8 +95,8 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 	return nil
 }
 
-// replaceManaged replaces the users and roles that have m.Prefix. An unchanged user keeps its User.Number, so its
-// tokens stay valid.
+// replaceManaged replaces the users and roles that have m.Prefix. Tokens are tied to User.Number. An unchanged user
+// keeps its number, so its tokens stay valid. Any other user gets the current auth revision as a new number.
 func (s *State) replaceManaged(m Managed) {
 	// wanted is a State only so that its Role method can look up names.
 	wanted := State{roles: m.Roles}

@@ -14,9 +14,15 @@ import (
 // ApplyChanges or Failed reports the outcome. All times are readings of the caller's monotonic clock.
 //
 // A checkpoint saves a lease's remaining TTL in the log, so that a new leader does not start the lease over. A renewal
-// makes that value too small. For example, if a lease of 60 s is checkpointed at 20 s and then renewed, a new leader
-// would expire it after 20 s. The renewal is therefore confirmed only after a "reset", which is a checkpoint of 0 that
-// clears the saved value.
+// makes that value too small, so it must first be cleared by a "reset", which is a checkpoint of 0. For example, for a
+// lease of 60 s:
+//
+//	event                         RemainingTTL    flags            a new leader would give it
+//	a checkpoint is proposed      0               checkpointing    60 s
+//	the checkpoint is applied     20                               20 s
+//	the client renews and waits   20              renewed, queued  20 s
+//	the reset is proposed         20              renewed, checkpointing
+//	the reset is applied          0                                60 s, so the renewal is confirmed
 
 // Errors that Renew returns in addition to outcome.ErrNotLeader and kv.ErrLeaseNotFound. After either of them, the
 // caller should retry following each ApplyChanges, Failed and change of leadership.
@@ -120,7 +126,7 @@ func (le *Lessor) roundUp(t time.Duration) time.Duration {
 	return (t + le.opt.Granularity - 1) / le.opt.Granularity * le.opt.Granularity
 }
 
-// storedTTL returns the TTL with which a new leader would start.
+// storedTTL returns the TTL in seconds with which a new leader would start: the checkpoint, or else the full TTL.
 func (l *lease) storedTTL() int64 { return cmp.Or(l.RemainingTTL, l.TTL) }
 
 // New returns a lessor with no leases, for a member that is not the leader.
@@ -182,7 +188,8 @@ func (le *Lessor) revoked(l *lease) {
 	}
 }
 
-// checkpointDone marks the lease's checkpoint as no longer in flight.
+// checkpointDone marks the lease's checkpoint as no longer in flight. If a renewal is waiting, it continues that
+// renewal.
 func (le *Lessor) checkpointDone(l *lease) {
 	if l.is(checkpointing) {
 		le.checkpointsInFlight--
@@ -193,7 +200,7 @@ func (le *Lessor) checkpointDone(l *lease) {
 	}
 }
 
-// queueReset schedules a reset of the checkpoint that blocks l's renewal, unless there is no such checkpoint any more.
+// queueReset takes the next step for a renewal that waits. It either ends the wait, or schedules the reset.
 func (le *Lessor) queueReset(l *lease) {
 	switch {
 	// No checkpoint is stored or in flight, so the renewal no longer has to wait.

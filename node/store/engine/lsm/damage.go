@@ -18,10 +18,15 @@ import (
 // listener returns a Pebble event listener that reports corruption to onCorruption, and other background errors to the
 // logger. By default, Pebble would exit the process at the first corrupt block.
 //
-// After corruption, Pebble immediately retries some background work, namely level 0 compactions and the loading of
-// table statistics, which would keep a CPU busy. The listener slows these retries down. It cannot pause in
-// BackgroundError, because Pebble holds its lock during that call. BackgroundError therefore only sets retrying, and
-// DataCorruption pauses when the retry hits the corruption again. The pause is the one for a full disk.
+// Pebble immediately retries some failed background work, namely level 0 compactions and the loading of table
+// statistics. Corruption would therefore keep a CPU busy. The listener slows this loop down:
+//
+//  1. Background work reads a corrupt block, and Pebble calls DataCorruption.
+//  2. The work fails, and Pebble calls BackgroundError. Pebble holds its lock during that call, so BackgroundError must
+//     not pause. It only sets retrying.
+//  3. The retry reads the block again. This time DataCorruption finds retrying set, and pauses.
+//
+// The pause borrows DiskFull.Wait, the function that delays retries on a full disk.
 func (e *Engine) listener(onCorruption func(error)) *pebble.EventListener {
 	var retrying atomic.Bool
 	return &pebble.EventListener{
