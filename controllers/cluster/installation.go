@@ -51,34 +51,19 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	requested := c.Annotations[api.AnnotationOperatorNamespace]
 	later := ctrl.Result{RequeueAfter: r.Poll}
 
-	// The annotation, or else the status, assigns the cluster to another operator.
-	if cmp.Or(requested, previous, own) != own {
+	// The annotation takes precedence over the status. If neither is set, any operator may adopt the cluster.
+	assignedTo := cmp.Or(requested, previous, own)
+	if assignedTo != own {
 		r.unmanagedSince.Delete(c.UID)
-		if requested == "" || requested != previous { // otherwise the cluster is where the user wants it
+		isWhereRequested := requested != "" && requested == previous
+		if !isWhereRequested { // the user may be waiting for this operator, so explain why it does nothing
 			r.recordOtherOperator(c, "Ignore", fmt.Sprintf("to move it, copy its CAs and set the annotation %s=%s",
 				api.AnnotationOperatorNamespace, own))
 		}
 		return later, nil
 	}
 
-	// A case that does not return goes on to adopt the cluster. The last two cases are moves from another operator,
-	// which the annotation has requested.
-	err := r.Observer.Secrets.Load(ctx, c).CheckCAs()
-	switch {
-	case err == nil: // this operator has the current CAs, or the members have no certificates yet
-	case previous == "": // no operator manages the cluster, but another one may have its CAs
-		since, _ := r.unmanagedSince.LoadOrStore(c.UID, time.Now())
-		if requested == "" && time.Since(since.(time.Time)) < pollsBeforeAdoption*r.Poll {
-			return later, nil
-		}
-	case !errors.Is(err, secrets.ErrNoCAs): // the copy of the CAs is outdated or unreadable
-		r.recordOtherOperator(c, "Adopt", err.Error())
-		return later, nil
-	case c.Annotations[api.AnnotationRotateCAs] != own:
-		// This operator has no CAs, and the user has not requested new ones. The copy may merely be late, for example
-		// with GitOps.
-		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
-			api.AnnotationRotateCAs, own))
+	if !r.mayAdopt(ctx, c) {
 		return later, nil
 	}
 
@@ -87,6 +72,37 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	}
 	r.unmanagedSince.Delete(c.UID)
 	return ctrl.Result{RequeueAfter: retryInterval}, nil
+}
+
+// mayAdopt reports whether the state of the CAs allows this operator to adopt cluster c now. The cluster either has no
+// operator, or the annotation moves it here. If a move has to wait, mayAdopt records an event with the reason.
+func (r *Reconciler) mayAdopt(ctx context.Context, c *api.RaftCluster) bool {
+	err := r.Observer.Secrets.Load(ctx, c).CheckCAs()
+	if err == nil {
+		return true // this operator has the current CAs, or the members have no certificates yet
+	}
+
+	// If the cluster has no operator, let an operator that has the CAs go first, unless the user has chosen this one.
+	if c.Status.OperatorNamespace == "" {
+		since, _ := r.unmanagedSince.LoadOrStore(c.UID, time.Now())
+		isRequested := c.Annotations[api.AnnotationOperatorNamespace] != ""
+		return isRequested || time.Since(since.(time.Time)) >= pollsBeforeAdoption*r.Poll
+	}
+
+	// The cluster is moving here from another operator, and the user must copy its CAs.
+	if !errors.Is(err, secrets.ErrNoCAs) { // there is a copy, but it is outdated or unreadable
+		r.recordOtherOperator(c, "Adopt", err.Error())
+		return false
+	}
+
+	// There is no copy. It may merely be late, for example with GitOps, so create new CAs only on request.
+	own := r.Observer.Defaults.OperatorNamespace
+	if c.Annotations[api.AnnotationRotateCAs] != own {
+		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
+			api.AnnotationRotateCAs, own))
+		return false
+	}
+	return true
 }
 
 // adopt records this operator in the status. It returns a conflict if the RaftCluster has changed since it was read.

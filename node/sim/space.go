@@ -30,7 +30,8 @@ func (h *host) fillDisk() {
 	h.disk.SetSize(1 << 40)
 	free, size, err := h.disk.Free("data")
 	h.failOnError("measure the disk", err)
-	h.disk.SetSize(size - free + h.w.between(0, 8*segmentBytes))
+	used := size - free
+	h.disk.SetSize(used + h.w.between(0, 2*lowBytes))
 }
 
 // measureSpace measures the free disk space every second, reports it to the replica, and lets the log retry a write
@@ -50,11 +51,11 @@ func (h *host) measureSpace() {
 	h.replica.ReportLogRoom(h.storage.LogRoom())
 	h.replica.ReportStoreSize(h.store.Size())
 	if h.storage.Space.NeedsRetry() {
-		h.WriterReady()
+		h.WriterReady() // schedules the log writer
 	}
 
 	h.later(second, h.measureSpace)
-	h.pump()
+	h.pump() // lets the replica act on the reports
 }
 
 // reserveLog preallocates the next log segment, as a real member does after each write. A full disk is not an error
@@ -68,14 +69,17 @@ func (h *host) reserveLog() {
 // checkSpace is called after each log operation that needs disk space. It updates h.logFull, and fails the run if the
 // log has just run out of space although no fault has filled the disk.
 func (h *host) checkSpace() {
-	full := h.storage.Space.NeedsRetry()
-	switch {
-	case full && !h.logFull && !h.diskFault.full:
-		h.w.fail("member %d: the log finds no space on a disk that has some", h.id)
-	case full && !h.logFull:
-		h.w.count("log found no space and will retry: " + h.diskFault.kind)
+	wasFull := h.logFull
+	h.logFull = h.storage.Space.NeedsRetry()
+	if !h.logFull || wasFull {
+		return // check only the first failure, because the log stays full after the fault has ended, until it retries
 	}
-	h.logFull = full
+
+	if !h.diskFault.full {
+		h.w.fail("member %d: the log finds no space on a disk that has some", h.id)
+		return
+	}
+	h.w.count("log found no space and will retry: " + h.diskFault.kind)
 }
 
 // maxUnflushed stands for the size of the memtables. It is the number of applier runs that fit into them after a flush
@@ -114,10 +118,10 @@ func (h *host) applierWaits() bool {
 
 	h.unflushed++
 	if h.unflushed <= maxUnflushed {
-		return false
+		return false // the memtables still have room
 	}
 	if !h.diskFault.flushFails {
-		h.flushed()
+		h.flushed() // the fault is over, so a real store's retry of the flush would have succeeded
 		return false
 	}
 

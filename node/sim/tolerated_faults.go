@@ -189,10 +189,21 @@ func (v voters) canRebuildStores() bool {
 func (v voters) haveStateFor(h *host) bool {
 	start := h.checked.log.start
 	term := h.w.checker.committedTerm(start)
-	return start == 0 || slices.ContainsFunc(v.all(), func(x *host) bool {
+	if start == 0 {
+		return true
+	}
+
+	return slices.ContainsFunc(v.all(), func(x *host) bool {
+		if !x.isIntact() || !x.joined {
+			return false
+		}
 		log := &x.checked.log
-		lost := log.nextLost(0)
-		reaches := !log.restarting && log.holds(start, term) && (lost == 0 || lost > start)
-		return x.isIntact() && x.joined && (log.start >= start || reaches)
+		if log.start >= start {
+			return true // x has compacted these entries, so its store has applied them
+		}
+
+		// x's store can still get there, if x has all committed entries up to start and has lost none of them.
+		firstLost := log.nextLost(0)
+		return !log.restarting && log.holds(start, term) && (firstLost == 0 || firstLost > start)
 	})
 }

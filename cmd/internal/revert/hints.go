@@ -41,12 +41,12 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 		switch {
 		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit": // never repeated
 		case f.Name == "namespace": // already in cluster.Args
-		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"):
+		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"): // the state to revert to
 			resume = append(resume, words...)
-		case f.Name == "deleted-only", f.Name == "dry-run":
+		case f.Name == "deleted-only", f.Name == "dry-run": // how to revert
 			resume = append(resume, words...)
 			copyFlags = append(copyFlags, words...)
-		case f.Name == "prefix", f.Name == "all-keys":
+		case f.Name == "prefix", f.Name == "all-keys": // which keys to revert
 			resume = append(resume, words...)
 			base = append(base, words...)
 		default: // a connection flag
@@ -86,7 +86,7 @@ func flagWords(f *pflag.Flag) (words []string) {
 	case f.Name == "token", f.Name == "password":
 		return []string{name, strings.ToUpper(f.Name)}
 	case f.Value.Type() == "bool":
-		return []string{strings.TrimSuffix(name+"="+f.Value.String(), "=true")}
+		return []string{strings.TrimSuffix(name+"="+f.Value.String(), "=true")} // --flag, or --flag=false
 	}
 	return []string{name, shell.Quote(f.Value.String())}
 }

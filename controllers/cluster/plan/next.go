@@ -148,10 +148,16 @@ var quorumRules = []quorumRule{
 // Next returns the step to perform now. The step's action is None if the cluster matches the spec, or if nothing may be
 // changed.
 func Next(want Spec, seen Observation, now time.Time) Step {
-	// Let the rules choose a step. If they had to skip a step and found nothing else to do, explain why.
+	// A step is withheld (skipped) if it deletes an object that Kubernetes would refuse to create again. For example, a
+	// rolling update is withheld if a dry run has shown that a quota rejects the new Pod. seen.Refused holds the failed
+	// dry runs. If the other rules find nothing to do, explain makes the step report the refusal.
 	withheld := withholding{refused: seen.Refused}
-	step := firstStep(want, seen.withoutRollout(want), now, &withheld)
+	// The Pod template must not be rolled out if it has an unsupported version or a manual edit. In that case,
+	// withoutRollout makes all Pods look up to date to the rules.
+	seenByRules := seen.withoutRollout(want)
+	step := firstStep(want, seenByRules, now, &withheld)
 	step = withheld.explain(step)
+
 	// Finalize an upgrade only if there is nothing else to do.
 	if step.healthy() {
 		if s, ok := finalize(want, seen, now); ok {
@@ -209,9 +215,14 @@ func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 	if len(seen.Blocked) == 0 {
 		return "", false
 	}
+
+	// A blocked Pod that exists was not rejected. It is stuck for another reason, such as scheduling.
 	_, exists := seen.pod(seen.Blocked[0].Name)
 	at = now.UTC().Truncate(time.Minute).Format(time.RFC3339)
-	return at, !exists && !seen.StatefulSet.Terminating && seen.StatefulSet.CreationRetriedAt != at
+	if exists || seen.StatefulSet.Terminating {
+		return at, false
+	}
+	return at, seen.StatefulSet.CreationRetriedAt != at
 }
 
 func deleting(want Spec, _ Observation) (Step, bool) {
@@ -242,6 +253,8 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 		objects = append(objects, fmt.Sprintf("%s %s (%s)", o.Kind, o.Name, o.Reason))
 	}
 
+	// Keep the operation in progress, because an operation such as scaling makes the StatefulSet outdated itself.
+	operation := bootstrapOr(seen, seen.Persisted.Operation.Name())
 	s := Step{
 		Action: ApplyObjects{
 			StatefulSet:  seen.StatefulSet,
@@ -252,9 +265,10 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 			Outdated:     seen.Outdated,
 		},
 		Reason:    api.ReasonApplyingObjects,
-		Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()), // scaling makes the StatefulSet outdated
+		Operation: operation,
 		Message:   "updating objects: " + strings.Join(objects, ", "),
 	}
+	// A volume expansion ends by deleting and recreating the StatefulSet. In that case, report s as part of it.
 	return finishExpansion(want, seen, s), true
 }
 
@@ -263,14 +277,14 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 // spec was just changed to one replica, a single Pod would never have the quorum to remove the other four.
 func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
-	case seen.StatefulSet != nil:
+	case seen.StatefulSet != nil: // only the scaling rules change an existing StatefulSet's count
 		return seen.StatefulSet.Replicas
-	case seen.Persisted.stoppedForJob() || restoreGoesFirst(want, seen):
+	case seen.Persisted.stoppedForJob() || restoreGoesFirst(want, seen): // a restore or recovery Job runs first
 		return 0
-	case seen.Persisted.ClusterID != "":
+	case seen.Persisted.ClusterID != "": // the cluster exists, but its StatefulSet was deleted
 		return podsBeforeDeletion(want, seen)
 	}
-	return want.Replicas
+	return want.Replicas // a new cluster
 }
 
 // appliedMinAvailable returns the minAvailable with which the PodDisruptionBudget is applied. Before the cluster is
@@ -297,19 +311,23 @@ func appliedMinAvailable(want Spec, seen Observation) int32 {
 // It finds the highest ordinal that is still in use. For example, if the only traces are the Pod demo-1 and the claim
 // of demo-4, the result is 5. Without any trace, it returns the size in the spec.
 func podsBeforeDeletion(want Spec, seen Observation) int32 {
-	if seen.Persisted.HibernatedReplicas > 0 && want.Replicas == 0 {
+	staysHibernated := seen.Persisted.HibernatedReplicas > 0 && want.Replicas == 0
+	if staysHibernated {
 		return 0
 	}
 
 	var n int32
 	if leader, ok := seen.Leader(); ok {
-		// With a leader the membership is known, so retained volumes of removed members do not count.
+		// The leader knows the membership. Ignore the claims, which may include retained claims of removed members.
 		n = leader.membership().requiredPods(want)
-	} else if len(seen.Claims) > 0 { // count all claims, because a new claim has no annotation yet
-		n = want.Ordinal(seen.Claims[len(seen.Claims)-1].Pod) + 1
+	} else if len(seen.Claims) > 0 {
+		// Any claim may belong to a member, even a new claim that is not annotated with a member ID yet.
+		highest := seen.Claims[len(seen.Claims)-1] // Claims and Pods are sorted by ordinal
+		n = want.Ordinal(highest.Pod) + 1
 	}
 	if len(seen.Pods) > 0 {
-		n = max(n, want.Ordinal(seen.Pods[len(seen.Pods)-1].Name)+1)
+		highest := seen.Pods[len(seen.Pods)-1]
+		n = max(n, want.Ordinal(highest.Name)+1)
 	}
 	if n == 0 {
 		return want.Replicas
@@ -335,7 +353,7 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 	case seen.StatefulSet.Replicas > 0 && seen.Persisted.HibernatedReplicas == 0:
 		s.Action = PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
 	case seen.StatefulSet.Replicas > 0:
-		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet}
+		s.Action = ScaleStatefulSet{StatefulSet: seen.StatefulSet, Replicas: 0}
 	case len(seen.Pods) > 0:
 		s.Action = Wait{}
 	default:
@@ -364,7 +382,7 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 		return s, true
 	}
 
-	s.Action = PatchStatus{Hibernated: new(int32)}
+	s.Action = PatchStatus{Hibernated: new(int32(0))} // the StatefulSet has its old size, so forget the saved size
 	return s, true
 }
 
@@ -375,17 +393,7 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	_, hasLeader := seen.Leader()
-	var need int32
-	if m := seen.Membership(); m != nil {
-		for _, e := range m.Members {
-			if o := want.Ordinal(e.Name); !hasLeader || o < want.Replicas {
-				need = max(need, o+1)
-			}
-		}
-	} else {
-		need = podsBeforeDeletion(want, seen)
-	}
+	need := podsToRestore(want, seen)
 	if seen.StatefulSet.Replicas >= need {
 		return Step{}, false
 	}
@@ -402,6 +410,29 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 	return s, true
 }
 
+// podsToRestore returns the number of replicas that restorePods ensures. For example, there are five members, and the
+// spec was just changed to three:
+//
+//	with a leader       3    the leader can remove demo-3 and demo-4 while they are down
+//	without a leader    5    the quorum may depend on demo-3 and demo-4
+func podsToRestore(want Spec, seen Observation) int32 {
+	m := seen.Membership()
+	if m == nil {
+		return podsBeforeDeletion(want, seen)
+	}
+	if _, hasLeader := seen.Leader(); !hasLeader {
+		return m.requiredPods(want)
+	}
+
+	var need int32
+	for _, e := range m.Members {
+		if ordinal := want.Ordinal(e.Name); ordinal < want.Replicas {
+			need = max(need, ordinal+1)
+		}
+	}
+	return need
+}
+
 // deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member. For example, a bad
 // image has made a Pod crash, and the user has reverted the spec. The Pod gets the good image only when it is
 // recreated.
@@ -414,17 +445,24 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		slices.ContainsFunc(seen.Pods, serves)
 
 	for _, p := range seen.Pods {
+		// A running container that does not answer the operator may still be part of the quorum, so it is spared.
+		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
-		if dead && seen.outdated(p) && !p.Terminating {
-			s := deleteOutdatedPod(seen, p, "and no running member")
-			// Setting Recreates withholds the deletion unless a dry run shows that the new Pod can be created. That is
-			// normally not wanted, because a full quota rejects the dry run as long as the dead Pod counts against it.
-			// However, a crashed member may merely be restarting, and a larger Pod may not fit even after the deletion.
-			if p.SuccessorIsLarger && !p.CrashedAt.IsZero() {
-				s.Recreates = newPod(p.Name)
-			}
-			return s, true
+		if !dead || !seen.outdated(p) || p.Terminating {
+			continue
 		}
+
+		// A dead Pod is normally deleted without a dry run of the new Pod. The dead Pod still counts against the quota,
+		// so a full quota would reject the dry run forever.
+		s := deleteOutdatedPod(seen, p, "and no running member")
+
+		// There is one exception. A member that has crashed may be about to restart. If the new Pod needs more
+		// resources, it may not fit into the quota even after the deletion, and the member would stay down.
+		hasCrashed := !p.CrashedAt.IsZero()
+		if hasCrashed && p.SuccessorIsLarger {
+			s.Recreates = newPod(p.Name) // withholds the step unless the dry run succeeds
+		}
+		return s, true
 	}
 	return Step{}, false
 }

@@ -201,8 +201,8 @@ func (d *pendingDelta) endWith(later *auth.State) error {
 	switch {
 	case d.backupUsers == nil:
 		return d.SetAuth(later)
-	case d.backupUsers.Version() < d.AuthVersion(): // a mark at the same revision is newer than the backup
-		return nil
+	case d.backupUsers.Version() < d.AuthVersion():
+		return nil // a mark at the same revision has already set users that are newer than the backup's
 	}
 	return d.SetAuth(d.backupUsers)
 }

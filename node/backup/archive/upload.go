@@ -219,13 +219,23 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 // marks only once per idleInterval. A delta that is not due is dropped, and the next delta includes its marks again.
 func (u *uploader) due(d *pendingDelta) bool {
 	if u.previous == nil {
-		return true
+		return true // the delta starts a new sequence of deltas
 	}
 
 	last, _ := d.End()
 	hasChanges := last > u.revision || d.AuthVersion() != u.previous.AuthVersion
-	marksAreDue := len(d.marks) > 0 && (d.beforeGap || time.Since(u.uploaded) >= idleInterval)
-	return hasChanges || marksAreDue || u.lastMarkedRevision(d) > u.status.RestorableRevision
+	if hasChanges {
+		return true
+	}
+
+	// The delta holds at most marks. Before a gap, this is the last chance to upload them.
+	if len(d.marks) > 0 && (d.beforeGap || time.Since(u.uploaded) >= idleInterval) {
+		return true
+	}
+
+	// Upload the first mark after a write at once. For example, revision 8 is written at 10:00:00.3, and is uploaded
+	// before the mark of 10:00:01 exists. Until that mark is uploaded too, no restorable time includes revision 8.
+	return u.lastMarkedRevision(d) > u.status.RestorableRevision
 }
 
 // lastMarkedRevision returns the revision of the delta's last mark. It returns 0 if there is no mark, or if a restore

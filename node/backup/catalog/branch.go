@@ -110,8 +110,8 @@ func (b *Branch) lastStored() time.Time {
 // cluster then replaces the old cluster even if the old cluster uploads later. If each cluster has abandoned the other,
 // the normal rule applies.
 func (b *Branch) Replaces(other *Branch) bool {
-	// If exactly one of the two has abandoned the other, that one wins.
-	if abandoned := b.hasAbandoned(other.Cluster); abandoned != other.hasAbandoned(b.Cluster) {
+	abandoned, wasAbandoned := b.hasAbandoned(other.Cluster), other.hasAbandoned(b.Cluster)
+	if abandoned != wasAbandoned { // exactly one of the two has abandoned the other, and that one wins
 		return abandoned
 	}
 	return b.follows(other)
@@ -125,7 +125,7 @@ func (b *Branch) hasAbandoned(cluster string) bool {
 // follows reports whether b started after other had ended.
 func (b *Branch) follows(other *Branch) bool {
 	backups := b.OwnBackups()
-	if len(backups) == 0 { // b's first backup is still in progress
+	if len(backups) == 0 { // b's first backup is still in progress, so only the branch numbers give an order
 		return b.Cluster == other.Cluster && b.Number > other.Number
 	}
 
@@ -136,18 +136,29 @@ func (b *Branch) follows(other *Branch) bool {
 func (b *Branch) isReplacedBy(m format.Manifest) bool {
 	end, recorded := m.Replaces[format.BranchID(b.Cluster, b.Number)]
 
-	// Special case: a catalog contains only a cluster's last maxBranches branches, so the first backup of branch 300
-	// records only the branches 44 to 299. After those are pruned, the branches 1 to 43 become visible again. No backup
-	// has recorded the end of branch 43, but it must not be mistaken for the newest branch.
-	wasHidden := b.Cluster == m.ClusterID && b.Number < m.Branch-maxBranches && len(m.Replaces) >= maxBranches
-	if !recorded && wasHidden {
-		return !b.End.Time.After(m.Started)
+	if !recorded && b.wasHiddenFrom(m) {
+		return !b.End.Time.After(m.Started) // there is no recorded end, so rely on the clocks
 	}
 
-	// b has grown if it has a later revision, later users, a later time, or a later backup than the recorded end.
-	isLater := func(backup format.Manifest) bool { return backup.Branch == b.Number && backup.Started.After(end.Time) }
-	grown := b.End.Exceeds(end) || b.End.Time.After(end.Time) || slices.ContainsFunc(b.Backups, isLater)
+	grown := b.hasGrownSince(end)
 	return recorded && !grown
+}
+
+// wasHiddenFrom reports whether b was too old for the backup m to record its end.
+//
+// A catalog contains only a cluster's last maxBranches branches. For example, the first backup of branch 300 records
+// only the branches 44 to 299. After those are pruned, the branches 1 to 43 become visible again. No backup has
+// recorded the end of branch 43, but it must not be mistaken for the newest branch.
+func (b *Branch) wasHiddenFrom(m format.Manifest) bool {
+	return b.Cluster == m.ClusterID && b.Number < m.Branch-maxBranches && len(m.Replaces) >= maxBranches
+}
+
+// hasGrownSince reports whether b has a later revision, later users, a later time or a later backup than end.
+func (b *Branch) hasGrownSince(end format.End) bool {
+	if b.End.Exceeds(end) || b.End.Time.After(end.Time) {
+		return true
+	}
+	return slices.ContainsFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Started.After(end.Time) })
 }
 
 // recordEnd adds b's end to ends, which becomes Manifest.Replaces. Pruning must never make a branch appear to have

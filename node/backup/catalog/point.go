@@ -210,33 +210,38 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 // would then silently return an older state instead of the newest state.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
-		if b.hasAbandoned(c.Cluster) {
+		// A cluster with a usable backup was already compared with b. A cluster that b has abandoned is no successor.
+		if c.hasBackups() || b.hasAbandoned(c.Cluster) {
 			continue
 		}
 
-		// Case 1: an untrusted backup lists b's cluster as a predecessor. Ignore the backup if it is older than the end
-		// of b according to both the cluster's clock and the object store's clock, because it then belongs to a copy.
-		mayBeSuccessor := func(m format.Manifest) bool {
-			isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
-			return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
-		}
-		if i := slices.IndexFunc(c.untrusted, mayBeSuccessor); i >= 0 && !c.hasBackups() {
+		// Case 1: the cluster has a backup that would replace b if the user trusted its key.
+		if i := slices.IndexFunc(c.untrusted, b.mayBeContinuedBy); i >= 0 {
 			return fmt.Errorf("cluster %s in %s claims to continue cluster %s, but its backup %s %s: "+
 				"add the public key of that cluster, or, if the backup is forged, %s to %s",
 				c.Cluster, r.Store, b.Cluster, c.untrusted[i].Name, describeSigner(c.untrusted[i]), chooseBranch, b.ID)
 		}
 
-		// Case 2: another cluster has only deltas, and they are at least as new as b.
+		// Case 2: the cluster has only deltas, and they are at least as new as b. Only a backup records where a cluster
+		// came from, so it may be a successor.
 		mayBeLater := func(other *Branch) bool {
 			return !b.Replaces(other) && !other.lastStored().Before(b.lastStored())
 		}
-		if c.Cluster != b.Cluster && !c.hasBackups() && slices.ContainsFunc(c.Branches, mayBeLater) {
+		if c.Cluster != b.Cluster && slices.ContainsFunc(c.Branches, mayBeLater) {
 			return fmt.Errorf("cluster %s in %s has a newer archive, and may continue cluster %s, "+
 				"but it has no usable backup: to restore the older cluster, %s to %s",
 				c.Cluster, r.Store, b.Cluster, chooseBranch, b.ID)
 		}
 	}
 	return nil
+}
+
+// mayBeContinuedBy reports whether the untrusted backup m lists b's cluster as a predecessor, and may be newer than b.
+// If b kept running after the backup, the backup belongs to a mere copy. The object store's clock must confirm that,
+// because the time in an untrusted manifest proves nothing.
+func (b *Branch) mayBeContinuedBy(m format.Manifest) bool {
+	isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
+	return slices.Contains(m.EarlierClusters(), b.Cluster) && !isOlder
 }
 
 // fits reports whether b is a candidate for the backup, time or revision that p specifies. It does not check for gaps.

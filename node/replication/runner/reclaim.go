@@ -62,25 +62,27 @@ func (r *Runner) runReclaimer() {
 		size := store.Size()
 		r.inbox.call(func(x *replica.Replica) { x.ReportStoreSize(size) })
 
-		// A rewrite frees nothing unless history was purged since the last rewrite. PurgeSteps counts the purge steps
-		// so far, and Purged reports that no compacted history is left to purge.
-		purged := store.PurgeSteps()
+		purgeSteps := store.PurgeSteps()
 		neverCompacted := store.Compacted() < 0
-		if purged == purgedAtRewrite || neverCompacted {
-			wasLow = wasLow && !store.Purged() // a finished purge needs no further rewrite
+		if purgeSteps == purgedAtRewrite || neverCompacted {
+			// A rewrite would free nothing. If the purge is finished too, the last rewrite has covered all of it.
+			if wasLow && store.Purged() {
+				wasLow = false
+			}
 			continue
 		}
 
-		// Rewrite if space is low, or was low at the last rewrite, while the purge was still going on. With enough
-		// space, wait until the purge is complete, and rewrite only if most of the store is unused.
 		low := r.disk.Space.State().Low
-		wasteful := store.Purged() && waste.tooMuch(size, store.UsedBytes())
+		purgeFinished := store.Purged()
+		wasteful := purgeFinished && waste.tooMuch(size, store.UsedBytes())
 		if !low && !wasLow && !wasteful {
 			continue
 		}
 
+		// Wait while slow watchers hold the purged rows. A rewrite now would free nothing, but would advance
+		// purgedAtRewrite, so no rewrite would follow when the watchers let go.
 		if r.env.KeepsHistory() {
-			continue // watchers hold the old rows, so a rewrite would free nothing, and would not be repeated
+			continue
 		}
 
 		r.reclaiming.Store(true)
@@ -94,7 +96,7 @@ func (r *Runner) runReclaimer() {
 			r.cfg.Logger.V(1).Info("not all space of purged history was freed: retrying", "error", err.Error())
 			continue
 		}
-		purgedAtRewrite, wasLow = purged, low
+		purgedAtRewrite, wasLow = purgeSteps, low
 		waste.remaining = max(store.Size()-store.UsedBytes(), 0)
 		r.disk.Space.MeasureSoon()
 	}

@@ -71,33 +71,12 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	}
 
 	if port.role() == "" {
-		if p.revoked, err = o.revoked(c); err != nil {
-			return nil, err
-		}
-		if p.grants, err = o.grants(c); err != nil {
-			return nil, err
-		}
-		if p.fallback, err = o.fallback(c); err != nil {
-			return nil, err
-		}
+		err = o.addClientRules(p, c)
+	} else {
+		err = o.addRoleRules(p, cert)
 	}
-
-	if port.role() != "" {
-		// The member's own certificate must identify a member or, if ordinary certificates are allowed, have no
-		// identity.
-		id, hasIdentity := pki.IdentityOf(p.chain[0])
-		if id.Role != pki.RoleMember && (hasIdentity || !o.OrdinaryPeers) {
-			return nil, fmt.Errorf("%s: the certificate does not identify a member: issue it with the URI %v",
-				cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
-		}
-		p.cluster = id.Cluster
-		p.names = o.PeerNames
-
-		// If this member's certificate has an identity, its CA can also issue operator certificates, so the admin port
-		// need not accept ordinary certificates.
-		p.ordinary = o.OrdinaryPeers && (port == Peer || !hasIdentity)
-		// etcd has no flag for a separate admin CA, so an admin port that has one is exempt from etcd's checks.
-		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
+	if err != nil {
+		return nil, err
 	}
 
 	p.server = p.serverConfig(now)
@@ -108,6 +87,49 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		}
 	}
 	return p, nil
+}
+
+// addClientRules sets the fields of p that only the client and metrics ports use.
+func (o Options) addClientRules(p *policy, c contents) (err error) {
+	if p.revoked, err = o.revoked(c); err != nil {
+		return err
+	}
+	if p.grants, err = o.grants(c); err != nil {
+		return err
+	}
+	p.fallback, err = o.fallback(c)
+	return err
+}
+
+// addRoleRules sets the fields of p that only the peer and admin ports use. It returns an error if the port's own
+// certificate is unfit for a member. cert describes that certificate's file, for the error message.
+func (o Options) addRoleRules(p *policy, cert string) error {
+	id, hasIdentity := pki.IdentityOf(p.chain[0])
+	isAllowedOrdinary := !hasIdentity && o.OrdinaryPeers
+	if id.Role != pki.RoleMember && !isAllowedOrdinary {
+		return fmt.Errorf("%s: the certificate does not identify a member: issue it with the URI %v",
+			cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
+	}
+
+	p.cluster = id.Cluster
+	p.names = o.PeerNames
+	if !o.OrdinaryPeers {
+		return nil
+	}
+
+	usesEtcdFlags := o.Dir == ""
+	if p.port == Peer {
+		p.ordinary = true
+		p.asInEtcd = usesEtcdFlags
+		return nil
+	}
+
+	// This is the admin port. If the member's own certificate has an identity, its CA can also issue operator
+	// certificates, so the port need not accept ordinary certificates.
+	p.ordinary = !hasIdentity
+	// etcd has no flag for a separate admin CA, so a port with such a CA is not configured as in etcd.
+	p.asInEtcd = usesEtcdFlags && o.Admin.CA == ""
+	return nil
 }
 
 // restoreRevocationList is the remedy for an empty or deleted revocation list in the TLS directory.

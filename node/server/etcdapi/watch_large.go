@@ -106,7 +106,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 		full := len(events) > 0 && len(events)+eventBytes(e, prev) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
-			slot.Release()
+			slot.Release() // send may block on the client; readLarge acquires the slot again after this event
 			if err := send(moreFollow); err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 		size += eventBytes(e, prev)
 		return nil
 	})
-	release()
+	release() // SendEncoded reserves the memory for the whole message
 	if err != nil {
 		return err
 	}

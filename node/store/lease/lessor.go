@@ -147,12 +147,12 @@ func (le *Lessor) Reset(leases []kv.Lease) {
 // ApplyChanges updates the lessor with the lease changes that the store has applied. Every member must call it for all
 // changes in order, whether or not it is the leader. On the leader, the TTL of a newly granted lease starts at now.
 func (le *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
-	t := le.read(now)
+	t := le.read(now) // advances the lessor's clock, which never goes backwards
 	for i := range changes {
 		c := &changes[i]
 		l := le.leases[c.ID]
 		switch {
-		case l == nil && c.Revoked:
+		case l == nil && c.Revoked: // the lessor does not have the lease, so there is nothing to remove
 		case l == nil:
 			le.granted(c.Lease, t)
 		case c.Revoked:
@@ -203,11 +203,11 @@ func (le *Lessor) checkpointDone(l *lease) {
 // queueReset takes the next step for a renewal that waits. It either ends the wait, or schedules the reset.
 func (le *Lessor) queueReset(l *lease) {
 	switch {
-	// No checkpoint is stored or in flight, so the renewal no longer has to wait.
-	case l.RemainingTTL <= 0 && !l.is(checkpointing):
-		l.state &^= renewed
-	// Queue the reset, unless it is queued already, or a checkpoint or an expiry of the lease is still in flight.
-	case !l.is(checkpointing | queued | expiring):
+	case l.is(checkpointing):
+		// Wait for the checkpoint or reset in flight. checkpointDone then calls queueReset again.
+	case l.RemainingTTL <= 0:
+		l.state &^= renewed // no checkpoint is stored, so the renewal can be confirmed
+	case !l.is(queued) && !l.is(expiring):
 		l.state |= queued
 		le.resets = append(le.resets, l)
 	}

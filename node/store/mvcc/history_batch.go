@@ -28,12 +28,11 @@ func (h *history) add(e *Event) {
 		h.last = eventPosition{revision: e.KV.ModRevision}
 	}
 
-	bare := len(h.bare.list) > 0
-	firstBare := !bare && e.KV.separated()
-	if firstBare {
+	// Once the bare form has started, it receives every event.
+	if len(h.bare.list) > 0 {
+		h.bare.add(e, h.last)
+	} else if e.KV.separated() {
 		h.storedPlain = len(h.plain.list)
-	}
-	if bare || firstBare {
 		h.bare.add(e, h.last)
 	}
 
@@ -67,8 +66,9 @@ func (h *history) all() [][]byte {
 
 // clear removes all blocks. The plain blocks are not reused, because the caller of Batch.Blocks owns them.
 func (h *history) clear() {
-	h.plain.clear(true)
-	h.bare.clear(false)
+	const handedOver, reusable = true, false
+	h.plain.clear(handedOver)
+	h.bare.clear(reusable)
 }
 
 // block is a block of the history.

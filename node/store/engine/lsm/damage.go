@@ -81,8 +81,13 @@ func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64,
 	}
 
 	// Any other error is damage, unless a compaction has deleted the table meanwhile.
-	if still, listErr := d.tableBefore(number + 1); listErr != nil || still != number {
+	// The highest live table up to number is the table itself, if it still exists.
+	newest, listErr := d.tableBefore(number + 1)
+	if listErr != nil {
 		return number, listErr
+	}
+	if newest != number {
+		return number, nil
 	}
 	return number, damagedFile(path, err)
 }
