@@ -16,8 +16,14 @@ import (
 //   - A store is damaged, either by corruption or by an "alteration", which is a silently changed row. A peer's
 //     snapshot rebuilds it.
 //
-// host.checked.log is the simulator's record of a host's durable log. That log begins after the index log.start.
-// log.restarting means that the log is about to be replaced, because the store has switched to a snapshot.
+// Each of canDestroy, canLoseEntries and canDamageStore asks "what if?". It marks the damage on the host, checks that
+// all damage in the cluster can still be repaired, and removes the marking again. For example, A, B and C vote, and
+// entry 7 is committed but is only in the logs of A and B. A may lose entry 7, because B can repair it. Until that
+// repair, B may lose neither entry 7 nor its data.
+//
+// host.checked.log is the simulator's record of a host's durable log. That log begins after the index log.start, and
+// the earlier entries exist only in the host's store. log.restarting means that the log is about to be replaced,
+// because the store has switched to a snapshot.
 
 // voters holds the voting hosts of a membership. A joint membership has two halves, the new and the old voters.
 // Otherwise the second half is empty.

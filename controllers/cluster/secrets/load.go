@@ -2,7 +2,14 @@
 // the results, creates the backup signing key, and holds the operator's own client certificates. Errors are reported as
 // part of the observation, and never stop a reconcile.
 //
-// //
+// The state (CAs, certificates and password hashes) is stored in one Secret in the operator's namespace, the CA Secret.
+// The members' Secret and the client Secrets, in the cluster's namespace, are copies of parts of the state. Each kind
+// is read from a different source:
+//
+//	Secret           source        reason
+//	CA Secret        API server    an outdated cache must not bring back an old CA or password
+//	copies           cache         cheaper; if they differ from the state, they are read again from the API server
+//	user-provided    API server    they have no label by which a cache could select them
 package secrets
 
 import (

@@ -32,6 +32,7 @@ func Lineages(all []*Catalog) []Lineage {
 		}
 	}
 
+	// A successor has more earlier clusters than the cluster that it succeeds, so their number gives the order.
 	for _, l := range lineages {
 		slices.SortStableFunc(l, func(a, b *Catalog) int {
 			return cmp.Compare(len(a.earlierClusters()), len(b.earlierClusters()))

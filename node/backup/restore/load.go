@@ -75,7 +75,9 @@ type expectedObject struct {
 //	matches     succeed             nil
 //	matches     fail                their error, such as a wrong key
 //	differs     any                 format.ErrDamaged
-//	unknown     any                 the error that has interrupted the download
+//
+// If the download is interrupted, the error asks the user to try again. A file without a manifest has no checksum to
+// compare with, so the result of the decoding and of use is returned as it is.
 func (r restorer) download(
 	ctx context.Context, stored io.Reader, want expectedObject, use func(io.Reader) error,
 ) error {
