@@ -12,7 +12,8 @@ import (
 )
 
 // This file chooses the branch to restore from. A branch is one history of a cluster, and a repository can contain many
-// branches of several clusters. For example, cluster A was restored in place as cluster B at 12:00:
+// branches of several clusters. For example, cluster A was stopped at 12:00, and its revision 500 was restored as
+// cluster B with --keep-revision:
 //
 //	branch of A    09:00 to 12:00, revisions 1 to 900
 //	branch of B    12:00 to now,   revisions 500 to 700
@@ -159,8 +160,8 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 			r.Store, describe(everything))
 	}
 
-	// Unrelated clusters share a repository only by accident or for convenience. A time or a revision must not select
-	// between them, even if only one of them contains it, because the user could get the wrong cluster's data.
+	// A time or a revision must not select between unrelated clusters, even if only one of them contains it. The user
+	// could otherwise get the wrong cluster's data without noticing.
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
 	if !namesCluster && len(Lineages(all)) > 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",

@@ -17,12 +17,12 @@ import (
 // makes that value too small, so it must first be cleared by a "reset", which is a checkpoint of 0. For example, for a
 // lease of 60 s:
 //
-//	event                         RemainingTTL    flags            a new leader would give it
-//	a checkpoint is proposed      0               checkpointing    60 s
-//	the checkpoint is applied     20                               20 s
-//	the client renews and waits   20              renewed, queued  20 s
-//	the reset is proposed         20              renewed, checkpointing
-//	the reset is applied          0                                60 s, so the renewal is confirmed
+//	event                         RemainingTTL   flags                    TTL on a new leader
+//	a checkpoint is proposed      0              checkpointing            60 s
+//	the checkpoint is applied     20             -                        20 s
+//	the client renews and waits   20             renewed, queued          20 s
+//	the reset is proposed         20             renewed, checkpointing   20 s
+//	the reset is applied          0              -                        60 s, so the renewal is confirmed
 
 // Errors that Renew returns in addition to outcome.ErrNotLeader and kv.ErrLeaseNotFound. After either of them, the
 // caller should retry following each ApplyChanges, Failed and change of leadership.
