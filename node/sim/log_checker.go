@@ -10,6 +10,13 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// This file verifies that a simulated member never loses what it has made durable. After every write, the simulator
+// reads the member's log back, and records the terms of its entries in a durableLog (checkWrite). After a crash and a
+// restart, it compares the recovered log with that record (checkRestored).
+//
+// A host is one simulated member. h.log is its real write-ahead log, and h.checked.log is the simulator's record.
+// c.rules is the checker for the Raft safety rules, which is told about every durable entry.
+
 // durableLog is the simulator's record of what one member has made durable in its log. The simulator updates it by
 // reading the log back after every write. The record survives crashes, so that the simulator can verify that a
 // restarted member has lost nothing.
@@ -17,13 +24,14 @@ type durableLog struct {
 	start   raft.Index // the log begins after this index
 	entries []logEntry
 	hard    raft.HardState
-	// proven is the last index that is known on disk to be durable, because a later write has followed it. provenTerm
-	// is the same for the hard state's term. The log must detect damage up to that index, whereas damage to later
-	// entries looks like an interrupted write.
+	// proven is the last index that a later write has followed, and provenTerm is the hard state's term at that point.
+	// The later write proves to a reader of the disk that these entries were completely written, so the log must report
+	// damage to them. Damage after proven looks like an interrupted write, and goes unnoticed.
 	proven     raft.Index
 	provenTerm raft.Term
-	// To "restart" a log is to discard its entries and begin again after a snapshot. restarting is set if the store has
-	// switched to a snapshot at restartAt, and the log has not been restarted there yet.
+	// A member installs a snapshot in two steps. First the store switches to the snapshot. Then the log is "restarted":
+	// it discards its entries, and begins again after the snapshot's index. restarting is set between the two steps,
+	// and restartAt is that index. This has nothing to do with a restart of the process.
 	restarting bool
 	restartAt  raft.Index
 	// uncertain is set if the process crashed during a write, which may or may not have reached the disk.
@@ -85,8 +93,8 @@ func (l *durableLog) compact(start raft.Index) {
 	}
 }
 
-// durableLogOf converts a log that was read from disk into a durableLog. found.Entries may omit commands that have the
-// same term as the entry before them, and durableLogOf fills in these gaps.
+// durableLogOf converts a log that was read from disk into a durableLog. To save memory, found.Entries omits some
+// entries, but never one that begins a new term. An omitted entry therefore has the term of the entry before it.
 func durableLogOf(found raft.Restored) durableLog {
 	log := durableLog{start: found.LogStart.Position.Index, hard: found.Hard}
 	for before, e := range withPredecessors(found) {
@@ -140,7 +148,8 @@ func (c *stateChecker) reportDisk(h *host) {
 	c.rules.Synced(h.id, log.hard, last, lost)
 }
 
-// readBack updates the member's durableLog after a run of its log writer.
+// readBack updates the member's durableLog after a run of its log writer. Rereading the whole log after every write
+// would be slow, so readBack uses the log's statistics to find the entries that can have changed.
 func (c *stateChecker) readBack(h *host) {
 	log := &h.checked.log
 	stats := h.log.Stats()
@@ -180,8 +189,9 @@ func (c *stateChecker) readBack(h *host) {
 	}
 }
 
-// hasLogRestarted reports whether the log was restarted after a snapshot. Installing a snapshot does not always restart
-// the log, which may instead be kept and compacted later.
+// hasLogRestarted reports whether the log was restarted after a snapshot. The sign is that the real log no longer has
+// the first entry of the record. A snapshot does not always cause a restart: a log that agrees with the snapshot is
+// kept, and compacted later.
 func (c *stateChecker) hasLogRestarted(h *host) bool {
 	_, err := h.log.Read(h.checked.log.start+1, 1)
 	return errors.Is(err, wal.ErrCompacted)
@@ -229,13 +239,16 @@ func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 	}
 
 	restored := durableLogOf(found)
+	// A log may start earlier than recorded, but it must then at least reach the recorded start.
 	if restored.start < s.log.start && restored.end() < s.log.start {
 		return fmt.Errorf("restarts with a log up to %d, but the log began after %d", restored.end(), s.log.start)
 	}
 
-	// A committed entry must always survive. An uncommitted entry may be gone in two cases. The process may have
-	// crashed in a write that replaced it. Or the log may conflict with an installed snapshot, in which case it is
-	// discarded.
+	// A committed entry must always survive. An uncommitted entry may be gone in two cases:
+	//
+	//   - uncertain: the process crashed during a write, which may have overwritten the entry.
+	//   - overruled: the store had switched to a snapshot, and the old log lacks the committed entry at which the
+	//     restored log starts. The old log belonged to another history, and was discarded.
 	overruled := s.log.restarting && !s.log.holds(restored.start, c.committedTerm(restored.start))
 	mayBeGone := s.log.uncertain || overruled
 

@@ -10,17 +10,28 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// This file advances the State, which holds a cluster's CAs and certificates. The State has three bundles, or lists of
-// trusted CAs. MemberCA verifies members, ClientCA verifies clients, and ServerCA is what clients use to verify
-// members. An issuer holds the CA that signs, and its successor during a rotation.
+// This file advances the State, which holds a cluster's CAs and certificates. A bundle is a list of trusted CAs. An
+// issuer holds the CA that signs, and its successor during a rotation. There are three bundles, but only two issuers:
 //
-// A rotation takes several calls of Next. The new CA is first added to its bundles. Once that state is "delivered",
-// which means that all members and client Secrets have it, the CA is "established", and may sign. Once the new
-// certificates are delivered in turn, the old CA is "retired", which removes it from the bundles.
+//	bundle     who uses it                    certificates      signed by
+//	MemberCA   members, to verify members     Member            MemberIssuer
+//	ClientCA   members, to verify clients     Clients           ClientIssuer
+//	ServerCA   clients, to verify members     Server, Fallback  ClientIssuer
 //
-// The State is copied into Secrets in the cluster's namespace. Input.Directory is the current content of the members'
-// Secret, and Input.Published holds the client Secrets. A "shared" CA is a client CA whose key is given to another
-// program. A "grant" is the number in a client certificate by which it can be revoked.
+// The user can provide other CAs and certificates in Secrets; the variable provided holds those.
+//
+// The operator copies the State into Secrets. Input.Directory is the current content of the members' Secret, and
+// Input.Published holds the client Secrets. A state is "delivered" once all members have loaded it and all client
+// Secrets contain it. Replacing the CA old with the CA new takes several calls of Next:
+//
+//	step                                      bundle     certificates signed by
+//	rotate creates new, and trust adds it     old, new   old
+//	once delivered, new is "established"      old, new   old
+//	issue replaces the certificates           old, new   new
+//	once delivered again, old is "retired"    new        new
+//
+// Two more terms appear below. The "shared" CA is an additional client CA whose key is given to another program. A
+// "grant" is a number in a client certificate, and the certificate is revoked by ending that grant.
 
 // Next computes the next state from the stored state, which is nil if none is stored. It does not modify its arguments.
 // It returns nil while a cluster without certificates is waiting for a user-provided Secret, and an error if a key, a
@@ -40,9 +51,11 @@ func Next(stored *State, in Input) (*State, error) {
 	if s.delivered(in) {
 		s.confirm(in)
 	}
+	// Revoking is set while some member may still accept a certificate whose grant has ended.
 	if s.revocationWaitsFor(in) == "" {
 		s.Revoking = false
 	}
+	// The mode specifies whether clients must use TLS. It moves toward the spec one step at a time.
 	if !in.Cluster.Spec.Paused {
 		s.advanceMode(in)
 	}
@@ -53,8 +66,9 @@ func Next(stored *State, in Input) (*State, error) {
 	return s, errors.Join(s.issue(in, provided), s.hashPasswords(in))
 }
 
-// initialState returns a state with new CAs, for a new cluster or after the stored state was lost. It keeps the CAs and
-// certificates that the cluster's Secrets still hold, so that lost CAs are replaced as in a normal rotation.
+// initialState returns a state with new CAs, for a new cluster or after the stored state was lost. After a loss, the
+// cluster's Secrets still hold the old CAs' certificates, though not their keys. initialState keeps trusting those CAs,
+// so that they are replaced as in a normal rotation.
 //
 // If the Secrets were copied from another cluster, it keeps only the client mode. Their certificates identify the other
 // cluster, whose CAs must not give access to this cluster.
@@ -116,10 +130,14 @@ func (in Input) hasCopiedSecrets() bool {
 	return named && id.Cluster != Name(in.Cluster)
 }
 
-// recoverServerCA rebuilds the ServerCA bundle after the state was lost. It keeps the CA that signed the server
-// certificate. It also keeps the CAs that both clients and members trust, because some members may still present the
-// previous server certificate. Any other CA in one client's Secret is dropped, so that it does not spread to all
-// clients.
+// recoverServerCA rebuilds the ServerCA bundle after the state was lost. The members' Secret does not contain this
+// bundle, so it must be pieced together from ClientCA and from the CAs in the client Secrets. A CA is kept if:
+//
+//   - It signed the current server certificate.
+//   - It is both in ClientCA and in a client Secret. It may have signed the previous server certificate, which some
+//     members may still present.
+//
+// Any other CA in one client's Secret is dropped, so that it does not spread to all clients.
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
@@ -161,6 +179,9 @@ func Contains(have, want Data) bool {
 // establishes new CAs and retires old CAs.
 func (s *State) confirm(in Input) {
 	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert, s.Fallback.Cert)
+	// Members report which files they have loaded, so the CAs that members trust are established at once. Clients
+	// report nothing, so a CA in ServerCA first waits for trustDelay. That wait cannot start while the
+	// ClusterTrustBundle, from which some clients read ServerCA, is outdated.
 	s.MemberCA.establish(in.Now, noDelay)
 	s.ClientCA.establish(in.Now, noDelay)
 	if !in.TrustBundleOutdated {
@@ -187,7 +208,8 @@ func (s *State) rotate(in Input) error {
 		s.rotateShared(in, requested))
 }
 
-// trust adds the signing CAs and their successors to the bundles, and adopts the user's revocation list.
+// trust updates the bundles. It adds the signing CAs, their successors and the user's CAs, and marks all other CAs as
+// replaced, so that confirm can retire them. It also adopts the user's revocation list.
 func (s *State) trust(in Input, provided userSecrets) {
 	s.MemberCA.setCurrent(s.MemberIssuer, provided.member)
 	s.ServerCA.setCurrent(s.ClientIssuer, provided.server)
@@ -210,8 +232,8 @@ func (s *State) trust(in Input, provided userSecrets) {
 	}
 }
 
-// issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is
-// deleted, because the operator has no permission to list Secrets and would not find that Secret again.
+// issue creates and renews the certificates that are missing or due. An issuer's renew method returns the current
+// certificate if it is still good. Its choose method does the same, but prefers a certificate that the user provides.
 func (s *State) issue(in Input, provided userSecrets) (err error) {
 	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
 	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, provided.member); err != nil {

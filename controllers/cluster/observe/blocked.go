@@ -23,15 +23,24 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
+// This file explains why a member's Pod does not work, in words that go into the RaftCluster's status. It has three
+// entry points:
+//
+//	function            the Pod                         example of a result
+//	blockedPods         is missing, or is not running   no volume for claim data-demo-0: ...
+//	notReadyReason      runs, but is not ready          its readiness gate ... is not True
+//	unreachableReason   does not answer the operator    no answer on port ...
+
 // maxQuote is the maximum length, in bytes, of a quoted Kubernetes message. The limit is needed because scheduler
 // messages grow with the number of nodes.
 const maxQuote = 700
 
-// blockedPods records the Pods that should be running but are not, each with the reason that Kubernetes reports.
+// blockedPods appends the Pods that should be running but are not to s.Seen.Blocked, each with the reason that
+// Kubernetes reports.
 //
 // Most reasons are in the Pod's status. Some exist only as events: why a Pod or a claim cannot be created (quota,
-// admission, a missing PriorityClass), why a claim has no volume, and why a volume cannot be mounted. Events are read
-// from the API server, so they are read for only one Pod per observation. If the operator has no permission to read
+// admission, a missing PriorityClass), why a claim has no volume, and why a volume cannot be mounted. Events are not
+// cached, so they are read only for the first Pod that has not started. If the operator has no permission to read
 // events, those reasons are not reported.
 func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	if s.Seen.StatefulSet == nil {
@@ -252,6 +261,7 @@ func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
 // notReadyReason returns the sidecar, init container or readiness gate that keeps p from being ready, with the reason.
 // It returns "" if there is none.
 func notReadyReason(p *corev1.Pod) string {
+	// added lists the containers other than the member's that are not ready.
 	added := slices.DeleteFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
 		return c.Name == api.MemberContainer || c.Ready
 	})
@@ -261,6 +271,8 @@ func notReadyReason(p *corev1.Pod) string {
 			return why
 		}
 	}
+	// An init container that has finished is no obstacle. Neither is a waiting container without a failure, which is
+	// starting or waits for another container.
 	for _, c := range added {
 		finished := c.State.Terminated != nil && slices.ContainsFunc(p.Spec.InitContainers,
 			func(init corev1.Container) bool { return init.Name == c.Name })
@@ -270,6 +282,7 @@ func notReadyReason(p *corev1.Pod) string {
 		}
 	}
 
+	// A readiness gate is worth reporting only once the member runs.
 	memberStarted := containerState(p, api.MemberContainer).Running != nil
 	for _, gate := range p.Spec.ReadinessGates {
 		if memberStarted && !hasCondition(p, gate.ConditionType) {

@@ -33,8 +33,8 @@ type BlockingCluster struct {
 	Stalled bool
 }
 
-// IsQueued reports whether the cluster keeps its old image only because its rollout has not started yet. A rollback is
-// never queued, because it may end an outage.
+// IsQueued reports whether the cluster keeps its old image only because its turn has not started yet. want.Image is the
+// operator's image, and o.Persisted is the cluster's status.
 func (o Observation) IsQueued(want Spec) bool {
 	if !want.FollowsOperator || o.Persisted.Image == "" || o.Persisted.Image == want.Image {
 		return false
@@ -46,13 +46,15 @@ func (o Observation) IsQueued(want Spec) bool {
 	return !begun && !goesBack && UnsupportedUpgrade(want, want.Version, o) == ""
 }
 
-// DependsOnOthers reports whether the planner needs Observation.Blocking.
+// DependsOnOthers reports whether the planner needs to know which other cluster is blocking (Observation.Blocking). It
+// does while the cluster waits for its turn, and while its upgrade waits to be finalized.
 func (o Observation) DependsOnOthers(want Spec) bool {
 	return o.IsQueued(want) || (want.FollowsOperator && o.Persisted.Upgrade != nil)
 }
 
-// orStartOfRollout returns s, unless s changes nothing and the queued cluster may start its rollout now. In that case
-// it returns the step that writes status.rollout.
+// orStartOfRollout starts the cluster's turn if it can. s is the step that the planner has chosen otherwise. The result
+// is a step that writes status.rollout if the cluster is queued, no other cluster blocks it, and s only waits or does
+// nothing. In all other cases, the result is s.
 func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	stopped := want.Paused || want.Deleting || want.Replicas == 0
 	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) {
@@ -60,10 +62,13 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	}
 
 	// Do not start in two cases:
+	//
 	//   - The cluster is busy with another operation. It looks unhealthy now, so its rollout would not block, although
 	//     the cluster may turn out to be healthy.
-	//   - The cluster is down, for example while its nodes are starting. The rule deleteDeadPods would then give all
-	//     its members the untried image at once.
+	//   - The cluster is down, for example while its nodes are starting. The planner replaces Pods that do not run all
+	//     at once (deleteDeadPods), so all members would get the untried image together.
+	// A stalled operation does not count as busy, because it will not end by itself. The cluster then starts as an
+	// unhealthy one.
 	busy := s.Operation != "" && s.Stalled == ""
 	if busy || !seen.Available() {
 		return s
@@ -80,7 +85,8 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	return s
 }
 
-// rolloutStatus computes status.image and status.rollout.
+// rolloutStatus computes status.image and status.rollout. status.image changes, and status.rollout is removed, once the
+// rollout is complete. A cluster that sets spec.image or is being deleted takes no turn, and so has no status.rollout.
 func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	switch {
 	case seen.isRolledOut(want):
@@ -95,9 +101,13 @@ func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	return seen.Persisted.Image, seen.Persisted.Rollout
 }
 
-// checkQueue reports what a queued image change is waiting for. The finding that it returns amends the planned step:
-// detail is appended to the step's message, whereas reason and message replace those of the step. A healthy cluster
-// stays ready in the meantime.
+// checkQueue explains in the status what a queued image change is waiting for. It returns a finding, which amends the
+// text of the planned step:
+//
+//	situation                                   finding
+//	the cluster has no known quorum             detail, which is appended to the step's message
+//	another cluster blocks, this one not ready  detail, so that the cluster's own problem stays in front
+//	another cluster blocks, this one is ready   reason and message, which replace the step's; it stays ready
 func checkQueue(s *situation) finding {
 	if s.step.Acts() || !s.seen.IsQueued(s.want) {
 		return finding{}

@@ -14,6 +14,14 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// This file computes the status of a RaftCluster. In each reconcile, the operator compares the spec (want) with what it
+// has observed (seen), and plans one Step: an action, a wait, or nothing to do. The step's Reason and Message are the
+// default explanation in every condition. Step.Stalled is set if the user must intervene.
+//
+// The observation has two sources. Kubernetes provides the Pods. Each member that answers the operator provides a
+// report (Pod.Report), and the leader's report also shows which members "keep up": they have responded to the leader
+// recently, and have caught up. seen.Persisted is the status from the previous reconcile.
+
 // Describe updates status from the observation and the step that was planned from it. It recomputes everything except
 // the fields that are persisted between reconciles. generation is the generation of the observed spec.
 func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, step Step, now time.Time) {
@@ -145,7 +153,9 @@ func members(want Spec, seen Observation, before []api.MemberStatus) []api.Membe
 	return list
 }
 
-// addSilentMembers adds the members of m whose ID no Pod reports to list.
+// addSilentMembers adds the members of m whose ID no Pod reports to list. If a Pod has such a member's name and has not
+// answered, the Pod's entry is completed. If the Pod reports another ID, as during a replacement, the name appears
+// twice.
 func addSilentMembers(list []api.MemberStatus, m *Membership) []api.MemberStatus {
 	for _, e := range m.Members {
 		if slices.ContainsFunc(list, func(s api.MemberStatus) bool { return s.ID == e.ID }) {
@@ -322,7 +332,8 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 //  4. Disk space is low.
 //  5. Too many voters are on one node or in one zone.
 //
-// The code determines 3 to 5 first, and then lets 2 and 1 override the reason and prepend their messages.
+// For example, a cluster with an alarm and a failed voter has the reason AlarmActive, and a message that describes the
+// alarm and then the voter. listed is status.members.
 func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
@@ -376,10 +387,16 @@ func describeAlarms(seen Observation) string {
 	return ""
 }
 
-// degradation reports whether the cluster tolerates fewer failures than its replica count should allow, and returns the
-// reason and the message. That is the case if voters are down, unhealthy or lagging, or if desired members are not
-// voters. The reason ReasonMemberUnreachable means that the answer is unknown. The members in starting are expected to
-// be absent, so they alone do not degrade the cluster.
+// degradation reports whether the cluster tolerates fewer failures than its replica count should allow. It also returns
+// the reason and the message for the Degraded condition. starting names the members that the operator is adding or
+// restarting, whose absence is expected. For example, with three replicas:
+//
+//	situation                                       degraded   reason
+//	all three voters keep up                        false      QuorumHealthy
+//	one is down, and is listed in starting          false      MemberStarting
+//	one is down unexpectedly                        true       MemberUnhealthy or NodeNotReady
+//	there are two voters, and no member is starting true       MissingVoters
+//	one keeps up, but does not answer the operator  false      MemberUnreachable, which is shown as Unknown
 func degradation(want Spec, seen Observation, starting []string) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
@@ -396,6 +413,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 		return reason == api.ReasonQuorumLost, reason, why
 	}
 
+	// The established voters are those that are not starting. Only their failures degrade the cluster.
 	voters := leader.membership().Voters()
 	isStarting := func(e admin.Member) bool { return slices.Contains(starting, e.Name) }
 	established := without(voters, leader.membership().ids(isStarting))
@@ -413,7 +431,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 		}
 	}
 
-	// These voters keep up with the leader, but the operator may have no report from them.
+	// All established voters keep up with the leader. However, a voter's health is known only from its own report.
 	answers := func(id string) bool {
 		_, ok := seen.podOfMember(id)
 		return ok
@@ -453,9 +471,13 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 		}
 	}
 
-	// Also report a voter that the leader still counts as keeping up, although it does not answer the operator and its
-	// probe shows that it serves no clients. Kubernetes may notice a failure before the leader does, and it also
-	// notices a frozen disk. Ignore Pods on a node that is not ready, because that node may have lost only its kubelet.
+	// Kubernetes may notice a failure before the leader does, and it also notices a frozen disk. A voter that the
+	// leader counts as keeping up has therefore failed too if all of this is true:
+	//
+	//   - The voter does not answer the operator.
+	//   - Its readiness probe shows that it serves no clients.
+	//   - Its node is ready. Otherwise the node may have lost only its kubelet, and the probe means nothing.
+	//   - The cluster is open to clients. Until then, no member serves any.
 	for _, e := range leader.membership().Members {
 		p, _ := seen.pod(e.Name)
 		failsSilently := p.Report == nil && !p.probe().MayServe() && !p.NodeNotReady && leader.Report.Open

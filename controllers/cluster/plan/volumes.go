@@ -13,8 +13,19 @@ import (
 // spec (want) with the observed state (seen), and returns a step and true if it applies. The planner tries the rules in
 // a fixed order, and the first one that applies wins.
 //
-// An expansion first raises the size of every claim (expandVolumes). Once all volumes have grown, it recreates the
-// StatefulSet, because the size in its claim template is immutable (recreateStatefulSet).
+// An expansion involves three sizes: the Size that a claim requests, the Capacity that its volume has, and the size in
+// the StatefulSet's claim template. For example, from 1Gi to 2Gi:
+//
+//	rule                  effect                                       Size   Capacity   template
+//	expandVolumes         raises the request of each claim             2Gi    1Gi        1Gi
+//	awaitExpansion        waits for the storage driver                 2Gi    2Gi        1Gi
+//	recreateStatefulSet   deletes the StatefulSet, but not its Pods    2Gi    2Gi        -
+//	finishExpansion       reports that the StatefulSet is recreated    2Gi    2Gi        2Gi
+//
+// The StatefulSet must be recreated because its claim template is immutable.
+//
+// A Foreign claim existed before the cluster, and may belong to another program, so it is never changed. A step's
+// Operation appears in the status. bootstrapOr replaces it with Bootstrap while the cluster is being created.
 
 // claimsInUse returns the claims of the StatefulSet's Pods, including Pods that are stopped for hibernation or for a
 // Job. Retained claims of removed members are not in use.
@@ -86,7 +97,8 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 }
 
 // expandVolumes is the rule that raises the requested size of the claims, one claim per step. If the API server rejects
-// the size for any claim, no claim is expanded, unless a StorageClass change is about to replace that claim anyway.
+// the size for one claim (Claim.Refusal), no claim is expanded, so that all volumes keep the same size. The exception
+// is a claim that a StorageClass change is about to replace anyway.
 //
 // The rule does not wait for the volumes to grow, so that lost members can be replaced in the meantime. It needs no
 // quorum, because a full disk may be the cause of an outage.
@@ -121,6 +133,8 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 		return Step{}, false
 	}
 
+	// Every Pod must have a claim, and every claim must have grown. A pending resize of the file system counts as
+	// grown, because the volume itself has the new size.
 	used := seen.claimsInUse(want)
 	if len(used) < int(set.Replicas) {
 		return Step{}, false

@@ -8,9 +8,21 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// State determines how a member treats its clients. The etcd protocol has no redirect, so an unhealthy member makes its
-// clients fail over by not serving their new connections, and by sending an HTTP/2 GOAWAY on the open ones. The usual
-// order of the states is Starting, Serving, Away, CutOff, and back to Serving once the member has recovered.
+// State determines how a member treats its clients. The etcd protocol has no redirect, so an unhealthy member moves its
+// clients to other members through their connections: it does not serve new connections, and sends an HTTP/2 GOAWAY on
+// the open ones.
+//
+// For example, a member starts, and is later partitioned from its peers:
+//
+//	event                                      state      new connections   calls that need the cluster
+//	the member starts                          Starting   wait              wait
+//	it has caught up                           Serving    are served        are served
+//	its health check says "send clients away"  Away       are not served    are rejected
+//	it still knows of no member that serves    CutOff     are served        are rejected
+//	the partition heals                        Serving    are served        are served
+//
+// CutOff exists because the member cannot tell a partition from quorum loss. It may be the only member that an
+// administrator can still reach.
 type State int32
 
 // The states of a Gate.
@@ -26,26 +38,27 @@ const (
 )
 
 const (
-	// promotionPeriods is for how many health check periods a learner stays in Starting after it has caught up. A
-	// learner rejects most calls, and is usually promoted immediately, so its clients are better off waiting. The wait
-	// is limited because a learner that is not promoted must still answer status requests, as in etcd.
+	// promotionPeriods is the number of health check periods for which a learner stays in Starting after it has caught
+	// up. A learner rejects most calls, and is usually promoted immediately, so its clients are better off waiting. The
+	// wait is limited, because a learner that is not promoted must still answer status requests, as in etcd.
 	promotionPeriods = 3
-	// drainTime is the delay between sending GOAWAY and ending a connection's calls. If the calls ended first, the
-	// client would reopen its streams on the same connection.
+	// drainTime is how long a member in Away lets running calls continue after it has sent GOAWAY (see Gate.Update). If
+	// the calls ended before the GOAWAY arrived, the client would reopen its streams on the same connection.
 	drainTime = 100 * time.Millisecond
-	// closingTime is how long a member that enters Away closes new connections, so that clients with several addresses
-	// move on to another member. It then leaves new connections unanswered for a while, and repeats this round.
-	// closingTime is shorter than gRPC's first reconnect backoff.
+	// closingTime is how long a member closes every new connection after it has entered Away. A client with several
+	// addresses sees the failure at once, and moves on to another member. Afterwards the member leaves new connections
+	// unanswered, because each further failure would lengthen the reconnect backoff of a client with only one address.
+	// These two phases alternate as long as Away lasts. closingTime is shorter than gRPC's first backoff of about 1 s.
 	//
-	// It is also the minimum time in Away before CutOff accepts connections again. Otherwise those clients would reopen
-	// their streams on this member.
+	// A member also stays in Away for at least closingTime before it enters CutOff. CutOff serves connections, so
+	// entering it earlier would bring back the clients that are just leaving.
 	closingTime = 700 * time.Millisecond
 )
 
 // stateInputs holds everything that a state transition depends on.
 type stateInputs struct {
 	verdict  *health.Verdict
-	serving  error         // why the member cannot serve clients, or nil; see rejectsAll
+	serving  error         // why the member cannot serve all calls, or nil if it can
 	caughtUp bool          // whether the member has caught up since it started
 	lasted   time.Duration // time in the current state; in Starting, time since the member caught up
 }

@@ -7,15 +7,29 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The leader keeps its leases in a priority queue, ordered by wake time: the lease's expiry or its next checkpoint,
-// whichever comes first. A renewal does not reorder the queue, so an entry's wake time may be too early, and is
-// corrected when the entry reaches the head.
+// The leader decides when leases expire. Its caller polls Work, proposes the changes that Work returns, and reports the
+// outcome with ApplyChanges or Failed. A change is "in flight" in between. Options.InFlight limits the changes in
+// flight, and Options.Batch limits the changes per call. Both limits apply to each of the two kinds separately:
 //
-// If the process was paused, clients could not renew their leases. A lease's deadline is its expiry plus an extension
-// for such a pause, and the lease is revoked only after its deadline.
+//   - An expiry revokes a lease that has run out.
+//   - A checkpoint saves a lease's remaining TTL in the store. Without it, each new leader would start the full TTL
+//     again.
 //
-// A checkpoint saves a lease's remaining TTL in the store. A later renewal must wait until a "reset" has cleared that
-// checkpoint, because the next leader would otherwise use the old, shorter TTL.
+// A renewal must first clear the lease's checkpoint, because the next leader would otherwise use the old, shorter TTL.
+// A checkpoint with the value 0 does that, and is called a "reset". For example, with a TTL of 600 s and a checkpoint
+// interval of 300 s:
+//
+//	second   event               Work returns      TTL that a new leader would use
+//	0        grant               nothing           600
+//	300      checkpoint is due   checkpoint, 300   300
+//	400      renewal arrives     reset             600; the renewal is answered once the reset is applied
+//
+// The leases wait in a priority queue, ordered by wake time: the lease's expiry or its next checkpoint, whichever comes
+// first. A renewal does not reorder the queue. An entry's wake time can therefore be too early, and is corrected when
+// the entry reaches the head.
+//
+// While the process is paused, clients cannot renew their leases. A lease is therefore revoked only at its "deadline",
+// which is its expiry plus an extension for the latest pause. While the store is frozen by an alarm, no lease expires.
 
 // Work holds the lease changes that the leader of Term must propose: revocations of expired leases, and checkpoints,
 // which save a lease's remaining TTL for the next leader. The changes are valid only in entries of that term.
@@ -36,8 +50,8 @@ const examinedPerBatch = 8
 // for Options.BatchInterval.
 const maxCatchUpBatches = 8
 
-// Work returns the changes to propose now, at most one batch of each kind. Each change is returned only once, unless it
-// is passed to Failed or a new leadership term begins.
+// Work returns the changes to propose now, at most one batch of each kind, and marks them as in flight. Each change is
+// returned only once, unless it is passed to Failed or a new leadership term begins.
 //
 // The caller must call Work again no later than the time next, which may be now or never. It must call Work earlier in
 // two cases: after ApplyChanges if there was a backlog, and after Renew has returned ErrPending. On the leader, next is
@@ -69,7 +83,8 @@ func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	return w, next
 }
 
-// nextDue returns the time at which the next change becomes due.
+// nextDue returns the time at which the head of the queue must be examined. It returns never if no expiry could be
+// proposed anyway.
 func (le *Lessor) nextDue() time.Duration {
 	if le.frozen || len(le.queue) == 0 || le.expiriesInFlight >= le.opt.InFlight {
 		return never
@@ -84,8 +99,9 @@ func (le *Lessor) nextDue() time.Duration {
 	return at
 }
 
-// expire adds the leases that have expired by t to w, and queues checkpoints that are due. again is true if more work
-// is due immediately.
+// expire examines the leases whose wake time has come by t. It adds the expired leases to w, and puts the leases that
+// need a checkpoint into dueCheckpoints. All leases that have not expired move back in the queue; postpone moves the
+// head to a new wake time. again is true if more work is due immediately.
 func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 	for range examinedPerBatch * le.opt.Batch {
 		if le.frozen || len(le.queue) == 0 || le.queue[0].wake > t {
@@ -95,7 +111,7 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 		switch {
 		case le.wake(l) > le.queue[0].wake: // renewed in the meantime
 			le.queue.postpone(le.wake(l))
-		// A checkpoint is due, not the expiry.
+		// A checkpoint is due, not the expiry. Skip it if the previous checkpoint is still in flight or queued.
 		case l.nextCheckpoint < l.expiry:
 			if !l.is(checkpointing | queued) {
 				l.state |= queued
@@ -130,8 +146,8 @@ func (le *Lessor) extend(l *lease, t, left time.Duration) {
 	l.state |= extended
 }
 
-// checkpoint adds queued checkpoints to w, starting with the resets that block a renewal. again is true if more
-// checkpoints can be proposed immediately.
+// checkpoint moves queued checkpoints to w. Resets go first, because renewals are waiting for them. After a failed
+// reset, nothing is proposed until checkpointRetry. again is true if more checkpoints can be proposed immediately.
 func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 	if t < le.checkpointRetry {
 		return false

@@ -10,9 +10,18 @@ import (
 
 // Reader reads the keys at one revision, which must not be compacted.
 //
-// Deleted keys leave rows behind, and stepping over those rows is slow. The key space is therefore divided into
-// regions, each of which counts its live (not deleted) keys, so that a reader can skip the empty ones. The range cache
-// holds the keys of some regions in memory, with one entry per region.
+// Deleted keys leave rows behind, and stepping over those rows is slow. A reader has two ways to avoid the rows. Both
+// work on regions, which are contiguous parts of the key space:
+//
+//   - The index holds the number of live (not deleted) keys in each region, so a reader can skip an empty region.
+//   - The range cache holds the live keys of some regions in memory. A region's slot holds its cache entry, if it has
+//     one.
+//
+// slot.use only returns an entry that is valid at a given revision. Store.cached does the same, but first counts the
+// call as a scan of the region. It fills the entry if the region is scanned often, or if most of its keys are deleted.
+//
+// A KeyValue with Version 0 is a deletion. Large values are "separated": they are stored apart from their keys, and
+// only Complete reads them.
 type Reader struct {
 	r     engine.Reader
 	at    Revision
@@ -35,8 +44,8 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 		return KeyValue{}, false, err
 	}
 
-	// Looking up a deleted key steps over the engine's tombstones for all its versions. If the key's region has
-	// deletions, first try to rule the key out without the database. A nil index finds no region.
+	// Looking up a deleted key steps over the engine's tombstones for all its versions. If the key's region has had
+	// deletions, first try to rule the key out without the database. reg is nil if the reader has no index.
 	reg := s.index.find(key)
 	mayBeDeleted := s.at == Latest && reg != nil && reg.lastDeletion > 0
 	if mayBeDeleted && s.knowsAbsent(reg, key) {
@@ -44,7 +53,8 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 	}
 
 	kv, exists, err := s.findRow(key)
-	// The lookup may have been as expensive as a scan. Count it as one, so that the region is eventually cached.
+	// The key is missing, so the lookup may have been as slow as a scan. Call cached only for its side effect: after
+	// enough such lookups it fills the region's entry, and knowsAbsent can answer the next ones.
 	if mayBeDeleted && !exists && err == nil {
 		s.store.cached(reg, s.revision)
 	}
@@ -154,14 +164,16 @@ func (s Reader) scanRegions(keys Span, f func(*KeyValue) error) (err error) {
 
 // nextRegion returns the first region that may contain keys of the span at the reader's revision, or nil.
 func (s Reader) nextRegion(keys Span) *region {
-	// At the newest revision, jump straight to the region of the next live key. If n live keys precede the region of
-	// keys.Lo, that is the key with the zero-based number n.
+	// At the newest revision, jump over all empty regions at once. For example, take regions with 2, 0, 0 and 3 live
+	// keys, and a span that starts in the second region. 2 live keys precede that region, so the next live key is
+	// number 2 (counting from 0), which is in the fourth region.
 	reg, before := s.index.locate(keys.Lo)
 	if s.at == Latest {
 		reg = s.index.regionOfNthKey(before)
 	}
 
-	// At a past revision, a region that is empty now may still have had keys, if they were deleted after that revision.
+	// At a past revision, go through the regions one by one. A region that is empty now cannot be skipped if it has had
+	// a deletion since that revision, because the deleted key was still live then.
 	for reg != nil && !keys.intersect(reg.Span).empty() {
 		if reg.live > 0 || reg.lastDeletion > s.at {
 			return reg
@@ -174,8 +186,8 @@ func (s Reader) nextRegion(keys Span) *region {
 	return nil
 }
 
-// entryOf returns the range cache entry for reg, or nil. A scan at a past revision never fills an entry, because the
-// entry would be too new for it.
+// entryOf returns the range cache entry for reg, or nil. At the newest revision, it may fill the entry first. At a past
+// revision it does not, because a new entry holds the present keys, and would be useless to this reader.
 func (s Reader) entryOf(reg *region) *rangeEntry {
 	if s.at == Latest {
 		return s.store.cached(reg, s.revision)
