@@ -170,21 +170,25 @@ func (c *stateChecker) readBack(h *host) {
 		return
 	}
 
-	// Find the first entry to reread. Appended entries may have replaced old entries. For example, if the log ended at
-	// 10 and 3 entries were appended, they begin between 8 and 11, unless the log has become shorter.
-	from := max(log.start+1, oldEnd-min(oldEnd, appended)+1)
-	if stats.Repaired != log.repaired {
-		// A repaired entry may be anywhere in the log, and the same run may also have truncated the log, so reread
-		// everything.
-		h.w.count("lost entries repaired")
-		log.repaired = stats.Repaired
-		from = log.start + 1
-	} else if appended == 0 {
+	// A repaired entry can be anywhere in the log.
+	repaired := stats.Repaired != log.repaired
+	if !repaired && appended == 0 {
 		return
 	}
 
+	from := log.start + 1
+	if repaired {
+		h.w.count("lost entries repaired")
+		log.repaired = stats.Repaired
+	} else {
+		// The appended entries may have overwritten old ones. If the log ended at 10 and 3 entries were appended, they
+		// are 11-13, 10-12, 9-11 or 8-10, so reading from 8 finds them all.
+		from = max(from, oldEnd-min(oldEnd, appended)+1)
+	}
 	c.readEntries(h, from)
-	if log.end() < oldEnd { // the log was truncated, so the new entries may begin anywhere
+
+	// The 3 entries could also be 4-6. The log is then shorter than before, and must be reread completely.
+	if log.end() < oldEnd {
 		c.readEntries(h, log.start+1)
 	}
 }
@@ -207,9 +211,11 @@ func (c *stateChecker) readEntries(h *host, from raft.Index) {
 
 	for {
 		span, err := h.log.Read(log.end()+1, 1<<20)
-		// An entry that is known to be lost cannot be read, so keep its old record.
-		if at := int(log.end() + 1 - from); errors.Is(err, wal.ErrLost) && at < len(old) && old[at].lost {
-			log.entries = append(log.entries, old[at])
+		// An entry that is known to be lost cannot be read, so keep its old record. old[0] is the entry at index from.
+		next := int(log.end() + 1 - from)
+		knownLost := next < len(old) && old[next].lost
+		if knownLost && errors.Is(err, wal.ErrLost) {
+			log.entries = append(log.entries, old[next])
 			continue
 		}
 		if err != nil {

@@ -83,25 +83,7 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 		return nil, nil
 	}
 
-	// Take over the certificates and CAs from the Secrets. None of the CAs is marked as user-provided (false).
-	s := &State{
-		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
-		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
-		Clients:         map[string]certificate{},
-		RevocationList:  in.Directory[pki.FileClientCRL],
-		Mode:            mode,
-		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateCAs],
-	}
-	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
-		s.Grants = grants
-	}
-	s.Fallback = certificate{Cert: in.Directory[pki.FileFallbackCert], Key: in.Directory[pki.FileFallbackKey]}
-	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
-	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
-	for name, data := range in.Published {
-		s.Clients[name] = certificate{Cert: data[keyCert], Key: data[keyKey]}
-	}
-	s.recoverServerCA(in)
+	s := adoptSecrets(in, mode)
 
 	var memberErr, clientErr error
 	s.MemberIssuer.CA, memberErr = newCA(in, "member")
@@ -117,6 +99,32 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 		}
 	}
 	return s, errors.Join(s.issue(in, provided), s.hashPasswords(in))
+}
+
+// adoptSecrets returns a state with the certificates and the trusted CAs from the cluster's Secrets. It has no issuers.
+func adoptSecrets(in Input, mode pki.Mode) *State {
+	s := &State{
+		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
+		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
+		Fallback:        certificate{Cert: in.Directory[pki.FileFallbackCert], Key: in.Directory[pki.FileFallbackKey]},
+		Clients:         map[string]certificate{},
+		RevocationList:  in.Directory[pki.FileClientCRL],
+		Mode:            mode,
+		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateCAs],
+	}
+	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
+		s.Grants = grants
+	}
+	for name, data := range in.Published {
+		s.Clients[name] = certificate{Cert: data[keyCert], Key: data[keyKey]}
+	}
+
+	// The Secrets do not record which CAs came from the user. trust marks those again later.
+	const fromUser = false
+	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), fromUser)
+	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), fromUser)
+	s.recoverServerCA(in)
+	return s
 }
 
 // hasCopiedSecrets reports whether the member certificate was issued for another cluster. This happens, for example,
@@ -218,15 +226,21 @@ func (s *State) trust(in Input, provided userSecrets) {
 	if provided.revocationErr == nil {
 		s.RevocationList = provided.revocationList
 	}
-	if provided.clientCA.name == "" { // removing the field from the spec revokes access
+	// If the user removes their client CA from the spec, its clients must lose access now, not after a retirement.
+	if provided.clientCA.name == "" {
 		s.withdrawCAs(func(r trustedCA) bool { return r.FromUser })
 	}
-	s.readmitCAs()
+	s.readmitCAs() // a withdrawn CA that is back in ClientCA is valid again
+	s.recordPodLifetime(in)
+}
 
-	// The operator's Pod certificate signer also issues certificates from the client CAs, but the state does not list
-	// those certificates. Record how long they may be valid, so that their CA is not retired before they expire.
+// recordPodLifetime keeps a client CA from being retired while Pods still have certificates from it. The operator
+// signs certificates for Pods with a ServiceAccount on request, and the state does not list them. Each CA that can
+// have signed one therefore records the longest lifetime of such a certificate.
+func (s *State) recordPodLifetime(in Input) {
 	for i, r := range s.ClientCA {
-		if hasServiceAccounts(in.Cluster) && !r.FromUser && !r.Shared && r.UnusedAt.IsZero() {
+		signsForPods := !r.FromUser && !r.Shared && r.UnusedAt.IsZero()
+		if signsForPods && hasServiceAccounts(in.Cluster) {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
 		}
 	}
@@ -245,14 +259,21 @@ func (s *State) issue(in Input, provided userSecrets) (err error) {
 		return err
 	}
 
-	// A user-provided server certificate has no Request. It needs a fallback for the host names that it does not cover.
-	if s.Server.Request != "" { // the operator issued it, so it covers all host names
+	// A server certificate from the user may lack some host names, so the operator issues a fallback for those. Only
+	// a certificate that the operator has issued has a Request.
+	issuedByOperator := s.Server.Request != ""
+	if issuedByOperator {
 		s.Fallback = certificate{}
 	} else if s.Fallback, err = s.ClientIssuer.renew(in, s.Fallback, server, s.ServerCA); err != nil {
 		return err
 	}
 
-	s.grant(in)
+	return s.issueClients(in)
+}
+
+// issueClients creates and renews the certificates of the wanted clients, in.Clients, and forgets the other clients.
+func (s *State) issueClients(in Input) (err error) {
+	s.grant(in)                                      // gives each new client a grant, and ends the grants of removed clients
 	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is no list, and then nothing is revoked
 	for name, leaf := range in.Clients {
 		chain := parse(s.Clients[name].Cert)
@@ -266,6 +287,9 @@ func (s *State) issue(in Input, provided userSecrets) (err error) {
 			return err
 		}
 	}
+
+	// A client that is no longer wanted stays in the state until its Secret is deleted. The operator has no permission
+	// to list Secrets, and would otherwise not find that Secret again.
 	maps.DeleteFunc(s.Clients, func(name string, _ certificate) bool {
 		_, wanted := in.Clients[name]
 		_, exists := in.Published[name]

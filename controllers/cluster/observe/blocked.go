@@ -77,8 +77,11 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		if advice == "" && !started {
 			advice = archiveAdvice()
 		}
-		if exists && len(s.Seen.Blocked) == 0 {
-			s.Seen.Pods[i].UnreachableReason = "" // the status already quotes the first blocked Pod's reason
+		// The status quotes the reason of the first blocked Pod. Clear the Pod's other explanation, so that the status
+		// does not give the reason twice.
+		isFirstBlocked := len(s.Seen.Blocked) == 0
+		if exists && isFirstBlocked {
+			s.Seen.Pods[i].UnreachableReason = ""
 		}
 		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: advice + why})
 	}
@@ -240,22 +243,29 @@ func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
 	// The kubelet stops the sidecars when a Pod is deleted or its Job has ended, which is not a failure.
 	ending := p.DeletionTimestamp != nil || containerState(p, api.JobContainer).Terminated != nil
 
-	w := c.State.Waiting
-	end, last := c.State.Terminated, c.LastTerminationState.Terminated
-	switch {
-	case end != nil && end.ExitCode != 0 && added && !ending: // a crash loop passes through this state, too
+	// A crash loop alternates between the states Terminated and Waiting. Terminated is reported only for an added
+	// container.
+	if end := c.State.Terminated; end != nil && end.ExitCode != 0 && added && !ending {
 		return stopped(end, "")
-	case w == nil:
-		return ""
-	case w.Reason == "CrashLoopBackOff" && last != nil:
-		return quote(w.Reason, stopped(last, "--previous "))
-	// A container that is waiting without a message or an error is merely starting.
-	case w.Message == "" && !strings.HasPrefix(w.Reason, "Err") && !strings.HasSuffix(w.Reason, "BackOff"):
-		return ""
-	case added:
-		return "container " + c.Name + ": " + quote(w.Reason, w.Message)
 	}
-	return quote(w.Reason, w.Message)
+
+	waiting := c.State.Waiting
+	if waiting == nil {
+		return ""
+	}
+	if last := c.LastTerminationState.Terminated; waiting.Reason == "CrashLoopBackOff" && last != nil {
+		return quote(waiting.Reason, stopped(last, "--previous "))
+	}
+
+	// ErrImagePull and ImagePullBackOff are errors, for example, whereas ContainerCreating is part of a normal start.
+	isError := strings.HasPrefix(waiting.Reason, "Err") || strings.HasSuffix(waiting.Reason, "BackOff")
+	if !isError && waiting.Message == "" {
+		return ""
+	}
+	if added {
+		return "container " + c.Name + ": " + quote(waiting.Reason, waiting.Message)
+	}
+	return quote(waiting.Reason, waiting.Message)
 }
 
 // notReadyReason returns the sidecar, init container or readiness gate that keeps p from being ready, with the reason.

@@ -42,8 +42,18 @@ func (o Observation) IsQueued(want Spec) bool {
 
 	rollout := o.Persisted.Rollout
 	begun := o.templateImage() == want.Image || (rollout != nil && rollout.Image == want.Image)
+	if begun {
+		return false
+	}
+
+	// A rollback never waits for its turn, because it may end an outage. minorOf is nil for an unknown version.
 	goesBack := minorOf(want.Version) != nil && isLater(o.Persisted.Version, want.Version)
-	return !begun && !goesBack && UnsupportedUpgrade(want, want.Version, o) == ""
+	if goesBack {
+		return false
+	}
+
+	// An unsupported upgrade is rejected rather than queued.
+	return UnsupportedUpgrade(want, want.Version, o) == ""
 }
 
 // DependsOnOthers reports whether the planner needs to know which other cluster is blocking (Observation.Blocking). It

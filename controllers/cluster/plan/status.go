@@ -253,28 +253,8 @@ func conditions(
 	ready, message := isInEffect(want, seen, step, now)
 	set(api.ConditionReady, ready, step.Reason, message)
 
-	// Members that the operator cannot reach may still be serving clients. Available is then Unknown, because
-	// QuorumLost could mislead the user into recovering a cluster that works.
-	unknown := seen.verdict().Quorum == admin.QuorumUnknown
-	stopped := want.Deleting || step.Reason == api.ReasonHibernated || seen.Persisted.InPlace.InProgress()
-	shouldServe := seen.Persisted.Initialized && !stopped
-	isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
-	switch {
-	// The cluster has a quorum, but has not been opened to clients yet.
-	case seen.Available() && !isOpen:
-		set(api.ConditionAvailable, false, step.Reason, step.Message)
-	case seen.Available():
-		set(api.ConditionAvailable, true, api.ReasonQuorumHealthy, "a quorum answered a linearizable read")
-	case unknown && shouldServe:
-		reason, why := describeNoLeader(seen)
-		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, reason, why)
-	case unknown:
-		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, step.Reason, step.Message)
-	case shouldServe && step.Stalled != api.ReasonAllMembersLost:
-		set(api.ConditionAvailable, false, api.ReasonQuorumLost, step.Message)
-	default:
-		set(api.ConditionAvailable, false, step.Reason, step.Message)
-	}
+	available, reason, message := availableCondition(want, seen, step)
+	setStatus(api.ConditionAvailable, available, reason, message)
 
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
@@ -305,6 +285,39 @@ func conditions(
 	setOrRemove(api.ConditionStalled, step.Stalled != "", step.Stalled, cmp.Or(step.Refusal, step.Message))
 	reconciling := !ready && step.Stalled == "" && step.Reason != api.ReasonPaused
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
+}
+
+// availableCondition computes the Available condition, which is True if the cluster serves clients.
+func availableCondition(want Spec, seen Observation, step Step) (_ metav1.ConditionStatus, reason, message string) {
+	if seen.Available() {
+		// A quorum is not enough, because a new cluster rejects clients until the operator opens it.
+		isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
+		if !isOpen {
+			return metav1.ConditionFalse, step.Reason, step.Message
+		}
+		return metav1.ConditionTrue, api.ReasonQuorumHealthy, "a quorum answered a linearizable read"
+	}
+
+	// No quorum has answered. That is expected while the cluster is being created or is stopped on purpose, and the
+	// step then has the explanation.
+	stopped := want.Deleting || step.Reason == api.ReasonHibernated || seen.Persisted.InPlace.InProgress()
+	shouldServe := seen.Persisted.Initialized && !stopped
+
+	// Members that the operator cannot reach may still be serving clients. Available is then Unknown, because
+	// QuorumLost could mislead the user into recovering a cluster that works.
+	if seen.verdict().Quorum == admin.QuorumUnknown {
+		if !shouldServe {
+			return metav1.ConditionUnknown, step.Reason, step.Message
+		}
+		reason, message = describeNoLeader(seen)
+		return metav1.ConditionUnknown, reason, message
+	}
+
+	// If all members are lost, the step has the more specific reason.
+	if shouldServe && step.Stalled != api.ReasonAllMembersLost {
+		return metav1.ConditionFalse, api.ReasonQuorumLost, step.Message
+	}
+	return metav1.ConditionFalse, step.Reason, step.Message
 }
 
 // isInEffect computes the Ready condition, which is true if the cluster matches its spec. Pausing is part of the spec,
@@ -356,23 +369,20 @@ func degradedCondition(
 		}
 	}
 
-	if damage := describeDamage(seen); damage != "" {
+	// override puts a more urgent problem, if there is one, in front of the problems found so far.
+	override := func(urgentReason, problem string) {
+		if problem == "" {
+			return
+		}
 		if degraded {
-			damage += "; " + message
+			problem += "; " + message
 		}
 		degraded = true
-		reason = api.ReasonMemberUnhealthy
-		message = damage
+		reason = urgentReason
+		message = problem
 	}
-
-	if alarms := describeAlarms(seen); alarms != "" {
-		if degraded {
-			alarms += "; " + message
-		}
-		degraded = true
-		reason = api.ReasonAlarmActive
-		message = alarms
-	}
+	override(api.ReasonMemberUnhealthy, describeDamage(seen))
+	override(api.ReasonAlarmActive, describeAlarms(seen))
 	return degraded, reason, message
 }
 

@@ -199,24 +199,7 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 // cannot be expanded.
 func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if c, refused := seen.rejectedExpansion(want); refused {
-		has := c.Size
-		revert := fmt.Sprintf("set storage.size to %s again", has.String())
-		if !want.MaxStorage.IsZero() {
-			revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
-		}
-
-		remedy := "set allowVolumeExpansion: true in its StorageClass if the driver supports it"
-		if c.RefusedByQuota {
-			remedy = "raise the quota for all volumes"
-		}
-
-		return Step{
-			Action:  None{},
-			Reason:  api.ReasonVolumeExpansionRefused,
-			Stalled: api.ReasonVolumeExpansionRefused,
-			Message: fmt.Sprintf("volume %s stays at %s, because it cannot be expanded to %s: %s, or %s (%s)",
-				c.Name, has.String(), want.Storage.String(), remedy, revert, c.Refusal),
-		}, true
+		return expansionRefusedStep(want, c), true
 	}
 
 	s := Step{Action: Wait{}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes}
@@ -231,18 +214,44 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 		}
 	}
 
-	if seen.awaitsAttributes(want) && !seen.StatefulSet.Terminating { // checkVolumeAttributes reports this
+	// No volume is growing any more. The rest depends on the StatefulSet.
+	set := seen.StatefulSet
+	if seen.awaitsAttributes(want) && !set.Terminating {
+		// Its recreation waits for a change of the VolumeAttributesClass, which checkVolumeAttributes reports.
 		return Step{}, false
 	}
 
-	// What remains is the deletion of the StatefulSet. If its template already has the desired size, no expansion is in
-	// progress, and the rule applies only while the StatefulSet is being deleted for some other reason.
 	s.Message = "waiting for the deletion of the old StatefulSet before recreating it; its Pods keep running"
-	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 {
-		s.Reason, s.Operation = api.ReasonApplyingObjects, ""
-		return s, seen.StatefulSet.Terminating
+	templateTooSmall := set.Storage.Cmp(want.Storage) < 0
+	if templateTooSmall {
+		return s, true
 	}
-	return s, true
+
+	// No expansion is in progress. Wait only if the StatefulSet is being deleted for some other reason.
+	s.Reason, s.Operation = api.ReasonApplyingObjects, ""
+	return s, set.Terminating
+}
+
+// expansionRefusedStep returns the step that tells the user why claim c cannot be expanded, and what to do about it.
+func expansionRefusedStep(want Spec, c Claim) Step {
+	has := c.Size
+	revert := fmt.Sprintf("set storage.size to %s again", has.String())
+	if !want.MaxStorage.IsZero() {
+		revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
+	}
+
+	remedy := "set allowVolumeExpansion: true in its StorageClass if the driver supports it"
+	if c.RefusedByQuota {
+		remedy = "raise the quota for all volumes"
+	}
+
+	return Step{
+		Action:  None{},
+		Reason:  api.ReasonVolumeExpansionRefused,
+		Stalled: api.ReasonVolumeExpansionRefused,
+		Message: fmt.Sprintf("volume %s stays at %s, because it cannot be expanded to %s: %s, or %s (%s)",
+			c.Name, has.String(), want.Storage.String(), remedy, revert, c.Refusal),
+	}
 }
 
 // volumeSize returns the largest size that a claim in use requests, or zero if no claim has a volume.

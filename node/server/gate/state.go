@@ -69,24 +69,37 @@ func (f stateInputs) rejectsAll() bool {
 	return f.serving != nil && !errors.Is(f.serving, outcome.ErrLearner)
 }
 
-// next returns the next state, which may be s itself. period is the interval between health checks.
-func (s State) next(f stateInputs, period time.Duration) State {
-	isLearner := errors.Is(f.serving, outcome.ErrLearner)
+// hasFinishedStarting reports whether a member in the state Starting can leave that state.
+func (f stateInputs) hasFinishedStarting(period time.Duration) bool {
+	if !f.caughtUp || f.rejectsAll() {
+		return false
+	}
 
-	switch {
-	case s == Starting && (!f.caughtUp || f.rejectsAll()):
+	isLearner := errors.Is(f.serving, outcome.ErrLearner)
+	awaitsPromotion := isLearner && f.lasted < promotionPeriods*period
+	return !awaitsPromotion
+}
+
+// next returns the next state, which is s itself if nothing changes. period is the interval between health checks.
+func (s State) next(f stateInputs, period time.Duration) State {
+	if s == Starting && !f.hasFinishedStarting(period) {
 		return Starting
-	case s == Starting && isLearner && f.lasted < promotionPeriods*period:
-		return Starting
-	case f.rejectsAll():
+	}
+	if f.rejectsAll() {
 		return Away
-	case !f.verdict.SendsClientsAway():
+	}
+	if !f.verdict.SendsClientsAway() {
 		return Serving
-	case f.verdict.OthersServe:
+	}
+
+	// The member is unhealthy. As long as another member serves, the clients belong there.
+	if f.verdict.OthersServe {
 		return Away
-	// No other member is known to serve. CutOff is entered only through Away, which first moves the clients that have
-	// other endpoints.
-	case s == CutOff, s == Away && f.lasted >= closingTime:
+	}
+
+	// No other member is known to serve, but the clients may know one. Give them closingTime in Away to move there.
+	clientsHadTimeToMove := s == CutOff || (s == Away && f.lasted >= closingTime)
+	if clientsHadTimeToMove {
 		return CutOff
 	}
 	return Away

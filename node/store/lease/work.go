@@ -57,22 +57,20 @@ const maxCatchUpBatches = 8
 // two cases: after ApplyChanges if there was a backlog, and after Renew has returned ErrPending. On the leader, next is
 // at most half of Options.Pause away, because a longer gap between calls counts as a pause of the process.
 func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
-	if le.term == 0 {
+	if le.term == 0 { // this member is not the leader
 		return Work{}, never
 	}
 
-	t := le.read(now)
+	t := le.read(now) // advances le.clock.now to t, and detects a pause
 	w.Term = le.term
-	again := le.expire(&w, t)
-	// Rate-limit the expiries like a token bucket. Each batch moves nextBatch forward by one interval, and an idle time
-	// earns credit for at most maxCatchUpBatches.
+
+	moreExpiries := le.expire(&w, t)
 	if len(w.Expired) > 0 {
-		le.nextBatch = addSaturating(max(le.nextBatch, le.clock.now-maxCatchUpBatches*le.opt.BatchInterval),
-			le.opt.BatchInterval)
+		le.chargeBatch()
 	}
 
-	again = le.checkpoint(&w, t) || again
-	if again {
+	moreCheckpoints := le.checkpoint(&w, t)
+	if moreExpiries || moreCheckpoints {
 		return w, le.clock.now
 	}
 
@@ -83,6 +81,14 @@ func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	return w, next
 }
 
+// chargeBatch counts a batch of expiries against the rate limit, which works like a token bucket. No batch may start
+// before nextBatch, and each batch moves nextBatch forward by one interval. After an idle time, nextBatch is in the
+// past, which allows a burst. Moving it up to oldestCredit first limits the size of that burst.
+func (le *Lessor) chargeBatch() {
+	oldestCredit := le.clock.now - maxCatchUpBatches*le.opt.BatchInterval
+	le.nextBatch = addSaturating(max(le.nextBatch, oldestCredit), le.opt.BatchInterval)
+}
+
 // nextDue returns the time at which the head of the queue must be examined. It returns never if no expiry could be
 // proposed anyway.
 func (le *Lessor) nextDue() time.Duration {
@@ -91,9 +97,10 @@ func (le *Lessor) nextDue() time.Duration {
 	}
 	head := le.queue[0]
 	at := max(head.wake, le.clock.now)
-	// The rate limit applies only if the head is really due for expiry: it has not been renewed since it was queued,
-	// and no checkpoint comes first.
-	if l := head.l; le.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
+	// The rate limit applies only to expiries. It must not delay a checkpoint, or moving a renewed lease in the queue.
+	wasRenewed := le.wake(head.l) != head.wake
+	checkpointComesFirst := head.l.nextCheckpoint < head.l.expiry
+	if !wasRenewed && !checkpointComesFirst {
 		at = max(at, le.nextBatch)
 	}
 	return at
@@ -153,25 +160,30 @@ func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 		return false
 	}
 
-	for _, from := range []*[]*lease{&le.resets, &le.dueCheckpoints} {
-		taken := 0
-		for _, l := range *from {
-			if len(w.Checkpoints) == le.opt.Batch || le.checkpointsInFlight >= le.opt.InFlight {
-				break
-			}
-			taken++
-			l.state &^= queued
-			if left, ok := l.checkpointTTL(t, le.deadline(l)); ok {
-				l.state |= checkpointing
-				le.checkpointsInFlight++
-				w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
-			}
-		}
-
-		clear((*from)[:taken])
-		*from = (*from)[taken:]
-	}
+	le.resets = le.takeCheckpoints(w, le.resets, t)
+	le.dueCheckpoints = le.takeCheckpoints(w, le.dueCheckpoints, t)
 	return len(le.resets)+len(le.dueCheckpoints) > 0 && le.checkpointsInFlight < le.opt.InFlight
+}
+
+// takeCheckpoints adds checkpoints for the waiting leases to w until a limit is reached, and returns the leases that
+// still wait. A lease that no longer needs a checkpoint is dropped.
+func (le *Lessor) takeCheckpoints(w *Work, waiting []*lease, t time.Duration) []*lease {
+	taken := 0
+	for _, l := range waiting {
+		if len(w.Checkpoints) == le.opt.Batch || le.checkpointsInFlight >= le.opt.InFlight {
+			break
+		}
+		taken++
+		l.state &^= queued
+		if left, ok := l.checkpointTTL(t, le.deadline(l)); ok {
+			l.state |= checkpointing
+			le.checkpointsInFlight++
+			w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
+		}
+	}
+
+	clear(waiting[:taken]) // the array must not keep these leases in memory
+	return waiting[taken:]
 }
 
 // checkpointTTL returns the remaining TTL that a checkpoint at t would save. ok is false if the checkpoint would change

@@ -24,8 +24,8 @@ import (
 // only Complete reads them.
 type Reader struct {
 	r     engine.Reader
-	at    Revision
-	meter *meter
+	at    Revision // the revision to read, or Latest for the newest one
+	meter *meter   // counts the work of the reads, and fails them at the limit
 
 	// The following fields are optional. Without them, a scan steps over every deleted key and does not use the range
 	// cache.
