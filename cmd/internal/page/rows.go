@@ -10,6 +10,11 @@ import (
 	"raftsman.dev/api/admin"
 )
 
+// This file builds the member table of the status page. It combines two sources. The page asks each member for its
+// status: a member that responds is "answering", and any other is "silent". The leader's status also reports the
+// progress of every follower. A silent member can therefore be known to be "up", that is, to take part in the cluster,
+// or to be "down". If nothing is known, it is neither.
+
 // row is one row in the page's member table.
 type row struct {
 	Name      string       `json:"name"`
@@ -67,10 +72,12 @@ func (p *currentState) row(m *memberState) row {
 	id := p.idOf(m)
 	// progress is the leader's view of the member, which is available even if the page cannot reach the member.
 	if progress, ok := p.progress(id); ok {
-		// On a new leader, Match is 0 until the member has replied.
+		// matched is the last index that the member is known to share with the leader. On a new leader, Match is 0
+		// until the member has replied, so the member's own commit index serves as a lower bound.
 		matched := max(progress.Match, status.Commit)
 		r.Held = max(r.Held, matched)
 
+		// For a silent member, 0 means that nothing is known, so its lag stays nil.
 		if matched > 0 || m.answers {
 			commit := p.leader.status().Commit
 			r.Lag = new(commit - min(commit, matched))
@@ -100,9 +107,11 @@ func (p *currentState) row(m *memberState) row {
 	return r
 }
 
-// idOf returns the member's ID, or "" if neither the member nor the membership has provided it. During a replacement,
-// the membership has two IDs for one name. In that case, the ID that is up (takes part in the cluster) belongs to the
-// running process.
+// idOf returns the member's ID, or "" if neither the member nor the membership has provided it.
+//
+// A member that has never responded is matched with the membership by its name. During a replacement, the membership
+// has two IDs for one name: the old member's and the new member's. The ID that is up then wins, because it belongs to
+// the running process.
 func (p *currentState) idOf(m *memberState) string {
 	id := m.status().MemberID
 	for _, member := range p.membership.Members {
@@ -140,16 +149,17 @@ func (p *currentState) describeAnswering(m *memberState) (level, string) {
 }
 
 // describeSilent returns the level and the note for a member that does not respond to the page. That need not be
-// critical, because the member may work while only the page cannot reach it. isUp and isDown report what is known from
-// other sources, mainly the leader. Both are false if nothing is known.
+// critical, because the member may work while only the page cannot reach it.
 func (p *currentState) describeSilent(m *memberState, id string) (level, string) {
 	switch {
 	case m.isHalted():
 		return levelCritical, m.Problem
+	// The page's first request is still in flight.
 	case m.URL != "" && m.received.IsZero() && m.err == nil:
 		return levelUnknown, cmp.Or(m.Problem, "has not answered yet")
 	case p.isUp(id):
 		return levelUnknown, "is up, but this page cannot reach it: " + m.noAnswerReason()
+	// Nothing shows that the member has failed: neither its probe, nor the leader.
 	case m.Probe.MayServe() && !p.isDown(id):
 		return levelUnknown, m.noAnswerReason()
 	}

@@ -20,9 +20,17 @@ import (
 // This file queries the members. The kubectl plugin knows their addresses, and calls Ask directly. `raftsman status`
 // has only a list of endpoints, which may be incomplete or wrong, and calls Discover.
 //
-// A "row" is an element of Cluster.Members. Discover uses two Cluster values. Its result has one row per member. The
-// temporary value named asked has one row per queried URL, and that row's Name is the URL. Cluster.Silent returns the
-// members that have not responded, and Cluster.Add adds a remark to the output.
+// A "row" is an element of Cluster.Members. Discover uses two Cluster values. The temporary value named asked has one
+// row per queried URL, with the URL as its Name. The result has one row per member. For example, the user specifies the
+// endpoints a:2381 and x:2381, and the membership lists a, b and c:
+//
+//	row in asked   source of the URL   response    in the result
+//	a:2381         endpoint            member a    row a, with its report
+//	b:2381         guessed             member b    row b, with its report
+//	c:2381         guessed             member c    row c, with its report
+//	x:2381         endpoint            none        no row, but a warning (checkEndpoints)
+//
+// Cluster.Silent returns the members that have not responded, and Cluster.Add adds a remark to the output.
 
 // Ask requests a status report from all members concurrently, and waits until they have responded or ctx is done.
 // baseURL returns the URL of a member's metrics port, or "" to skip the member. If a request fails and the caller has
@@ -119,8 +127,9 @@ func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*C
 		c.checkEndpoints(asked, endpoints.URLs)
 	}
 
-	// The other commands use only the first default endpoint. If that was dropped above although all members respond,
-	// tell the user that those commands would not reach this cluster.
+	// The other commands use only the first default endpoint. That endpoint is missing from asked only if it was
+	// dropped above. If all members respond nevertheless, tell the user that those commands would not reach this
+	// cluster.
 	isFirstURL := func(m Member) bool { return m.Name == endpoints.URLs[0] }
 	if len(c.Silent()) == 0 && !slices.ContainsFunc(asked.Members, isFirstURL) {
 		c.Add(topicEndpoints, Note, "", "this cluster was found at %s, not at the default endpoint", first.base)
@@ -176,8 +185,9 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 		}
 	}
 
-	// If there are as many refusing endpoints as unresponsive members, all those members are stopped, and there is no
-	// need to know which endpoint belongs to which member.
+	// It is not always known which endpoint belongs to which member. But if two members are silent, for example, and
+	// exactly two endpoints have not answered, and both refuse connections, then both members are stopped. Otherwise a
+	// member counts as stopped only if its guessed URL is one of the refusing endpoints.
 	allRefuse := len(refused) == unanswered && len(refused) == len(c.Silent())
 	for i, m := range c.Members {
 		if m.Report == nil && (allRefuse || slices.Contains(refused, guessed[m.ID])) {
@@ -186,8 +196,9 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 	}
 }
 
-// rowOf returns the row for membership entry e, given that c has one row per queried URL. base is the URL at which the
-// member is expected.
+// rowOf returns the row for membership entry e. c must be the value with one row per queried URL. The member's report
+// is used whichever URL it came from. If there is none, the row explains what happened at base, the URL at which the
+// member was expected.
 func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	m := Member{Name: e.Name, ID: e.ID, NoAnswerReason: "its address is not known: add it to --endpoints"}
 	if e.Name == "" { // a member that was added but has not started yet has no name

@@ -7,9 +7,20 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// This file decides what Prune deletes, using only the listing. It goes through the backups from the newest to the
-// oldest, and counts the backups that it keeps until the retention policy is exceeded. Each branch (one history of a
-// cluster) then keeps its archive of deltas (the changes between revisions) from its oldest kept backup on.
+// This file decides what Prune deletes, using only the listing. A location holds backups, and an archive of deltas,
+// which are the changes between revisions. A restore replays deltas on top of a backup, so a delta is useful only if an
+// earlier backup is kept. For example, with a Keep.Count of 2, oldest first:
+//
+//	backup1   deltas    backup2   deltas   backup3   deltas
+//	deleted   deleted   kept      kept     kept      kept
+//
+// The plan therefore has two steps. It goes through the backups from the newest to the oldest, and keeps them until the
+// retention policy is exceeded (expireBackups). It then keeps the deltas from the oldest kept backup on (needsDelta).
+//
+// A branch is one history of a cluster. After a rollback or a restore, a new branch replaces the old one. Both steps
+// cover the replaced branches too, so that their objects expire as the new branch gets backups. A branch inherits the
+// objects from before the histories diverged. Branch.OwnBackups excludes those, and is used for expiry, so that each
+// backup is judged once. Branch.Backups includes them, and is used to find the backup that an archive builds on.
 //
 // Manifest.Schedule distinguishes three kinds of backup:
 //
@@ -22,18 +33,21 @@ import (
 
 // prunePlan specifies what Prune deletes.
 type prunePlan struct {
-	// series holds the current branch, followed by the branches that it has replaced, newest first.
+	// series holds the current branch, followed by the branches that it has replaced, newest first. schedule is the
+	// schedule that is pruning, and keep is its policy. lockPeriod is how long Object Lock forbids deleting a new
+	// object.
 	series     []*Branch
 	schedule   string
 	keep       Keep
 	lockPeriod time.Duration
-	// now is the time at which the newest backup was stored. All ages are relative to it.
+	// now is the time at which the newest backup was stored, not the present. Ages are measured from it, so that
+	// nothing expires while backups are failing.
 	now time.Time
 
 	// expired lists the backups to delete, newest first.
 	expired []format.Manifest
 	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
-	// unusable backup or to bridge a gap in the archive.
+	// unusable backup or to bridge a gap in the archive. planPrune leaves it empty, and later steps of Prune fill it.
 	substitutes map[string]bool
 	// countedBackups lists the kept backups that count toward Keep.Count.
 	countedBackups []format.Manifest
@@ -43,12 +57,14 @@ type prunePlan struct {
 	// archiveExpired contains the branches whose deltas are all deleted.
 	oldestKept     map[*Branch]format.Manifest
 	archiveExpired map[*Branch]bool
-	// resumeDelta maps each branch to the delta that a writer would continue from, which must be kept.
+	// resumeDelta maps each branch to the delta at the end of its archive. A leader continues the archive from that
+	// delta, so it is kept even if a later backup makes it unnecessary for restores.
 	resumeDelta map[*Branch]format.Delta
 }
 
-// planPrune decides which of the backups before newest have expired, under the policy of newest's schedule. It orders
-// backups by revision, because their times are unreliable after a clock change, or if the repository was copied.
+// planPrune decides which of the backups before newest have expired, under the policy of newest's schedule. newest must
+// be a backup of the current branch, series[0]. "Before" refers to revisions, because the times of backups are
+// unreliable after a clock change, or if the repository was copied.
 func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
 	own := series[0].OwnBackups()
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
@@ -99,8 +115,8 @@ func (p *prunePlan) findOldest() {
 
 func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
 
-// keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on, preferably an
-// intact backup. If necessary, it removes one backup from p.expired[first:], which are the expired backups of b.
+// keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on. If necessary, it
+// saves one backup from p.expired[first:], which holds the expired backups of b, newest first.
 func (p *prunePlan) keepBase(b *Branch, first int) {
 	// spared is the index of the backup to save from deletion: the newest intact expired backup. If there is none, and
 	// the branch would otherwise have no backup at all, it is the newest expired backup.
@@ -115,8 +131,8 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 	}
 }
 
-// expireBackups determines which of one branch's backups expire. It must be called for the branches in the order of
-// p.series.
+// expireBackups judges one branch's backups, which are sorted oldest first. It appends them to p.expired or
+// p.countedBackups. The count carries over between calls, so the branches must be passed in the order of p.series.
 //
 // Only intact backups can displace an intact backup. However, any backup can displace a backup that is not intact,
 // because backups in cold storage would otherwise never expire. For example, with a count of 3, newest first:
@@ -124,9 +140,9 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 //	intact  cold  cold  cold     intact  intact  intact
 //	kept    kept  kept  expired  kept    kept    expired
 func (p *prunePlan) expireBackups(backups []format.Manifest) {
-	// backups is sorted oldest first. Another schedule keeps the archive from its oldest backup on, which is at the
-	// index other. The automatic backups after that index must stay, because they limit the replay time, and make the
-	// archive usable after gaps.
+	// Another schedule keeps the archive from its own oldest backup on, which is at the index other. The automatic
+	// backups after that index must stay, because they shorten the replay of that archive, and make it usable after a
+	// gap.
 	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
 	other := slices.IndexFunc(backups, isOfOther)
 
@@ -154,9 +170,9 @@ func (p *prunePlan) expireBackups(backups []format.Manifest) {
 // countNewer returns how many of the backups that were kept so far count toward the limit for m. For an intact m, only
 // intact backups count.
 //
-// Backups in an earlier branch of m's cluster never count, because they are older than m. They can still have been
-// visited first: the series is sorted by the end of each branch, and a leader extends its branch until it notices a
-// later one.
+// A backup in a lower-numbered branch of m's cluster never counts, because it is older than m. Normally it has not been
+// visited yet. But suppose that branch 2 has started, and an old leader that has not noticed it still extends branch 1.
+// Branch 1 then ends later, so it comes first in p.series.
 func (p *prunePlan) countNewer(m format.Manifest) int {
 	newer := slices.DeleteFunc(slices.Clone(p.countedBackups), func(kept format.Manifest) bool {
 		return kept.ClusterID == m.ClusterID && kept.Branch < m.Branch
@@ -178,7 +194,8 @@ func intactCount(backups []format.Manifest) int {
 	return count
 }
 
-// keptBackups returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes.
+// keptBackups returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes. A
+// manual backup is never pruned, so it would otherwise keep all later deltas forever.
 func (p *prunePlan) keptBackups(b *Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
 		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
@@ -191,9 +208,9 @@ func (p *prunePlan) isExpired(m format.Manifest) bool {
 	})
 }
 
-// needsDelta reports whether the delta must be kept. Only the branch that the delta was written to is considered. A
-// later branch can use an inherited delta only together with a backup that the original branch keeps too. Branches
-// outside the series keep all of their deltas.
+// needsDelta reports whether the delta must be kept. It asks only the branch that the delta was written to. A later
+// branch that inherits the delta can use it only together with an inherited backup, and the original branch keeps that
+// backup too.
 func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 	if p.age(d.Stored) < p.lockPeriod {
 		return true
@@ -207,6 +224,7 @@ func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 			continue
 		}
 		known = true
+		// A branch outside p.series has no entries in these maps, and so keeps all its deltas.
 		// A branch whose archive is kept needs the deltas after its oldest kept backup, and the delta that a writer
 		// would continue from.
 		isAtEnd := format.CompareDeltas(d, p.resumeDelta[b]) >= 0

@@ -48,8 +48,15 @@ type EtcdFiles struct {
 // Database returns the path of etcd's database.
 func (f EtcdFiles) Database() string { return filepath.Join(f.Snapshots, etcdDatabase) }
 
-// FindEtcd returns etcd's files if the directory has not been converted yet, or if its conversion is unfinished. It
-// does not modify the directory. The error matches ErrForeign if it is unclear which data the user wants to serve.
+// FindEtcd returns etcd's files if they still have to be converted, and the zero value otherwise. It does not modify
+// the directory. The error matches ErrForeign if it is unclear which data the user wants to serve:
+//
+//	the directory holds                                     result
+//	only etcd's files                                       the files
+//	the marker "converting", and etcd's files               the files, in "etcd-snap" if they were moved there
+//	a finished conversion, or no files from etcd            the zero value
+//	a member of a cluster and etcd's files, but no marker   error: etcd's files were copied in later
+//	both "snap" and "etcd-snap"                             error: they belong to different conversions
 func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 	d := dirAt(fsys, path)
 	found, err := d.findEtcdParts()
@@ -71,7 +78,8 @@ func FindEtcd(fsys vfs.FS, path string) (EtcdFiles, error) {
 		return EtcdFiles{}, foreignError("%s holds etcd's directory snap, and the one of an earlier conversion: "+
 			"move %s away", d.path, files.Snapshots)
 	case found.lockedOut && !(found.keptSnapshots && found.log):
-		// There is nothing to convert: etcd never had files here, the user has deleted them, or the conversion is over.
+		// There is nothing to convert: etcd never had files here, or the user has deleted them. A finished conversion
+		// also ends up here, because findEtcdParts then leaves found.log false.
 		return EtcdFiles{}, nil
 	case found.canStart() || found.converting:
 		return files, nil
@@ -117,7 +125,8 @@ func (d *Dir) findEtcdParts() (etcdParts, error) {
 		lockedOut:     lockedOut,
 	}
 
-	// After a conversion, the member must start regardless of what has happened to etcd's files.
+	// The conversion has finished. The member must now start whatever has happened to etcd's files, so ignore any
+	// errors, and do not even look at "wal".
 	if found.lockedOut && !found.converting {
 		return found, nil
 	}

@@ -15,17 +15,20 @@ import (
 )
 
 // This file opens a log and repairs it after a crash or after disk corruption. A replay (replay.go) first reads the log
-// and decides what is wrong with it, and the code here then makes the necessary changes on disk. It uses these terms:
+// and decides what is wrong with it. The code here then makes the necessary changes on disk.
 //
-//   - The log consists of files called segments. A "next record" is the marker that ends a segment.
-//   - A "write" is a numbered group of records that were synced together. It is "torn" if a crash interrupted it.
-//   - A "head" is the first record of a write. It states which earlier write was durable, which makes that write
-//     "proven". It also holds a "summary" of the previous write: the index, term and checksum of each entry.
-//   - To "seal" the log is to append a head without other records, so that the last write is proven too.
-//   - A damaged entry is "lost" if its summary survives, so that a peer's copy can be verified. Otherwise it is
-//     "unknown".
-//   - The "store" is the state machine. Options.Covered is its position, which is the last entry that it has made
-//     durable.
+// The log consists of files called segments, each ended by a marker called the "next record". A segment holds numbered
+// "writes", which are groups of records that were synced together. The first record of a write is its "head". The head
+// states which earlier write was durable, which makes that write "proven". It also holds a "summary" of the previous
+// write: the index, term and checksum of each entry. Take a log with the writes 6, 7 and 8:
+//
+//	unreadable              conclusion                                 Open
+//	part of 8               8 is unproven: a crash has "torn" it       drops write 8
+//	an entry of 7           8 has its summary: the entry is "lost"     returns it as lost; a peer can repair it
+//	the entry and summary   the entry is "unknown"                     fails, unless the store has the entry
+//
+// The "store" is the state machine. Options.Covered is its position, which is the last entry that it has made durable.
+// To "seal" the log is to append a head without other records, so that the last write is proven too.
 
 // Open reads the log, truncates a torn write at its end, and returns the log's content. The caller must set
 // Restored.Applied. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a
@@ -134,8 +137,17 @@ const (
 	restartAtStore             // drop all entries, because none follows the store's state
 )
 
-// checkStart decides whether the start of the log needs a repair. It returns a CorruptionError unless all entries after
-// the log start, or all entries after the store's position, are known.
+// checkStart decides whether the start of the log needs a repair. A damaged entry that the store already contains is
+// not needed, so the log can simply start after the store's position. For a log with entries 11 to 20, of which 15 is
+// damaged:
+//
+//	entry 15   store at   result
+//	lost       12         keepStart: a peer repairs the entry
+//	lost       17         repairAtStore
+//	unknown    17         repairAtStore
+//	unknown    12         a CorruptionError (r.unknownErr)
+//
+// r.firstKnown is the index from which on no entry is unknown. r.known holds the entries that the replay has found.
 func (r *replay) checkStart() (startRepair, error) {
 	covered := r.l.opts.Covered.Position.Index
 	start := r.start.Position.Index
@@ -284,7 +296,8 @@ func (r *replay) mustKeepTornWrite() bool {
 	return r.tornHead != nil && r.tornHead.seg.number == r.seg.number
 }
 
-// writeFirst performs the first write after opening, if one is needed before the log can be used.
+// writeFirst performs the first write after opening, if one is needed: to repair the start of the log, to finish
+// creating the log, or to save a summary from a torn head.
 //
 // The hard case is a damaged write 7 whose only summary is in the head of a torn write 8. Clearing 8 and rewriting it
 // in place would leave a moment without that head. After a crash at that moment, 7 would be unproven and would be

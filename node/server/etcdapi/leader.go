@@ -39,12 +39,20 @@ const (
 // this member, or returns ErrNotLeader if this member is not the leader. In that case it calls remote to forward the
 // request to the leader's peer port. A request is forwarded over at most one hop. All errors are gRPC statuses.
 //
-// A forwarded request is canceled when this member learns of a leader change, because a hung leader would never
-// respond. The request is retried at the next leader if it was definitely not executed, or if mayRepeat is set.
+// What happens after a failure depends on mayRepeat. A lease renewal is repeatable, and a membership change is not:
+//
+//	situation                                  repeatable                     not repeatable
+//	the receiver is not the leader             retry                          retry: nothing was executed
+//	no leader is known                         try the last leader, once      wait for a leader
+//	the connection breaks                      retry                          fail: the outcome is unknown
+//	in flight, another member becomes leader   cancel and retry               cancel and fail
+//	in flight, this member forgets its leader  keep waiting for the response  cancel and fail
+//
+// Requests in flight are canceled because a hung leader would never respond. Retries end after RequestTimeout.
 //
 // A follower forgets its leader when heartbeats are late, which happens every few seconds on a lossy link. That leader
-// is usually still in office, and still expires leases. A repeatable request therefore stays with the last known leader
-// until a different leader is known. This is safe because the receiver confirms its leadership before it responds.
+// is usually still in office, and still expires leases, so renewals must keep reaching it. This is safe because the
+// receiver confirms its leadership before it responds.
 func serveOrForward[R any](
 	ctx context.Context,
 	l *leaderConn,
@@ -85,6 +93,7 @@ func serveOrForward[R any](
 			return r, err
 		}
 
+		// Retry as soon as the leader changes, and otherwise after a pause.
 		select {
 		case <-to.leaderCtx.Done():
 		case <-time.After(leaderRetryInterval):
@@ -131,6 +140,7 @@ func (l *leaderConn) awaitSuccessor(ctx context.Context, last raft.MemberID, dea
 			return outcome.ErrLeaderChanged
 		}
 
+		// A nil channel never fires. While last is the leader again, only the next change or ctx ends the wait.
 		var timeout <-chan time.Time
 		var stopping <-chan struct{}
 		if leader == 0 {
@@ -249,9 +259,12 @@ func discard(conn *grpc.ClientConn) {
 	}
 }
 
-// get returns the route to the leader. If no leader is known and orLast is set, it returns the route to the last known
-// leader, whose context has already been canceled. The connection is established lazily and is shared, so the caller
-// must not close it. get may fail with ErrNoLeader or ErrStopped, but the route's context is valid even then.
+// get returns the route to the leader, and remembers it in l.last. The route's connection is established lazily and is
+// shared, so the caller must not close it.
+//
+// If no leader is known, get fails with ErrNoLeader, unless orLast is set and there was a leader before. It then
+// returns the route to that leader, whose leaderCtx is already canceled. After close, get fails with ErrStopped. Even
+// with an error, the route has a valid leaderCtx, on which the caller can wait for the next leader.
 func (l *leaderConn) get(orLast bool) (route, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

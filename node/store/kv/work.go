@@ -12,34 +12,50 @@ import (
 )
 
 // A small transaction can scan very many keys. No other command is applied meanwhile, and a member repeats the work
-// when it replays its log. Before a transaction writes anything, the planner (plan.go) therefore runs its reads, counts
-// their "work" in units of one visited key, and rejects the transaction if that exceeds Limits.Work.
+// when it replays its log. Before a transaction writes anything, the planner (plan.go) therefore runs its reads, and
+// counts their "work". One unit of work is the time to visit one key. The transaction is rejected if its work exceeds
+// Limits.Work.
 //
-// Invariant: all members count the same work, or they would disagree about the rejection. However, members differ in
-// which deleted keys a scan has to step over. That depends on garbage collection (GC), and on how a member divides the
-// key space into regions, the contiguous ranges whose live keys it counts. A scan therefore counts only the keys that
-// it visits on every member. For example, in a store that is compacted at revision 5:
+// Invariant: all members count the same work, or they would disagree about the rejection. The charges are therefore
+// computed only from what all members have in common. Two things differ between members:
+//
+//   - Which deleted keys still have rows, because garbage collection (GC) runs at different times.
+//   - The regions, which are contiguous parts of the key space. A member counts the live keys in each region, so that a
+//     scan can skip an empty region, and a count can add up whole regions.
+//
+// Rule 1: a scan is charged only for the keys that it visits on every member. In a store that is compacted at revision
+// 5:
 //
 //	key   history            scan of the present               scan at revision 6
 //	a     put@2              counted                           counted
 //	b     put@3 delete@4     not counted                       not counted: GC may have removed it
 //	c     put@3 delete@7     not counted: regions may skip it  counted
 //
-// The uncounted deleted keys take time as well, so repeated scans of the same keys cost extra. Scans whose ranges do
-// not overlap form one "pass". The first two passes are "plain" and cost nothing extra. Each further pass costs up to
-// command.PassWork.
+// Rule 2: scanning the same keys again and again costs extra, because the uncounted deleted keys take time too. Scans
+// whose ranges do not overlap form one "pass". The first two passes are "plain", because an ordinary transaction needs
+// them: one for a compare and one for a read. Each further pass costs up to command.PassWork (30,000):
 //
-// With Limits.FreePass, which a proposer sets on its last attempt, the keys in plain passes and in deleted ranges are
-// "free": they are not counted at all.
+//	scan    pass   extra work
+//	[a,m)   1      0
+//	[a,m)   2      0
+//	[m,z)   1      0: it does not overlap the first scan
+//	[a,m)   3      30,000
+//	[m,z)   2      0
 //
-// A page (a range with a limit) visits only its first keys, and gets the number of remaining keys from the regions'
-// counters. Because regions differ between members, it is charged for the worst case of 1,024 keys in a region. For
-// example, a page with a limit of 1 in a range of 30,000 keys costs:
+// Rule 3: a range with a limit visits only its first keys, and counts the others with the help of the regions. The
+// count scans the two regions at its ends, and is charged as if they had the maximum size, command.RegionWork (1,024).
+// For example, a limit of 1 in a range of 30,000 keys costs:
 //
-//	begin the scan                                                                        100
-//	visit two keys; the second shows that there are more                                    2
-//	count 29,998 keys, of which at most two regions are scanned                        2,048
-//	only after the second pass: the deleted keys of five regions, instead of PassWork  5,120
+//	begin the scan (command.SeekWork)                         100
+//	visit two keys; the second shows that there are more        2
+//	count the other 29,998 keys: two regions                2,048
+//
+// In the third or a later pass, such a range is charged for the deleted keys of only the regions that it can touch,
+// instead of the whole PassWork. Here that is five regions, or 5,120 (see scanFirst).
+//
+// Rule 4: with Limits.FreePass, the keys in plain passes and in range deletions are "free", that is, not charged at
+// all. A proposer retries a rejected transaction with higher limits, and sets FreePass on its last attempt. A client
+// can therefore always read or delete a prefix of any size.
 
 // countedRegions is how many regions a count scans: one at each end of its range.
 const countedRegions = 2
@@ -58,9 +74,9 @@ func (p *planner) addWork(work int) error {
 	return nil
 }
 
-// addToPass adds the span s to the first pass that it does not overlap, and reports whether that is a plain pass.
-// Otherwise it charges deletedWork, the caller's estimate for the deleted keys in s, as long as the pass's total stays
-// within command.PassWork.
+// addToPass applies rule 2. It adds the span s to the first pass that s does not overlap, and reports whether that is a
+// plain pass. If it is not, addToPass charges deletedWork, the caller's estimate for the deleted keys in s. All spans
+// of one pass together are charged at most command.PassWork.
 func (p *planner) addToPass(s mvcc.Span, deletedWork int) (plain bool, err error) {
 	i := slices.IndexFunc(p.passes, func(other pass) bool { return !other.keys.Overlaps(s) })
 	if i < 0 {
@@ -87,8 +103,9 @@ func (p *planner) addResponse(bytes int) error {
 	return nil
 }
 
-// addKept accounts for a value that a put with IgnoreValue keeps. The first value does not count towards
-// limit.KeptBytes, because it once fit in a request.
+// addKept accounts for a put with IgnoreValue, which writes the key's existing value again. Such a put is small in the
+// request but can be large on disk, so the total size of these values is limited to limit.KeptBytes. The first value is
+// exempt from that limit, because it once fit in a request. Every value counts as work.
 func (p *planner) addKept(bytes int) error {
 	p.keptValues++
 	if p.keptValues > 1 {
@@ -103,17 +120,23 @@ func (p *planner) addKept(bytes int) error {
 // plannedState is the state that a writing transaction reads while it is being planned. It counts the work of each
 // read. Single-key reads at the newest revision cost nothing, because the request size bounds their number.
 //
-// The transaction's earlier writes are only noted at this point, in the embedded planner: written holds its puts and
-// single-key deletions, and deleted holds its deleted ranges. indexWrites brings written up to date. A KeyValue with
+// A read must see the transaction's earlier writes, which are not in the store yet. The embedded planner has them:
+//
+//   - written holds the puts and single-key deletions. It is filled lazily, so call indexWrites before using it.
+//   - deleted holds the deleted ranges.
+//
+// Everything else comes from b.keys, the store including the earlier commands of the same batch. A KeyValue with
 // Version 0 is a deletion or a missing key.
 type plannedState struct {
 	*planner
 	// at is the revision to read. 0 or less means the newest state, including the writes that the planner has noted.
 	at Revision
-	// deleting is set to scan a range that has just been noted as deleted. The scan still finds that range's keys.
+	// deleting is set for the scan that finds the keys of a range deletion. The range is already in deleted, but this
+	// scan must still see its keys.
 	deleting bool
 }
 
+// Find returns the key's version at s.at, and whether the key exists. Without withValue, the value may be missing.
 func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) {
 	if s.at > 0 {
 		return s.findPast(key)
@@ -126,8 +149,8 @@ func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) 
 		return *own, own.Version > 0, nil
 	}
 
-	// Use the cache, so that repeated reads of a missing key are cheap. In the database, each read would step over all
-	// the key's removed versions.
+	// Newest uses a cache, so that repeated reads of a missing key are cheap. In the database, each read would step
+	// over all the key's removed versions.
 	newest, err := s.b.keys.Newest(key)
 	if err != nil || newest.Version == 0 {
 		return KeyValue{}, false, err
@@ -145,6 +168,8 @@ func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) 
 	}, true, nil
 }
 
+// findPast implements Find for a past revision, at which the cache does not help. Looking up a missing key may step
+// over many removed versions, so it counts as a scan for rule 2.
 func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 	if err := s.addWork(command.SeekWork); err != nil {
 		return KeyValue{}, false, err
@@ -172,7 +197,7 @@ func (s *plannedState) canCount(keys mvcc.Span) bool {
 	return s.at <= 0 && !s.deleting && !s.deleted.Overlaps(keys)
 }
 
-// scanFirst calls f for the first n keys in the span, and returns the number of remaining keys.
+// scanFirst calls f for the first n keys in the span, and returns the number of remaining keys. See rule 3.
 func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
 	// Bound the number of regions that the call may scan: a first region without any live key, then one region for each
 	// of the n keys, and those of the count.
@@ -211,7 +236,8 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 	return others, s.addWork(int(min(others, countedRegions*command.RegionWork)))
 }
 
-// visitKeys scans [lo, hi) after beginScan has been called. It charges for each key unless free is set.
+// visitKeys calls f for each key that exists in [lo, hi) at s.at. Unless free is set, it charges for the keys according
+// to rule 1. The caller must have called beginScan.
 func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
 	// Keys in the ranges that this transaction has deleted are still stored. They are charged, but not passed to f.
 	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
@@ -245,10 +271,12 @@ func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) erro
 	if err := s.indexWrites(); err != nil {
 		return err
 	}
+	// Scan the stored keys, with the transaction's own writes laid over them.
 	return s.written.ScanOver(s.b.keys.ScanPresent, lo, hi, visit)
 }
 
-// beginScan charges for the start of a scan, and reports whether Limits.FreePass exempts the scan's keys.
+// beginScan charges for the start of a scan, and adds the scan to a pass. free reports whether rule 4 exempts the
+// scan's keys. deletedWork is passed to addToPass.
 func (s *plannedState) beginScan(keys mvcc.Span, deletedWork int) (free bool, err error) {
 	// The scan for a range deletion joins no pass, because a transaction deletes each key only once.
 	if err := s.addWork(command.SeekWork); err != nil || s.deleting {
@@ -267,8 +295,9 @@ func (s *plannedState) Complete(kv KeyValue) (KeyValue, error) {
 	return s.b.keys.Stored().Complete(kv)
 }
 
-// FetchAll reads values that only the response needs. If one is corrupt, the command is still applied, as on the other
-// members, but without a response.
+// FetchAll reads values that only the response needs. A corrupt value must not fail the command, because the other
+// members apply it. Instead, FetchAll records the damage, and sets noAnswer, so that the command is applied without a
+// response.
 func (s *plannedState) FetchAll(kvs []KeyValue) error {
 	err := s.b.keys.Stored().FetchAll(kvs)
 	if err != nil && s.b.s.gen.noteDamage(err) {
