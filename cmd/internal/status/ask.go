@@ -206,22 +206,28 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	}
 
 	for _, asked := range c.Members {
-		switch {
-		case asked.Report != nil && asked.Report.MemberID == e.ID:
+		if asked.Report != nil && asked.Report.MemberID == e.ID {
 			m.Report, m.NoAnswerReason = asked.Report, ""
 			return m
-		case asked.Name == base && asked.isConverting():
-			m.NoAnswerReason = fmt.Sprintf("%s: %s", base, asked.Report.Conversion)
-		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
-			m.NoAnswerReason = fmt.Sprintf(
-				"%s: an empty member answers at this address: its log explains how to add it", base)
-		case asked.Name == base && asked.Report != nil:
-			m.NoAnswerReason = fmt.Sprintf("%s: another member answers there", base)
-		case asked.Name == base:
-			m.NoAnswerReason = fmt.Sprintf("%s: %s", base, asked.NoAnswerReason)
+		}
+		if asked.Name == base {
+			m.NoAnswerReason = base + ": " + explainAbsence(asked)
 		}
 	}
 	return m
+}
+
+// explainAbsence explains why the expected member has not answered at the URL of the row asked.
+func explainAbsence(asked Member) string {
+	switch {
+	case asked.isConverting():
+		return fmt.Sprint(asked.Report.Conversion)
+	case asked.Report == nil:
+		return asked.NoAnswerReason
+	case asked.Report.State == admin.StateUnjoined:
+		return "an empty member answers at this address: its log explains how to add it"
+	}
+	return "another member answers there"
 }
 
 // namedRows returns c's per-URL rows, with the URL replaced by the member's name where a member has responded. These

@@ -83,13 +83,13 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	}
 	plan.expireBackups(own[:i])
 
-	// A replaced branch may have no scheduled backups. Its archive is kept as long as a backup taken at its end would
-	// be.
 	for _, b := range series[1:] {
+		// A replaced branch may have an archive but no scheduled backups. Judge the archive like a backup that was
+		// taken when the branch ended. findOldest still keeps it if one of the branch's backups is kept.
 		plan.archiveExpired[b] = keep.expires(intactCount(plan.countedBackups), plan.age(b.lastStored()))
-		first := len(plan.expired)
-		plan.expireBackups(b.OwnBackups())
 
+		first := len(plan.expired) // b's expired backups are appended from here on
+		plan.expireBackups(b.OwnBackups())
 		if !plan.archiveExpired[b] {
 			plan.keepBase(b, first)
 		}
@@ -118,17 +118,21 @@ func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(s
 // keepBase ensures that a branch whose archive is kept also keeps a backup to replay the archive on. If necessary, it
 // saves one backup from p.expired[first:], which holds the expired backups of b, newest first.
 func (p *prunePlan) keepBase(b *Branch, first int) {
-	// spared is the index of the backup to save from deletion: the newest intact expired backup. If there is none, and
-	// the branch would otherwise have no backup at all, it is the newest expired backup.
 	kept := p.keptBackups(b)
-	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
-	if len(kept) == 0 && first < len(p.expired) {
-		spared = max(spared, 0)
+	if slices.ContainsFunc(kept, format.Manifest.Intact) {
+		return
 	}
 
-	if spared >= 0 && !slices.ContainsFunc(kept, format.Manifest.Intact) {
-		p.expired = slices.Delete(p.expired, first+spared, first+spared+1)
+	expired := p.expired[first:]
+	spared := slices.IndexFunc(expired, format.Manifest.Intact)
+	if spared < 0 {
+		// No backup is intact. A suspect backup is better than none, but a second one does not help.
+		if len(kept) > 0 || len(expired) == 0 {
+			return
+		}
+		spared = 0
 	}
+	p.expired = slices.Delete(p.expired, first+spared, first+spared+1)
 }
 
 // expireBackups judges one branch's backups, which are sorted oldest first. It appends them to p.expired or

@@ -98,10 +98,12 @@ func CheckNoEtcd(fsys vfs.FS, path string) error {
 }
 
 // etcdParts records which of the conversion's files and directories exist. A directory counts only if it is not empty.
-// snapshots stands for "snap", keptSnapshots for "etcd-snap", and log for "wal". lockedOut means that "snap" is a file.
 type etcdParts struct {
-	snapshots, keptSnapshots, log bool
-	converting, lockedOut         bool
+	snapshots     bool // the directory "snap"
+	keptSnapshots bool // the directory "etcd-snap"
+	log           bool // the directory "wal"; always false after a finished conversion
+	converting    bool // the marker file "converting"
+	lockedOut     bool // "snap" is a regular file
 }
 
 // canStart reports whether etcd could start and would find data.

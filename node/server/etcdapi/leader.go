@@ -74,14 +74,15 @@ func serveOrForward[R any](
 		// During a real election, more attempts would only add load.
 		to, err := l.get(mayRepeat && first)
 		if err == nil {
-			r, err = forward(ctx, to, remote, func(ctx context.Context) error {
-				// This member has lost the leader while the request is in flight. Returning cancels the request, so a
-				// repeatable request first waits until there is a different leader.
+			// giveUp runs if this member loses the leader while the request is in flight. The request is canceled
+			// as soon as giveUp returns.
+			giveUp := func(ctx context.Context) error {
 				if !mayRepeat {
 					return outcome.ErrLeaderChanged
 				}
 				return l.awaitSuccessor(ctx, to.leader, deadline)
-			})
+			}
+			r, err = forward(ctx, to, remote, giveUp)
 		}
 
 		err = etcderr.ToStatus(err)
@@ -278,8 +279,9 @@ func (l *leaderConn) get(orLast bool) (route, error) {
 		return to, outcome.ErrStopped
 	case leader == 0 && (!orLast || l.last.conn == nil):
 		return to, outcome.ErrNoLeader
-	// Either fall back to the last known leader, or the leader has not changed since the last call.
-	case leader == 0 || leaderCtx == l.last.leaderCtx:
+	case leader == 0: // fall back to the last known leader
+		return l.last, nil
+	case leaderCtx == l.last.leaderCtx: // the leader has not changed since the last call
 		return l.last, nil
 	}
 

@@ -141,8 +141,12 @@ func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) 
 	if s.at > 0 {
 		return s.findPast(key)
 	}
-	if err := s.indexWrites(); err != nil || s.deleted.Contains(key) { // a deleted key cannot be put again
+	if err := s.indexWrites(); err != nil {
 		return KeyValue{}, false, err
+	}
+	// No put can follow a range deletion of its key, so the deletion is the key's last write.
+	if s.deleted.Contains(key) {
+		return KeyValue{}, false, nil
 	}
 
 	if own := s.written.Find(key); own != nil {
@@ -176,8 +180,8 @@ func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 	}
 
 	kv, err := s.b.keys.VersionAt(key, s.at)
-	if err == nil && kv.Version == 0 { // the lookup may have stepped over many removed versions
-		// Treat the lookup as a scan of the range that contains only key.
+	if err == nil && kv.Version == 0 {
+		// [key, key+"\x00") is the range that contains only key.
 		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)}, command.PassWork)
 	}
 	return kv, kv.Version > 0, err
@@ -199,31 +203,34 @@ func (s *plannedState) canCount(keys mvcc.Span) bool {
 
 // scanFirst calls f for the first n keys in the span, and returns the number of remaining keys. See rule 3.
 func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
-	// Bound the number of regions that the call may scan: a first region without any live key, then one region for each
-	// of the n keys, and those of the count.
+	// The call scans at most: the region in which the span starts, one more region for each of the n keys, and the
+	// regions of the count. Capping n only prevents an overflow, because addToPass caps the charge anyway.
 	regions := 1 + int(min(n, command.PassWork)) + countedRegions
 	free, err := s.beginScan(keys, regions*command.RegionWork)
-	if err == nil {
-		err = s.indexWrites()
-	}
-	if err == nil && !free { // the count looks up whether each written key is new
-		err = s.addWork(s.written.Count(keys) * command.LookupWork)
-	}
 	if err != nil {
 		return 0, err
 	}
+	if err := s.indexWrites(); err != nil {
+		return 0, err
+	}
+	if !free {
+		// The count below must look up each key that the transaction has written, to see whether the key is new.
+		if err := s.addWork(s.written.Count(keys) * command.LookupWork); err != nil {
+			return 0, err
+		}
+	}
 
-	// Visit the first n keys. After the last of them, move keys.Lo just past it, and stop the scan with ErrStop. If the
-	// scan ends in any other way, it has either failed or left no keys to count.
+	// Visit the first n keys, and leave the rest of the span in keys.
 	if n > 0 {
 		err := s.visitKeys(keys.Lo, keys.Hi, free, func(kv KeyValue) error {
 			n--
 			if err := f(kv); err != nil || n > 0 {
 				return err
 			}
-			keys.Lo = append(bytes.Clone(kv.Key), 0)
+			keys.Lo = append(bytes.Clone(kv.Key), 0) // the next possible key
 			return engine.ErrStop
 		})
+		// Without ErrStop, the scan has either failed, or has found fewer than n keys, so that none remain.
 		if !errors.Is(err, engine.ErrStop) {
 			return 0, err
 		}
@@ -239,33 +246,37 @@ func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error
 // visitKeys calls f for each key that exists in [lo, hi) at s.at. Unless free is set, it charges for the keys according
 // to rule 1. The caller must have called beginScan.
 func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
+	past := s.at > 0
 	// Keys in the ranges that this transaction has deleted are still stored. They are charged, but not passed to f.
-	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
-	// Skip, without a charge, the deleted keys that another member may not visit: all of them in a scan of the present,
-	// and those that GC may have removed in a scan of the past.
+	hidesDeleted := !past && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
+
+	// visit receives the newest version of each key, even in a scan of the past.
 	visit := func(newest *KeyValue) (err error) {
-		deletedBefore := newest.Version == 0 && (s.at <= 0 || newest.ModRevision <= s.b.meta.Compacted)
-		if deletedBefore {
+		// These are the cases that the table of rule 1 does not count: another member may not see the deletion.
+		uncounted := newest.Version == 0 && (s.at <= 0 || newest.ModRevision <= s.b.meta.Compacted)
+		if uncounted {
 			return nil
 		}
 
 		kv, work := *newest, command.KeyWork(len(newest.Key))
-		if s.at > 0 && kv.ModRevision > s.at {
+		if past && kv.ModRevision > s.at { // the key has changed since, so look up its older version
 			kv, err = s.b.keys.VersionAt(kv.Key, s.at)
 			work += command.LookupWork
 		}
 		if err == nil && !free {
 			err = s.addWork(work)
 		}
-
-		exists := kv.Version > 0 && (!hidesDeleted || !s.deleted.Contains(kv.Key))
-		if err != nil || !exists {
+		if err != nil {
 			return err
+		}
+
+		if kv.Version <= 0 || (hidesDeleted && s.deleted.Contains(kv.Key)) {
+			return nil
 		}
 		return f(kv)
 	}
 
-	if s.at > 0 {
+	if past {
 		return s.b.keys.ScanAll(lo, hi, visit)
 	}
 	if err := s.indexWrites(); err != nil {
