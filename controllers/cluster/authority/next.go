@@ -273,7 +273,9 @@ func (s *State) issue(in Input, provided userSecrets) (err error) {
 
 // issueClients creates and renews the certificates of the wanted clients, in.Clients, and forgets the other clients.
 func (s *State) issueClients(in Input) (err error) {
-	s.grant(in)                                      // gives each new client a grant, and ends the grants of removed clients
+	// Give each new client a grant, and end the grants of removed clients.
+	s.grant(in)
+
 	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is no list, and then nothing is revoked
 	for name, leaf := range in.Clients {
 		chain := parse(s.Clients[name].Cert)
