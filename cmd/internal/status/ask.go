@@ -221,7 +221,7 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 func explainAbsence(asked Member) string {
 	switch {
 	case asked.isConverting():
-		return fmt.Sprint(asked.Report.Conversion)
+		return asked.Report.Conversion
 	case asked.Report == nil:
 		return asked.NoAnswerReason
 	case asked.Report.State == admin.StateUnjoined:
