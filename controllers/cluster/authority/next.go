@@ -67,7 +67,7 @@ func Next(stored *State, in Input) (*State, error) {
 }
 
 // initialState returns a state with new CAs, for a new cluster or after the stored state was lost. After a loss, the
-// cluster's Secrets still hold the old CAs' certificates, though not their keys. initialState keeps trusting those CAs,
+// cluster's Secrets still hold the old CAs' certificates. initialState keeps trusting those CAs,
 // so that they are replaced as in a normal rotation.
 //
 // If the Secrets were copied from another cluster, it keeps only the client mode. Their certificates identify the other

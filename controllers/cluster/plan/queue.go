@@ -64,7 +64,7 @@ func (o Observation) DependsOnOthers(want Spec) bool {
 
 // orStartOfRollout starts the cluster's turn if it can. s is the step that the planner has chosen otherwise. The result
 // is a step that writes status.rollout if the cluster is queued, no other cluster blocks it, and s only waits or does
-// nothing. In all other cases, the result is s.
+// nothing. Otherwise, and in the two cases below, the result is s.
 func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	stopped := want.Paused || want.Deleting || want.Replicas == 0
 	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) {
@@ -77,6 +77,7 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	//     the cluster may turn out to be healthy.
 	//   - The cluster is down, for example while its nodes are starting. The planner replaces Pods that do not run all
 	//     at once (deleteDeadPods), so all members would get the untried image together.
+	//
 	// A stalled operation does not count as busy, because it will not end by itself. The cluster then starts as an
 	// unhealthy one.
 	busy := s.Operation != "" && s.Stalled == ""

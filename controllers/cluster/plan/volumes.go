@@ -97,8 +97,8 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 }
 
 // expandVolumes is the rule that raises the requested size of the claims, one claim per step. If the API server rejects
-// the size for one claim (Claim.Refusal), no claim is expanded. The exception
-// is a claim that a StorageClass change is about to replace anyway.
+// the size for one claim (Claim.Refusal), no claim is expanded. The exception is a claim that a StorageClass change is
+// about to replace anyway.
 //
 // The rule does not wait for the volumes to grow, so that lost members can be replaced in the meantime. It needs no
 // quorum, because a full disk may be the cause of an outage.

@@ -228,9 +228,9 @@ func (p *prunePlan) needsDelta(c *Catalog, d format.Delta) bool {
 			continue
 		}
 		known = true
-		// A branch outside p.series has no entries in these maps, and so keeps all its deltas.
+
 		// A branch whose archive is kept needs the deltas after its oldest kept backup, and the delta that a writer
-		// would continue from.
+		// would continue from. A branch outside p.series has no entries in these maps, and so keeps all its deltas.
 		isAtEnd := format.CompareDeltas(d, p.resumeDelta[b]) >= 0
 		if !p.archiveExpired[b] && (!d.Precedes(p.oldestKept[b]) || isAtEnd) {
 			return true
