@@ -22,10 +22,15 @@ import (
 // RaftBackup objects. It has two conditions: Ready reports whether the schedule is valid, and BackingUp reports whether
 // its backups succeed.
 //
-// A RaftBackup is unfinished until it is complete or has failed. An unfinished RaftBackup is "pending" if something
-// blocks it from running, and otherwise it is running. Its "record" is an annotation with its original identity,
-// creation time and final status. The record survives when a tool such as Velero restores the object without its
-// status.
+// A RaftBackup is in one of four states. The first two are "unfinished":
+//
+//	pending    something blocks it from running; a newer backup replaces it
+//	running    a newer backup waits for it
+//	complete
+//	failed
+//
+// A tool such as Velero restores objects without their status, and with a new creation time. Each RaftBackup therefore
+// has a "record": an annotation with its original identity, creation time and final status.
 
 // The number of finished RaftBackup objects that are kept per schedule. Deleting one does not delete the stored backup.
 const (
@@ -54,6 +59,7 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 		return scheduleInterval, nil
 	}
 
+	// Most reconciles have nothing to do. Only the others pay for an uncached list of the backups.
 	if now := time.Now(); c.isIdle(ctx, s, now) {
 		return nextReconcile(s, now), nil
 	}
@@ -136,7 +142,15 @@ func lastRun(s *api.RaftBackupSchedule) time.Time {
 	return cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 }
 
-// runIfDue creates a RaftBackup if one is due, sets the times in the status, and returns the BackingUp condition.
+// runIfDue creates a RaftBackup if one is needed, sets the times in the status, and returns the BackingUp condition.
+// The first matching row applies:
+//
+//	a run is due   existing backups                         action
+//	yes            an earlier backup is running             none; the run stays due
+//	yes            any other                                create the backup for the due time
+//	no             the newest is pending with an old spec   create a backup now, with the current spec
+//
+// A pending backup that is overtaken in this way is marked as failed by the next reconcile (failReplaced).
 func (c *Controller) runIfDue(
 	ctx context.Context,
 	s *api.RaftBackupSchedule,
@@ -231,19 +245,21 @@ func hasScheduledName(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasPrefix && err == nil
 }
 
-// isOldRun reports whether b is an old RaftBackup that was applied again without its record, rather than a new run.
-// That is the case if b is the schedule's last successful backup, or if it is older than both that backup and the
-// schedule's last run. Names end with a timestamp, so they sort by time.
+// isOldRun reports whether b is an old RaftBackup that someone has applied again without its record. Such a backup must
+// not prune, or count as one of the schedule's runs. Names end with a timestamp, so they sort by time:
 //
-// Both comparisons are needed because, after the schedule is edited, a new run may have an earlier time than the last
-// successful backup.
+//	last success  last run  b      old?
+//	12:00         13:00     11:00  yes
+//	12:00         13:00     12:00  yes: it has already succeeded
+//	12:00         13:00     13:00  no
+//	12:00         11:30     11:30  no: after an edit of the schedule, a new run can precede the last success
 func isOldRun(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))
 }
 
-// belongsTo reports whether b, which has the schedule's label, is part of the schedule's history. RaftBackups that were
-// restored together with the schedule have no owner reference, and are recognized by their name and record.
+// belongsTo reports whether b, which has the schedule's label, is part of the schedule's history. The label alone
+// proves nothing, because anyone can copy it.
 func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	r, _ := recordOf(b)
 	if r.Unscheduled {
@@ -252,6 +268,8 @@ func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	if metav1.GetControllerOf(b) != nil {
 		return metav1.IsControlledBy(b, s)
 	}
+	// A RaftBackup that was restored together with the schedule has no owner reference. Recognize it by its name and
+	// its record.
 	return hasScheduledName(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
 }
 
@@ -291,7 +309,9 @@ func (c *Controller) failReplaced(ctx context.Context, newestFirst []api.RaftBac
 	return nil
 }
 
-// recordHistory records the newest complete backup in the status, and counts the failures that are not counted yet.
+// recordHistory records the newest complete backup in the status, and counts the failures that are not counted yet. It
+// goes from the oldest backup to the newest, so LastFailedTime and LastFailedBackup tell how far earlier calls have
+// counted.
 func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup) {
 	for _, b := range slices.Backward(newestFirst) {
 		// Timestamps have a resolution of one second, so break ties by name, as listBackups does.
@@ -313,6 +333,7 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 // outcome derives the BackingUp condition from the schedule's backups. The newest finished or pending backup decides.
 func outcome(newestFirst []api.RaftBackup) metav1.Condition {
 	backingUp := scheduled("no backup has finished yet")
+	// Go from the oldest backup to the newest, so that newer backups overwrite the condition.
 	for _, b := range slices.Backward(newestFirst) {
 		switch {
 		case isComplete(&b):
@@ -386,8 +407,8 @@ func listBackups(
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), strings.Compare(b.Name, a.Name))
 	})
 
-	// A backup's status lists the older backups that it has pruned. The newest come first, so pruned is complete by the
-	// time that the loop reaches those backups.
+	// A backup's status lists the older backups that it has pruned. The loop goes from the newest to the oldest, so it
+	// knows that a backup was pruned before it reaches that backup.
 	var pruned []string
 	complete, failed := 0, 0
 	for _, b := range list.Items {

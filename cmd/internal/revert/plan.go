@@ -11,9 +11,12 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// This file plans a revert by comparing three states of each key: old is the state to return to, base is the state at
-// the revision of the plan, and live is the latest state. A revert undoes the changes from old to base, and leaves
-// later changes alone. For example:
+// A revert undoes a mistake, such as an accidental deletion, with ordinary writes. This file plans those writes by
+// comparing three states of each key:
+//
+//	old (before the mistake) -> base (the revision of the plan) -> live (now)
+//
+// A revert undoes the changes from old to base, and leaves later changes alone. For example:
 //
 //	old  base  live  action
 //	1    -     -     create the key with the value 1
@@ -50,7 +53,8 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 	return a.Lease == b.Lease && bytes.Equal(a.Value, b.Value)
 }
 
-// plan describes how to revert target to a state of source. The two are the same store unless --from is set.
+// plan describes how to revert target to a state of source. The two are the same cluster unless --from is set, which
+// specifies a copy of target that was restored from a backup.
 type plan struct {
 	source, target *store
 	oldRevision    int64 // a revision of source
@@ -168,12 +172,16 @@ func leaseReason(r row) string {
 // compare reads the three states and builds the plan.
 //
 // It also guards against a wrong --from cluster, such as an unrelated cluster or a newer one. A restore preserves the
-// revisions of keys. If a genuine copy has a key at revision 70, it therefore contains all writes up to 70, and every
-// version that only the target has must be newer than 70. The target must also have reached revision 70. If either
-// condition fails, compare returns an error, or only warns with --deleted-only.
+// revisions of keys. A genuine copy with a key at revision 70 therefore has all writes up to 70:
 //
-// Keys with a lease are ignored in this check, because they expire in the copy. The check cannot detect an unrelated
-// source whose keys are all older than the target's.
+//	newest key in the source   the target                                      the source is
+//	70                         differs only in keys written at 71 or later     plausible
+//	70                         has a key from revision 60 that differs         wrong: a copy would have that write
+//	70                         has only reached revision 65                    wrong: it is ahead of the target
+//
+// For a wrong source, compare returns an error, or only warns with --deleted-only. Keys with a lease are ignored in
+// this check, because they expire in the copy. The check cannot detect an unrelated source whose keys are all older
+// than the target's.
 func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
 	oldestOnlyInTarget := p.baseRevision + 1

@@ -9,9 +9,12 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// clientModes are the TLS modes of the client port, from the most open to the strictest. Members may use different
-// modes at the same time only if the modes are adjacent in this list. The peer and admin ports have no mode: they
-// always require TLS.
+// clientModes are the TLS modes of the client port, from the most open to the strictest: Disable accepts only plain
+// text, Allow accepts both, and Require accepts only TLS. The peer and admin ports have no mode: they always require
+// TLS.
+//
+// The operator publishes the mode in a Secret, which the members load at different times. No client could talk to all
+// members if some used Disable and others Require. The mode therefore changes by one step at a time.
 var clientModes = []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
 
 // wantedMode returns the client mode that the spec asks for.
@@ -31,7 +34,12 @@ func firstMode(in Input) pki.Mode {
 }
 
 // advanceMode moves the client mode at most one step toward the wanted mode. s.Mode is the mode that the operator
-// publishes, and s.ConfirmedMode is the newest mode that all members have loaded.
+// publishes, and s.ConfirmedMode is the newest mode that all members have loaded. The steps and their conditions are:
+//
+//	Disable -> Allow     all members have confirmed Disable
+//	Allow -> Require     all members have confirmed Allow, or Require is still the confirmed mode
+//	Require -> Allow     see mayLeaveRequire
+//	Allow -> Disable     all members have confirmed Allow, and have loaded the current Secret
 func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 

@@ -10,14 +10,21 @@ import (
 // This file has the planner's rules for replacing Pods. A rule returns the operator's next step and true, or false if
 // it does not apply. Step.wait returns a step that only waits, and true, so it also keeps the later rules from running.
 //
-// The "budget" is the PodDisruptionBudget. A member is "impaired" if it reports that it is unhealthy, other than
-// because it is starting. A Pod is "held back" if its member is ready but the Pod is not (see isHeldBack).
+// The "budget" is the PodDisruptionBudget, which normally requires a quorum of ready Pods. An eviction respects the
+// budget, and a deletion bypasses it. A member is "impaired" if it reports that it is unhealthy, other than because it
+// is starting. A member "keeps up" if it replies to the leader and has caught up. A Pod is "held back" if its member is
+// ready but the Pod is not (see isHeldBack).
 
 // rollingUpdate is the rule that replaces Pods with an outdated revision, one at a time, in the order of nextToUpdate.
-// The leader transfers leadership before it is replaced.
+// With three members, of which db-2 is next:
 //
-// Normally a Pod is replaced only when all other members are healthy. So that a fix can reach several impaired members,
-// healthObstacle makes an exception if the Pod's own member is unhealthy and enough voters remain without it.
+//	db-0      db-1      db-2      step
+//	healthy   healthy   healthy   replace db-2; if it leads, transfer leadership first
+//	healthy   starting  healthy   wait for db-1
+//	healthy   impaired  healthy   wait for db-1
+//	healthy   impaired  impaired  replace db-2 if db-0 and db-1 still replicate: the update may be the fix
+//
+// healthObstacle decides the last two cases.
 func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	next, ok := nextToUpdate(seen, leader)
 	if !ok {
@@ -38,6 +45,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: "+
 			"too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
+	// Recreates lists the objects that Kubernetes must create again after this step.
 	s.Recreates.Claim = claim.Terminating
 
 	disrupted := seen.memberIDs(func(p Pod) bool { return p.Name == next.Name })
@@ -138,9 +146,13 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 	return Step{}, false
 }
 
-// nextToUpdate returns the Pod with an outdated revision that should be replaced next, or false if there is none. A Pod
-// that is terminating or not ready goes first, because replacing it costs no availability. However, a Pod that is only
-// held back has a working member, so it waits for the unhealthy members.
+// nextToUpdate returns the Pod with an outdated revision that should be replaced next, or false if there is none:
+//
+//  1. A Pod that is terminating or not ready goes first, because replacing it costs no availability. A held-back Pod
+//     has a working member, so it does not count here while an outdated Pod is impaired.
+//  2. The other Pods follow in the order of firstToDisrupt: impaired members, then followers, then the leader.
+//
+// Among equal Pods, the highest ordinal goes first, as in a StatefulSet.
 func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	outdated := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool { return !seen.outdated(p) })
 	anyImpaired := slices.ContainsFunc(outdated, Pod.isImpaired)

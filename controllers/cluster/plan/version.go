@@ -13,7 +13,15 @@ import (
 
 // This file decides which image the members run, and rejects unsupported upgrades and rollbacks. It distinguishes the
 // release version of a member, such as 0.3.1, from the cluster version, such as 0.2, which is the minor version whose
-// behavior all members follow. The cluster version rises only when an upgrade is finalized (see finalize.go).
+// behavior all members follow. An upgrade has two steps:
+//
+//	                 releases   cluster version   rollback to 0.2.x
+//	before           0.2.5      0.2
+//	rolled out       0.3.1      0.2               possible
+//	finalized        0.3.1      0.3               impossible
+//
+// Observation.Persisted is the status that an earlier reconcile has stored. For a Pod p, p.Version comes from the image
+// tag, and p.Report is the member's own answer, or nil if the member does not respond.
 
 // minorOf returns the minor version of a three-part version, for example 1.2 for v1.2.3-rc_1. It returns nil for any
 // other text, because image tags need not be semantic versions. Patch releases of the same minor version are compatible
@@ -67,6 +75,7 @@ func (o Observation) clusterVersion() string {
 // UnsupportedUpgrade explains why the members must not be updated to the version wanted, or returns "" if they may.
 // want is used only for the names in a suggested command. With the cluster version 0.2:
 //
+//	wanted          result
 //	0.1.x           rejected: a finalized upgrade cannot be rolled back
 //	0.2.x, 0.3.x    allowed
 //	0.4.x           rejected, unless some member already runs 0.4, so that its rollout can be completed
@@ -133,10 +142,14 @@ func (o Observation) hasCustomTags() bool {
 	})
 }
 
-// Image returns the image that the members should run. That is the image in the spec, unless it is rejected, queued or
-// deferred. In those cases it is the last image with which all members were healthy, so that the rest of the spec can
-// still take effect. The StatefulSet's image is only the second choice, because it may be a manual edit or a failed
-// release.
+// Image returns the image that the members should run. That is the image in the spec, with three exceptions:
+//
+//   - It is rejected (UnsupportedUpgrade).
+//   - It is queued: it is the operator's new default image, and this cluster's turn has not come yet (IsQueued).
+//   - It is deferred until a recovery or restore has finished (deferredImage).
+//
+// The result is then the last image with which all members were healthy, so that the rest of the spec can still take
+// effect. The StatefulSet's image is only the second choice, because it may be a manual edit or a failed release.
 func (o Observation) Image(want Spec) string {
 	if UnsupportedUpgrade(want, want.Version, o) != "" || o.IsQueued(want) || o.deferredImage(want) != "" {
 		return cmp.Or(o.Persisted.Image, o.templateImage(), want.Image)
@@ -153,10 +166,14 @@ func (o Observation) unprovenImage(want Spec) string {
 	return want.Image
 }
 
-// deferredImage computes status.deferredImage. A recovery, an in-place restore and its cancellation start all members
-// at once. They therefore defer an untried image until the cluster serves clients, so that a rolling update can try it
-// on one member first. If the user changes the image again, the change takes effect immediately, because it may be the
-// fix for a failing restore.
+// deferredImage returns the image in the spec if it must not be used yet, and "" otherwise.
+//
+// A recovery, an in-place restore and its cancellation start all members at once, so a bad image would break them all.
+// When such an operation starts, it stores an untried image in status.deferredImage. This function keeps the deferral
+// until the cluster serves clients, after which a rolling update tries the image on one member first.
+//
+// If the user changes the image again, the change takes effect immediately, because it may be the fix for a failing
+// restore.
 func (o Observation) deferredImage(want Spec) string {
 	if o.Persisted.DeferredImage != want.Image {
 		return ""
@@ -279,8 +296,9 @@ func commonVersion(seen Observation) string {
 	return cmp.Or(common, seen.Persisted.Version)
 }
 
-// withoutRollout hides outdated Pod revisions from the rules while the StatefulSet's template must not be rolled out,
-// because its version is rejected or another field manager has edited it. Otherwise it returns o unchanged.
+// withoutRollout prevents the rollout of a bad StatefulSet template. A template is bad if its version is rejected, or
+// if another field manager has edited it. In the returned copy of o, all Pods then appear to be up to date, so no rule
+// replaces them. With a good template, o is returned unchanged.
 func (o Observation) withoutRollout(want Spec) Observation {
 	set := o.StatefulSet
 	withheld := set != nil && (set.Edited || UnsupportedUpgrade(want, set.Version, o) != "")

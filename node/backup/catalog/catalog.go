@@ -16,9 +16,17 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// Catalog is the result of listing one cluster's directory in a repository. The usable backups and deltas are sorted
-// into branches, each of which is one history of the cluster. The catalog also records the objects that cannot be used,
-// so that restores can warn about them, and pruning can avoid deleting data that they may need.
+// Catalog is the result of listing one cluster's directory in a repository. The directory holds three kinds of object:
+//
+//   - A snapshot has the data of one backup.
+//   - A manifest describes one backup and refers to its snapshot. It is written last, and makes the backup exist.
+//   - A delta has the changes in a range of revisions. All deltas together are the archive.
+//
+// The usable backups and deltas are sorted into branches. A branch is one history of the cluster, and a rollback starts
+// a new branch. A backup or delta is Suspect if its data is missing, has the wrong size, or has failed a check.
+//
+// The catalog also records the objects that cannot be used, so that restores can warn about them, and pruning can avoid
+// deleting data that they may need.
 type Catalog struct {
 	Cluster string
 	// Branches are sorted by number.
@@ -28,16 +36,20 @@ type Catalog struct {
 	keys format.Keys
 	// partial is set if some deltas that precede the newest backups were omitted to save memory.
 	partial bool
-	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted.
+	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted. Pruning uses it
+	// to tell whether a plan would delete any delta.
 	firstDeltas map[int]format.Delta
 	// ancestors lists the clusters that this cluster was restored or recovered from, nearest first.
 	ancestors []string
-	// abandoned and predecessors are the unions of the corresponding fields of all manifests.
+	// abandoned lists the clusters that a user has replaced with this cluster, in an in-place restore or a recovery.
+	// predecessors lists the still earlier clusters that preceded those and the ancestors. Both are collected from all
+	// manifests.
 	abandoned, predecessors []string
 	// lineage has the same value in all catalogs of related clusters. See linkLineages.
 	lineage string
-	// unverified is the same cluster, listed without signature verification. It is only set for a writer whose key has
-	// not signed any of the cluster's objects yet, such as after a key change.
+	// unverified is the same cluster, listed without signature verification. Only RecentCatalog sets it, if no trusted
+	// key has signed anything yet, as after a key change. The writer would otherwise see an empty directory, and would
+	// not know which branch numbers are taken.
 	unverified *Catalog
 
 	// listErr is set if the cluster's directories cannot be listed. The catalog is empty in that case.
@@ -64,7 +76,7 @@ func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return r.catalogs(ctx, math.MaxInt)
 }
 
-// catalogs is like Catalogs, but passes earlierDeltas to catalog.
+// catalogs is like Catalogs, but limits the number of deltas. See listDeltas for earlierDeltas.
 func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog, error) {
 	ids, err := r.Clusters(ctx)
 	if err != nil {
@@ -90,9 +102,10 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 	return all, nil
 }
 
-// Catalog lists one cluster. It downloads all manifests, but only the few deltas inside which a backup or another delta
-// ends. Unusable objects are recorded in the catalog and cause no error. Catalog returns an error if the object store
-// fails.
+// Catalog lists one cluster. It downloads all manifests. A delta is normally judged by its name alone, and is
+// downloaded only if a backup or another delta ends in the middle of it.
+//
+// Unusable objects are recorded in the catalog and cause no error. Catalog returns an error if the object store fails.
 func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
 	return r.catalog(ctx, cluster, math.MaxInt)
 }
@@ -223,8 +236,14 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 	return nil
 }
 
-// listDeltas returns the trusted deltas in sorted order. Of the deltas that precede a branch's newest backup, it
-// returns only the last keep. It also sets untrustedDeltas, firstDeltas and partial in c.
+// listDeltas returns the trusted deltas in sorted order. Of the deltas that precede a branch's newest intact backup, it
+// returns only the last keep. For example, with keep = 2:
+//
+//	listed     d1 d2 d3 d4 (newest backup) d5 d6
+//	returned         d3 d4                 d5 d6
+//
+// It also sets untrustedDeltas, firstDeltas and partial in c. In the example, the first delta is d1, and partial is
+// true.
 func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
 ) ([]format.Delta, error) {
@@ -324,8 +343,8 @@ func (c *Catalog) NewestBranch() *Branch {
 	return c.Branches[len(c.Branches)-1]
 }
 
-// NewestEnd returns the last revision of NewestBranch as a one-element slice for HeadOf, or nil if there are no
-// branches.
+// NewestEnd returns the last revision of NewestBranch, or nil if there are no branches. The result is a slice because
+// HeadOf takes a list of revisions.
 func (c *Catalog) NewestEnd() []int64 {
 	if b := c.NewestBranch(); b != nil {
 		return []int64{b.End.Revision}

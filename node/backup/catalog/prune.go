@@ -86,10 +86,14 @@ func (p Pruned) Describe(r Repository, err error) string {
 // expired backups, the leftovers of failed backups, and the deltas that precede the oldest remaining backup of any
 // schedule. It deletes each manifest before its snapshot, so that an interruption never leaves an incomplete backup.
 //
-// The branches that newest's branch has replaced are pruned as if they were its older part. They may belong to an
-// earlier cluster, from which the current cluster was restored. However, the current cluster might be only a test
-// restore of a cluster that is still in use. An earlier cluster is therefore pruned only after the current cluster has
-// two backups of the schedule, and the earlier cluster has missed a backup and uploaded no new data.
+// The branches that newest's branch has replaced are pruned as if they were its older part. For example, cluster B was
+// restored from cluster A, and keep.Count is 3:
+//
+//	backups   A1       A2       A3     B1     B2 (newest)
+//	result    deleted  deleted  kept   kept   kept
+//
+// However, B might be only a test restore, while A is still in use. A is therefore pruned only after B has two backups
+// of the schedule, and A has missed a backup and uploaded no new data. findSeries decides that.
 //
 // Prune is conservative about objects that it cannot read:
 //   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
@@ -101,8 +105,8 @@ func (p Pruned) Describe(r Repository, err error) string {
 // If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
 // of one object, Prune still deletes the other objects.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
-	// catalogs[0] lists newest's cluster, and series[0] is newest's branch. The other elements are those that they
-	// replaced.
+	// series holds newest's branch, followed by the branches that it has replaced. catalogs holds the listings of their
+	// clusters, starting with newest's cluster.
 	catalogs, series, err := r.findSeries(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
@@ -110,6 +114,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	if err := catalogs[0].laterReleaseError(); err != nil {
 		return Pruned{}, err
 	}
+	// Open each snapshot briefly, and flag the unreadable ones as Suspect, so that they do not count as kept backups.
 	for _, c := range catalogs {
 		if err := r.probeSnapshots(ctx, c); err != nil {
 			return Pruned{}, err
@@ -135,6 +140,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 func (r Repository) planVerified(
 	ctx context.Context, catalogs []*Catalog, series []*Branch, newest format.Manifest, keep Keep,
 ) (*prunePlan, error) {
+	// Cache the results of verifications, so that planning again does not download a snapshot again.
 	r.Verdicts = cmp.Or(r.Verdicts, &Verdicts{})
 
 	// The caller's manifest lacks the fields that a listing sets, such as Suspect, so use the listed copy.

@@ -15,6 +15,10 @@ import (
 // The archive consists of deltas, each of which holds the changes in a range of revisions. A restore loads a backup,
 // called its base, and replays the later deltas. A branch is one history of a cluster. An orphan is a snapshot object
 // that belongs to no backup manifest.
+//
+// There are three kinds of backup: a scheduled backup comes from a backup schedule, a manual backup from a user, and an
+// automatic backup from the leader, which needs a base for the archive. This file prunes a cluster that has no
+// scheduled backups.
 
 // Schedule returns the schedule of the cluster's oldest scheduled backup, or "" if there are no scheduled backups.
 func (c *Catalog) Schedule() string {
@@ -26,7 +30,8 @@ func (c *Catalog) Schedule() string {
 	return ""
 }
 
-// ArchiveBackups returns the backups that leaders took automatically, as bases for this branch's archive.
+// ArchiveBackups returns the automatic backups that were taken in this branch, oldest first. Their manifests have the
+// reserved schedule name format.AnySchedule.
 func (b *Branch) ArchiveBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
 }
@@ -38,9 +43,11 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 // The period ends at the newest automatic backup, so nothing expires while backups are failing. For example, with a
 // period of 8 days:
 //
-//	age in days  20       15      12       9        5        0
-//	backup       archive  manual  archive  archive  archive  archive
-//	             deleted  kept    deleted  kept     kept     kept    restoring day 8 needs the backup of day 9
+//	age in days  20         15      12         9          5          0
+//	backup       automatic  manual  automatic  automatic  automatic  automatic
+//	result       deleted    kept    deleted    kept       kept       kept
+//
+// The backup of day 9 is kept as the base for restoring day 8. The deltas before it are deleted.
 //
 // A manual backup is never used as the start of the archive, because its owner may delete it. Nothing is deleted if the
 // cluster has a scheduled backup, because only the schedule knows its retention policy. Nothing is deleted either while
@@ -53,6 +60,7 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 	if err != nil {
 		return Pruned{}, err
 	}
+	// Normally exactly one branch has not been replaced by another branch.
 	newest := unreplaced(c.Branches)
 	if c.Schedule() != "" || len(newest) != 1 {
 		return Pruned{}, nil
@@ -87,9 +95,10 @@ func (r Repository) planArchivePrune(
 	}
 	newest := backups[len(backups)-1]
 
-	// Find the first backup within the period. Objects cannot be deleted during the store's lock period, so that is the
-	// minimum. The object store's clock (Stored) or a leader's clock (Started) may have jumped, so a backup must be old
-	// according to both.
+	// Find the first backup within the period. There always is one, because newest has the age 0.
+	//
+	//   - The period is at least the Object Lock period, during which the object store refuses deletions.
+	//   - The object store's clock (Stored) or a leader's clock (Started) may have jumped, so the smaller age counts.
 	firstRecent := slices.IndexFunc(backups, func(m format.Manifest) bool {
 		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
 		return age <= max(period, r.Store.LockPeriod())
@@ -103,6 +112,8 @@ func (r Repository) planArchivePrune(
 
 		expired := slices.Clone(backups[:i])
 		slices.Reverse(expired)
+		// The plan keeps the deltas after base. It also keeps the delta from which the leader continues the archive,
+		// even if that delta precedes base.
 		plan := &prunePlan{
 			lockPeriod:  r.Store.LockPeriod(),
 			now:         newest.Stored,
@@ -110,7 +121,9 @@ func (r Repository) planArchivePrune(
 			oldestKept:  map[*Branch]format.Manifest{b: base},
 			resumeDelta: map[*Branch]format.Delta{b: b.findResumeDelta()},
 		}
-		// If no backup and no delta would be deleted, skip the expensive verification of the base.
+		// Verifying the base means downloading it, so skip that if no backup and no delta would be deleted. The plan
+		// must not rely on an unverified base. Without an oldestKept entry, it keeps all deltas and deletes only
+		// orphans.
 		if len(expired) == 0 && !plan.cutsArchive(c) {
 			delete(plan.oldestKept, b) // only orphans are deleted
 			return plan, nil

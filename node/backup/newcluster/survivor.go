@@ -26,8 +26,9 @@ type Survivor struct {
 	Member raft.MemberID
 	// Cluster is the ID of the new cluster. 0 generates a random ID.
 	Cluster raft.ClusterID
-	// Bump determines how far the revision is raised. The store is then compacted at the new revision, so that no
-	// watcher or cache keeps a write that only other members had, and all leases become non-renewable.
+	// Bump determines how far the revision is raised. Clients may have seen writes that only the lost members had, and
+	// those revisions must not be used again. The store is compacted at the new revision, which makes watchers and
+	// caches read everything again. All leases also become non-renewable.
 	Bump Bump
 	// Warn, if not nil, is called for anything that the new cluster may lack in addition to the other members' writes.
 	Warn func(text string)
@@ -65,7 +66,16 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	return dir.Identity(), nil
 }
 
-// convertSurvivor checks the directory's identity, and converts the directory unless an earlier call has done so.
+// convertSurvivor checks the directory's identity, and converts the directory unless an earlier call has done so. A
+// conversion replaces both IDs, so they show how far an earlier call has come. For a request to turn member m of
+// cluster OLD into cluster NEW:
+//
+//	the directory has                    action
+//	OLD, m                               convert it
+//	OLD, another member                  fail: wrong volume
+//	NEW, marked as unfinished            convert it again, whatever its member ID is
+//	NEW, another member                  nothing: an earlier call has succeeded
+//	NEW, m                               fail: the caller has passed the old cluster's ID as NEW
 func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 	unfinished, err := dir.NewClusterUnfinished()
 	if err != nil {
@@ -74,7 +84,6 @@ func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 	id := dir.Identity()
 
 	if id.Cluster == s.Cluster && !unfinished {
-		// A successful call also replaces the member ID. If the ID is still the old one, s.Cluster is the old cluster.
 		if id.Member == s.Member {
 			return fmt.Errorf("%v is the ID of the old cluster: choose another one for the new cluster", s.Cluster)
 		}
@@ -151,14 +160,19 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	}
 
 	// Normally the log continues the store, which means that it contains the store's last applied entry. There are two
-	// exceptions: the member stopped between installing a snapshot and resetting its log, or an earlier FromSurvivor
-	// was interrupted after store.Detach. No entry from such a log may be applied.
+	// exceptions:
+	//
+	//   - The member stopped between installing a snapshot and resetting its log.
+	//   - An earlier FromSurvivor was interrupted between the steps 3 and 4.
+	//
+	// No entry from such a log may be applied. Treat it as an empty log that ends after both the old log and the store.
 	continues := restored.Holds(storeEnd)
 	if !continues { // start the new log after both the old log and the store
 		logEnd := restored.Last().Index
 		restored.Entries = nil
 		restored.LogStart.Position = raft.Position{Index: max(logEnd, storeEnd.Index), Term: storeEnd.Term}
 	}
+	// start is where the new log begins: after the old log, in a higher term, and with self as the only voter.
 	self := raft.Member{ID: raft.MemberID(datadir.RandomID()), Name: dir.Identity().Name, PeerAddress: s.PeerAddress}
 	start, err := raft.NewCluster(restored, self)
 	if err != nil {
@@ -173,8 +187,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// All checks have passed. Record the old cluster ID in the store before it is removed from the directory's
-	// identity.
+	// All checks have passed, and step 1 follows. First record the old cluster ID in the store, because step 1 removes
+	// it from the directory's identity.
 	if err := store.AddAncestor(uint64(dir.Identity().Cluster)); err != nil {
 		return err
 	}
@@ -188,7 +202,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		}
 	}
 
-	// No log entry raises the revision, so new members must receive the state as a snapshot.
+	// Step 3. No log entry raises the revision, so new members must receive the state as a snapshot.
 	raised, err := s.Bump.Raise(int64(store.Revision()), time.Now())
 	if err != nil {
 		return err
@@ -197,6 +211,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
+	// Step 4.
 	if log == nil {
 		err = createLog(dir, start)
 	} else {
@@ -217,9 +232,11 @@ func checkNoDamage(dir *datadir.Dir) error {
 	return fmt.Errorf("the member has marked its store as damaged: %s: %w", reason, kv.ErrCorrupt)
 }
 
-// checkVersions returns an error if this release cannot apply one of the entries. The store's version is not
-// sufficient, because the store may predate the finalization of an upgrade. Only the newest entries include their
-// payload, which is enough, because versions never decrease along the log.
+// checkVersions returns an error if this release cannot apply one of the entries. Opening the store has not ruled that
+// out, because an entry that is not applied yet can finalize an upgrade.
+//
+// wal.Open loads the payload only for the newest entries. Checking those is enough, because versions never decrease
+// along the log.
 func checkVersions(entries []raft.Entry) error {
 	for _, e := range entries {
 		if err := command.CheckVersion(storeEntry(e).Command, version.Supported()); err != nil {

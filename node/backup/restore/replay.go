@@ -28,7 +28,8 @@ import (
 // A branch is one history of the cluster: after a rollback, the cluster reuses revisions and starts a new branch.
 //
 // Leases, users and roles have no events. Instead, each delta has a header with the lease TTLs, the successive versions
-// of the users and roles, and marks. A mark records the revision and the version of the users at a given second.
+// of the users and roles, and marks. A mark records the revision and the version of the users at a given second. In
+// this file, "users" always includes the roles.
 
 // unknownTTL is the TTL in seconds for a lease that ended before the archive could record its real TTL.
 const unknownTTL = 60
@@ -45,8 +46,7 @@ type replayer struct {
 	into       Loader
 	meter      *progress.Meter
 
-	// neededTTLs is the number of TTLs that were in use when ttls was last rebuilt. It exceeds maxTTLs only if
-	// --max-leases was raised.
+	// neededTTLs is the number of TTLs that remained after the last setTTLs. See forgetUnusedLeases.
 	neededTTLs int
 	// position is the store's current revision, with a digest of the history up to that revision. time is the latest
 	// time for which that state is known to include all writes.
@@ -91,6 +91,7 @@ func (r restorer) replay(
 	users, err := p.finalUsers(ctx, base)
 	if err == nil && users != nil {
 		reached.AuthVersion = users.Version()
+		// Backups do not provide the key that signs auth tokens for the new cluster, so generate one.
 		completion.Auth, err = format.WithTokenKey(users, users.Revision(), rand.Text())
 	}
 	return completion, reached, err
@@ -164,11 +165,12 @@ func (p *replayer) replayDelta(delta format.FetchedDelta) error {
 	return p.forgetUnusedLeases()
 }
 
-// forgetUnusedLeases drops the TTLs of leases without keys, once there are more TTLs than a cluster normally has
-// leases. If a later delta attaches a key to such a lease, that delta contains the TTL again.
+// forgetUnusedLeases bounds the memory of p.ttls, which would otherwise collect every lease in the archive. It drops
+// the TTLs of leases without keys. If a later delta attaches a key to such a lease, that delta contains the TTL again.
 //
-// Finding the leases with keys takes a scan of the store. If the last scan left many TTLs, the next scan therefore
-// waits until their number has grown by a quarter.
+// Finding the leases with keys takes a scan of the store, so this normally happens only above maxTTLs. With a raised
+// --max-leases, a scan can leave more TTLs than that, and every delta would cause another scan. The number of TTLs must
+// therefore also have grown by a quarter since the last scan.
 func (p *replayer) forgetUnusedLeases() error {
 	if len(p.ttls) <= max(maxTTLs, p.neededTTLs+p.neededTTLs/4) {
 		return nil
@@ -201,7 +203,8 @@ func (p *replayer) applyHeader(h format.DeltaHeader) (err error) {
 	}
 
 	// Changes to users do not create revisions, so only the marks relate the two. Use the users of the first mark at or
-	// after the target revision. If the delta has no such mark, use the users at its end.
+	// after the target revision. For example, with marks at the revisions 160, 175 and 190, the target 170 gets the
+	// users of the mark at 175. If the delta has no such mark, use the users at its end.
 	users := h.LastAuth()
 	if i := slices.IndexFunc(h.Marks, func(m format.Mark) bool { return m.Revision >= p.route.Revision }); i >= 0 {
 		users = h.Auth[h.Marks[i].Auth]
@@ -230,11 +233,16 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 	return p.into.Compact(last)
 }
 
-// finalUsers returns the users and roles of the route's target state, or nil if the backup already contains them. They
-// depend on the kind of target:
-//   - For a time, the route has already taken them from the mark for that time (route.Users).
-//   - For a revision, any version will do (route.AuthVersion is 0), so the replayed users are used.
-//   - Otherwise the route requires a particular version, which may be newer than the replayed one.
+// finalUsers returns the users of the route's target state, or nil if the backup already contains them. They depend on
+// the kind of target:
+//
+//	target             the route has                users
+//	a time             Users                        those, which come from the mark for that time
+//	a revision         AuthVersion 0 (any version)  those that the backup and the replay have loaded
+//	any other state    a particular AuthVersion     the loaded ones if they have that version, else findUsers
+//
+// The loaded users can be too old in the last case, because a change of users after the last event has no revision, and
+// so the replay stops before it.
 func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.State, error) {
 	route := p.route
 	loadedVersion, loadedBranch := base.AuthVersion, base.Branch

@@ -14,6 +14,11 @@ import (
 
 // SalvageReader reads whatever is still readable in a possibly damaged log, in order to export its data. A member must
 // not run on such a log, because it may lack votes and entries that the member has acknowledged.
+//
+// An entry can be readable and still be wrong, because it was never committed and a later leader has replaced it. The
+// export would then contain a write that never happened. Salvage therefore drops two kinds of entry: those that an
+// unreadable write may have replaced (prepend), and those that the store's snapshot may have replaced
+// (dropUnlessContinues).
 type SalvageReader struct {
 	// Restored describes the log. Its entries are in order, but have gaps where the log is unreadable. Committed
 	// commands are omitted or lack their payload, so use After to get the complete entries.
@@ -93,10 +98,8 @@ func newReader(fsys vfs.FS, dir string, salt uint64) *Log {
 
 // prepend adds those entries of a fragment that the unreadable writes after it cannot have replaced.
 //
-// A valid checksum is not enough, because a new leader may have overwritten an uncommitted entry. The export would then
-// contain a write that never happened. An entry is safe if it was committed, or if the log continues in the same term,
-// because a leader never overwrites its own entries. For example, with a commit index of 4, where 5@2 means index 5 in
-// term 2:
+// An entry is safe if it was committed, or if the log continues in the same term, because a leader never overwrites its
+// own entries. For example, with a commit index of 4, where 5@2 means index 5 in term 2:
 //
 //	4@2 5@2 ? ? 8@2    keeps 4 and 5
 //	4@2 5@2 ? ? 8@3    keeps only 4, because the leader of term 3 may have replaced 5
@@ -114,6 +117,7 @@ func (r *SalvageReader) prepend(f fragment) {
 			continue
 		}
 
+		// Cut the fragment's locations off after e too.
 		runs := slices.DeleteFunc(f.runs, func(x run) bool { return x.first > e.Index })
 		runs[len(runs)-1].last = e.Index
 		r.runs = slices.Concat(runs, r.runs)
@@ -122,9 +126,10 @@ func (r *SalvageReader) prepend(f fragment) {
 	}
 }
 
-// dropUnlessContinues drops all entries unless they are known to follow the store's state. They may not, because the
-// store may have installed a snapshot from a leader whose log differs. The decision depends on the first readable entry
-// at or after the store's index. For a store at 5@2:
+// dropUnlessContinues drops all entries unless they are known to follow the store's state. The store may have installed
+// a snapshot from a leader whose log differs, and the member may have stopped before it reset its own log.
+//
+// The decision depends on the first readable entry at or after the store's index. For a store at 5@2:
 //
 //	5@2 or 6@2          kept: the entry has the store's term
 //	5@1, 5@3 or 6@1     dropped: the entry contradicts the snapshot, which has "overruled" it

@@ -38,8 +38,8 @@ type segment struct {
 	headerOK   bool   // the header is valid
 	firstWrite uint64 // the number of the segment's first write, or unknownWrite (0)
 
-	window  view // the cache for bytesAt
-	scanned view // the cache for scan
+	window  view // the cache for bytesAt, whose results the caller may keep
+	scanned view // the cache for scan, which reuses one buffer
 }
 
 // view is a part of a segment that is in memory. at is the file offset of data[0].
@@ -118,13 +118,19 @@ func (s *segment) corruption(at int64, reason string, args ...any) error {
 }
 
 // bytesAt returns at least n bytes of the segment starting at offset at, or nil if the segment is too short. The bytes
-// stay valid after further reads. Unreadable ranges are returned as zeros (see unreadableReason). Any other read error
-// is stored in replay.readErr, and the result must not be used in that case.
+// stay valid after further reads.
+//
+// It returns no error, so that the code which parses records need not handle any:
+//
+//   - If the disk has lost data, the unreadable pages are returned as zeros, and so fail verification like any other
+//     damage. unreadableReason tells the two apart afterwards.
+//   - Any other read error is stored in replay.readErr. The caller must check that before it acts on what it has read.
 func (s *segment) bytesAt(at, n int64) []byte {
 	return s.viewAt(&s.window, at, n, nil)
 }
 
 // scan is like bytesAt, but for reading a whole segment sequentially. The next call overwrites the returned bytes.
+// scan(at, 1) returns as many bytes as the cache has from at onward.
 func (s *segment) scan(at, n int64) []byte {
 	return s.viewAt(&s.scanned, at, n, s.scanned.data[:0])
 }
@@ -146,8 +152,8 @@ func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	return v.data[at-v.at:]
 }
 
-// readInto fills b from the file, starting at offset from. Unreadable pages become zeros. hole is the reason why a page
-// was unreadable, or "" if all pages were readable.
+// readInto fills b from the file, starting at offset from. Unreadable pages become zeros. lostReason is the reason why
+// a page was unreadable, or "" if all pages were readable.
 func (s *segment) readInto(b []byte, from int64) (hole string) {
 	if s.readPart(b, from) == "" {
 		return ""
@@ -165,7 +171,8 @@ func (s *segment) readInto(b []byte, from int64) (hole string) {
 	return hole
 }
 
-// readPart reads part of the file. If the disk has lost data in that range, lost is the reason, and otherwise "".
+// readPart fills b with a single read. If the disk has lost data in that range, it returns the reason, and otherwise
+// "". It stores any other error in replay.readErr.
 func (s *segment) readPart(b []byte, from int64) (lost string) {
 	n, err := s.file.ReadAt(b, from)
 	switch {
@@ -307,8 +314,9 @@ func (s *segment) clearFrom(at int64) error {
 	}
 	s.replay.tornBytes += end - at
 
-	// Clear the last byte only after the other zeros are durable. If the sync fails, the next Open may read the zeros
-	// from the page cache although the disk still has the records. The remaining byte makes that Open clear the range
+	// Clear the range in two steps: all but the last byte, and after a sync the last byte. Suppose that everything were
+	// cleared at once, and the sync failed. The next Open could read zeros from the page cache and find nothing to
+	// clear, although the disk still has the records. With the last byte left in place, that Open clears the range
 	// again.
 	if err := s.writeZeros(at, end-1); err != nil {
 		return err

@@ -19,9 +19,9 @@ import (
 const (
 	// pollTimeout is the time limit for a whole poll.
 	pollTimeout = 5 * time.Second
-	// joinPollTimeout replaces pollTimeout for a joining member, which cannot proceed without a result. Such a poll
-	// opens two connections to one member, and then two to each member listed in the answer. With TLS, that takes up to
-	// 18 round trips.
+	// joinPollTimeout replaces pollTimeout for a joining member, which cannot proceed without a result. Its poll is
+	// also slower, because it has two stages: it asks one member, and then the members listed in the answer. Each
+	// question takes two connections (see askAt), which with TLS adds up to 18 round trips.
 	joinPollTimeout = 20 * time.Second
 	// maxPolled is the maximum number of addresses that one poll dials.
 	maxPolled = 64
@@ -38,7 +38,7 @@ type PollResult struct {
 	// Refuted is set if no member agrees, and the members that disagree form a quorum together with this member.
 	Refuted bool
 
-	alone bool // discovery works, and no other member of any cluster answers at a known address
+	alone bool // set if discovery has worked, and no other member of any cluster has answered
 }
 
 // Poll asks the members at all known addresses whether the report in q is true. own is this member's current
@@ -48,9 +48,11 @@ func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membersh
 	return p.run(ctx)
 }
 
-// ConfirmAssignment reports whether a quorum of the cluster confirms that id was assigned to this member, which has no
-// cluster yet (see raft.Assignment). If no member answers at a known address, it asks the members that have dialed this
-// member (see Callers).
+// ConfirmAssignment reports whether a quorum of the cluster confirms that id was assigned to this member. An ID is
+// assigned if `member add` ran before this member started (see raft.Assignment). This member has no cluster yet.
+//
+// If no member answers at a known address, ConfirmAssignment falls back to the addresses of the members that have
+// dialed this member (see Callers). They are the last resort, because a dialer can report any address.
 func (t *Transport) ConfirmAssignment(ctx context.Context, cluster raft.ClusterID, id raft.MemberID) bool {
 	p := poll{t: t, cluster: cluster, question: raft.Question{Report: raft.ReportAssigned}, assigned: id}
 	result := p.run(ctx)
@@ -61,9 +63,10 @@ func (t *Transport) ConfirmAssignment(ctx context.Context, cluster raft.ClusterI
 	return result.Confirmed
 }
 
-// pollForDialer runs a poll for a report that arrived on an accepted connection. Only one such poll runs at a time, so
-// that dialers cannot exhaust the file descriptors. ok is false if another poll is already running. A real member will
-// dial again in that case.
+// pollForDialer runs a poll for a report that a peer has made while connecting to this member. Anyone can connect, so
+// only one such poll runs at a time. Otherwise dialers could exhaust the file descriptors.
+//
+// ok is false if no poll ran because another one is running. A real member dials again, and so gets another chance.
 func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
 	if !t.polling.TryLock() {
 		return PollResult{}, false
@@ -88,7 +91,7 @@ type poll struct {
 	question raft.Question
 	own      raft.Membership
 
-	// These two fields are used only by ConfirmAssignment.
+	// These two fields are used only by ConfirmAssignment: the ID to confirm, and the fallback addresses.
 	assigned raft.MemberID
 	callers  []string
 
@@ -96,14 +99,19 @@ type poll struct {
 	replies chan reply
 }
 
-// reply is the result of asking one address. from is 0 if no other member of any cluster answers there.
+// reply is the result of asking one address:
+//
+//	at the address                                     from     Verdict
+//	nobody, this member, or a member without cluster   0        unknown
+//	a member of another cluster                        its ID   unknown
+//	another member of this cluster                     its ID   its answer, or unknown if the request fails
 type reply struct {
 	from raft.MemberID
 	raft.Answer
 }
 
 // run asks all known addresses and counts the replies. Once a quorum confirms the report, it cancels the outstanding
-// requests.
+// requests. Every request sends exactly one reply, even if it fails or is canceled.
 func (p *poll) run(ctx context.Context) (result PollResult) {
 	timeout := pollTimeout
 	if report := p.question.Report; report == raft.ReportAssigned || report == raft.ReportAdded {
@@ -148,9 +156,11 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 	return result
 }
 
-// askVoters returns the membership in which the quorum for reply r is counted. Normally that is this member's own
-// membership. However, a member that was added or removed, or whose store is outdated, may not know the current
-// membership. For those reports askVoters returns the membership from the reply, and asks its members too.
+// chooseVotersAndAsk returns the membership in which a quorum must agree, given the yes in r. Normally that is this
+// member's own membership, whose members have been asked already.
+//
+// However, a member that was added or removed, or whose store is outdated, does not reliably know the current
+// membership. For those reports the membership in r counts, and its members are asked too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
 	mayBeOutdated := []raft.Report{
 		raft.ReportAdded,
@@ -177,6 +187,8 @@ func isOnlyVoter(ctx context.Context, self raft.MemberID, h Handler) bool {
 // askKnown sends the question to all known addresses. It returns an error only if discovery fails.
 func (p *poll) askKnown(ctx context.Context) error {
 	for _, peer := range p.t.Peers() {
+		// Use the peer's last working address, and its addresses in the membership. Ignore the third result, the
+		// address that the peer has reported itself, because a dialer must not choose who is asked.
 		last, hints, _ := p.t.addresses(peer.ID)
 		p.ask(ctx, last)
 		p.ask(ctx, hints...)
@@ -201,7 +213,8 @@ func (p *poll) ask(ctx context.Context, addresses ...string) {
 
 // askAt finds out which member answers at address, and asks the question if that is another member of the cluster.
 func (p *poll) askAt(ctx context.Context, address string) reply {
-	// A question must specify the receiver's member ID, which is not known for an address from discovery.
+	// The first connection only learns who is there. The second one carries the question, and must specify the
+	// receiver's member ID, which is not known for an address from discovery.
 	c, peer, err := p.t.open(ctx, kindIdentity, address, 0)
 	if err != nil {
 		return reply{}
@@ -218,8 +231,9 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 
 	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
 	if err != nil {
-		// If this member really is rolled back or a copy, the handshake fails before it can ask. That failure counts as
-		// a yes.
+		// A peer that considers this member rolled back or a copy refuses the handshake, so the question cannot be
+		// sent. handleRefusal returns the report that such a refusal amounts to, and also isolates this member. If that
+		// is the report in question, the refusal is a yes.
 		if p.t.handleRefusal(peer, err) == p.question.Report {
 			r.Verdict = raft.VerdictYes
 		}
@@ -234,8 +248,8 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 	}
 	r.Answer, _ = readAnswer(c)
 
-	// An earlier ID may have been assigned to this data directory and then removed. A lagging member would still
-	// confirm that earlier assignment, so check that the answer is about the expected ID.
+	// The question only asks whether some ID was assigned to this member. Suppose that ID 7 was assigned and removed,
+	// and the ID to confirm is 8. A lagging member says yes because of 7, which must count as a no.
 	if p.assigned != 0 && r.Membership.AssignedTo(p.t.cfg.Self().Member) != p.assigned {
 		r.Verdict = raft.VerdictNo
 	}

@@ -11,20 +11,23 @@ import (
 )
 
 // All clients share a fixed amount of "request memory". Each connection has an Account that tracks its part, and
-// belongs to a user. This file frees memory for requests that do not fit.
+// belongs to a user. This file frees memory for requests that do not fit. It has two means: ending stalled streams,
+// whose clients have stopped reading or sending, and evicting (closing) connections of a user who holds far more than
+// the requesting user.
 //
-// First it ends stalled streams, whose clients have stopped reading or sending. If that is not enough, it evicts
-// (closes) connections of a user who holds far more than the requesting user. Eviction also enforces the connection
-// limit.
+//	a request that         is helped by
+//	waits for memory       a timer, which ends stalled streams, and evicts after a delay (reclaimMemory)
+//	cannot wait            an immediate eviction (evictFor)
+//	has been rejected      the same timer, which only ends stalled streams, for the client's retry
+//
+// Eviction also enforces the connection limit.
 
 const (
 	// reclaimInterval is how often memory is reclaimed during a shortage.
 	reclaimInterval = 200 * time.Millisecond
 	// stalledAfter is how long a stream must have made no progress before it may be ended to free its memory.
 	stalledAfter = 3 * time.Second
-	// evictAfter delays evictions for a waiting request, because the other user's responses are probably being sent and
-	// will free memory soon. The delay grows with the request: it is RequestTimeout (1 s) plus evictAfter times the
-	// request's fraction of the request memory. For example, a request for a quarter of the memory waits 1 s + 2.5 s.
+	// evictAfter is the part of evictionDelay that grows with the size of the request.
 	evictAfter = 10 * time.Second
 )
 
@@ -124,11 +127,15 @@ func (c *Controller) stalls() (all []StalledStream) {
 }
 
 // endStalls ends streams from the front of stalls until they free the missing bytes. It returns the remaining streams,
-// and whether enough was freed.
+// and whether enough was freed. Ending streams is pointless if that frees less than half of what is missing:
 //
-// Ending streams is pointless if it frees only a small part of what is missing, so endStalls ends none unless they
-// cover at least half. The memory of queued watch events counts towards that half, because any of the streams may be
-// keeping those events in memory.
+//	missing   stalled streams   result
+//	10 MiB    8, 4 and 1 MiB    ends two; covered
+//	10 MiB    4 and 2 MiB       ends both; not covered
+//	10 MiB    3 and 1 MiB       ends none
+//
+// The memory of queued watch events counts towards that half, because any of the streams may be keeping those events in
+// memory.
 func (c *Controller) endStalls(stalls []StalledStream, missing int64) (rest []StalledStream, covered bool) {
 	// Count the streams that are needed. Afterwards, missing is the part that they do not cover.
 	count, half := 0, missing/2
@@ -179,21 +186,25 @@ func (a *Account) evictFor(r fair.Request) bool {
 	return true
 }
 
-// mayBeAdministrator reports whether the account may evict other connections of its own user in order to get more
-// bytes. This keeps an overloaded member reachable for its administrator. It is allowed for a small connection in one
-// of the two classes other than Normal: root, or an unauthenticated client that may be about to log in as root.
+// mayBeAdministrator reports whether the account could be an administrator's connection, which needs more bytes. Such
+// an account may evict other connections of its own user, so that an overloaded member stays reachable.
+//
+// The connection must hold little memory, and its user's class must not be Normal. The other two classes are root, and
+// unauthenticated clients, which may be about to log in as root.
 func (a *Account) mayBeAdministrator(more int64) bool {
 	return a.User().Class != fair.Normal && a.memory.Held()+more <= smallBytes
 }
 
 func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 
-// largerUserLocked chooses the user to evict connections from, when requester needs more units of a resource. holds
-// returns a user's current usage. The result is the user with the highest weighted usage. Each lower priority class
-// multiplies the usage by eight.
+// largerUserLocked chooses the user to evict connections from, when requester needs more units of a resource (bytes or
+// connections). holds returns a user's current usage.
 //
-// Users with similar loads must wait for each other instead of disconnecting each other. The result is therefore nil
-// unless that usage is more than twice what requester would hold.
+// The result is the user with the highest usage, if that is more than twice what requester would hold. Otherwise it is
+// nil, because users with similar loads must wait for each other instead of disconnecting each other.
+//
+// Usage is weighted, and counts eight times as much in each lower priority class. For example, a requester that would
+// hold 10 MiB can evict a user of the same class above 20 MiB, and a user of the next lower class above 2.5 MiB.
 func (c *Controller) largerUserLocked(requester fair.User, more int64, holds func(*user) int64) (largest *user) {
 	own := c.mu.users[requester]
 	if own == nil { // the user's last connection has closed

@@ -9,9 +9,11 @@ import (
 	"raftsman.dev/node/store/mvcc"
 )
 
-// Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
-// is the index of the last membership change among the entries, and membership is its content. If config is 0, the
-// stored membership is left unchanged.
+// Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log.
+//
+// The store does not interpret membership changes, but saves the latest one with its position, so that it survives a
+// log compaction. config is the index of the last membership change among the entries, and membership is its content.
+// If config is 0, the stored membership is left unchanged.
 //
 // Apply returns one result for each applied entry. The batch ends early once its writes and responses take about 4 MiB,
 // or after a very large deletion, but it always includes the first entry and the entry at config. The caller then
@@ -51,6 +53,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 		}
 
 		results = append(results, res)
+		// The state hash is a running checksum of all writes and outcomes. Members compare it to detect divergence.
 		hashes = append(hashes, StateHash{b.meta.Index, b.meta.StateHash})
 		if e.Index >= config && b.full() { // the batch must include the membership change that it saves
 			break
@@ -136,8 +139,11 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 	return res, err
 }
 
-// admit reports whether c is not a duplicate, and records it in the deduplication window of the member that proposed
-// it.
+// admit records c's ID, and returns false if c is a duplicate. For each proposing member (c.ID.Origin), the store has a
+// "window": a bitmap of the sequence numbers that it has applied. The proposer no longer waits for numbers below
+// c.Floor, so the window can forget those.
+//
+// The batch changes its own copy of the window, because the store's window must stay as it is if the batch fails.
 func (b *batch) admit(c *command.Command) bool {
 	w, changed := b.windows[c.ID.Origin]
 	if !changed {
@@ -167,8 +173,11 @@ func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	b.s.metrics.executed(&c.Txn, &chosen)
 	w := txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
 	res, err := w.run(&chosen)
-	// The planner starts with e.NoAnswer, and also sets noAnswer if it finds a damaged value while building the
-	// response. The writes succeed in that case, but the waiting client gets no responses.
+	// There are two reasons for not building responses (p.noAnswer):
+	//
+	//   - No client on this member waits for them (e.NoAnswer).
+	//   - The planner found a damaged value that only the response needs. The writes must still succeed, as they do on
+	//     the other members, so the client gets ResponseDamaged instead of responses.
 	if p.noAnswer {
 		res.Responses = nil
 		res.ResponseDamaged = !e.NoAnswer
@@ -183,14 +192,17 @@ type txnExecution struct {
 	*batch
 	nextRevision Revision
 
-	// deletesPuts is set if the transaction later deletes the key that it is putting now. Large values normally go into
-	// a row of their own (Separate), which garbage collection finds through the key's version row. Such a put has a
-	// history event but no version row, so its value must stay inline.
+	// deletesPuts is set while put writes a key that the same transaction deletes again. The value of such a put must
+	// stay inside its history event, however large it is.
+	//
+	// A large value normally gets a row of its own (Separate), which garbage collection finds through the key's version
+	// row. Here the deletion takes the place of that version row, so a separate value would never be collected.
 	deletesPuts bool
 }
 
-// run executes the writes of a planned branch, and fills in the rest of its results. Any error is a failure of the
-// store, not a rejection.
+// run executes the writes of a planned branch, which is the Success or Failure list that the compares have selected.
+// The planner has already executed the reads, and has left their results in b.results. run adds what is only known
+// after the writes. Any error is a failure of the store, not a rejection.
 func (e *txnExecution) run(b *branch) (Result, error) {
 	for i := range b.ops {
 		var deleted int64
@@ -260,6 +272,8 @@ func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, be
 		return next, before, nil
 	}
 
+	// With IgnoreValue, the new version repeats the current value. Complete reads that value if it is stored
+	// separately.
 	old, err := b.keys.VersionAt(p.Key, mvcc.Latest)
 	if err == nil {
 		old, err = b.keys.Stored().Complete(old)

@@ -19,23 +19,29 @@ func answerBytes(kv *KeyValue) int {
 	return len(kv.Key) + kv.ValueBytes() + overhead
 }
 
-// rangeRead executes one range request, with its filters, sort order and limit. Keys are always scanned in ascending
-// order, and the result never holds more keys than the limit. For a limit of 10, there are three cases:
+// rangeRead executes one range request. The store can only scan keys in ascending order, but it can count the keys of a
+// range without reading them. For a limit of 10:
 //
-//   - In ascending key order, the scan stops at the 11th match, which only sets More. The remaining keys are counted
-//     from the store's counters if possible, without being read.
-//   - In descending key order without filters, the scan starts shortly before the last 11 keys, and the earlier keys
-//     are counted.
-//   - In any other order, the scan normally visits all keys, and keeps the best 10 so far in a heap.
+//	order                            keys that are visited         keys that are only counted
+//	ascending by key (endsAtLimit)   up to the 11th match          the later keys
+//	descending by key, no filters    a few more than the last 10   the earlier keys
+//	any other (keepsTopN)            all; a heap keeps the best 10 none
+//
+// The 11th match only sets More. As in etcd, Count is the number of all keys in the range, regardless of the filters.
 //
 // Large values are stored separately from their keys, and are read only if they are returned or sorted by.
+//
+// Memory is charged in three steps. heldBytes is the price of one key, hold adds it to the result's size, and reserve
+// is called whenever that size reaches a new peak.
 type rangeRead struct {
 	*command.RangeRequest
 	src state
-	// reserve charges memory for the result, and fails if there is too little. Its arguments depend only on the logical
-	// state, so they are the same on all members.
+	// reserve charges memory for the result, and fails if there is too little. In a transaction from the log, that
+	// failure rejects the transaction. All members must agree on it, so the amounts must not depend on how a member
+	// stores the data.
 	reserve func(bytes int) error
-	// discard is set if only the size of the result is needed.
+	// discard is set on a member where no client waits for the response. That member must still charge the same
+	// amounts, but need not build the result.
 	discard bool
 
 	res      RangeResult // res.KVs is a heap once matched exceeds the limit
@@ -76,9 +82,11 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 }
 
 // scanPlan implements scan for a transaction that is applied from the log. Each visited key counts toward the
-// transaction's work limit, so all members must visit the same keys. scanView does not guarantee that, because it may
-// start at the boundary of a region (see package mvcc), and these boundaries differ between members. scanPlan visits
-// either all keys, or the first n keys, where n depends only on the request.
+// transaction's work limit, so all members must visit exactly the same keys.
+//
+// That rules out the shortcut for descending order. It starts at the boundary of a region (a group of keys that the
+// store counts together), and these boundaries differ between members. scanPlan visits either all keys, or the first
+// neededKeys.
 func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	visit := func(kv KeyValue) error { return r.visit(&kv) }
 	isPage := r.CountOnly || (r.endsAtLimit() && !r.filtered())
@@ -168,6 +176,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	if err := r.hold(r.heldBytes(kv)); err != nil {
 		return err
 	}
+	// Even a discarded result needs its heap, because the keys that get displaced affect the charge.
 	if !r.discard || r.keepsTopN() {
 		r.res.KVs = append(r.res.KVs, kv.Clone())
 	}
@@ -197,8 +206,9 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	return nil
 }
 
-// heldBytes returns the memory that is charged for kv during the scan. While a later key may still displace kv, its
-// large value is not read, so only the first LargeValueBytes are charged. finish charges the rest.
+// heldBytes returns the memory that is charged for kv during the scan. That is normally its full size. However, a key
+// in the heap can still be displaced, so its large value has not been read (unless it is sorted by). Only
+// LargeValueBytes of such a value are charged now, and finish charges the rest for the keys that remain.
 func (r *rangeRead) heldBytes(kv *KeyValue) int {
 	if r.keepsTopN() && r.Target != command.SortByValue {
 		return answerBytes(kv) - max(kv.ValueBytes()-command.LargeValueBytes, 0)
@@ -206,8 +216,8 @@ func (r *rangeRead) heldBytes(kv *KeyValue) int {
 	return answerBytes(kv)
 }
 
-// hold adds bytes, which may be negative, to the size of the result. It reserves any amount beyond the previous
-// maximum.
+// hold adds bytes to the size of the result. bytes is negative if a smaller key displaces a larger one. Reserved memory
+// is never given back: the sizes 100, 80 and 130 reserve 100, nothing and 30.
 func (r *rangeRead) hold(bytes int) error {
 	r.held += bytes
 	more := r.held - r.reserved
@@ -260,7 +270,9 @@ func (r *rangeRead) inKeyOrder() bool {
 func (r *rangeRead) keepsTopN() bool { return r.Limit > 0 && !r.inKeyOrder() }
 
 // endsAtLimit reports whether the scan can stop at the first match beyond the limit. That holds in ascending key order.
-// It also holds for a sort target without an order or a filter, because etcd then sorts only the keys up to that match.
+//
+// It also holds for a request that has a sort target, but neither an order nor a filter. This copies a quirk of etcd,
+// which with a limit of 10 reads the first 11 keys and sorts only those.
 func (r *rangeRead) endsAtLimit() bool {
 	return r.Limit > 0 && (r.inKeyOrder() || (r.Order == command.SortNone && !r.filtered()))
 }

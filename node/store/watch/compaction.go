@@ -16,9 +16,14 @@ import (
 //	revision 8    a put
 //	compact 8                         GC purges revision 7 before the sender has read it
 //
-// Publish therefore opens a snapshot of the store at each compaction, before garbage collection (GC) runs. Because an
-// open snapshot prevents disk space from being freed, it is closed as soon as no watcher can need it. At the latest, it
-// is closed after keptTicks calls of Hub.Tick (about one per second), or when there are more than maxKeptViews.
+// At each compaction, the store calls Hub.Publish before garbage collection (GC) runs. Publish therefore opens a
+// snapshot of the store, called a kept view. A compaction only raises the oldest readable revision, and GC removes the
+// data later. History.Uncompact lowers that revision again within one snapshot, so a snapshot from before GC can still
+// read everything.
+//
+// An open snapshot prevents disk space from being freed, so it is closed as soon as no watcher can need it. At the
+// latest, it is closed after keptTicks calls of Hub.Tick (about one per second), or when there are more than
+// maxKeptViews.
 const (
 	keptTicks    = 10
 	maxKeptViews = 64
@@ -74,6 +79,7 @@ func (h *Hub) KeepsHistory() bool {
 	return len(h.mu.kept) > 0
 }
 
+// onlyExpired makes closeKept close only the snapshots that exceed the limits, because no compaction is at or below it.
 // closeKept closes the snapshots for compactions at or below upTo, and any snapshots that exceed keptTicks or
 // maxKeptViews. If the hub is closed, it closes all of them.
 func (h *Hub) closeKept(upTo kv.Revision) {
@@ -103,10 +109,12 @@ func (p *pump) releaseHistory() {
 	case h.watchers.Load() == 0:
 		h.closeKept(math.MaxInt64)
 	case h.behind.Load() == 0 && h.inStore.Load() == 0:
-		// No watcher is catching up (behind), and no queued item has to be read from the store (inStore). Two kinds of
-		// snapshot must still stay open. Those above p.synced.revision hold events that the pump has not distributed
-		// yet. Those above p.compacted were opened during this iteration, and a watcher that was just created may need
-		// them.
+		// No watcher is catching up (behind), and no queued item has to be read from the store (inStore). The snapshot
+		// of a compaction at revision 8 must still stay open in two cases:
+		//
+		//   - The pump has only distributed the events up to 6 (p.synced.revision), and still has to read 7.
+		//   - The compaction happened after this iteration began, so p.compacted is still below 8. A watcher that was
+		//     created just before it is not counted as behind yet.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
 		// Some watcher may still need any of them. Close only those that exceed the limits.
@@ -126,6 +134,8 @@ func (h *Hub) history(from kv.Revision) History {
 	h.mu.Lock()
 	published := h.mu.compacted
 	var kept *keptView
+	// Each kept snapshot holds the history before its compaction. With compactions at 8 and 20, revision 5 needs the
+	// first snapshot, revision 12 the second, and revision 25 neither.
 	if i := slices.IndexFunc(h.mu.kept, func(v *keptView) bool { return from < v.compaction }); i >= 0 {
 		kept = h.mu.kept[i]
 		kept.refs.Add(1)

@@ -2,23 +2,32 @@ package watch
 
 import "raftsman.dev/node/store/kv"
 
-// This file contains the operations that the pump (the goroutine that distributes events) performs on a stream's
-// response queue, and the accounting of queued memory. None of them blocks. A stream is one client connection with any
-// number of watchers. Its sender goroutine takes responses from the queue, and writes them to the client.
+// A stream is one client connection with any number of watchers, and has one queue of responses:
 //
-// Two limits apply: one for each stream's queue, and one for the memory that all queues share. While the shared memory
-// is full, each stream may still use a small reserve. A revision that is too large to queue is replaced by a Large, a
-// placeholder that tells the sender to read the events from the store.
+//	pump (one goroutine for all streams) -> queue -> sender (one goroutine for each stream) -> client
+//
+// This file has the pump's side of the queue, and the accounting of queued memory. The pump never waits for a client.
+//
+// Each queue has a size limit, and all queues share a second limit, the "shared memory". While the shared memory is
+// full, each queue may still hold a small "reserve" of 16 KiB. A Large is a placeholder for a revision that is too
+// large to queue. It tells the sender to read the events from the store.
 //
 // Responses are numbered. If s.mu.first is 40, response 42 is s.mu.items[2], and the sender has already taken response
 // 39. A watcher refers to its queued responses by these numbers, and 0 means none.
 
 // offer queues the events that the pump has collected for w in the given revision. They are in w.batch, unless w.large
-// stands in for them. sharedHasRoom reports whether the shared memory has room for the revision.
+// stands in for them. For example, with a limit of 4 MiB for this queue:
 //
-// offer returns false if the events do not fit. The watcher is then blocked, and resumes at this revision once its
-// queue has drained. An empty queue accepts any revision, so a watcher only ever waits for its own client. The events
-// of a canceled watcher are dropped.
+//	shared memory  in the queue  offered  result
+//	has room       1 MiB         1 MiB    queued
+//	has room       4 MiB         1 MiB    blocked
+//	has room       nothing       5 MiB    queued: an empty queue accepts any revision
+//	full           1 KiB         1 KiB    queued in the reserve
+//	full           1 KiB         1 MiB    queued in the reserve, as a Large
+//	full           1 MiB         1 KiB    blocked
+//
+// offer returns false if w is now blocked. The watcher then resumes at this revision once its queue has drained.
+// Because an empty queue accepts any revision, a watcher only ever waits for its own client.
 func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) bool {
 	events := w.batch
 	bytes := 0
@@ -32,8 +41,8 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) boo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// Permissions are checked for each revision. pump.cancelDenied may run only after this iteration, which could
-	// already deliver a value that was written after the revocation.
+	// Drop the events of a watcher that has ended, or whose user has lost the permission. The pump also checks
+	// permissions itself (pump.cancelDenied), but that can be too late for a value written just after the revocation.
 	if w.ended || s.cancelIfDeniedLocked(w) {
 		return true
 	}
@@ -102,10 +111,9 @@ func (h *Hub) streamBytes() int {
 	return h.opts.StreamBytes
 }
 
-// isUnreadLocked reports whether the client has stopped reading, which is assumed if the head of the queue has not
-// moved for unreadTicks. A message that the sender has joined from several responses takes longer to read, so the
-// timeout is multiplied by their number. s.mu.joined has that count for the last two messages. Both matter, because
-// gRPC buffers one message, so the sender may still be waiting for the earlier one.
+// isUnreadLocked reports whether the client has stopped reading. That is assumed if the head of the queue has not moved
+// for unreadTicks (about 3 s). A larger message gets more time: if the sender has joined four responses into one
+// message, the client has 4 * 3 s to read it.
 func (s *Stream) isUnreadLocked() bool {
 	parts := 1 + max(s.mu.joined[0], s.mu.joined[1])
 	return len(s.mu.items) > 0 && (s.hub.ticks.Load()-s.mu.movedAt)/parts > s.hub.limits.unreadTicks
@@ -134,15 +142,18 @@ func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	return true
 }
 
-// answerProgress queues a response to the stream's progress requests, if that is safe. It reports whether all requests
-// are now answered. synced is the group of watchers that are up to date.
+// answerProgress queues a response to the client's progress requests, if that is safe. It reports whether all requests
+// are now answered. synced is the group of watchers that are up to date, and synced.revision is the last revision that
+// the pump has distributed to them.
 //
-// A response with revision 9 promises that no watcher of the stream still lacks an event up to 9. If a watcher were
-// still at 5, its client would resume at 10 after a broken connection, and lose 6 to 9. All watchers of the stream must
-// therefore have caught up with synced.
+// The response to a request must have at least the revision that the store had when the request arrived. Suppose that
+// requests arrived at the revisions 9, 11 and 12. The stream remembers only oldestRequested = 9 and newestRequested =
+// 12:
 //
-// Each request also needs a minimum revision, of which the stream keeps the oldest and the newest. The oldest request
-// is answered as soon as possible, and the newer requests then stay open if they need a later revision.
+//	synced.revision  result
+//	8                no response yet
+//	10               responds with 10, so that new requests cannot delay the oldest one forever; 12 stays open
+//	12               responds with 12, which answers all three
 func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,19 +162,23 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 		return false
 	}
 
+	// A response with revision 10 promises that no watcher of the stream lacks an event up to 10. If a watcher were
+	// still at 5, its client would resume at 11 after a broken connection, and lose 6 to 10.
 	for _, w := range s.mu.watchers {
 		if !synced.hasCaughtUp(w) {
-			// The pump does not call again before it has reached this revision.
+			// w cannot catch up before synced reaches this revision, so the pump skips this stream until then.
 			s.minProgress = max(w.next-1, w.Start)
 			return false
 		}
 	}
 
+	// A stream that has ended, or that has no watchers, gets no response.
 	if s.mu.err != nil || len(s.mu.watchers) == 0 {
 		s.mu.progressRequested = false
 		return true
 	}
 
+	// Respond now. If a request stays open, the next response must reach newestRequested.
 	s.mu.progressRequested = s.mu.newestRequested > synced.revision
 	s.mu.oldestRequested = s.mu.newestRequested
 	for _, w := range s.mu.watchers {
@@ -210,8 +225,15 @@ func (s *Stream) takeWatchers() []*watcher {
 	return ws
 }
 
-// retain adds a reference to each event, and charges its memory to the hub. An event that is in several queues is
-// charged once, plus one pointer for each reference.
+// retain adds a reference to each event, and charges the shared memory. Watchers of the same key share one Event, so
+// only the first reference pays for the event itself:
+//
+//	an event of 1,000 bytes        shared memory
+//	retained for queue A           + 1,000 + a pointer
+//	retained for queue B           + a pointer
+//	its previous version is read   + 500, charged by Stream.lookUp
+//	released by queue A            - a pointer
+//	released by queue B            - 1,500 - a pointer
 func (h *Hub) retain(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
@@ -227,7 +249,7 @@ func (h *Hub) retain(events []*Event) {
 	h.addQueued(bytes)
 }
 
-// release undoes retain. An event's memory is credited back when its last reference is dropped.
+// release undoes retain. The last reference also frees the previous version, which was read after retain.
 func (h *Hub) release(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
@@ -254,15 +276,16 @@ func (h *Hub) releaseResponse(r Response) {
 	h.releaseStore()
 }
 
-// releaseStore decrements h.inStore, the number of unsent items that still have to read from the store. These are each
-// Large, and each event whose previous version must be looked up. After the last such item, the pump can close the
-// snapshots of compacted history.
+// releaseStore decrements h.inStore, which counts the unsent Larges and the unsent events with a lookup. The sender
+// reads those from the store, so the hub keeps compacted history readable for them (see compaction.go). When the count
+// reaches 0, the pump is woken to let that history go.
 func (h *Hub) releaseStore() {
 	if h.inStore.Add(-1) == 0 && h.KeepsHistory() {
 		wake(h.notify) // for pump.releaseHistory
 	}
 }
 
+// addQueued charges bytes to the shared memory, and to the member's overall memory budget. bytes may be negative.
 func (h *Hub) addQueued(bytes int) {
 	if bytes == 0 {
 		return

@@ -18,16 +18,24 @@ const (
 	itemOverhead = 64
 )
 
-// grpc-go has no limit on the memory of its streams, so conn inspects the HTTP/2 frames that pass between the client
-// and gRPC, and charges their memory to the connection's account. To reset a stream, conn injects a frame into the data
-// that gRPC reads, which makes gRPC reset that stream. "The reader" is the gRPC goroutine that reads from conn.
+// grpc-go has no limit on the memory of its streams. conn therefore sits between the client and gRPC, inspects the
+// HTTP/2 frames, and charges their memory to the connection's account. "The reader" is the gRPC goroutine that reads
+// from conn.
+//
+// gRPC has no call that resets a stream. conn instead injects a faulty frame into the data that the reader gets
+// (appendStreamError), to which gRPC reacts by resetting that stream.
 
 // stream tracks the memory that is charged for one HTTP/2 stream. It exists from the stream's headers until the server
 // sends the status or either side resets the stream. It is also the request's context.
 //
-// The charge has three parts: a fixed overhead, the incoming frames that the handler has not finished with, and the
-// outgoing messages that have not been written. The overhead prepays some incoming frames, and only the excess is
-// charged separately. For example, with 1 KiB prepaid, frames of 3 KiB add 2 KiB to the charge.
+// The charge has three parts:
+//
+//	overhead   a fixed amount, which includes an allowance for incoming frames (prepaid)
+//	excess     the memory of the incoming frames beyond that allowance, until the handler has finished with them
+//	unsent     the outgoing messages, until they are written
+//
+// For example, a watch starts with an allowance of 1 KiB, so frames of 3 KiB have an excess of 2 KiB. A unary request
+// instead raises its allowance at its first frame, to cover the whole message, and so normally has no excess.
 type stream struct {
 	context.Context
 	cancel context.CancelFunc
@@ -102,13 +110,16 @@ func (s *stream) awaitRequest() error {
 	}
 }
 
-// charge charges a DATA frame that contains the given number of message bytes. If there is no memory, it resets the
-// stream.
+// charge charges a DATA frame that contains the given number of message bytes. announced is the size of the whole
+// message, if the frame starts one. The reader calls charge before gRPC sees the frame.
 //
-// The first frame of a unary request reserves memory for the whole message, whose size the client has announced in the
-// message prefix. Otherwise half-received requests could fill the memory and deadlock. If that reservation fails, the
-// handler rejects the request, and charge returns a channel that is closed once the stream has ended. In all other
-// cases it returns nil.
+// A lack of memory is handled in two ways:
+//
+//   - At the first frame of a unary request, the handler can still return a proper error (see awaitRequest). charge
+//     returns a channel on which the reader waits until the stream has ended.
+//   - At any other frame, charge resets the stream.
+//
+// Except in the first case, the result is nil.
 func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +158,7 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 	return nil
 }
 
-// prepayLocked reserves the memory for a message of the given size and for its frames.
+// prepayLocked raises the allowance so that it covers a message of the given size and its frames.
 func (s *stream) prepayLocked(size int64) error {
 	if size > int64(s.conn.maxMessageBytes) {
 		return nil // gRPC itself rejects the message
@@ -169,11 +180,11 @@ func (s *stream) prepayLocked(size int64) error {
 	return nil
 }
 
-// chargeFor returns how much must be charged for the given frame memory, in addition to s.overhead.
+// excessOf returns the part of the given frame memory that the allowance does not cover.
 func (s *stream) chargeFor(memory int64) int64 { return max(0, memory-s.prepaid) }
 
-// releaseArrived releases the given number of received message bytes, and a proportional part of the frame memory. It
-// does nothing if s is nil.
+// releaseArrived records that the handler has finished with the given number of received message bytes. Frames are not
+// tracked individually, so a quarter of the bytes releases a quarter of the frame memory. It does nothing if s is nil.
 func (s *stream) releaseArrived(bytes int64) {
 	if s == nil {
 		return
@@ -246,6 +257,8 @@ func (s *stream) reset() {
 	default:
 		s.abandoned = true
 		s.progress = time.Now()
+		// The reader is probably blocked on the client. Queue the frame for it, and interrupt its read. woken tells the
+		// reader that this timeout is not an error.
 		c.mu.resets = appendStreamError(c.mu.resets, s.id)
 		c.mu.woken = true
 		_ = c.SetReadDeadline(time.Now()) // wakes the reader; fails only on a closed connection
