@@ -126,7 +126,7 @@ func (c *Controller) advanceSchedule(
 func readiness(backingUp metav1.Condition) metav1.Condition {
 	ready := backingUp
 	switch backingUp.Reason {
-	case api.ScheduleReasonInvalid:
+	case api.ScheduleReasonInvalid: // stays False, with the same message
 	case api.ScheduleReasonSuspended:
 		ready.Status = metav1.ConditionTrue
 	default:
@@ -168,17 +168,17 @@ func (c *Controller) runIfDue(
 	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 
-	// A due backup waits for an earlier backup that is still running. It does not wait for a pending backup, which
-	// failReplaced marks as failed once a newer backup exists. A running backup with the due backup's own name is not
-	// an earlier backup: a previous reconcile has created it, but has not updated the status.
+	isDue := !due.IsZero()
 	running := slices.IndexFunc(newestFirst, func(b api.RaftBackup) bool { return isUnfinished(b) && !isPending(&b) })
+	// The running backup can be the due one, if a previous reconcile created it and then failed to update the status.
+	waitsForEarlier := isDue && running >= 0 && newestFirst[running].Name != backupName(s, due)
 	switch {
-	case running >= 0 && !due.IsZero() && newestFirst[running].Name != backupName(s, due):
+	case waitsForEarlier:
 		b := &newestFirst[running]
 		why := fmt.Sprintf("the backup scheduled for %s is waiting for RaftBackup %s to finish: %s",
 			due.UTC().Format(time.RFC3339), b.Name, message(b))
 		return notBackingUp(api.ScheduleReasonOverdue, why)
-	case !due.IsZero():
+	case isDue:
 		if err = c.createBackup(ctx, s, due); err == nil {
 			s.Status.LastScheduleTime = &metav1.Time{Time: due}
 		}
@@ -262,7 +262,7 @@ func isOldRun(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 // proves nothing, because anyone can copy it.
 func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	r, _ := recordOf(b)
-	if r.Unscheduled {
+	if r.Unscheduled { // the backup reconciler found that the schedule did not request b
 		return false
 	}
 	if metav1.GetControllerOf(b) != nil {
@@ -344,7 +344,7 @@ func outcome(newestFirst []api.RaftBackup) metav1.Condition {
 		case isPending(&b):
 			why := fmt.Sprintf("RaftBackup %s is pending: %s", b.Name, message(&b))
 			backingUp = notBackingUp(api.ScheduleReasonBlocked, why)
-		default:
+		default: // running: it has no outcome yet, so it only adds to the message
 			backingUp.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
 		}
 	}

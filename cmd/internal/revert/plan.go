@@ -184,7 +184,7 @@ func leaseReason(r row) string {
 // than the target's.
 func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
-	oldestOnlyInTarget := p.baseRevision + 1
+	oldestOnlyInTarget := p.baseRevision + 1 // this initial value detects a source that is ahead
 
 	for r, err := range p.rows(ctx) {
 		if err != nil {

@@ -43,27 +43,28 @@ func firstMode(in Input) pki.Mode {
 func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 
-	// Leave Require only when both of these hold:
-	//
-	//   - A client without a certificate can succeed, because it has a password or authentication is disabled.
-	//   - The NetworkPolicy is up to date. The policy for Require may admit all sources.
-	//
-	// Unlike other steps, this step does not wait until all members have confirmed the current mode, because Require
-	// may have locked clients out.
 	if s.Mode == pki.ModeRequire {
-		needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
-		if want != pki.ModeRequire && needsNoCertificate && !in.Seen.PolicyOutdated() {
+		if want != pki.ModeRequire && mayLeaveRequire(in) {
 			s.Mode = pki.ModeAllow
 		}
 		return
 	}
 
-	// Because the step to Allow did not wait, some members may still use Require. The step to Disable therefore waits
-	// until all members have the current state.
+	// ConfirmedMode alone is not enough for the step to Disable. After a quick Allow -> Require -> Allow, it is still
+	// Allow, although some members may have loaded Require.
 	next := nextMode(s.ConfirmedMode, s.Mode, want)
 	if next != pki.ModeDisable || s.delivered(in) {
 		s.Mode = next
 	}
+}
+
+// mayLeaveRequire reports whether the port may be opened to plain text. Unlike other steps, this step does not wait
+// until all members have confirmed the current mode, because Require may have locked clients out.
+func mayLeaveRequire(in Input) bool {
+	// Plain text is pointless unless a client can succeed without a certificate.
+	needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
+	// The NetworkPolicy for Require may admit all sources, so it must be replaced first.
+	return needsNoCertificate && !in.Seen.PolicyOutdated()
 }
 
 // nextMode returns the mode next to current in the direction of want. It returns current until all members have

@@ -53,19 +53,8 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("waiting before %s is updated, because %s", next.Name, why)
 	}
 
-	// The budget counts only ready Pods, so it may miss members that do take part in the quorum. That is the case if a
-	// Pod is held back. It is also the case if next is impaired, and the other available voters are too few for the
-	// budget.
-	available := countKeepingUp(leader, voters, append(seen.unavailableMembers(), disrupted...))
-	budgetMissesMember := next.isImpaired() && available < budget(len(voters))
-	// Wait until all other Pods serve clients.
 	for _, p := range seen.Pods {
-		heldBack := seen.isHeldBack(p)
-		budgetMissesMember = budgetMissesMember || heldBack
-
-		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
-		tolerated := !p.Terminating && p.isImpaired() // healthObstacle has accepted it above
-		if p.Name != next.Name && !serves && !tolerated {
+		if p.Name != next.Name && seen.delaysUpdate(p, leader) {
 			return s.wait("waiting for %s to be healthy before %s is updated%s",
 				p.Name, next.Name, withReason(p.NotReadyReason))
 		}
@@ -77,16 +66,35 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	if next.Name == leader.Name && len(voters) > 1 {
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
 	}
-	// The PodDisruptionBudget would block the eviction forever in two cases, so delete the Pod instead:
-	//
-	//   - A cluster with one or two members tolerates no disruption. This disruption is intended, however, because the
-	//     user has changed the template.
-	//   - The budget counts only ready Pods. It misses members that are held back (see isHeldBack), and members that
-	//     turn clients away but still replicate the log.
-	if len(voters) <= 2 || budgetMissesMember {
+	if seen.budgetBlocksUpdate(next, leader, voters, disrupted) {
 		s.Action = DeletePod{Pod: next, StatefulSet: seen.StatefulSet}
 	}
 	return s, true
+}
+
+// delaysUpdate reports whether the update of another Pod must wait for p.
+func (o Observation) delaysUpdate(p, leader Pod) bool {
+	if p.isImpaired() && !p.Terminating {
+		return false // rollingUpdate has already asked healthObstacle whether that is acceptable
+	}
+	serves := !p.Terminating && (p.Ready || o.isHeldBack(p)) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
+	return !serves
+}
+
+// budgetBlocksUpdate reports whether the budget could reject the eviction of next forever, although rollingUpdate has
+// accepted the disruption. disrupted holds the ID of the member in next.
+func (o Observation) budgetBlocksUpdate(next, leader Pod, voters, disrupted []string) bool {
+	// One or two members tolerate no disruption. This one is intended, because the user has changed the template.
+	if len(voters) <= 2 {
+		return true
+	}
+	// The budget counts only ready Pods, so it misses a working member whose Pod is held back.
+	if slices.ContainsFunc(o.Pods, o.isHeldBack) {
+		return true
+	}
+	// It also misses impaired members that turn clients away, but still replicate the log.
+	countedByBudget := countKeepingUp(leader, voters, append(o.unavailableMembers(), disrupted...))
+	return next.isImpaired() && countedByBudget < budget(len(voters))
 }
 
 // isHeldBack reports whether p is outdated and not ready, although its member is ready. A sidecar or a readiness gate
@@ -140,7 +148,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 			// The budget was raised for voters that have not joined yet, and would reject the eviction forever.
 			s.Action, s.Event = SetMinAvailable{need}, ""
 		}
-		return s, !s.Waiting()
+		return s, !s.Waiting() // the eviction is not urgent, so it must not hold up the later rules
 	}
 
 	return Step{}, false

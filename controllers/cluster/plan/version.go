@@ -57,8 +57,12 @@ func isLater(a, b string) bool {
 func (o Observation) clusterVersion() string {
 	reported := ""
 	for _, p := range o.Pods {
+		// Until the status has a cluster ID, any member that has joined a cluster counts.
 		isOurs := o.isMember(p) || (p.joined() && o.Persisted.ClusterID == "")
-		if isOurs && p.Report.Open && (reported == "" || isLater(p.Report.ClusterVersion, reported)) {
+		if !isOurs || !p.Report.Open {
+			continue
+		}
+		if reported == "" || isLater(p.Report.ClusterVersion, reported) {
 			reported = p.Report.ClusterVersion
 		}
 	}
@@ -102,21 +106,33 @@ func UnsupportedUpgrade(want Spec, wanted string, seen Observation) string {
 			"data; use an image of version %[2]s, or restore an earlier backup into a new cluster", wanted, least)
 	}
 
-	// The version is not too old. Now check that it is at most one minor version ahead of the cluster version (from).
-	// The ".0" is needed because minorOf expects three parts.
+	return unsupportedStep(want, wanted, current, seen)
+}
+
+// unsupportedStep completes UnsupportedUpgrade for a valid version wanted that is not known to be too old. It checks
+// that wanted is at most one minor version ahead of the cluster version current.
+func unsupportedStep(want Spec, wanted, current string, seen Observation) string {
 	running := seen.runningVersions()
-	from := minorOf(current + ".0")
+	to := minorOf(wanted)
+	from := minorOf(current + ".0") // minorOf expects three parts
 	if from == nil && len(running) > 0 {
-		from = running[0] // the status was lost, and no member reports the cluster version
+		// The status was lost, and no member reports the cluster version. Assume the oldest release that runs.
+		from = running[0]
 	}
-	if from == nil || slices.ContainsFunc(running, to.EqualTo) || seen.hasCustomTags() {
+
+	switch {
+	case from == nil: // a new cluster may start with any version
+		return ""
+	case slices.ContainsFunc(running, to.EqualTo): // a rollout that has started must be able to finish
+		return ""
+	case seen.hasCustomTags(): // the tag says nothing about the size of the step
 		return ""
 	}
 
 	// unfinalized is a version that members already run, but that is later than the cluster version.
 	unfinalized, found := find(running, from.LessThan)
 	switch {
-	case to.LessThan(from):
+	case to.LessThan(from): // only possible if from was assumed above
 		return fmt.Sprintf("version %s is rejected: the members run %s, and none reports whether it can be rolled back",
 			wanted, from)
 	case found && unfinalized.LessThan(to):

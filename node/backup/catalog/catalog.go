@@ -91,8 +91,7 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 			all = append(all, &Catalog{Cluster: id, listErr: err})
 		case err != nil:
 			return nil, err
-		// Skip a cluster directory that contains nothing, not even unusable objects.
-		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount() > 0, c.unknownDelta.Name != "":
+		case c.hasObjects():
 			all = append(all, c)
 		}
 	}
@@ -100,6 +99,11 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 	inferAncestors(all)
 	linkLineages(all)
 	return all, nil
+}
+
+// hasObjects reports whether the listing has found anything, even if it is unusable.
+func (c *Catalog) hasObjects() bool {
+	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount() > 0 || c.unknownDelta.Name != ""
 }
 
 // Catalog lists one cluster. It downloads all manifests. A delta is normally judged by its name alone, and is
@@ -187,7 +191,7 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 			// The backup was pruned after the listing.
 		case errors.Is(err, format.ErrUntrusted):
 			c.untrusted = append(c.untrusted, manifests[i])
-		case IsLost(err):
+		case IsLost(err): // only this manifest is unusable, and the object store works
 			name := strings.TrimSuffix(objects[i].Name, ".json")
 			c.unreadable = append(c.unreadable, unreadableBackup{name: name, stored: objects[i].Modified, err: err})
 		default:
@@ -209,19 +213,20 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 	for _, o := range objects {
 		byName[o.Name] = o
 	}
-	named := map[string]bool{}
+	hasManifest := map[string]bool{}
 	for i, m := range backups {
 		data, listed := byName[m.Data]
 		backups[i].Suspect = !listed || data.Bytes != m.Bytes
 		backups[i].DataStored = data.Modified
-		named[m.Data] = true
+		hasManifest[m.Data] = true
 	}
 	for _, m := range c.untrusted {
-		named[m.Data] = true
+		hasManifest[m.Data] = true
 	}
 
+	// Each remaining snapshot either belongs to an unreadable manifest, which only its name can tell, or is an orphan.
 	for _, o := range objects {
-		if named[o.Name] || o.IsDir {
+		if hasManifest[o.Name] || o.IsDir {
 			continue
 		}
 		owner := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool {

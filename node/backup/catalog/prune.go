@@ -154,25 +154,30 @@ func (r Repository) planVerified(
 		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
 	}
 
-	// If a backup that the plan relies on fails verification, verifyAnchors flags it as Suspect, and planning restarts.
-planning:
 	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
-		for _, c := range catalogs {
-			if err := r.keepBridges(ctx, plan, c); err != nil {
-				return nil, err
-			}
-
-			outdated, err := r.verifyAnchors(ctx, plan, c)
-			if err != nil {
-				return nil, err
-			}
-			if outdated {
-				continue planning
-			}
+		outdated, err := r.securePlan(ctx, plan, catalogs)
+		if err != nil {
+			return nil, err
 		}
-		return plan, nil
+		if !outdated {
+			return plan, nil
+		}
 	}
+}
+
+// securePlan performs the steps 3 and 4 for each cluster, both of which can add backups to keep. outdated is true if a
+// backup that the plan relies on has failed verification. That backup is now Suspect, and the caller must plan again.
+func (r Repository) securePlan(ctx context.Context, plan *prunePlan, catalogs []*Catalog) (outdated bool, err error) {
+	for _, c := range catalogs {
+		if err := r.keepBridges(ctx, plan, c); err != nil {
+			return false, err
+		}
+		if outdated, err = r.verifyAnchors(ctx, plan, c); err != nil || outdated {
+			return outdated, err
+		}
+	}
+	return false, nil
 }
 
 // pruner executes a prunePlan.

@@ -111,7 +111,7 @@ func (r Repository) planArchivePrune(
 		}
 
 		expired := slices.Clone(backups[:i])
-		slices.Reverse(expired)
+		slices.Reverse(expired) // a plan lists them newest first
 		// The plan keeps the deltas after base. It also keeps the delta from which the leader continues the archive,
 		// even if that delta precedes base.
 		plan := &prunePlan{

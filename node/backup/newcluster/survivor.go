@@ -137,8 +137,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
-	// Create a missing log only after the old identity has been replaced. With an empty log, the old member could
-	// start, and would have forgotten its votes.
+	// Create a missing log only if an interrupted call has already replaced the old identity. With an empty log, the
+	// old member could start, and would have forgotten its votes.
 	options := wal.Options{Covered: covered, Create: unfinished, Salt: dir.LogSalt()}
 	log, restored, err := wal.Open(vfs.OS(), dir.Log(), options)
 	switch {
@@ -167,7 +167,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	//
 	// No entry from such a log may be applied. Treat it as an empty log that ends after both the old log and the store.
 	continues := restored.Holds(storeEnd)
-	if !continues { // start the new log after both the old log and the store
+	if !continues {
 		logEnd := restored.Last().Index
 		restored.Entries = nil
 		restored.LogStart.Position = raft.Position{Index: max(logEnd, storeEnd.Index), Term: storeEnd.Term}

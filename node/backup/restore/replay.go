@@ -260,8 +260,13 @@ func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.
 		return p.users, nil
 	}
 
-	// The users and roles changed after the last event that was replayed. Search the headers of all deltas for the
-	// required version, newest first. It may be in a delta without events.
+	return p.findUsers(ctx)
+}
+
+// findUsers searches the delta headers for the users with the route's AuthVersion, newest first. Only the deltas that
+// were written to the route's branch qualify, because an inherited delta may use the same number for other users.
+func (p *replayer) findUsers(ctx context.Context) (*auth.State, error) {
+	route := p.route
 	lost := errors.New("its newest users and roles are only in a backup that cannot be used")
 	for _, delta := range slices.Backward(route.Branch.OwnDeltas()) {
 		if delta.AuthVersion != route.AuthVersion {

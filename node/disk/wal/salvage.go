@@ -137,21 +137,30 @@ func (r *SalvageReader) prepend(f fragment) {
 func (r *SalvageReader) dropUnlessContinues(store raft.Position) {
 	entries := r.Restored.Entries
 	i := slices.IndexFunc(entries, func(e raft.Entry) bool { return e.Index >= store.Index })
-	// Keep the entries if none reaches the store's index, if the store is not ahead of the log start, or if the terms
-	// match.
-	if i < 0 || store.Index <= r.Restored.LogStart.Position.Index || entries[i].Term == store.Term {
+	if i < 0 {
+		return // the store is ahead of all entries, so none of them will be applied
+	}
+	if store.Index <= r.Restored.LogStart.Position.Index {
+		return // the store is not ahead of the log's start, so no snapshot has overtaken this log
+	}
+	first := entries[i].Position()
+	if first.Term == store.Term {
 		return
 	}
 
-	overruled := entries[i].Index == store.Index || entries[i].Term < store.Term
+	overruled := first.Index == store.Index || first.Term < store.Term
 	if !overruled && r.Restored.Hard.Commit >= store.Index {
 		return
 	}
 
 	r.Restored.Entries = nil
 	r.runs = nil
-	if overruled && entries[len(entries)-1].Index == r.LastIndex {
-		r.LastIndex = 0 // the cluster has dropped these entries too, so they do not count as lost
+
+	// LastIndex tells the caller how many entries are lost. Overruled entries are no loss, because the cluster has
+	// dropped them too. That holds for the whole log only if its last entry is among them.
+	endIsReadable := entries[len(entries)-1].Index == r.LastIndex
+	if overruled && endIsReadable {
+		r.LastIndex = 0
 	}
 }
 
@@ -159,7 +168,7 @@ func (r *SalvageReader) dropUnlessContinues(store raft.Position) {
 func (r *SalvageReader) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 	return func(yield func(raft.Entry, error) bool) {
 		for _, run := range r.runs {
-			if run.last <= index || run.lost != nil {
+			if run.last <= index || run.lost != nil { // a lost entry has a known index and term, but no content
 				continue
 			}
 

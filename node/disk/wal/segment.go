@@ -74,11 +74,11 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 		return nil, err
 	}
 
-	h, ok, other := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number)
+	h, ok, foreignVersion := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number)
 	switch {
-	case other != 0:
+	case foreignVersion != 0:
 		return nil, fmt.Errorf("log segment %s has format version %d, but this program supports version %d: "+
-			"start this member with the version of Raftsman that wrote it", r.l.path(number), other, magic[7])
+			"start this member with the version of Raftsman that wrote it", r.l.path(number), foreignVersion, magic[7])
 	case !ok: // a damaged header alone loses nothing, because every head repeats its write number
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
@@ -142,7 +142,8 @@ func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 	if at < 0 || n < 0 || at+n > s.size {
 		return nil
 	}
-	if at < v.at || at+n > v.at+int64(len(v.data)) {
+	isCached := at >= v.at && at+n <= v.at+int64(len(v.data))
+	if !isCached {
 		v.at = at / pageBytes * pageBytes
 		size := min(max(at-v.at+n, windowBytes), s.size-v.at)
 		v.data = slices.Grow(spare, int(size))[:size]
@@ -154,7 +155,7 @@ func (s *segment) viewAt(v *view, at, n int64, spare []byte) []byte {
 
 // readInto fills b from the file, starting at offset from. Unreadable pages become zeros. lostReason is the reason why
 // a page was unreadable, or "" if all pages were readable.
-func (s *segment) readInto(b []byte, from int64) (hole string) {
+func (s *segment) readInto(b []byte, from int64) (lostReason string) {
 	if s.readPart(b, from) == "" {
 		return ""
 	}
@@ -162,18 +163,18 @@ func (s *segment) readInto(b []byte, from int64) (hole string) {
 	// One bad sector fails the whole read, so retry page by page. The surrounding pages may hold the head that
 	// describes the damaged write.
 	for page := range slices.Chunk(b, pageBytes) {
-		if lost := s.readPart(page, from); lost != "" {
-			hole = lost
+		if reason := s.readPart(page, from); reason != "" {
+			lostReason = reason
 			clear(page)
 		}
 		from += int64(len(page))
 	}
-	return hole
+	return lostReason
 }
 
 // readPart fills b with a single read. If the disk has lost data in that range, it returns the reason, and otherwise
 // "". It stores any other error in replay.readErr.
-func (s *segment) readPart(b []byte, from int64) (lost string) {
+func (s *segment) readPart(b []byte, from int64) (lostReason string) {
 	n, err := s.file.ReadAt(b, from)
 	switch {
 	case err == nil || (errors.Is(err, io.EOF) && n == len(b)):

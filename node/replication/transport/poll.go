@@ -122,8 +122,8 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 
 	p.asked = map[string]bool{}
 	p.replies = make(chan reply, maxPolled)
-	// Assume that this member is alone if discovery has worked. The first reply from another member corrects that.
-	result.alone = p.askKnown(ctx) == nil
+	discoveryErr := p.askKnown(ctx)
+	result.alone = discoveryErr == nil // until another member replies
 	p.ask(ctx, p.callers...)
 
 	// Verdicts are counted by member, because one member may answer at several addresses. This member counts as a vote
@@ -144,7 +144,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 		case raft.VerdictYes:
 			result.Supported = true
 			yes[r.from] = true
-			voters := p.askVoters(ctx, r)
+			voters := p.chooseVotersAndAsk(ctx, r)
 			if voters.IsQuorum(yes) {
 				result.Confirmed = true
 				cancel()
@@ -161,7 +161,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 //
 // However, a member that was added or removed, or whose store is outdated, does not reliably know the current
 // membership. For those reports the membership in r counts, and its members are asked too.
-func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
+func (p *poll) chooseVotersAndAsk(ctx context.Context, r reply) raft.Membership {
 	mayBeOutdated := []raft.Report{
 		raft.ReportAdded,
 		raft.ReportAssigned,

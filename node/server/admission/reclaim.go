@@ -88,23 +88,29 @@ func (c *Controller) reclaimMemory() {
 
 	// A flow is a FIFO queue of one user's waiting requests of a similar size. Only its first request can be admitted
 	// next, so memory is reclaimed for that request.
-	for _, s := range c.memory.FlowHeads() {
-		missing := c.memory.Missing(s.User, s.Request)
+	for _, head := range c.memory.FlowHeads() {
+		missing := c.memory.Missing(head.User, head.Request)
 		var covered bool
 		stalls, covered = c.endStalls(stalls, missing)
 
-		// Even if the ended streams held enough memory, other requests may take it. Ending them therefore only
-		// postpones the eviction.
-		delay := RequestTimeout + time.Duration(float64(evictAfter)*float64(s.Cost)/float64(c.Limit()))
+		delay := c.evictionDelay(head.Cost)
 		if covered {
+			// The ended streams held enough memory. Other requests may take it, so only postpone the eviction.
 			delay += RequestTimeout
 		}
-		if missing > 0 && s.Waited >= delay {
+		if missing > 0 && head.Waited >= delay {
 			c.mu.Lock()
-			c.evictLocked(c.largerUserLocked(s.User, s.Cost, c.memoryOf), missing, nil)
+			c.evictLocked(c.largerUserLocked(head.User, head.Cost, c.memoryOf), missing, nil)
 			c.mu.Unlock()
 		}
 	}
+}
+
+// evictionDelay returns how long a request for the given bytes must wait before it may evict another user. That user's
+// responses are probably being sent, and will free memory soon. A larger request waits longer: RequestTimeout is 1 s,
+// so a tiny request waits 1 s, and a request for a quarter of the memory waits 1 s + 10 s / 4.
+func (c *Controller) evictionDelay(bytes int64) time.Duration {
+	return RequestTimeout + time.Duration(float64(evictAfter)*float64(bytes)/float64(c.Limit()))
 }
 
 // stalls returns the stalled streams of all connections, largest first.
@@ -137,19 +143,18 @@ func (c *Controller) stalls() (all []StalledStream) {
 // The memory of queued watch events counts towards that half, because any of the streams may be keeping those events in
 // memory.
 func (c *Controller) endStalls(stalls []StalledStream, missing int64) (rest []StalledStream, covered bool) {
-	// Count the streams that are needed. Afterwards, missing is the part that they do not cover.
-	count, half := 0, missing/2
-	for ; count < len(stalls) && missing > 0; count++ {
-		missing -= stalls[count].Bytes
+	count, uncovered := 0, missing
+	for ; count < len(stalls) && uncovered > 0; count++ {
+		uncovered -= stalls[count].Bytes
 	}
-	if missing > half+c.events.Held() {
+	if uncovered > missing/2+c.events.Held() {
 		return stalls, false
 	}
 
 	for _, s := range stalls[:count] {
 		s.EndFor(c.memoryLimit())
 	}
-	return stalls[count:], missing <= 0
+	return stalls[count:], uncovered <= 0
 }
 
 func (c *Controller) memoryLimit() error {
@@ -232,7 +237,8 @@ func (c *Controller) evictLocked(victim *user, missing int64, except *Account) b
 		return cmp.Or(cmp.Compare(b.memory.Held(), a.memory.Held()), a.opened.Compare(b.opened))
 	})
 	for _, a := range accounts {
-		if missing > 0 && a != except && a.disconnect != nil {
+		canEvict := a != except && a.disconnect != nil // the owner of a connection opts out by passing no function
+		if missing > 0 && canEvict {
 			missing -= a.memory.Held()
 			c.dropLocked(a, c.memoryLimit())
 		}

@@ -145,10 +145,10 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 //
 // The batch changes its own copy of the window, because the store's window must stay as it is if the batch fails.
 func (b *batch) admit(c *command.Command) bool {
-	w, changed := b.windows[c.ID.Origin]
-	if !changed {
+	w, isCopied := b.windows[c.ID.Origin]
+	if !isCopied {
 		w = b.s.windows[c.ID.Origin]
-		w.bits = slices.Clone(w.bits) // the store's window must stay as it is if the batch fails
+		w.bits = slices.Clone(w.bits)
 	}
 	admitted := w.admit(c.ID, c.Floor)
 	b.windows[c.ID.Origin] = w

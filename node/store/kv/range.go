@@ -66,7 +66,8 @@ func (r *rangeRead) read() (*RangeResult, error) {
 }
 
 func (r *rangeRead) readKey(key []byte) error {
-	kv, exists, err := r.src.Find(key, !r.CountOnly && !r.dropsValue())
+	needsValue := !r.CountOnly && !r.dropsValue()
+	kv, exists, err := r.src.Find(key, needsValue)
 	if err != nil || !exists {
 		return err
 	}
@@ -75,7 +76,7 @@ func (r *rangeRead) readKey(key []byte) error {
 
 // scan visits the keys in [lo, hi) that may belong to the result, and only counts the others.
 func (r *rangeRead) scan(lo, hi []byte) error {
-	if plan, writes := r.src.(*plannedState); writes {
+	if plan, isFromLog := r.src.(*plannedState); isFromLog {
 		return r.scanPlan(plan, mvcc.Span{Lo: lo, Hi: hi})
 	}
 	return r.scanView(r.src.(viewState), lo, hi)
@@ -89,8 +90,8 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 // neededKeys.
 func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
 	visit := func(kv KeyValue) error { return r.visit(&kv) }
-	isPage := r.CountOnly || (r.endsAtLimit() && !r.filtered())
-	if !isPage || !plan.canCount(keys) {
+	needsOnlyFirstKeys := r.CountOnly || (r.endsAtLimit() && !r.filtered())
+	if !needsOnlyFirstKeys || !plan.canCount(keys) {
 		return plan.Scan(keys.Lo, keys.Hi, visit)
 	}
 
@@ -110,7 +111,7 @@ func (r *rangeRead) neededKeys() int64 {
 
 // scanView implements scan for a read outside the log. It counts keys instead of visiting them wherever it can.
 func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
-	skip := func(lo, hi []byte) error {
+	countOnly := func(lo, hi []byte) error {
 		n, err := view.Count(lo, hi)
 		r.res.Count += n
 		return err
@@ -118,11 +119,11 @@ func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 
 	switch {
 	case r.CountOnly:
-		return skip(lo, hi)
+		return countOnly(lo, hi)
 	case r.takesLastKeys():
 		start := view.StartOfLast(lo, hi, r.neededKeys())
 		if !bytes.Equal(start, lo) {
-			if err := skip(lo, start); err != nil {
+			if err := countOnly(lo, start); err != nil {
 				return err
 			}
 			lo = start
@@ -138,7 +139,7 @@ func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 		return engine.ErrStop
 	})
 	if errors.Is(err, engine.ErrStop) {
-		return skip(lo, hi)
+		return countOnly(lo, hi)
 	}
 	return err
 }
@@ -163,7 +164,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	switch {
 	case r.dropsValue():
 		*kv = kv.WithoutValue()
-	case r.Target == command.SortByValue:
+	case r.Target == command.SortByValue: // a large value is needed now, for the comparison
 		if *kv, err = r.src.Complete(*kv); err != nil {
 			return err
 		}
@@ -231,11 +232,11 @@ func (r *rangeRead) hold(bytes int) error {
 // finish reads the missing values, and sorts the result.
 func (r *rangeRead) finish() (*RangeResult, error) {
 	kvs := r.res.KVs
-	missing := 0
+	unchargedBytes := 0
 	for i := range kvs {
-		missing += answerBytes(&kvs[i]) - r.heldBytes(&kvs[i])
+		unchargedBytes += answerBytes(&kvs[i]) - r.heldBytes(&kvs[i])
 	}
-	if err := r.hold(missing); err != nil || r.discard {
+	if err := r.hold(unchargedBytes); err != nil || r.discard {
 		return &RangeResult{}, err
 	}
 

@@ -67,8 +67,7 @@ func (h *Hub) keepHistory(c kv.Changes) {
 	h.mu.kept = append(h.mu.kept, v)
 	h.mu.Unlock()
 
-	// Close the snapshots that exceed the limits.
-	h.closeKept(0)
+	h.closeKept(onlyExpired)
 	wake(h.notify)
 }
 
@@ -80,6 +79,8 @@ func (h *Hub) KeepsHistory() bool {
 }
 
 // onlyExpired makes closeKept close only the snapshots that exceed the limits, because no compaction is at or below it.
+const onlyExpired kv.Revision = 0
+
 // closeKept closes the snapshots for compactions at or below upTo, and any snapshots that exceed keptTicks or
 // maxKeptViews. If the hub is closed, it closes all of them.
 func (h *Hub) closeKept(upTo kv.Revision) {
@@ -87,8 +88,10 @@ func (h *Hub) closeKept(upTo kv.Revision) {
 	// The list is sorted from oldest to newest, so the snapshots to close are a prefix of it.
 	var unused []*keptView
 	for i, v := range h.mu.kept {
-		withinBounds := h.ticks.Load()-v.tick <= keptTicks && len(h.mu.kept)-i <= maxKeptViews
-		if v.compaction > upTo && withinBounds && !h.mu.closed {
+		stillNeeded := v.compaction > upTo && !h.mu.closed
+		tooOld := h.ticks.Load()-v.tick > keptTicks
+		tooMany := len(h.mu.kept)-i > maxKeptViews
+		if stillNeeded && !tooOld && !tooMany {
 			break
 		}
 		unused = append(unused, v)
@@ -117,8 +120,7 @@ func (p *pump) releaseHistory() {
 		//     created just before it is not counted as behind yet.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
-		// Some watcher may still need any of them. Close only those that exceed the limits.
-		h.closeKept(0)
+		h.closeKept(onlyExpired) // some watcher may still need any of them
 	}
 }
 

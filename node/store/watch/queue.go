@@ -29,14 +29,7 @@ import "raftsman.dev/node/store/kv"
 // offer returns false if w is now blocked. The watcher then resumes at this revision once its queue has drained.
 // Because an empty queue accepts any revision, a watcher only ever waits for its own client.
 func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) bool {
-	events := w.batch
-	bytes := 0
-	if w.large != nil {
-		bytes = eventOverhead
-	}
-	for _, e := range events {
-		bytes += e.expectedBytes()
-	}
+	bytes := w.collectedBytes()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,20 +40,20 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) boo
 		return true
 	}
 
-	// If the shared memory is full, limit this stream to its reserve.
 	maxBytes := s.hub.streamBytes()
-	if reserve := s.hub.limits.reservedBytes; !sharedHasRoom && s.mu.bytes+bytes > reserve {
+	reserve := s.hub.limits.reservedBytes
+	exceedsReserve := !sharedHasRoom && s.mu.bytes+bytes > reserve
+	if exceedsReserve {
 		maxBytes = min(maxBytes, reserve)
-		if !s.isUnreadLocked() {
-			// This client is reading, so ask the pump to make room by ending streams whose clients are not.
-			s.hub.pump.needsRoom = true
-		}
-		if bytes > reserve && w.large == nil {
-			w.replaceWithLarge()
-			bytes = eventOverhead
-		}
+		s.requestRoomLocked()
 	}
-	if s.mu.bytes > 0 && s.mu.bytes+bytes > maxBytes {
+	// Events that would not even fit into an empty reserve stay in the store.
+	if exceedsReserve && bytes > reserve && w.large == nil {
+		w.replaceWithLarge()
+		bytes = eventOverhead
+	}
+
+	if isEmpty := s.mu.bytes == 0; !isEmpty && s.mu.bytes+bytes > maxBytes {
 		s.mu.blocked.add(w)
 		return false
 	}
@@ -74,32 +67,61 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, sharedHasRoom bool) boo
 		watcher:  w,
 	}
 	if w.large != nil {
-		s.hub.inStore.Add(1)
-		s.hub.addQueued(eventOverhead)
-		s.pushLocked(item{Response: response, bytes: bytes})
-		w.lastResponse = 0 // an event that is appended to an earlier response would overtake the Large
-		return true
+		s.queueLargeLocked(w, &response, bytes)
+	} else {
+		s.queueEventsLocked(w, &response, bytes)
 	}
-
-	s.hub.retain(events)
-
-	// Append the events to w's last response if that is still queued, is small, and is not sealed (claimed by the
-	// sender). Otherwise queue a new response, and link it to the last one so that the sender can join the two.
-	number := s.mu.first + uint64(len(s.mu.items))
-	if last := s.queuedLocked(w.lastResponse); last != nil {
-		if !last.sealed && last.bytes+bytes <= s.hub.limits.joinBytes {
-			last.Events = append(last.Events, events...)
-			last.Revision = revision
-			last.bytes += bytes
-			s.mu.bytes += bytes
-			return true
-		}
-		last.successor = number
-	}
-
-	s.pushLocked(item{Response: response, bytes: bytes})
-	w.lastResponse = number
 	return true
+}
+
+// collectedBytes returns how much of a queue's limit the events that the pump has collected for w take.
+func (w *watcher) collectedBytes() (bytes int) {
+	if w.large != nil {
+		bytes = eventOverhead // a Large counts as one event without a key or value
+	}
+	for _, e := range w.batch {
+		bytes += e.expectedBytes()
+	}
+	return bytes
+}
+
+// requestRoomLocked asks the pump to free shared memory, which it does by ending the streams whose clients have stopped
+// reading. Only a client that is still reading deserves that. The caller is the pump, so needsRoom needs no lock.
+func (s *Stream) requestRoomLocked() {
+	if !s.isUnreadLocked() {
+		s.hub.pump.needsRoom = true
+	}
+}
+
+// queueLargeLocked queues a response that holds a Large. releaseResponse undoes the charges.
+func (s *Stream) queueLargeLocked(w *watcher, response *Response, bytes int) {
+	s.hub.inStore.Add(1) // see releaseStore
+	s.hub.addQueued(eventOverhead)
+	s.pushLocked(item{Response: *response, bytes: bytes})
+	w.lastResponse = 0 // an event that is appended to an earlier response would overtake the Large
+}
+
+// queueEventsLocked queues the events in response. To save messages, it appends them to w's last response if it can.
+func (s *Stream) queueEventsLocked(w *watcher, response *Response, bytes int) {
+	s.hub.retain(response.Events)
+
+	// last is nil if the sender has already taken it. It is sealed if the sender is about to take it.
+	last := s.queuedLocked(w.lastResponse)
+	canAppend := last != nil && !last.sealed && last.bytes+bytes <= s.hub.limits.joinBytes
+	if canAppend {
+		last.Events = append(last.Events, response.Events...)
+		last.Revision = response.Revision
+		last.bytes += bytes
+		s.mu.bytes += bytes
+		return
+	}
+
+	number := s.mu.first + uint64(len(s.mu.items))
+	if last != nil {
+		last.successor = number // lets the sender join the two responses into one message (Stream.Extend)
+	}
+	s.pushLocked(item{Response: *response, bytes: bytes})
+	w.lastResponse = number
 }
 
 // streamBytes returns the current size limit for one stream's queue. A long queue only helps a watcher to catch up
@@ -115,8 +137,13 @@ func (h *Hub) streamBytes() int {
 // for unreadTicks (about 3 s). A larger message gets more time: if the sender has joined four responses into one
 // message, the client has 4 * 3 s to read it.
 func (s *Stream) isUnreadLocked() bool {
-	parts := 1 + max(s.mu.joined[0], s.mu.joined[1])
-	return len(s.mu.items) > 0 && (s.hub.ticks.Load()-s.mu.movedAt)/parts > s.hub.limits.unreadTicks
+	// The number of additional responses in the last two messages. Both matter, because gRPC buffers one message, so
+	// the client may still be reading the previous one.
+	inCurrent, inPrevious := s.mu.joined[0], s.mu.joined[1]
+	responses := 1 + max(inCurrent, inPrevious)
+
+	waitedTicks := s.hub.ticks.Load() - s.mu.movedAt
+	return len(s.mu.items) > 0 && waitedTicks/responses > s.hub.limits.unreadTicks
 }
 
 // unreadBytes returns the size of the queue if the stream is unread, and otherwise 0.
@@ -134,7 +161,8 @@ func (s *Stream) unreadBytes() int {
 func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.ended || s.mu.bytes > 0 || w.lastProgress >= s.mu.first {
+	previousIsQueued := w.lastProgress >= s.mu.first
+	if w.ended || s.mu.bytes > 0 || previousIsQueued {
 		return false
 	}
 	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Request: &w.Request}})
@@ -237,12 +265,12 @@ func (s *Stream) takeWatchers() []*watcher {
 func (h *Hub) retain(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
-		if e.refs.Add(1) > 1 {
+		if alreadyCharged := e.refs.Add(1) > 1; alreadyCharged {
 			continue
 		}
 
-		bytes += e.size // Stream.lookUp adds the previous version
-		if e.lookup != nil {
+		bytes += e.size
+		if e.lookup != nil { // its value or its previous version must be read from the store
 			h.inStore.Add(1)
 		}
 	}
@@ -253,7 +281,7 @@ func (h *Hub) retain(events []*Event) {
 func (h *Hub) release(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
-		if e.refs.Add(-1) > 0 {
+		if stillUsed := e.refs.Add(-1) > 0; stillUsed {
 			continue
 		}
 

@@ -134,7 +134,10 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 		s.progress = time.Now()
 	}
 
-	if !s.hasData && s.begun != nil { // the first DATA frame of a unary request
+	// Reserve memory for a whole unary request at once. Otherwise half-received requests could fill the memory, and
+	// none of them could be completed.
+	isFirstUnaryFrame := !s.hasData && s.begun != nil
+	if isFirstUnaryFrame {
 		s.hasData = true
 		s.rejection = s.prepayLocked(announced)
 		close(s.begun)
@@ -148,9 +151,10 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 	}
 
 	memory := s.memory + int64(f.length+itemOverhead)
-	if more := s.chargeFor(memory) - s.chargeFor(s.memory); more > 0 && c.account.Reserve(more) != nil {
+	more := s.excessOf(memory) - s.excessOf(s.memory)
+	if more > 0 && c.account.Reserve(more) != nil {
 		s.abandoned = true
-		c.injected = appendStreamError(nil, s.id)
+		c.injected = appendStreamError(nil, s.id) // this is the reader, so unlike reset it needs no wake-up
 		return nil
 	}
 	s.bytes += int64(bytes)
@@ -168,7 +172,7 @@ func (s *stream) prepayLocked(size int64) error {
 	}
 
 	frames := 4 * (size/maxFrameBytes + 1) // with a margin, because flow control makes clients split frames
-	more := s.chargeFor(prefixBytes + size + frames*itemOverhead)
+	more := s.excessOf(prefixBytes + size + frames*itemOverhead)
 	if more == 0 {
 		return nil
 	}
@@ -181,7 +185,7 @@ func (s *stream) prepayLocked(size int64) error {
 }
 
 // excessOf returns the part of the given frame memory that the allowance does not cover.
-func (s *stream) chargeFor(memory int64) int64 { return max(0, memory-s.prepaid) }
+func (s *stream) excessOf(memory int64) int64 { return max(0, memory-s.prepaid) }
 
 // releaseArrived records that the handler has finished with the given number of received message bytes. Frames are not
 // tracked individually, so a quarter of the bytes releases a quarter of the frame memory. It does nothing if s is nil.
@@ -193,14 +197,14 @@ func (s *stream) releaseArrived(bytes int64) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 
-	before := s.chargeFor(s.memory)
+	before := s.excessOf(s.memory)
 	if bytes < s.bytes {
 		s.memory -= s.memory * bytes / s.bytes
 		s.bytes -= bytes
 	} else {
 		s.bytes, s.memory = 0, 0
 	}
-	s.conn.account.Release(before - s.chargeFor(s.memory))
+	s.conn.account.Release(before - s.excessOf(s.memory))
 }
 
 // addUnsent takes ownership of the memory that was reserved for an outgoing message. The memory is released when the
@@ -234,7 +238,7 @@ func (s *stream) sentLocked(bytes int) {
 
 // heldLocked returns the total memory that is charged for the stream.
 func (s *stream) heldLocked() int64 {
-	held := s.overhead + s.chargeFor(s.memory)
+	held := s.overhead + s.excessOf(s.memory)
 	for _, m := range s.unsent {
 		held += m.reserved
 	}
