@@ -81,8 +81,9 @@ func (w *world) chaosStep(step int) {
 		w.syncRandom()
 	case roll < 69:
 		if len(w.streams) > 0 {
+			stream := w.rng.IntN(len(w.streams))
 			arrives := w.rng.IntN(3) > 0
-			w.endStream(w.rng.IntN(len(w.streams)), arrives)
+			w.endStream(stream, arrives)
 		}
 	case roll < 74: // one member's clock advances
 		n.core.Tick()
