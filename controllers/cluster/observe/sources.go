@@ -99,7 +99,7 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))
 
-	if r.Spec.From == nil {
+	if r.Spec.From == nil && r.Spec.BackupName != "" {
 		// Add the RaftBackup only after computing the digest, so that deleting it does not stop a running Job.
 		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
