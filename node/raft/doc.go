@@ -41,11 +41,18 @@
 //	read.go                                       linearizable reads (§6.4)
 //	membership.go, transfer.go, install.go        membership changes (§4.3), transfers (§3.10), snapshots (chapter 5)
 //
-// The remaining mechanisms go beyond the thesis and can be skipped at first: failover.go (the leader's process exits),
-// placement.go (the leader is slow), disk_space.go (a disk fills up), repair.go (a disk loses data), state_hash.go
-// (stores diverge), assignment.go (a member is added before it starts), and check.go and report.go (a peer sends false
-// information). The scripts in testdata/stories show the protocol message by message; begin with election and old-term.
-// The Example is the smallest program that runs three cores.
+// The remaining mechanisms go beyond the thesis and can be skipped at first:
+//
+//	failover.go           reacts when the leader's process exits
+//	placement.go          moves leadership from a slow leader to a clearly faster member
+//	disk_space.go         handles a disk that fills up
+//	repair.go             handles a disk that loses data
+//	state_hash.go         detects stores that diverge
+//	assignment.go         decides which data directory gets the ID of a member that was added before it started
+//	check.go, report.go   guard against false information from a peer
+//
+// The scripts in testdata/stories show the protocol message by message; begin with election and old-term. The Example
+// is the smallest program that runs three cores.
 //
 // # Invariants
 //

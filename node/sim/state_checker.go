@@ -14,13 +14,17 @@ type stateChecker struct {
 	rules *rules.Checker
 	// stateHashes holds the store checksum for each applied index, as first observed on any member.
 	stateHashes map[uint64]observedHash
-	// acked holds the write-once keys whose write was acknowledged, with their values. A write-once key is a key that
-	// the simulated clients use for a single write.
+	// The next four fields record the outcomes of client writes to write-once keys. Such a key has the prefix "own-",
+	// and a client uses it for a single write. At the end of the run, checkWrites compares the stores with these
+	// records.
+	//
+	// acked maps the key of each acknowledged write to its value. The store must have that value.
 	acked map[string]string
-	// rejected holds the write-once keys whose write definitely failed, and unanswered holds those whose write has an
-	// unknown outcome.
+	// rejected holds the keys whose write definitely failed, so the store must not have them. unanswered holds the keys
+	// whose write has an unknown outcome. The store may have them or not, but must not have applied a write twice.
 	rejected, unanswered []string
-	// repeated holds the keys whose write a client has retried.
+	// repeated holds the keys whose write a client has sent again after an unknown outcome. Either attempt can take
+	// effect, so such a key may be written twice, and is not added to rejected if the retry fails.
 	repeated map[string]bool
 }
 
@@ -47,7 +51,8 @@ func newStateChecker(w *World) stateChecker {
 	}
 }
 
-// checkStart checks a member that has just started. found is the content of its log.
+// checkStart checks a member that has just started. found is the content of its log. It then rebuilds h.checked.log,
+// the simulator's record of what the member has made durable, as the baseline for later checks.
 func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 	s := &h.checked
 	if err := c.checkRestored(h, found); err != nil {
@@ -58,15 +63,22 @@ func (c *stateChecker) checkStart(h *host, found raft.Restored) {
 		c.rules.Wrote(h.id, before, []raft.Entry{e})
 	}
 
-	// Replace the record of the member's durable log with what it has found. proven and provenTerm are the last index
-	// and term that a later write has recorded as durable. They carry over, because a restart adds no such write.
+	// Rebuild the record from found, but keep proven and provenTerm, which found does not contain. If one log write
+	// ends at entry 7 and another write follows it, the second write proves to a reader of the disk that the first was
+	// complete. proven is then 7, and provenTerm is the hard state's term after the first write. The log must detect
+	// damage up to that point. proven is clamped because the log can have become shorter, if uncommitted entries were
+	// overwritten or discarded. provenTerm needs no clamp, because a durable term never decreases.
 	before := s.log
 	s.log = durableLogOf(found)
 	s.log.proven, s.log.provenTerm = min(before.proven, s.log.end()), before.provenTerm
+	// If the replica's log does not begin where found does, the member has reset its log to the store's position while
+	// starting. The entries in found are then gone, so the record becomes an empty log too.
 	if first := h.replica.BasicStatus().First; first != s.log.start+1 {
-		s.log = durableLog{start: first - 1} // the log was reset to the store's position
+		s.log = durableLog{start: first - 1}
 	}
 
+	// Stats().Entries counts the entries appended since the log was opened. Save its current value, because readBack
+	// uses the counter's growth to find out how many entries the next write has appended.
 	s.log.appended = h.log.Stats().Entries
 	s.applied = h.store.Applied().Index
 	c.reportDisk(h)

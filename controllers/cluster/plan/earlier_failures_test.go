@@ -5,9 +5,10 @@ import (
 	"testing"
 )
 
-// These are regression tests. Each one repeats runs of TestRandomWorlds (see random_test.go) that once revealed a
-// planner bug. The numbers are the seeds of those runs, and the descriptions summarize what happened in them. A test
-// fails if a run violates a safety invariant, or if its cluster does not reach the spec after the faults have ended.
+// These are regression tests. Each one repeats runs of TestRandomWorlds (see random_test.go) that once revealed a bug
+// in the planner or in the simulated world. The numbers are the seeds of those runs, and each description says what
+// went wrong before the fix. PDB stands for PodDisruptionBudget. A test fails if a run violates a safety invariant, or
+// if its cluster does not reach the spec after the faults have ended.
 
 // checkSeeds runs the worlds with the given seeds, which are keyed by a description. A seed reproduces its world only
 // with the same list of faults with which it was found.
@@ -41,7 +42,8 @@ func TestEarlierFailuresOfHealth(t *testing.T) {
 	})
 }
 
-// TestEarlierFailuresOfUpgrades is like TestEarlierFailures, for worlds that also need upgradeFaults.
+// TestEarlierFailuresOfUpgrades is like TestEarlierFailures, for worlds that need faultsWithoutRestores, which consists
+// of basicFaults, healthFaults and upgradeFaults.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
 	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
 		"new members cannot join, and the corrected image is queued": 166413732,

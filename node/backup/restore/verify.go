@@ -15,6 +15,9 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
+// A route (catalog.Route) is the plan for a restore: load one backup, and replay the archived changes up to the target
+// revision. The route's bases are the backups from which that is possible, newest first.
+
 // Verified is the result of Verify.
 type Verified struct {
 	catalog.Findings
@@ -34,6 +37,9 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 	r := restorer{from}
 	route, restoreErr := r.FindRoute(ctx, p)
 
+	// Check the objects even if FindRoute has failed, because the findings may explain the failure. FindRoute sets
+	// route.Branch as soon as it has chosen a branch, even if it then returns an error. Check also changes the route:
+	// it flags damaged objects as Suspect in the catalogs that the route points to, and verifyRoute reads those flags.
 	var v Verified
 	if p.Backup == "" && route.Branch != nil {
 		var err error
@@ -61,7 +67,9 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 
 // verifyRoute verifies the route's newest intact backup, and replays the archive on top of it.
 func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch string, v *Verified) error {
-	// Skip the bases that Check has found to be damaged. Check flags them in Branch.Backups, and not in Bases.
+	// Remove the newest bases from the route as long as they are flagged as damaged. Check flags them in
+	// Branch.Backups, and not in the copies in Bases. If no base is intact, IndexFunc returns -1 and all bases stay.
+	// VerifyBackup then tries the newest one, and reports what is wrong with it.
 	isIntact := func(base format.Manifest) bool {
 		return slices.ContainsFunc(route.Branch.Backups, func(m format.Manifest) bool {
 			return m.Name == base.Name && m.Intact()
@@ -84,6 +92,7 @@ func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch
 	}
 
 	return importInto(scratch, func(in *newcluster.Importer) (err error) {
+		// The 0 is the revision bump (newcluster.Bump): the restored revision is not raised.
 		v.Restored, err = r.restoreRoute(ctx, in, route, 0)
 		return err
 	})

@@ -9,12 +9,15 @@ import (
 // This file keeps reads that are blocked on the disk from occupying the processors. A "processor" is a permit to use a
 // CPU, and there are as many as CPUs. A read does its work in steps, and its Slot must hold a processor for each step.
 
-// blockedAfter is how long a step of a read may take before the read counts as blocked. It is longer than a time slice
-// plus the CPU time of an ordinary step. Therefore the processors are not oversubscribed even if a step was slow for a
-// reason other than the disk.
+// blockedAfter is how long a step of a read may take before the read counts as blocked and loses its processor.
+//
+// The timer cannot tell whether a step is waiting for the disk or computing. A computing read that lost its processor
+// would keep using a CPU, so more reads would run than there are CPUs. To avoid that, blockedAfter is longer than
+// timeSlice (2 ms, a read's turn on a processor while others are waiting) plus the CPU time of an ordinary step.
 const blockedAfter = 5 * time.Millisecond
 
-// Limits on the number of blocked reads, per processor.
+// Limits on the number of blocked reads. Each is multiplied by the number of processors: with 4 processors,
+// maxBlockedPerMember allows 64 blocked reads on the whole member.
 const (
 	// maxBlockedPerFlow applies to each flow. A flow is a queue of reads that wait for a processor. Each user has one
 	// flow for each class of read duration (fair.Length), such as short, medium or long.
@@ -22,8 +25,8 @@ const (
 	// maxBlockedPerShortFlow applies to a user's short reads. It is higher because every list and transaction counts as
 	// short during its first step.
 	maxBlockedPerShortFlow = 4
-	// maxBlockedPerMember bounds the number of blocked threads. It exceeds the sum of one user's limits. Once it is
-	// reached, a slow step keeps its processor.
+	// maxBlockedPerMember applies to all flows together, and so bounds the number of blocked threads. It exceeds the
+	// sum of one user's limits. Once it is reached, a slow step keeps its processor.
 	maxBlockedPerMember = 16
 )
 

@@ -107,7 +107,8 @@ func (b Backend) Propose(ctx context.Context, c command.Command) (kv.Result, err
 	return res, err
 }
 
-// Barrier implements etcdapi.KV.
+// Barrier implements etcdapi.KV. It waits until this member has applied everything that was committed at the time of
+// the call, and counts the call as a linearizable client read in the metrics.
 func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarrier(ctx) }
 
 // Read implements etcdapi.KV.
@@ -146,7 +147,8 @@ func (b Backend) AwaitPurged(ctx context.Context) error {
 // AuthState implements etcdapi.Auth.
 func (b Backend) AuthState() *auth.State { return b.Disk.Store.Auth() }
 
-// CatchUp implements etcdapi.Auth.
+// CatchUp implements etcdapi.Auth. It waits exactly like Barrier, but is not counted as a client read in the metrics,
+// because it only brings the users and roles up to date for an access check.
 func (b Backend) CatchUp(ctx context.Context) error { return b.Runner.Barrier(ctx) }
 
 // Authorize implements etcdapi.Auth.

@@ -13,6 +13,9 @@ import (
 // registerUpgrade registers the RPC that finalizes an upgrade (admin.FinalizeFullMethod). Clients call it as a unary
 // RPC, but it is registered as a stream. That works because on the wire a unary call is a stream with one message in
 // each direction.
+//
+// The service has no generated code. A handwritten unary handler would have to call the interceptors itself, including
+// the authorization check, whereas gRPC calls them for a stream handler.
 func registerUpgrade(registrar grpc.ServiceRegistrar, services Services) {
 	method := grpc.StreamDesc{
 		StreamName:    admin.FinalizeMethod,

@@ -10,10 +10,11 @@
 //
 //  1. The argument now comes from a monotonic clock of this process that is not faster than real time. It is read after
 //     the event that the call reports, such as the arrival of a keep-alive or the application of an entry.
-//  2. Renew is called for a request only after a ReadIndex round, started after the request arrived, has confirmed this
-//     member's leadership. The Lessor must also be up to date about the lease. That is so if the store has applied
-//     everything that was committed at the time of that round. So that a lagging store does not delay normal renewals,
-//     it is also enough that the store has the lease, and that no unapplied entry revokes it.
+//  2. Renew is called for a keep-alive only after two checks. First, a ReadIndex round that started after the
+//     keep-alive arrived has confirmed that this member is the leader. Second, the Lessor is up to date about the
+//     lease. The second check passes if the store has applied everything that was committed at the time of that round.
+//     It also passes if the store has the lease and no unapplied entry revokes it. This shortcut keeps a lagging store
+//     from delaying normal renewals.
 //  3. BeginTerm is called after the term's no-op entry is applied, and ApplyChanges has received all earlier changes.
 //  4. The result of Work is proposed only by this member, and never forwarded. The command has no effect unless its
 //     entry has the term in which it was decided. It also has no effect on leases granted by entries that this member
@@ -57,7 +58,8 @@
 // was renewed at time 0:
 //
 //	paused from 3 to 60               expires at 68: the 7 s that were left, and 1 s
-//	paused for 1.2 s in every 2.2 s   expires at 12.2, or when the process next runs
+//	paused for 1.2 s in every 2.2 s   expires at 12.2: the TTL of 10 s, only the latest pause of 1.2 s, and 1 s
+//	                                  (or, if the process is paused at 12.2, when it next runs)
 //
 // # Freezes
 //

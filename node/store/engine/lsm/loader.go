@@ -24,8 +24,10 @@ const (
 )
 
 // loader bulk-loads rows in key order into an empty database. It writes tables to a directory next to the database,
-// which then ingests them. If the load is interrupted, the next start removes that directory along with the unused
-// generations.
+// which then ingests them.
+//
+// The store's directory can hold several numbered Pebble databases, called generations, of which only one is in use. If
+// the load is interrupted, the next start removes the table directory along with the unused generations.
 type loader struct {
 	db      *pebble.DB
 	fs      vfs.FS
@@ -43,7 +45,9 @@ func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
 	options := e.options(func(error) {}) // only used for writing
 	options.EnsureDefaults()
 	writer := options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat())
-	writer.DisableValueBlocks = true // as in splitByKind
+	// Keep values in the same blocks as their keys, where Pebble reports corruption with the file name. splitByKind
+	// does the same for the tables that Pebble writes itself.
+	writer.DisableValueBlocks = true
 
 	return &loader{
 		db:      db,
