@@ -24,21 +24,21 @@ func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
 // TestEarlierFailures repeats the worlds that once revealed a bug.
 func TestEarlierFailures(t *testing.T) {
 	checkSeeds(t, basicFaults(), map[string]uint64{
-		"a learner is evicted while the budget is used up":      167779554,
-		"the StatefulSet is recreated too small, over and over": 652799613,
-		"the same with larger claims that have no volumes":      114623013,
+		"the simulated API server refuses to evict an unready learner while the PDB is used up":       167779554,
+		"the StatefulSet is recreated too small forever, as only leaving members have grown volumes":  652799613,
+		"the StatefulSet is recreated forever, as larger claims without volumes count inconsistently": 114623013,
 	})
 }
 
 // TestEarlierFailuresOfHealth is like TestEarlierFailures, for worlds that also need healthFaults.
 func TestEarlierFailuresOfHealth(t *testing.T) {
 	checkSeeds(t, append(basicFaults(), healthFaults()...), map[string]uint64{
-		"a learner is promoted after its node has lost power": 510653996,
-		"the budget is lowered and raised, over and over":     73576854,
-		"a scale-in waits for a member that needs the update": 696855879,
-		"the budget of a larger cluster refuses that update":  895985710,
-		"the status is lost while members do not answer":      896386195,
-		"the same before their claims are annotated":          895773046,
+		"a learner is promoted although its node has lost power":                               510653996,
+		"the PDB is lowered before the leader can be evicted, and raised again, forever":       73576854,
+		"a scale-in waits for an unhealthy member, and blocks the update that would heal it":   696855879,
+		"the PDB of a larger cluster is not lowered, and blocks the update before a scale-in":  895985710,
+		"the status is lost, and Pods of silent members are deleted as if no cluster existed":  896386195,
+		"the status is lost before the claims are annotated, and the cluster is taken for new": 895773046,
 	})
 }
 
@@ -46,18 +46,18 @@ func TestEarlierFailuresOfHealth(t *testing.T) {
 // of basicFaults, healthFaults and upgradeFaults.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
 	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
-		"new members cannot join, and the corrected image is queued": 166413732,
-		"the same after a hibernation":                               166582537,
-		"a finalization ends while the next one is requested":        166812199,
+		"new members cannot join, and the simulated user's repeated image fix keeps the rollout queued": 166413732,
+		"after a hibernation, the simulated user's repeated image fix keeps the rollout queued":         166582537,
+		"a completed finalization is not forgotten, and hides the next upgrade":                         166812199,
 	})
 }
 
 // TestEarlierFailuresOfRestores is like TestEarlierFailures, for worlds that also need restoreFaults.
 func TestEarlierFailuresOfRestores(t *testing.T) {
 	checkSeeds(t, append(faultsWithoutRestores(), restoreFaults()...), map[string]uint64{
-		"an unfinished restore starts after the RaftCluster was applied again": 37353717,
-		"the same beside old members":                                          37383698,
-		"the restored member is restarted, and its new Pod is refused":         37437685,
+		"a member switches to an unfinished restore after the RaftCluster was deleted and reapplied": 37353717,
+		"a reapplied RaftCluster opens an unfinished restore beside members of the old cluster":      37383698,
+		"the restored member is restarted although its new Pod will be refused":                      37437685,
 	})
 }
 
@@ -65,8 +65,8 @@ func TestEarlierFailuresOfRestores(t *testing.T) {
 func TestEarlierFailuresWithRecoveries(t *testing.T) {
 	checkSeeds(t, slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults()),
 		map[string]uint64{
-			"a claim is deleted while the restored cluster is closed": 647482073,
-			"a node loses power between the plan and a removal":       647582336,
+			"a deleted claim's Pod is evicted before the restored cluster opens, which the PDB never allows": 647482073,
+			"the simulated leader accepts a removal that loses the quorum after a node has lost power":       647582336,
 		})
 }
 
@@ -74,6 +74,6 @@ func TestEarlierFailuresWithRecoveries(t *testing.T) {
 func TestEarlierFailuresWithAttributesClasses(t *testing.T) {
 	earlier := slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
 	checkSeeds(t, append(earlier, attributeFaults()...), map[string]uint64{
-		"a restore in place waits for a claim whose class was corrected": 579839951,
+		"a restore in place waits for a claim whose VolumeAttributesClass was corrected": 579839951,
 	})
 }
