@@ -70,7 +70,8 @@ func TestHelpFits(t *testing.T) {
 
 func TestUnknownSubcommandsAreRejected(t *testing.T) {
 	for _, cmd := range help.All(newRootCommand()) {
-		if path := cmd.CommandPath(); cmd.HasSubCommands() {
+		if cmd.HasSubCommands() {
+			path := cmd.CommandPath()
 			wantError(t, path+" nothing", `has no command "nothing"`)
 			wantError(t, path+" nothing --flag", `has no command "nothing"`)
 			wantError(t, path+" nothing --help", `has no command "nothing"`)

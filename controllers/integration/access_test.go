@@ -225,7 +225,11 @@ func TestLargestAccessListFitsIntoRequest(t *testing.T) {
 	}
 
 	c := newCluster(t, "{replicas: 1}")
-	const maxEntries, maxPrefixes, maxLength = 64, 16, 128
+	const (
+		maxEntries  = 64
+		maxPrefixes = 16
+		maxLength   = 128
+	)
 	for _, size := range [][3]int{{maxEntries + 1, 1, 1}, {1, maxPrefixes + 1, 1}, {1, 1, maxLength + 1}} {
 		if err := c.apply(t.Context(), spec(size[0], size[1], size[2])); !apierrors.IsInvalid(err) {
 			t.Errorf("entries, prefixes and prefix length %v: error = %v, want Invalid", size, err)

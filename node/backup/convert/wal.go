@@ -208,7 +208,11 @@ func hasZeroSector(data []byte, offset int64) bool {
 //
 // The type message is an encoded protobuf, whose methods read a field by its number.
 func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
-	const typeField, checksumField, dataField = 1, 2, 3
+	const (
+		typeField     = 1
+		checksumField = 2
+		dataField     = 3
+	)
 	record := message(encoded)
 	if !record.isValid() {
 		return false
@@ -246,7 +250,12 @@ func (s *logSummary) addRecord(encoded []byte, checksum *uint32) bool {
 }
 
 func (s *logSummary) addEntry(entry message) {
-	const typeField, termField, indexField, dataField = 1, 2, 3, 4
+	const (
+		typeField  = 1
+		termField  = 2
+		indexField = 3
+		dataField  = 4
+	)
 	const normalEntry = 0 // the other types are membership changes
 	kind := entry.number(typeField)
 	s.lastTerm = entry.number(termField)
