@@ -134,7 +134,7 @@ type flag struct{ name, value, description string }
 
 // parseFlags parses the list of flags in a help text, and omits those that every program has.
 func parseFlags(section string) (flags []flag) {
-	first := regexp.MustCompile(`^ {2,6}(?:-\w, )?(--[\w-]+)(?: (\S+))? {2,}(.*)`)
+	first := regexp.MustCompile(`^ {2,6}(?:-\w, )?(--[\w-]+)(?:\[=true\|false])?(?: (\S+))? {2,}(.*)`)
 	for line := range strings.Lines(section) {
 		if m := first.FindStringSubmatch(line); m != nil {
 			flags = append(flags, flag{m[1], m[2], m[3]})
