@@ -32,7 +32,7 @@ func describeAction(action plan.Action) (message string, keysAndValues []any) {
 	case plan.SetMinAvailable:
 		return "updated the PodDisruptionBudget", []any{"minAvailable", a.MinAvailable}
 	case plan.PatchStatus:
-		return "recorded a decision in the status", nil
+		return "saved the operation's progress in the status", nil
 
 	case plan.BootstrapCluster:
 		return "bootstrapped the cluster", nil

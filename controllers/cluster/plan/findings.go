@@ -120,7 +120,9 @@ func checkRolloutProgress(s *situation) finding {
 	if s.step.Operation != api.OperationRollingUpdate || set == nil || set.Revision == "" {
 		return finding{}
 	}
-	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.updatedPods(), len(s.seen.Pods))}
+
+	total := max(len(s.seen.Pods), int(set.Replicas)) // an evicted Pod is missing until it is recreated
+	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.updatedPods(), total)}
 }
 
 // checkAdmissionChanges reports the fields that admission has changed, if the cluster is otherwise ready.
