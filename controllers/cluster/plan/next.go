@@ -448,7 +448,7 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		// A running container that does not answer the operator may still be part of the quorum, so it is spared.
 		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
-		if !dead || !seen.outdated(p) || p.Terminating {
+		if !dead || !seen.outdated(p) || p.Terminating || seen.isBetterOffRestarting(p) {
 			continue
 		}
 
@@ -465,6 +465,26 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		return s, true
 	}
 	return Step{}, false
+}
+
+// isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back by itself than with the
+// new template: its own template runs another member, whereas the new template has been tried and runs none.
+//
+// For example, a rolling update of three members is stuck at db-2, whose new Pod never starts. If db-0 crashes now, the
+// kubelet restarts it within seconds. Replacing its Pod would instead lose the quorum until the spec is corrected.
+func (o Observation) isBetterOffRestarting(p Pod) bool {
+	var oldWorks, newTried, newWorks bool
+	for _, other := range o.Pods {
+		works := other.Report != nil || other.Ready
+		if other.Revision == p.Revision {
+			oldWorks = oldWorks || works
+		}
+		if !o.outdated(other) {
+			newTried = true
+			newWorks = newWorks || works
+		}
+	}
+	return oldWorks && newTried && !newWorks
 }
 
 // deleteOutdatedPod returns a step that deletes p instead of evicting it, because its member cannot serve clients
