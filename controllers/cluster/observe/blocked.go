@@ -302,6 +302,14 @@ func notReadyReason(p *corev1.Pod) string {
 	return ""
 }
 
+// hasFailingSidecar reports whether a container other than the member's is not ready because of a failure. A container
+// that has been restarted counts, because it is briefly running between two crashes.
+func hasFailingSidecar(p *corev1.Pod) bool {
+	return slices.ContainsFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
+		return c.Name != api.MemberContainer && !c.Ready && (c.RestartCount > 0 || containerFailure(p, c) != "")
+	})
+}
+
 func hasCondition(p *corev1.Pod, kind corev1.PodConditionType) bool {
 	return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == kind && c.Status == corev1.ConditionTrue

@@ -294,6 +294,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	seen.Ready = hasCondition(p, corev1.PodReady)
 	if !seen.Ready && !seen.Terminating {
 		seen.NotReadyReason = notReadyReason(p)
+		seen.SidecarFailing = hasFailingSidecar(p)
 	}
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
 	seen.CrashedAt = crashedAt(p)

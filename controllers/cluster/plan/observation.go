@@ -247,6 +247,8 @@ type Pod struct {
 	Ready         bool
 	// NotReadyReason describes the sidecar, init container or readiness gate that keeps the Pod from being ready.
 	NotReadyReason string
+	// SidecarFailing is true if a container other than the member's has crashed or cannot be started.
+	SidecarFailing bool
 	// Running is true if the member's container is running, whether or not the member responds.
 	Running bool
 	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if

@@ -22,11 +22,16 @@ import (
 // Invariants:
 //   - The list affects only the status. The rules never read it, so it cannot make a disruption unsafe.
 //   - A member that was already unhealthy is never added, so an operation does not hide an earlier failure.
-//   - Once the cluster is stalled, for example after the progress deadline, a starting member counts as failed.
+//   - Once the cluster is stalled, for example after the progress deadline, the list is emptied. A member that
+//     is still absent then counts as failed, also during the next operation.
 
 // startingMembers returns the new value of status.operation.startingMembers: the desired members that were listed
 // before or that the step starts, except those that have finished starting.
 func startingMembers(want Spec, seen Observation, step Step) []string {
+	if step.Stalled != "" {
+		return nil
+	}
+
 	var listed, names []string
 	if op := seen.Persisted.Operation; op != nil {
 		listed = op.StartingMembers
@@ -35,12 +40,18 @@ func startingMembers(want Spec, seen Observation, step Step) []string {
 	for n := range want.Replicas {
 		name := want.Pod(n)
 		isNew := !seen.Persisted.Initialized || seen.isYetToBeAdded(want, name)
-		isStarting := isNew || slices.Contains(listed, name) || step.starts(seen, name)
+		if !isNew && !slices.Contains(listed, name) && !step.starts(seen, name) {
+			continue
+		}
 
-		// A Pod that is about to be evicted is still healthy. Only its revision shows that it has yet to restart.
-		p, _ := seen.pod(name)
-		awaitsRestart := seen.outdated(p) && step.Operation == api.OperationRollingUpdate
-		if isStarting && (!seen.isServingVoter(name) || awaitsRestart) {
+		// Normally a member stays in the list until it serves. However, it is listed before its eviction, which may be
+		// refused for a long time. If the old Pod fails in the meantime, the operation is not the cause.
+		stays := !seen.isServingVoter(name)
+		p, exists := seen.pod(name)
+		if step.Operation == api.OperationRollingUpdate && exists && seen.outdated(p) && !p.Terminating {
+			stays = seen.isServingVoter(name)
+		}
+		if stays {
 			names = append(names, name)
 		}
 	}
@@ -85,8 +96,7 @@ func (o Observation) isServingVoter(name string) bool {
 // expectedAbsences returns the starting members that must not be reported as failed, because the operator is working on
 // them, the cluster is not stalled, and nothing shows that their start has failed.
 func expectedAbsences(want Spec, seen Observation, step Step) []string {
-	isWorking := step.Operation != "" || step.Acts()
-	if !isWorking || step.Stalled != "" {
+	if isWorking := step.Operation != "" || step.Acts(); !isWorking {
 		return nil
 	}
 	return slices.DeleteFunc(startingMembers(want, seen, step), seen.hasFailedToStart)
@@ -103,7 +113,7 @@ func (o Observation) hasFailedToStart(name string) bool {
 	switch {
 	case p.Terminating:
 		return false
-	case !p.CrashedAt.IsZero():
+	case !p.CrashedAt.IsZero(), p.SidecarFailing:
 		return true
 	case p.Report == nil:
 		return false
@@ -125,6 +135,15 @@ func (o Observation) hasFailedToStart(name string) bool {
 		return p.Report.Ready
 	}
 	return true
+}
+
+// joiningNewLeader returns the IDs of the healthy members if the previous step has transferred leadership. The operator
+// observes the new leader within milliseconds, often before all followers have replied to its first message.
+func (o Observation) joiningNewLeader() []string {
+	if op := o.Persisted.Operation; op == nil || op.Step != (Step{Action: TransferLeadership{}}).Kind() {
+		return nil
+	}
+	return o.memberIDs(func(p Pod) bool { return p.Ready && p.joined() && p.Report.Ready && p.unhealthy() == nil })
 }
 
 // checkStartingMembers detects that the step is waiting only for members that its operation is starting. The status

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -134,5 +135,119 @@ func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
 		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
 			t.Errorf("cause %s: hasFailedToStart = %v, want %v", cause, got, wantFailed)
 		}
+	}
+}
+
+// newWorldWithStuckUpdate returns a cluster of three members whose rolling update waits for db-1 forever.
+func newWorldWithStuckUpdate() *world {
+	w := newStartedWorld(1)
+	w.template("r2", true)
+	for range 20 {
+		w.tick()
+		w.reconcile()
+	}
+	return w
+}
+
+// checkDegraded checks the condition Degraded that results from an observation, and returns the whole status.
+func checkDegraded(t *testing.T, at *snapshot, w *world, want metav1.ConditionStatus) *api.RaftClusterStatus {
+	t.Helper()
+	status := &api.RaftClusterStatus{}
+	Describe(status, 1, at.want, at.seen, w.next(at), w.now)
+	if got := meta.FindStatusCondition(status.Conditions, api.ConditionDegraded); got.Status != want {
+		t.Errorf("Degraded = %+v, want %s", got, want)
+	}
+	return status
+}
+
+func TestNextOperationDoesNotHideAMemberThatMissedTheDeadline(t *testing.T) {
+	w := newWorldWithStuckUpdate()
+	w.now = w.now.Add(DefaultDeadline + time.Second)
+	w.reconcile()
+
+	w.want.Replicas = 5
+	for range 5 {
+		w.tick()
+		w.reconcile()
+		checkDegraded(t, w.observe(), w, metav1.ConditionTrue)
+	}
+}
+
+func TestFailureBeforeTheEvictionShows(t *testing.T) {
+	// The operator announces the eviction of db-1, but does not get to perform it.
+	w := newStartedWorld(1)
+	w.template("r2", false)
+	w.reconcile()
+	w.tick()
+	if step := w.reconcileOrCrash(true); step.Kind() != "EvictPod" || step.Member() != "db-1" {
+		t.Fatalf("step = %s, want the eviction of db-1", step)
+	}
+
+	// The member freezes, so that neither the operator nor the kubelet gets an answer.
+	at := w.observe()
+	at.seen.Pods[1].Report = nil
+	at.seen.Pods[1].Ready = false
+	checkDegraded(t, at, w, metav1.ConditionTrue)
+}
+
+func TestFailingSidecarsShow(t *testing.T) {
+	w := newStartedWorld(1)
+	at := w.observe()
+	breakSidecar := func(ordinal int) {
+		p := &at.seen.Pods[ordinal]
+		p.Ready = false
+		p.NotReadyReason = "container proxy crashes"
+		p.SidecarFailing = true
+	}
+
+	// The sidecar of a restarted Pod fails.
+	at.seen.Persisted.Operation = &api.Operation{
+		Type:             api.OperationRollingUpdate,
+		StartingMembers:  []string{"db-2"},
+		LastProgressTime: metav1.NewTime(w.now),
+	}
+	breakSidecar(2)
+	status := checkDegraded(t, at, w, metav1.ConditionTrue)
+	if !meta.IsStatusConditionTrue(status.Conditions, api.ConditionAvailable) {
+		t.Error("with two ready Pods, Available is not True")
+	}
+
+	// Without any ready Pod, clients cannot connect although the members have a quorum.
+	breakSidecar(0)
+	breakSidecar(1)
+	status = checkDegraded(t, at, w, metav1.ConditionTrue)
+	if !meta.IsStatusConditionFalse(status.Conditions, api.ConditionAvailable) {
+		t.Error("without a ready Pod, Available is not False")
+	}
+}
+
+func TestFollowerMayReplyLateOnlyAfterALeadershipTransfer(t *testing.T) {
+	for previousStep, want := range map[string]metav1.ConditionStatus{
+		"TransferLeadership": metav1.ConditionFalse,
+		"Wait":               metav1.ConditionTrue,
+	} {
+		w := newStartedWorld(1)
+		at := w.observe()
+		at.seen.Persisted.Operation = &api.Operation{Type: api.OperationRollingUpdate, Step: previousStep}
+
+		leader, _ := at.seen.Leader()
+		silent := slices.IndexFunc(leader.Report.Progress, func(p admin.Progress) bool {
+			return p.ID != leader.Report.MemberID
+		})
+		leader.Report.Progress[silent].Active = false
+		checkDegraded(t, at, w, want)
+	}
+}
+
+func TestCrashedMemberKeepsItsPodWhileTheUpdateIsStuck(t *testing.T) {
+	w := newWorldWithStuckUpdate()
+	at := w.observe()
+	crashed := &at.seen.Pods[0]
+	crashed.Report = nil
+	crashed.Ready = false
+	crashed.Running = false
+
+	if step := w.next(at); step.Acts() {
+		t.Errorf("step = %s, want a wait until the kubelet has restarted the member", step)
 	}
 }

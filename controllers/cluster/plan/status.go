@@ -295,6 +295,13 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 		if !isOpen {
 			return metav1.ConditionFalse, step.Reason, step.Message
 		}
+
+		// The client Service uses only ready Pods, and a broken sidecar can affect all of them.
+		anyReady := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return p.Ready })
+		if p, found := find(seen.Pods, Pod.isOnlyPodUnready); found && !anyReady {
+			return metav1.ConditionFalse, step.Reason, fmt.Sprintf(
+				"no Pod is ready, so the client Service has no endpoints; in %s: %s", p.Name, p.NotReadyReason)
+		}
 		return metav1.ConditionTrue, api.ReasonQuorumHealthy, "a quorum answered a linearizable read"
 	}
 
@@ -427,7 +434,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	voters := leader.membership().Voters()
 	isStarting := func(e admin.Member) bool { return slices.Contains(starting, e.Name) }
 	established := without(voters, leader.membership().ids(isStarting))
-	if _, failure := describeFailures(seen, leader, established); failure != "" {
+	if _, failure := describeFailures(seen, leader, without(established, seen.joiningNewLeader())); failure != "" {
 		reason, why := describeFailures(seen, leader, voters) // the message counts every voter that is down
 		return true, reason, why
 	}
@@ -458,6 +465,12 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
 }
 
+// isOnlyPodUnready reports whether the member is ready, but a sidecar or a readiness gate keeps its Pod out of the
+// client Service.
+func (p Pod) isOnlyPodUnready() bool {
+	return !p.Ready && p.NotReadyReason != "" && p.Report != nil && p.Report.Ready
+}
+
 // describeFailures describes how many of the given voters do not keep up with the leader, and which of them are
 // unhealthy. why is empty if there is no failure.
 func describeFailures(seen Observation, leader Pod, voters []string) (reason, why string) {
@@ -478,6 +491,9 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 		// Only voters count. A new learner is unhealthy until it has caught up, which is not a failure.
 		if p.unhealthy() != nil && slices.Contains(voters, p.Report.MemberID) {
 			failures = append(failures, describeUnhealthy(p))
+		}
+		if p.isOnlyPodUnready() && slices.Contains(voters, p.Report.MemberID) {
+			failures = append(failures, fmt.Sprintf("Pod %s is not ready: %s", p.Name, p.NotReadyReason))
 		}
 	}
 
