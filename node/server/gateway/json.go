@@ -55,8 +55,6 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, lineMarshaler{newMarshaler()}),
 		runtime.WithErrorHandler(writeError),
-		// As in etcd, Grpc-Metadata-* headers become metadata. Clients use them to require a leader or send a token.
-		runtime.WithLegacyHeaderMatching(),
 	)
 
 	ctx := context.Background() // unused, because the connection already exists
