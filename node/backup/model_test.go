@@ -426,7 +426,7 @@ func (w *world) simulateDisaster() {
 		return
 	}
 
-	// A RaftCluster that is created anew has not abandoned any cluster.
+	// A recreated RaftCluster has not abandoned any cluster.
 	w.abandoned = nil
 	w.runRestored(store, done)
 	w.waitForArchive()

@@ -80,7 +80,7 @@ func TestLongClientURLIsRefused(t *testing.T) {
 }
 
 // TestVoteRequestsDoNotKeepALeader checks that incoming vote requests do not count as contact for CheckQuorum. A leader
-// whose own messages reach nobody cannot commit anything, and must step down.
+// whose own messages reach no follower cannot commit anything, and must step down.
 func TestVoteRequestsDoNotKeepALeader(t *testing.T) {
 	h := newHarness(t, 1, voters(3))
 	h.winElection()

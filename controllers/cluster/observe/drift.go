@@ -127,7 +127,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		resource.KeepImmutable(want, have.(*appsv1.StatefulSet))
 	case *corev1.ServiceAccount:
 		if resource.KeepSecrets(want, have.(*corev1.ServiceAccount)) {
-			want.ImagePullSecrets = nil // the existing list is complete, whoever wrote it
+			want.ImagePullSecrets = nil // the existing list is complete, regardless of its field manager
 		}
 	}
 

@@ -255,7 +255,7 @@ func (o Observer) nodeLoss(
 	}
 
 	if lost && !since.IsZero() {
-		// A Pod that tolerates the taints of a lost node may be scheduled there again. The time then starts anew with
+		// A Pod that tolerates the taints of a lost node may be scheduled there again. The time is then counted from
 		// the Pod's creation.
 		seen.NodeLostFor = min(time.Since(since), time.Since(pod.CreationTimestamp.Time))
 	}

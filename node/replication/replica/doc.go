@@ -30,7 +30,7 @@
 //   - The log drops applied entries only after the store has made their effects durable (Env.CompactLog).
 //   - The store switches to a snapshot before the log is reset to the snapshot's position (Replica.write).
 //   - A command takes effect at most once, however often it is sent (Proposal).
-//   - A client is told that a command had no effect only if no copy of it can be applied (proposalTracker.due).
+//   - A command is reported as having had no effect only if no copy of it can be applied (proposalTracker.due).
 //   - A read uses a round that started after the read arrived (readRounds), and waits for the store (readRounds.serve).
 //
 // # Batching of proposals

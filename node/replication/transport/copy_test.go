@@ -9,8 +9,8 @@ import (
 
 // A process that runs on a copy of a member's data has the same member ID and a later incarnation, just like a
 // restarted member. To tell them apart, the acceptor checks who answers at that member's addresses in the membership.
-// If the original does, the dialer is refused as a copy, even by a peer that has seen neither of them before. If nobody
-// or the dialer itself answers, the dialer has moved or restarted, and is accepted.
+// If the original answers, the dialer is rejected as a copy, even by a peer that has seen neither of them before. If
+// there is no answer, or the dialer itself answers, the dialer has moved or restarted, and is accepted.
 //
 // In every case, incarnation 6 of member 2 dials a new acceptor a, while incarnation 5 is still running. An incarnation
 // is one run of a member. The acceptor tries the addresses in order, and the first answer from member 2 decides. A

@@ -102,7 +102,7 @@ type poll struct {
 // reply is the result of asking one address:
 //
 //	at the address                                     from     Verdict
-//	nobody, this member, or a member without cluster   0        unknown
+//	no answer, this member, or an unjoined member      0        unknown
 //	a member of another cluster                        its ID   unknown
 //	another member of this cluster                     its ID   its answer, or unknown if the request fails
 type reply struct {

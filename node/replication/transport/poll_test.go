@@ -39,8 +39,8 @@ func (e *testMember) setKnownAddresses(id raft.MemberID, addresses ...string) {
 }
 
 // Member 1 of three polls the other two, which answer with the given verdicts and membership. A report is confirmed if
-// a quorum without member 1 says yes. It is refuted if nobody says yes, and those who say no form a quorum with member
-// 1.
+// a quorum without member 1 answers yes. It is refuted if no member answers yes, and the members that answer no form a
+// quorum with member 1.
 func TestPoll(t *testing.T) {
 	const (
 		yes     = raft.VerdictYes
