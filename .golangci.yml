@@ -89,6 +89,9 @@ linters:
       # A marker cannot be continued on the next line.
       - linters: [lll]
         source: ^\s*//(go:generate | ?\+kubebuilder:)
+      # Commands in the log are compressed with S2, so the successor that its authors recommend would change the format.
+      - linters: [staticcheck]
+        text: "^SA1019: github.com/klauspost/compress/s2"
       # The comment of a sentinel error says what it means, in the form "ErrName: meaning".
       - linters: [staticcheck]
         text: ^ST1022

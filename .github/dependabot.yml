@@ -14,9 +14,10 @@ updates:
       - /hack/kubestorage
     schedule:
       interval: weekly
-    # Later versions import Apache Arrow; see TestOnlyTheStoreLinksAzureSDK.
+    # CONTRIBUTING.md, "Update a dependency", explains why these are held back.
     ignore:
       - dependency-name: github.com/Azure/azure-sdk-for-go/sdk/storage/azblob
+      - dependency-name: github.com/grpc-ecosystem/grpc-gateway/v2
     groups:
       kubernetes:
         patterns: ["k8s.io/*", "sigs.k8s.io/*"]

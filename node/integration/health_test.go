@@ -142,7 +142,7 @@ func TestHealthEndpointsMatchEtcd(t *testing.T) {
 			code int
 			text string
 		}{
-			{"/version", 200, `{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}`},
+			{"/version", 200, `{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}`},
 			{"/health", 200, `{"health":"true","reason":""}`},
 			{"/health?serializable=true&exclude=NOSPACE", 200, `{"health":"true","reason":""}`},
 			{"/livez", 200, "ok\n"},

@@ -39,6 +39,7 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 		return nil, nil
 	}
 
+	//nolint:staticcheck // age-keygen before 1.4 generates X25519 keys by default, and these must keep working
 	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
 	if err != nil {
 		// Omit the parser's error, because it would print a private key that was passed by mistake.

@@ -12,7 +12,7 @@ import (
 
 // The other tests encrypt with post-quantum keys. However, age-keygen before 1.4 generates X25519 keys by default.
 func TestX25519KeysStillWork(t *testing.T) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // the deprecated kind of key is under test
 	must(t, err)
 
 	keys := Keys{
