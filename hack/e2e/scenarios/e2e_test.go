@@ -77,6 +77,7 @@ func (s *suite) scenarios() []scenario {
 		{"size 7: three killed at once, the leader among them", s.sizeSeven, false},
 		{"sizes: one to three to five and back to one under load", s.sizes, false},
 		{"bad image: the cluster recovers once the image is reverted", s.badImage, false},
+		{"bad image and crashes: the other members restart with the working image", s.badImageAndCrashes, false},
 		{"paused: nothing is changed", s.paused, false},
 		{"created again, volumes kept: it is the same cluster", s.recreatedWithVolumes, false},
 		{"created again, volumes deleted: it is a new cluster", s.recreatedEmpty, false},

@@ -1,6 +1,7 @@
 package scenarios
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -33,6 +34,42 @@ func (s *suite) badImage(t *testing.T) {
 	})
 
 	r.requireSteadyWrites(r.stop())
+	kept()
+}
+
+// badImageAndCrashes kills both remaining members while a rolling update is stuck on an image that does not exist. The
+// operator must leave their Pods alone, or the quorum would be lost until the image is reverted.
+func (s *suite) badImageAndCrashes(t *testing.T) {
+	c := s.demo()
+	kept := c.rememberIDs(t, 3)
+	original := c.uids(t)
+	r := c.load(t)
+
+	c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
+	c.awaitCause(t, "localhost/no-such-image:1")
+	stuck := c.uids(t)
+
+	// The kubelet delays the second restart, so the operator is certain to see that both members are down.
+	for round := range 2 {
+		for i, uid := range stuck {
+			if !slices.Contains(original, uid) {
+				continue
+			}
+			// Right after a restart, the Pod's status may still name the previous container.
+			s.until(t, "the member is killed", func(ctx context.Context) error {
+				return c.dev.Signal(ctx, c.pod(i), "KILL")
+			})
+		}
+
+		r.awaitWrites(300)
+		if got := c.uids(t); !slices.Equal(got, stuck) {
+			t.Fatalf("after crash %d: Pod UIDs = %v, want %v", round+1, got, stuck)
+		}
+	}
+
+	c.defaultImage(t)
+	c.awaitReady(t, 3)
+	r.stop()
 	kept()
 }
 
