@@ -147,11 +147,10 @@ func (o Observation) joiningNewLeader() []string {
 }
 
 // checkStartingMembers detects that the step is waiting only for members that its operation is starting. The status
-// then shows the operation's reason instead of a failure.
+// then describes them as starting, and shows the operation's reason instead of a failure.
 func checkStartingMembers(s *situation) finding {
-	blamesMember := s.step.Reason == api.ReasonMemberUnhealthy || s.step.Reason == api.ReasonMemberUnreachable
 	reason := startReason(s.step.Operation)
-	if !s.step.Waiting() || !blamesMember || reason == "" || describeDamage(s.seen) != "" {
+	if !s.step.Waiting() || reason == "" || describeDamage(s.seen) != "" {
 		return finding{}
 	}
 
@@ -168,7 +167,20 @@ func checkStartingMembers(s *situation) finding {
 			return finding{}
 		}
 	}
-	return finding{reason: reason, cause: describeStart(expected)}
+
+	// The rule does not know which members are starting, so its message may quote their health reports.
+	f := finding{message: s.step.Message}
+	for _, name := range expected {
+		if p, _ := s.seen.pod(name); p.unhealthy() != nil {
+			f.message = strings.ReplaceAll(f.message, describeUnhealthy(p), name+" is starting")
+		}
+	}
+
+	if s.step.Reason == api.ReasonMemberUnhealthy || s.step.Reason == api.ReasonMemberUnreachable {
+		f.reason = reason
+		f.cause = describeStart(expected)
+	}
+	return f
 }
 
 // startReason returns the reason to report while an operation waits for its last members to become ready. It is empty

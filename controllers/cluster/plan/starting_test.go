@@ -239,15 +239,29 @@ func TestFollowerMayReplyLateOnlyAfterALeadershipTransfer(t *testing.T) {
 	}
 }
 
-func TestCrashedMemberKeepsItsPodWhileTheUpdateIsStuck(t *testing.T) {
-	w := newWorldWithStuckUpdate()
-	at := w.observe()
-	crashed := &at.seen.Pods[0]
-	crashed.Report = nil
-	crashed.Ready = false
-	crashed.Running = false
+func TestRestartedMemberIsNotCalledUnhealthyWhileItLooksForItsLeader(t *testing.T) {
+	for _, isLast := range []bool{false, true} {
+		w := newStartedWorld(1)
+		at := w.observe()
+		at.seen.Persisted.Operation = &api.Operation{
+			Type:             api.OperationRollingUpdate,
+			StartingMembers:  []string{"db-1"},
+			LastProgressTime: metav1.NewTime(w.now),
+		}
+		if !isLast {
+			at.seen.Pods[0].Revision = "old"
+		}
 
-	if step := w.next(at); step.Acts() {
-		t.Errorf("step = %s, want a wait until the kubelet has restarted the member", step)
+		restarted := &at.seen.Pods[1]
+		restarted.Ready = false
+		restarted.Report.Ready = false
+		restarted.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "it has no leader"}
+
+		status := checkDegraded(t, at, w, metav1.ConditionFalse)
+		for _, c := range status.Conditions {
+			if strings.Contains(c.Message, "unhealthy") {
+				t.Errorf("last Pod %t: %s says %q, want no mention of a failure", isLast, c.Type, c.Message)
+			}
+		}
 	}
 }
