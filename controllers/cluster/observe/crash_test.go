@@ -33,3 +33,69 @@ func TestCrashedAtIgnoresRebootsAndSidecars(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAPodThatShowsAFailureIsFailing(t *testing.T) {
+	now := time.Unix(100_000, 0)
+	unready := corev1.PodCondition{
+		Type:               corev1.PodReady,
+		Status:             corev1.ConditionFalse,
+		LastTransitionTime: metav1.NewTime(now.Add(-time.Hour)),
+	}
+	unschedulable := corev1.PodCondition{
+		Type:   corev1.PodScheduled,
+		Status: corev1.ConditionFalse,
+		Reason: corev1.PodReasonUnschedulable,
+	}
+
+	for name, test := range map[string]struct {
+		condition corev1.PodCondition
+		state     corev1.ContainerState
+		want      time.Duration
+	}{
+		"crash loop": {
+			condition: unready,
+			state:     corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
+			want:      time.Hour,
+		},
+		"no suitable node": {
+			condition: unschedulable,
+			want:      2 * time.Hour,
+		},
+		"node reboot": {
+			condition: unready,
+			state:     corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Unknown", ExitCode: 255}},
+		},
+	} {
+		var pod corev1.Pod
+		pod.CreationTimestamp = metav1.NewTime(now.Add(-2 * time.Hour))
+		pod.Status.Conditions = []corev1.PodCondition{test.condition}
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: api.MemberContainer, State: test.state}}
+
+		if got := failingFor(&pod, now); got != test.want {
+			t.Errorf("%s: failingFor = %v, want %v", name, got, test.want)
+		}
+	}
+}
+
+func TestSidecarIsFailingOnlyAfterACrashOrAnError(t *testing.T) {
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	noImage := corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}}
+
+	for name, test := range map[string]struct {
+		container corev1.ContainerStatus
+		want      bool
+	}{
+		"first start":           {corev1.ContainerStatus{Name: "proxy", State: running}, false},
+		"between two crashes":   {corev1.ContainerStatus{Name: "proxy", State: running, RestartCount: 1}, true},
+		"ready after one crash": {corev1.ContainerStatus{Name: "proxy", Ready: true, RestartCount: 1}, false},
+		"missing image":         {corev1.ContainerStatus{Name: "proxy", State: noImage}, true},
+		"the member's image":    {corev1.ContainerStatus{Name: api.MemberContainer, State: noImage}, false},
+	} {
+		var pod corev1.Pod
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{test.container}
+
+		if got := hasFailingSidecar(&pod); got != test.want {
+			t.Errorf("%s: hasFailingSidecar = %t, want %t", name, got, test.want)
+		}
+	}
+}

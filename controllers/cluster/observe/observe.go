@@ -295,6 +295,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	if !seen.Ready && !seen.Terminating {
 		seen.NotReadyReason = notReadyReason(p)
 		seen.SidecarFailing = hasFailingSidecar(p)
+		seen.FailingFor = failingFor(p, time.Now())
 	}
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
 	seen.CrashedAt = crashedAt(p)
@@ -318,6 +319,22 @@ func crashedAt(p *corev1.Pod) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// failingFor returns how long the unready Pod p has been unready, or 0 if its status shows no failure. A Pod that is
+// merely starting again after its node was down is not failing, however long the node was down.
+func failingFor(p *corev1.Pod, now time.Time) time.Duration {
+	if notRunningReason(p) == "" {
+		return 0
+	}
+
+	since := p.CreationTimestamp.Time // a Pod without a node has no Ready condition yet
+	for _, c := range p.Status.Conditions {
+		if c.Type == corev1.PodReady {
+			since = c.LastTransitionTime.Time
+		}
+	}
+	return now.Sub(since)
 }
 
 // requestStatus returns the status report of the member in Pod p, or the reason why there is no report.

@@ -436,7 +436,7 @@ func podsToRestore(want Spec, seen Observation) int32 {
 // deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member. For example, a bad
 // image has made a Pod crash, and the user has reverted the spec. The Pod gets the good image only when it is
 // recreated.
-func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
+func deleteDeadPods(want Spec, seen Observation) (Step, bool) {
 	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
 	serves := func(p Pod) bool { return p.Ready }
@@ -448,7 +448,16 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		// A running container that does not answer the operator may still be part of the quorum, so it is spared.
 		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
-		if !dead || !seen.outdated(p) || p.Terminating || seen.isBetterOffRestarting(p) {
+		if !dead || !seen.outdated(p) || p.Terminating {
+			continue
+		}
+
+		// Do not spread a template that has not worked so far. For example, a rolling update is stuck at db-2, whose new
+		// Pod never starts. If db-0 crashes now or its node reboots, the kubelet restarts it with the old template.
+		// Replacing its Pod would instead lose the quorum until the spec is corrected. However, if db-0 keeps failing,
+		// the new template is its only chance, because db-2 may be stuck for an unrelated reason.
+		mayRestart := p.FailingFor <= want.progressDeadline()
+		if clusterExists && mayRestart && seen.isNewTemplateInDoubt() {
 			continue
 		}
 
@@ -467,24 +476,20 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back by itself than with the
-// new template: its own template runs another member, whereas the new template has been tried and runs none.
-//
-// For example, a rolling update of three members is stuck at db-2, whose new Pod never starts. If db-0 crashes now, the
-// kubelet restarts it within seconds. Replacing its Pod would instead lose the quorum until the spec is corrected.
-func (o Observation) isBetterOffRestarting(p Pod) bool {
-	var oldWorks, newTried, newWorks bool
-	for _, other := range o.Pods {
-		works := other.Report != nil || other.Ready
-		if other.Revision == p.Revision {
-			oldWorks = oldWorks || works
+// isNewTemplateInDoubt reports whether some Pods have the StatefulSet's current template, but none of them runs a
+// member.
+func (o Observation) isNewTemplateInDoubt() bool {
+	tried := false
+	for _, p := range o.Pods {
+		if o.outdated(p) {
+			continue
 		}
-		if !o.outdated(other) {
-			newTried = true
-			newWorks = newWorks || works
+		if p.Report != nil || p.Ready {
+			return false
 		}
+		tried = true
 	}
-	return oldWorks && newTried && !newWorks
+	return tried
 }
 
 // deleteOutdatedPod returns a step that deletes p instead of evicting it, because its member cannot serve clients

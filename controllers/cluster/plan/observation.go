@@ -88,6 +88,9 @@ func (s Spec) Pod(ordinal int32) string { return s.Name + "-" + strconv.Itoa(int
 // Compare orders two member names by ordinal.
 func (s Spec) Compare(a, b string) int { return cmp.Compare(s.Ordinal(a), s.Ordinal(b)) }
 
+// progressDeadline returns how long an operation may make no progress.
+func (s Spec) progressDeadline() time.Duration { return cmp.Or(s.ProgressDeadline, DefaultDeadline) }
+
 // isDesired reports whether name is the name of one of the Replicas members that the spec asks for.
 func (s Spec) isDesired(name string) bool {
 	n := s.Ordinal(name)
@@ -254,6 +257,9 @@ type Pod struct {
 	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if
 	// that never happened.
 	CrashedAt time.Time
+	// FailingFor is how long the Pod has not been ready, if its status shows why it cannot run: for example, a crash
+	// loop, a missing image or no suitable node. Otherwise it is 0.
+	FailingFor time.Duration
 	// Terminating is true while the Pod is being deleted.
 	Terminating bool
 	// ForceDeleted is true if the deletion waits only for finalizers, and not for the kubelet.

@@ -100,7 +100,12 @@ func (o Observation) budgetBlocksUpdate(next, leader Pod, voters, disrupted []st
 // isHeldBack reports whether p is outdated and not ready, although its member is ready. A sidecar or a readiness gate
 // in the old template can cause that in all Pods at once, and only the update fixes it.
 func (o Observation) isHeldBack(p Pod) bool {
-	return !p.Ready && o.outdated(p) && p.Report != nil && p.Report.Ready
+	return o.outdated(p) && p.isOnlyMemberReady()
+}
+
+// isOnlyMemberReady reports whether the member is ready, but its Pod is not.
+func (p Pod) isOnlyMemberReady() bool {
+	return !p.Ready && p.Report != nil && p.Report.Ready
 }
 
 // evictBeforeDataLoss is the rule that evicts the Pod of a desired member whose claim is being deleted, provided that

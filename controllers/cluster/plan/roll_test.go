@@ -88,3 +88,46 @@ func TestDeadPodUnderFullQuota(t *testing.T) {
 		}
 	}
 }
+
+// While a rolling update is stuck at db-1, the other members are the quorum. If they go down, they must get the chance
+// to restart with their old template.
+func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
+	for name, x := range map[string]struct {
+		dead        []int // ordinals
+		failingFor  time.Duration
+		wantDeleted bool
+	}{
+		"one member crashes": {
+			dead: []int{0},
+		},
+		"all nodes reboot": {
+			dead: []int{0, 2},
+		},
+		"a crash loop has just begun": {
+			dead:       []int{0},
+			failingFor: time.Minute,
+		},
+		"a crash loop outlasts the progress deadline": {
+			dead:        []int{0},
+			failingFor:  DefaultDeadline + time.Second,
+			wantDeleted: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithStuckUpdate()
+			at := w.observe()
+			for _, n := range x.dead {
+				p := &at.seen.Pods[n]
+				p.Report = nil
+				p.Ready = false
+				p.Running = false
+				p.FailingFor = x.failingFor
+			}
+
+			step := w.next(at)
+			if _, deleted := step.Action.(DeletePod); deleted != x.wantDeleted {
+				t.Errorf("step = %s, want DeletePod = %t", step, x.wantDeleted)
+			}
+		})
+	}
+}

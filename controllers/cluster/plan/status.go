@@ -298,7 +298,7 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 
 		// The client Service uses only ready Pods, and a broken sidecar can affect all of them.
 		anyReady := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return p.Ready })
-		if p, found := find(seen.Pods, Pod.isOnlyPodUnready); found && !anyReady {
+		if p, found := find(seen.Pods, Pod.isKeptOutOfService); found && !anyReady {
 			return metav1.ConditionFalse, step.Reason, fmt.Sprintf(
 				"no Pod is ready, so the client Service has no endpoints; in %s: %s", p.Name, p.NotReadyReason)
 		}
@@ -465,10 +465,10 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
 }
 
-// isOnlyPodUnready reports whether the member is ready, but a sidecar or a readiness gate keeps its Pod out of the
-// client Service.
-func (p Pod) isOnlyPodUnready() bool {
-	return !p.Ready && p.NotReadyReason != "" && p.Report != nil && p.Report.Ready
+// isKeptOutOfService reports whether the member is ready, but a sidecar or a readiness gate keeps its Pod out of the
+// client Service. It is false if the Pod merely waits for the member's next readiness probe.
+func (p Pod) isKeptOutOfService() bool {
+	return p.isOnlyMemberReady() && p.NotReadyReason != ""
 }
 
 // describeFailures describes how many of the given voters do not keep up with the leader, and which of them are
@@ -492,7 +492,7 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 		if p.unhealthy() != nil && slices.Contains(voters, p.Report.MemberID) {
 			failures = append(failures, describeUnhealthy(p))
 		}
-		if p.isOnlyPodUnready() && slices.Contains(voters, p.Report.MemberID) {
+		if p.isKeptOutOfService() && slices.Contains(voters, p.Report.MemberID) {
 			failures = append(failures, fmt.Sprintf("Pod %s is not ready: %s", p.Name, p.NotReadyReason))
 		}
 	}
