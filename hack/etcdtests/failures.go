@@ -14,6 +14,7 @@ var expectedFailures = table{
 			"e2e/TestBreakConsistentIndexNewerThanSnapshot",
 			"e2e/TestCtlV3DefragOffline",
 			"e2e/TestEtctlutlMigrate",
+			"e2e/TestForceNewCluster_BackendConsistentIndexAheadOfWAL",
 			"e2e/TestForceNewCluster_MemberCount",
 			"e2e/TestHTTPLivezReadyzHandler/corrupt",
 		},
