@@ -28,9 +28,10 @@ const (
 // Install sets up the help output and the usage errors of a program. Call it after all commands have been added.
 func Install(root *cobra.Command) {
 	cobra.AddTemplateFunc("groupedFlags", groupedFlags)
+	cobra.AddTemplateFunc("listFlags", listFlags)
 	root.SetUsageTemplate(strings.NewReplacer(
 		"Flags:\n{{.LocalFlags.FlagUsages", "{{groupedFlags .",
-		".InheritedFlags.FlagUsages", fmt.Sprint(".InheritedFlags.FlagUsagesWrapped ", Width),
+		".InheritedFlags.FlagUsages", "listFlags .InheritedFlags",
 	).Replace(root.UsageTemplate()))
 
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -181,8 +182,24 @@ func groupedFlags(cmd *cobra.Command) string {
 		})
 
 		if group.HasAvailableFlags() {
-			sections = append(sections, strings.TrimSpace(title+" Flags:")+"\n"+group.FlagUsagesWrapped(Width))
+			sections = append(sections, strings.TrimSpace(title+" Flags:")+"\n"+listFlags(&group))
 		}
 	}
 	return strings.Join(sections, "\n")
+}
+
+// listFlags lists flags with their descriptions. Boolean flags appear without the suffix [=true|false] that pflag would
+// add, which is noise on a flag such as --help, and leaves too little room for the descriptions.
+func listFlags(flags *pflag.FlagSet) string {
+	var listed pflag.FlagSet
+	listed.SortFlags = flags.SortFlags
+
+	flags.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // hides the method IsBoolFlag, which triggers the suffix
+		}
+		listed.AddFlag(&shown)
+	})
+	return listed.FlagUsagesWrapped(Width)
 }
