@@ -18,6 +18,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -75,6 +76,9 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	}
 
 	s.Members = members().value
+	for i := range s.Members {
+		s.Members[i].Routine = c.routineAbsence(s.Members[i].Name, now)
+	}
 	s.Complete = pods().err == nil
 	s.Outdated = s.Complete && slices.ContainsFunc(s.Members, c.differsFromRecord)
 	s.Assess()
@@ -89,6 +93,36 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 		s.Add(topicAccess, accessResult(err), "", "the members were not queried: %v", err)
 	}
 	return s
+}
+
+// routineAbsence explains why the operator's current operation keeps the named member from serving, or returns "" if it
+// does not. Only the operator can tell a normal start from a failed one, so this relies on the condition Degraded.
+func (c Cluster) routineAbsence(member string, now time.Time) string {
+	op := c.Status.Operation
+	if op == nil {
+		return ""
+	}
+
+	// The operator reports a bad placement only if no member has failed.
+	degraded := c.condition(api.ConditionDegraded)
+	isPlacement := degraded.Reason == api.ReasonMajorityOnOneNode || degraded.Reason == api.ReasonMajorityInOneZone
+	if degraded.Status != metav1.ConditionFalse && !isPlacement {
+		return ""
+	}
+
+	// An operator that is not running cannot report that the operation has missed its deadline.
+	if now.Sub(op.LastProgressTime.Time) > c.Spec.ProgressDeadline.Or(plan.DefaultDeadline) {
+		return ""
+	}
+
+	ordinal := plan.Spec{Name: c.Name}.Ordinal(member)
+	switch {
+	case slices.Contains(op.StartingMembers, member):
+		return "the operator is starting it"
+	case op.Type == api.OperationScaleIn && ordinal >= c.DesiredReplicas():
+		return "the operator is removing it"
+	}
+	return ""
 }
 
 // differsFromRecord reports whether the readiness of a member's Pod has changed since the operator wrote the status.

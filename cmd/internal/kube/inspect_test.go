@@ -12,6 +12,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -242,5 +243,76 @@ func TestMembersAfterLostVolumes(t *testing.T) {
 	}
 	if best := bestMember(members, status.RoleLeader); best != "demo-1" {
 		t.Errorf("bestMember = %q, want the survivor demo-1", best)
+	}
+}
+
+// In each case, the Pod of demo-2 is missing. That is routine only as long as the operator vouches for it.
+func TestMemberThatTheOperatorStartsOrRemovesIsNoFailure(t *testing.T) {
+	for name, test := range map[string]struct {
+		change   func(*api.RaftCluster)
+		wantText string
+		wantExit error
+	}{
+		"rolling update": {
+			change:   func(*api.RaftCluster) {},
+			wantText: `note +demo-2: the operator is starting it\n`,
+		},
+		"scale-in": {
+			change: func(c *api.RaftCluster) {
+				c.Spec.Replicas = new(int32(1))
+				c.Status.Operation.Type = api.OperationScaleIn
+				c.Status.Operation.StartingMembers = nil
+			},
+			wantText: `note +demo-2: the operator is removing it\n`,
+		},
+		"another member is starting": {
+			change:   func(c *api.RaftCluster) { c.Status.Operation.StartingMembers = []string{"demo-1"} },
+			wantText: `warning +demo-2: it has no Pod`,
+			wantExit: status.ExitWarning,
+		},
+		"the start has failed": {
+			change: func(c *api.RaftCluster) {
+				degraded := meta.FindStatusCondition(c.Status.Conditions, api.ConditionDegraded)
+				degraded.Status = metav1.ConditionTrue
+				degraded.Reason = api.ReasonMemberUnhealthy
+			},
+			wantText: `warning +demo-2: it has no Pod`,
+			wantExit: status.ExitWarning,
+		},
+		"the operator has stopped updating the status": {
+			change: func(c *api.RaftCluster) {
+				c.Status.Operation.LastProgressTime = metav1.NewTime(time.Now().Add(-time.Hour))
+			},
+			wantText: `warning +demo-2: it has no Pod`,
+			wantExit: status.ExitWarning,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeKube()
+			w.viewer = true
+			w.pods = slices.Delete(w.pods, 2, 3)
+			w.cluster.Status.Operation = &api.Operation{
+				Type:             api.OperationRollingUpdate,
+				StartingMembers:  []string{"demo-2"},
+				LastProgressTime: metav1.Now(),
+			}
+			meta.SetStatusCondition(&w.cluster.Status.Conditions, metav1.Condition{
+				Type:   api.ConditionDegraded,
+				Status: metav1.ConditionFalse,
+				Reason: api.ReasonMemberStarting,
+			})
+			test.change(w.cluster)
+
+			s := w.open(t).Inspect(t.Context(), nil)
+
+			var text strings.Builder
+			s.Write(&text)
+			if !regexp.MustCompile(test.wantText).MatchString(text.String()) {
+				t.Errorf("status output:\n%s\nwant a match for %#q", &text, test.wantText)
+			}
+			if got := status.Exit(s); !errors.Is(got, test.wantExit) {
+				t.Errorf("Exit = %v, want %v; output:\n%s", got, test.wantExit, &text)
+			}
+		})
 	}
 }

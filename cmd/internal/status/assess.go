@@ -318,13 +318,18 @@ func (c *Cluster) outageRunbook() string {
 
 func (c *Cluster) checkMembers(leader *admin.Status) {
 	for _, m := range c.Members {
-		if problem := c.problemOf(m, leader); problem != "" {
+		switch problem := c.problemOf(m, leader); {
+		case problem == "":
+		case m.Routine != "":
+			c.Add(TopicMembers, Note, "", "%s: %s", m.Name, m.Routine)
+		default:
 			runbook := runbookMemberUnhealthy
 			if m.Report == nil && m.Probe.MayServe() {
 				runbook = runbookMemberUnreachable
 			}
 			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, runbook), "%s: %s", m.Name, problem)
 		}
+
 		if r := m.Report; r != nil && r.OtherClusters != "" {
 			c.Add(TopicMembers, Warning, "", "%s: %s", m.Name, r.OtherClusters)
 		}

@@ -75,6 +75,9 @@ type Member struct {
 	Probe admin.Probe `json:"probe,omitempty"`
 	// Runbook is the runbook for NoAnswerReason, if there is a more specific one than MemberUnhealthy.
 	Runbook string `json:"-"`
+	// Routine explains why the member is not expected to serve at the moment, for example during a rolling update. If
+	// it is set, it replaces the warning about the member's problem.
+	Routine string `json:"-"`
 
 	refused bool // the member's port refused the connection
 }
