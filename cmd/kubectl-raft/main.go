@@ -111,6 +111,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 		p.newFinalizeCommand(),
 	)
 	reportUnknownCommands(root)
+	help.Instead(root, "version", "run `kubectl raft --version`")
 	help.Install(root)
 	return root
 }

@@ -51,7 +51,8 @@ func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 	}
 
 	limit.Apply()
-	log.Info("set the memory limit", "usable", limit.Memory, "from", limit.Source, "goLimit", limit.GoLimit)
+	log.Info("sized the caches and buffers, and set Go's memory limit",
+		"sizedFor", limit.Memory, "from", limit.Source, "goLimit", limit.GoLimit)
 	return limit, nil
 }
 

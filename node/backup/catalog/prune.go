@@ -64,7 +64,8 @@ type Pruned struct {
 
 // Describe summarizes what was deleted and what was kept. r and err are the receiver and the error of the Prune call.
 func (p Pruned) Describe(r Repository, err error) string {
-	text := fmt.Sprintf("deleted %d older backups and %d deltas of the archive", len(p.Backups), p.Deltas)
+	text := fmt.Sprintf("deleted %d older backups, and %d of the archive's deltas that no remaining backup needs",
+		len(p.Backups), p.Deltas)
 	if p.Locked > 0 {
 		text += fmt.Sprintf("; %d backups are still protected by Object Lock", p.Locked)
 	}
