@@ -172,7 +172,7 @@ func checkStartingMembers(s *situation) finding {
 	f := finding{message: s.step.Message}
 	for _, name := range expected {
 		if p, _ := s.seen.pod(name); p.unhealthy() != nil {
-			f.message = strings.ReplaceAll(f.message, describeUnhealthy(p), name+" is starting")
+			f.message = strings.ReplaceAll(f.message, describeUnhealthy(p), name+" is starting: "+p.unhealthy().Message)
 		}
 	}
 

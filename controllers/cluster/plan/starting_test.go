@@ -263,5 +263,12 @@ func TestRestartedMemberIsNotCalledUnhealthyWhileItLooksForItsLeader(t *testing.
 				t.Errorf("last Pod %t: %s says %q, want no mention of a failure", isLast, c.Type, c.Message)
 			}
 		}
+
+		// If the member never finds its leader, its own explanation is the user's only clue.
+		const want = "db-1 is starting: it has no leader"
+		got := meta.FindStatusCondition(status.Conditions, api.ConditionProgressing)
+		if !strings.Contains(got.Message, want) {
+			t.Errorf("last Pod %t: Progressing says %q, want it to contain %q", isLast, got.Message, want)
+		}
 	}
 }
