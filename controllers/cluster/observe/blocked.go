@@ -310,6 +310,25 @@ func hasFailingSidecar(p *corev1.Pod) bool {
 	})
 }
 
+// sidecarSettleTime is how long a sidecar must run after a crash before its Pod counts as ready again.
+const sidecarSettleTime = 10 * time.Second
+
+// recentSidecarCrash describes a container other than the member's that has crashed, and has not run for
+// sidecarSettleTime since. It returns "" if there is none. A node reboot does not count as a crash (see crashedAt).
+func recentSidecarCrash(p *corev1.Pod, now time.Time) string {
+	for _, c := range containerStatuses(p) {
+		last := c.LastTerminationState.Terminated
+		if c.Name == api.MemberContainer || last == nil || last.Reason == "Unknown" {
+			continue
+		}
+		if running := c.State.Running; running != nil && now.Sub(running.StartedAt.Time) < sidecarSettleTime {
+			return fmt.Sprintf("container %s has just been restarted, see: kubectl logs --previous -n %s %s -c %[1]s",
+				c.Name, p.Namespace, p.Name)
+		}
+	}
+	return ""
+}
+
 func hasCondition(p *corev1.Pod, kind corev1.PodConditionType) bool {
 	return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == kind && c.Status == corev1.ConditionTrue

@@ -50,12 +50,19 @@ func TestOnlyAPodThatShowsAFailureIsFailing(t *testing.T) {
 	for name, test := range map[string]struct {
 		condition corev1.PodCondition
 		state     corev1.ContainerState
+		lastExit  *corev1.ContainerStateTerminated
 		want      time.Duration
 	}{
-		"crash loop": {
+		"missing image": {
+			condition: unready,
+			state:     corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}},
+			want:      time.Hour,
+		},
+		"first crash after an hour without a quorum": {
 			condition: unready,
 			state:     corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
-			want:      time.Hour,
+			lastExit:  &corev1.ContainerStateTerminated{FinishedAt: metav1.NewTime(now.Add(-time.Second))},
+			want:      time.Second,
 		},
 		"no suitable node": {
 			condition: unschedulable,
@@ -63,13 +70,17 @@ func TestOnlyAPodThatShowsAFailureIsFailing(t *testing.T) {
 		},
 		"node reboot": {
 			condition: unready,
-			state:     corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Unknown", ExitCode: 255}},
+			state:     corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Unknown"}},
 		},
 	} {
 		var pod corev1.Pod
 		pod.CreationTimestamp = metav1.NewTime(now.Add(-2 * time.Hour))
 		pod.Status.Conditions = []corev1.PodCondition{test.condition}
-		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: api.MemberContainer, State: test.state}}
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{
+			Name:                 api.MemberContainer,
+			State:                test.state,
+			LastTerminationState: corev1.ContainerState{Terminated: test.lastExit},
+		}}
 
 		if got := failingFor(&pod, now); got != test.want {
 			t.Errorf("%s: failingFor = %v, want %v", name, got, test.want)
@@ -96,6 +107,41 @@ func TestSidecarIsFailingOnlyAfterACrashOrAnError(t *testing.T) {
 
 		if got := hasFailingSidecar(&pod); got != test.want {
 			t.Errorf("%s: hasFailingSidecar = %t, want %t", name, got, test.want)
+		}
+	}
+}
+
+func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
+	for name, test := range map[string]struct {
+		exitReason string
+		runningFor time.Duration
+		wantReady  bool
+	}{
+		"just restarted":  {"Error", 0, false},
+		"running again":   {"Error", time.Hour, true},
+		"node has booted": {"Unknown", 0, true},
+	} {
+		startedAt := metav1.NewTime(time.Now().Add(-test.runningFor))
+
+		var pod corev1.Pod
+		pod.Spec.Containers = []corev1.Container{{Name: api.MemberContainer}, {Name: "proxy"}}
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{
+			Name:  "proxy",
+			Ready: true,
+			State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: startedAt}},
+			LastTerminationState: corev1.ContainerState{
+				Terminated: &corev1.ContainerStateTerminated{Reason: test.exitReason},
+			},
+		}}
+
+		s := &Observation{Cluster: &api.RaftCluster{}}
+		got := s.pod(t.Context(), &pod)
+		if got.Ready != test.wantReady {
+			t.Errorf("%s: Ready = %t, want %t", name, got.Ready, test.wantReady)
+		}
+		if got.SidecarFailing == test.wantReady {
+			t.Errorf("%s: SidecarFailing = %t, want %t", name, got.SidecarFailing, !test.wantReady)
 		}
 	}
 }

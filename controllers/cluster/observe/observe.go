@@ -7,6 +7,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -276,6 +277,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	seen := plan.Pod{
 		Name:          p.Name,
 		UID:           string(p.UID),
+		CreatedAt:     p.CreationTimestamp.Time,
 		IP:            p.Status.PodIP,
 		Unscheduled:   p.Spec.NodeName == "",
 		Revision:      p.Labels[appsv1.ControllerRevisionHashLabelKey],
@@ -291,12 +293,23 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		seen.TerminatingReason = terminatingReason(p)
 		seen.ForceDeleted = ptr.Deref(p.DeletionGracePeriodSeconds, 0) == 0
 	}
+
+	now := time.Now()
 	seen.Ready = hasCondition(p, corev1.PodReady)
 	if !seen.Ready && !seen.Terminating {
 		seen.NotReadyReason = notReadyReason(p)
 		seen.SidecarFailing = hasFailingSidecar(p)
-		seen.FailingFor = failingFor(p, time.Now())
+		seen.UnreadySince = unreadySince(p)
+		seen.FailingFor = failingFor(p, now)
 	}
+	// A sidecar without a readiness probe makes its Pod ready for an instant between two crashes. That must not let a
+	// rolling update continue.
+	if why := recentSidecarCrash(p, now); why != "" && seen.Ready && !seen.Terminating {
+		seen.Ready = false
+		seen.NotReadyReason = why
+		seen.SidecarFailing = true
+	}
+
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
 	seen.CrashedAt = crashedAt(p)
 	if s.set != nil {
@@ -321,17 +334,30 @@ func crashedAt(p *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
-// failingFor returns how long the unready Pod p has been unready, or 0 if its status shows no failure. A Pod that is
-// merely starting again after its node was down is not failing, however long the node was down.
+// unreadySince returns when the unready Pod p stopped being ready. For a Pod that has never been ready, that is when it
+// was started or, if it has no node yet, when it was created.
+func unreadySince(p *corev1.Pod) time.Time {
+	for _, c := range p.Status.Conditions {
+		if c.Type == corev1.PodReady {
+			return c.LastTransitionTime.Time
+		}
+	}
+	return p.CreationTimestamp.Time
+}
+
+// failingFor returns how long the member's container in the unready Pod p has not run, or 0 if the Pod's status shows
+// no failure. A Pod that is merely starting again after its node was down is not failing, however long that took.
 func failingFor(p *corev1.Pod, now time.Time) time.Duration {
 	if notRunningReason(p) == "" {
 		return 0
 	}
 
-	since := p.CreationTimestamp.Time // a Pod without a node has no Ready condition yet
-	for _, c := range p.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			since = c.LastTransitionTime.Time
+	// A member without a quorum is not ready either, so it may have been running for long after that.
+	since := unreadySince(p)
+	for _, c := range p.Status.ContainerStatuses {
+		end := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
+		if c.Name == api.MemberContainer && end != nil && end.FinishedAt.After(since) {
+			since = end.FinishedAt.Time
 		}
 	}
 	return now.Sub(since)

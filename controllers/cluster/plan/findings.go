@@ -251,7 +251,7 @@ func checkDeadline(s *situation) finding {
 		return finding{} // their duration depends on the data size, and they report their own failures
 	}
 
-	limit := s.want.progressDeadline()
+	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
 	last := s.seen.Persisted.Operation
 	continues := op != "" && last != nil && last.Type == op
 	if !continues || s.step.Stalled != "" || s.now.Sub(last.LastProgressTime.Time) <= limit {

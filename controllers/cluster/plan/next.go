@@ -436,7 +436,7 @@ func podsToRestore(want Spec, seen Observation) int32 {
 // deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member. For example, a bad
 // image has made a Pod crash, and the user has reverted the spec. The Pod gets the good image only when it is
 // recreated.
-func deleteDeadPods(want Spec, seen Observation) (Step, bool) {
+func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
 	serves := func(p Pod) bool { return p.Ready }
@@ -448,16 +448,7 @@ func deleteDeadPods(want Spec, seen Observation) (Step, bool) {
 		// A running container that does not answer the operator may still be part of the quorum, so it is spared.
 		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
-		if !dead || !seen.outdated(p) || p.Terminating {
-			continue
-		}
-
-		// Do not spread a template that has not worked so far. For example, a rolling update is stuck at db-2, whose new
-		// Pod never starts. If db-0 crashes now or its node reboots, the kubelet restarts it with the old template.
-		// Replacing its Pod would instead lose the quorum until the spec is corrected. However, if db-0 keeps failing,
-		// the new template is its only chance, because db-2 may be stuck for an unrelated reason.
-		mayRestart := p.FailingFor <= want.progressDeadline()
-		if clusterExists && mayRestart && seen.isNewTemplateInDoubt() {
+		if !dead || !seen.outdated(p) || p.Terminating || seen.isBetterOffRestarting(p) {
 			continue
 		}
 
@@ -476,20 +467,30 @@ func deleteDeadPods(want Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// isNewTemplateInDoubt reports whether some Pods have the StatefulSet's current template, but none of them runs a
-// member.
-func (o Observation) isNewTemplateInDoubt() bool {
-	tried := false
-	for _, p := range o.Pods {
-		if o.outdated(p) {
-			continue
-		}
-		if p.Report != nil || p.Ready {
-			return false
-		}
-		tried = true
+// restartPatience is how long a Pod may fail to run before the operator gives up on its old template. The kubelet
+// doubles its delay after each crash, from ten seconds, so the delay exceeds this limit after the fifth crash in a row.
+const restartPatience = time.Minute
+
+// isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back with its old template than
+// with the new one. For example, a rolling update is stuck at db-2, whose new Pod never becomes ready. If db-0 crashes
+// now or its node reboots, the kubelet restarts it. Replacing its Pod would instead lose the quorum until the spec is
+// corrected.
+//
+//	the dead Pod                                   result
+//	was down before the operation began            replace it: the new template may be the fix
+//	was created during the operation               replace it: the user has reverted or corrected the spec
+//	failed later, and an updated Pod is ready      replace it: the new template works
+//	failed later, and no updated Pod is ready      keep it, unless restarting it fails too
+func (o Observation) isBetterOffRestarting(p Pod) bool {
+	op := o.Persisted.Operation
+	if op == nil {
+		return false
 	}
-	return tried
+	wasReadyAtStart := p.CreatedAt.Before(op.StartTime.Time) && p.UnreadySince.After(op.StartTime.Time)
+
+	newTemplateWorks := slices.ContainsFunc(o.Pods, func(other Pod) bool { return other.Ready && !o.outdated(other) })
+
+	return wasReadyAtStart && !newTemplateWorks && p.FailingFor <= restartPatience
 }
 
 // deleteOutdatedPod returns a step that deletes p instead of evicting it, because its member cannot serve clients

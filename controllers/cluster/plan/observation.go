@@ -88,9 +88,6 @@ func (s Spec) Pod(ordinal int32) string { return s.Name + "-" + strconv.Itoa(int
 // Compare orders two member names by ordinal.
 func (s Spec) Compare(a, b string) int { return cmp.Compare(s.Ordinal(a), s.Ordinal(b)) }
 
-// progressDeadline returns how long an operation may make no progress.
-func (s Spec) progressDeadline() time.Duration { return cmp.Or(s.ProgressDeadline, DefaultDeadline) }
-
 // isDesired reports whether name is the name of one of the Replicas members that the spec asks for.
 func (s Spec) isDesired(name string) bool {
 	n := s.Ordinal(name)
@@ -247,7 +244,8 @@ type Pod struct {
 	Image, Version string
 	// TLSAnnotation is the value of the annotation api.AnnotationTLSDigest.
 	TLSAnnotation string
-	Ready         bool
+	// Ready is the Pod's Ready condition, except that it is false between two crashes of a sidecar.
+	Ready bool
 	// NotReadyReason describes the sidecar, init container or readiness gate that keeps the Pod from being ready.
 	NotReadyReason string
 	// SidecarFailing is true if a container other than the member's has crashed or cannot be started.
@@ -257,8 +255,11 @@ type Pod struct {
 	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if
 	// that never happened.
 	CrashedAt time.Time
-	// FailingFor is how long the Pod has not been ready, if its status shows why it cannot run: for example, a crash
-	// loop, a missing image or no suitable node. Otherwise it is 0.
+	// CreatedAt is when the Pod was created. UnreadySince is when it stopped being ready, or when it was started or
+	// created if it has never been ready. UnreadySince is zero for a ready Pod.
+	CreatedAt, UnreadySince time.Time
+	// FailingFor is how long the member's container has not run, if the Pod's status shows why it cannot run: for
+	// example, a crash loop, a missing image or no suitable node. Otherwise it is 0.
 	FailingFor time.Duration
 	// Terminating is true while the Pod is being deleted.
 	Terminating bool

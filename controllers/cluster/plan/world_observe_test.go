@@ -145,6 +145,13 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		Unscheduled: p.unscheduled,
 		Ready:       w.ready(n),
 		CrashedAt:   p.crashedAt,
+		CreatedAt:   p.createdAt,
+	}
+	if !seen.Ready {
+		seen.UnreadySince = p.lastReadyAt
+	}
+	if !p.running && !c.isLost() {
+		seen.FailingFor = w.now.Sub(p.lastRunningAt)
 	}
 	if p.untagged {
 		seen.Version = ""

@@ -160,6 +160,9 @@ type podState struct {
 	terminating  bool
 	forceDeleted bool
 	crashedAt    time.Time
+	// createdAt is when the Pod was created. lastReadyAt and lastRunningAt are the last iterations in which it was ready
+	// and running, or createdAt if it never was.
+	createdAt, lastReadyAt, lastRunningAt time.Time
 }
 
 // claimState is a simulated claim, together with its disk, the member whose data is on the disk, and the disk's node.
@@ -313,8 +316,22 @@ func (w *world) tick() {
 	for _, g := range w.groups {
 		w.runGroup(g)
 	}
+	w.recordPodTimes()
 	w.acknowledgeWrite()
 	w.checkOneCluster()
+}
+
+// recordPodTimes updates the times that the kubelet keeps in the status of each Pod.
+func (w *world) recordPodTimes() {
+	for n, p := range w.pods {
+		if p == nil || !p.running {
+			continue
+		}
+		p.lastRunningAt = w.now
+		if w.ready(n) {
+			p.lastReadyAt = w.now
+		}
+	}
 }
 
 // runGarbageCollector deletes the objects of a deleted RaftCluster. There are two scenarios. In the first, the user has
@@ -427,13 +444,16 @@ func (w *world) runStatefulSet() {
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
 			w.pods[n] = &podState{
-				uid:         w.newID("pod"),
-				revision:    w.statefulSet.Revision,
-				minor:       minorIn(w.statefulSet.Image),
-				untagged:    w.statefulSet.Version == "",
-				abandoned:   w.statefulSet.AbandonedClusters,
-				unscheduled: true,
-				brokenImage: isBroken(w.statefulSet.Image),
+				uid:           w.newID("pod"),
+				createdAt:     w.now,
+				lastReadyAt:   w.now,
+				lastRunningAt: w.now,
+				revision:      w.statefulSet.Revision,
+				minor:         minorIn(w.statefulSet.Image),
+				untagged:      w.statefulSet.Version == "",
+				abandoned:     w.statefulSet.AbandonedClusters,
+				unscheduled:   true,
+				brokenImage:   isBroken(w.statefulSet.Image),
 			}
 		}
 	}
