@@ -145,3 +145,25 @@ func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
 		}
 	}
 }
+
+func TestPodHasBeenReadyIfItsConditionChangedAfterItsStart(t *testing.T) {
+	started := metav1.NewTime(time.Unix(1000, 0))
+
+	for unreadyAfter, want := range map[time.Duration]bool{
+		0:           false,
+		time.Second: false, // the kubelet has set the two times just before and after a full second
+		time.Minute: true,
+	} {
+		var pod corev1.Pod
+		pod.Status.StartTime = &started
+		pod.Status.Conditions = []corev1.PodCondition{{
+			Type:               corev1.PodReady,
+			Status:             corev1.ConditionFalse,
+			LastTransitionTime: metav1.NewTime(started.Add(unreadyAfter)),
+		}}
+
+		if got := hasBeenReady(&pod); got != want {
+			t.Errorf("unready %v after its start: hasBeenReady = %t, want %t", unreadyAfter, got, want)
+		}
+	}
+}

@@ -310,7 +310,11 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		seen.SidecarFailing = true
 	}
 
-	seen.Running = containerState(p, api.MemberContainer).Running != nil
+	if running := containerState(p, api.MemberContainer).Running; running != nil {
+		seen.Running = true
+		seen.RunningFor = now.Sub(running.StartedAt.Time)
+	}
+	seen.HasBeenReady = hasBeenReady(p)
 	seen.CrashedAt = crashedAt(p)
 	if s.set != nil {
 		has, next := memberContainer(&p.Spec).Resources, memberContainer(&s.set.Spec.Template.Spec).Resources
@@ -343,6 +347,17 @@ func unreadySince(p *corev1.Pod) time.Time {
 		}
 	}
 	return p.CreationTimestamp.Time
+}
+
+// hasBeenReady reports whether p is ready, or was ready at some time. The kubelet sets the Pod's start time together
+// with the first value of the Ready condition, False. A later transition time thus shows that it was True in between.
+func hasBeenReady(p *corev1.Pod) bool {
+	if hasCondition(p, corev1.PodReady) {
+		return true
+	}
+
+	const precision = time.Second // both times are truncated to whole seconds
+	return p.Status.StartTime != nil && unreadySince(p).Sub(p.Status.StartTime.Time) > precision
 }
 
 // failingFor returns how long the member's container in the unready Pod p has not run, or 0 if the Pod's status shows

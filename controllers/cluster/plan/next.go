@@ -435,7 +435,7 @@ func podsToRestore(want Spec, seen Observation) int32 {
 
 // deleteDeadPods is the rule that deletes Pods with an outdated revision and no running member. For example, a bad
 // image has made a Pod crash, and the user has reverted the spec. The Pod gets the good image only when it is
-// recreated.
+// recreated. canary.go explains the exception.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, claims and ready Pods may be the only evidence that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
@@ -465,32 +465,6 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		return s, true
 	}
 	return Step{}, false
-}
-
-// restartPatience is how long a Pod may fail to run before the operator gives up on its old template. The kubelet
-// doubles its delay after each crash, from ten seconds, so the delay exceeds this limit after the fifth crash in a row.
-const restartPatience = time.Minute
-
-// isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back with its old template than
-// with the new one. For example, a rolling update is stuck at db-2, whose new Pod never becomes ready. If db-0 crashes
-// now or its node reboots, the kubelet restarts it. Replacing its Pod would instead lose the quorum until the spec is
-// corrected.
-//
-//	the dead Pod                                   result
-//	was down before the operation began            replace it: the new template may be the fix
-//	was created during the operation               replace it: the user has reverted or corrected the spec
-//	failed later, and an updated Pod is ready      replace it: the new template works
-//	failed later, and no updated Pod is ready      keep it, unless restarting it fails too
-func (o Observation) isBetterOffRestarting(p Pod) bool {
-	op := o.Persisted.Operation
-	if op == nil {
-		return false
-	}
-	wasReadyAtStart := p.CreatedAt.Before(op.StartTime.Time) && p.UnreadySince.After(op.StartTime.Time)
-
-	newTemplateWorks := slices.ContainsFunc(o.Pods, func(other Pod) bool { return other.Ready && !o.outdated(other) })
-
-	return wasReadyAtStart && !newTemplateWorks && p.FailingFor <= restartPatience
 }
 
 // deleteOutdatedPod returns a step that deletes p instead of evicting it, because its member cannot serve clients

@@ -252,12 +252,16 @@ type Pod struct {
 	SidecarFailing bool
 	// Running is true if the member's container is running, whether or not the member responds.
 	Running bool
+	// RunningFor is how long that container has been running, or 0 if it is not running.
+	RunningFor time.Duration
 	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if
 	// that never happened.
 	CrashedAt time.Time
 	// CreatedAt is when the Pod was created. UnreadySince is when it stopped being ready, or when it was started or
 	// created if it has never been ready. UnreadySince is zero for a ready Pod.
 	CreatedAt, UnreadySince time.Time
+	// HasBeenReady is true if the Pod is ready, or was ready at some time.
+	HasBeenReady bool
 	// FailingFor is how long the member's container has not run, if the Pod's status shows why it cannot run: for
 	// example, a crash loop, a missing image or no suitable node. Otherwise it is 0.
 	FailingFor time.Duration

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -88,82 +87,4 @@ func TestDeadPodUnderFullQuota(t *testing.T) {
 			t.Errorf("%s: step = %s, want DeletePod = %t", name, step, x.deleted)
 		}
 	}
-}
-
-// While a rolling update is stuck at db-1, db-0 and db-2 are the quorum. If they go down, they must get the chance to
-// restart with their old template.
-func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
-	const stuck = 1
-
-	for name, x := range map[string]struct {
-		change      func(seen *Observation) // is called after db-0 has crashed
-		wantDeleted string
-	}{
-		"one member crashes": {
-			change: func(*Observation) {},
-		},
-		"all nodes reboot": {
-			change: func(seen *Observation) { crash(&seen.Pods[2], seen.Pods[0].UnreadySince) },
-		},
-		"the updated member runs, but cannot join": {
-			change: func(seen *Observation) {
-				seen.Pods[stuck].Running = true
-				seen.Pods[stuck].Report = &admin.Status{Name: "db-1", State: admin.StateUnjoined}
-			},
-		},
-		"the spec is edited again": {
-			change:      func(seen *Observation) { seen.StatefulSet.Revision = "r3" },
-			wantDeleted: "db-1",
-		},
-		"the spec is edited again, and the stuck Pod is being recreated": {
-			change: func(seen *Observation) {
-				seen.StatefulSet.Revision = "r3"
-				seen.Pods = slices.Delete(seen.Pods, stuck, stuck+1)
-			},
-		},
-		"the spec is reverted while no Pod is ready": {
-			change: func(seen *Observation) {
-				seen.StatefulSet.Revision = "r1"
-				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
-			},
-			wantDeleted: "db-1",
-		},
-		"restarting the member fails too": {
-			change:      func(seen *Observation) { seen.Pods[0].FailingFor = restartPatience + time.Second },
-			wantDeleted: "db-0",
-		},
-		"the member was down before the update began": {
-			change: func(seen *Observation) {
-				seen.Pods[0].UnreadySince = seen.Persisted.Operation.StartTime.Add(-time.Second)
-			},
-			wantDeleted: "db-0",
-		},
-		"the updated Pod has become ready": {
-			change:      func(seen *Observation) { seen.Pods[stuck].Ready = true },
-			wantDeleted: "db-0",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newWorldWithStuckUpdate()
-			seen := w.observe().seen
-			crash(&seen.Pods[0], w.now)
-			x.change(&seen)
-
-			var deleted string
-			if step, ok := deleteDeadPods(w.want, seen); ok {
-				deleted = step.Member()
-			}
-			if deleted != x.wantDeleted {
-				t.Errorf("deleted Pod = %q, want %q", deleted, x.wantDeleted)
-			}
-		})
-	}
-}
-
-// crash changes p to a Pod whose member has stopped at the given time.
-func crash(p *Pod, at time.Time) {
-	p.Report = nil
-	p.Ready = false
-	p.Running = false
-	p.UnreadySince = at
 }

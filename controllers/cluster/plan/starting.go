@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -102,6 +103,10 @@ func expectedAbsences(want Spec, seen Observation, step Step) []string {
 	return slices.DeleteFunc(startingMembers(want, seen, step), seen.hasFailedToStart)
 }
 
+// contactPatience is how long a starting member may take to get in contact with the leader. It is twice the time for
+// which CoreDNS caches a Pod's previous address by default.
+const contactPatience = time.Minute
+
 // hasFailedToStart reports whether a starting member has a problem that is not part of a normal start.
 func (o Observation) hasFailedToStart(name string) bool {
 	p, _ := o.pod(name)
@@ -131,7 +136,9 @@ func (o Observation) hasFailedToStart(name string) bool {
 	switch p.unhealthy().Cause {
 	case admin.CauseStarting:
 		return false
-	case admin.CauseNoLeader, admin.CauseNetwork, admin.CauseLagging:
+	case admin.CauseNoLeader, admin.CauseNetwork:
+		return p.Report.Ready || p.RunningFor > contactPatience
+	case admin.CauseLagging:
 		return p.Report.Ready
 	}
 	return true

@@ -138,6 +138,25 @@ func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
 	}
 }
 
+func TestRestartedMemberMustFindItsLeaderSoonButMayCatchUpSlowly(t *testing.T) {
+	for cause, wantFailed := range map[admin.Cause]bool{
+		admin.CauseStarting: false,
+		admin.CauseNoLeader: true,
+		admin.CauseNetwork:  true,
+		admin.CauseLagging:  false,
+	} {
+		seen := newStartedWorld(1).observe().seen
+		restarted := &seen.Pods[2]
+		restarted.RunningFor = contactPatience + time.Second
+		restarted.Report.Ready = false
+		restarted.Report.Unhealthy = &admin.Unhealthy{Cause: cause}
+
+		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+			t.Errorf("cause %s: hasFailedToStart = %v, want %v", cause, got, wantFailed)
+		}
+	}
+}
+
 // newWorldWithStuckUpdate returns a cluster of three members whose rolling update waits for db-1 forever.
 func newWorldWithStuckUpdate() *world {
 	w := newStartedWorld(1)

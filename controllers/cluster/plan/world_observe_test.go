@@ -147,6 +147,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		CrashedAt:   p.crashedAt,
 		CreatedAt:   p.createdAt,
 	}
+	seen.HasBeenReady = seen.Ready || p.lastReadyAt.After(p.createdAt)
 	if !seen.Ready {
 		seen.UnreadySince = p.lastReadyAt
 	}

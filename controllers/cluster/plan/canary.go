@@ -1,0 +1,60 @@
+package plan
+
+import (
+	"slices"
+	"time"
+)
+
+// The rule deleteDeadPods updates Pods even without a quorum, because a new template may be what brings their members
+// back. However, the new template may also be broken. For example, a rolling update is stuck at db-2, whose new image
+// does not exist. If db-0 crashes now or its node reboots, the kubelet restarts it within seconds, whereas replacing
+// its Pod would lose the quorum until the spec is corrected.
+//
+// A template is therefore tried on one Pod, the canary, before it replaces a template that has worked:
+//
+//	the dead Pod         the new template                         result
+//	has never worked     anything                                 replace the Pod: nothing is lost
+//	has worked           has no other Pod to be tried on          replace the Pod: it is the canary
+//	has worked           has passed on another Pod                replace the Pod
+//	has worked           is being tried, or has failed            keep the Pod, unless restarting it fails too
+//
+// The decision depends only on the Pods, and not on the RaftCluster's status. It thus stays the same if the user pauses
+// the cluster, starts another operation or edits the spec again.
+
+// restartPatience is how long a Pod may fail to run before the operator gives up on its old template. The kubelet
+// doubles its delay after each crash, from ten seconds, so the delay exceeds this limit after the fifth crash in a row.
+const restartPatience = time.Minute
+
+// isBetterOffRestarting reports whether the dead, outdated Pod p is more likely to come back with its old template than
+// with the new one.
+func (o Observation) isBetterOffRestarting(p Pod) bool {
+	if !p.HasBeenReady || p.FailingFor > restartPatience {
+		return false
+	}
+
+	hasPassed := func(other Pod) bool { return !o.outdated(other) && other.vouchesForTemplate(p) }
+	return o.hasCanary() && !slices.ContainsFunc(o.Pods, hasPassed)
+}
+
+// hasCanary reports whether a Pod has the new template, or can get it without replacing a Pod that has worked.
+func (o Observation) hasCanary() bool {
+	if len(o.Pods) < int(o.StatefulSet.Replicas) {
+		return true // the missing Pod will be created from the new template
+	}
+	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return !o.outdated(p) || p.Terminating || !p.HasBeenReady })
+}
+
+// vouchesForTemplate reports whether p shows that its template works well enough to give it to the Pod dead.
+func (p Pod) vouchesForTemplate(dead Pod) bool {
+	if p.Ready {
+		return true
+	}
+	if p.Report == nil || p.SidecarFailing {
+		return false
+	}
+
+	// The member runs, but is not ready. That may be only because it lacks the dead member for a quorum, unless it did
+	// not become ready either while that member was still serving.
+	overlapped := p.CreatedAt.Before(dead.UnreadySince)
+	return p.HasBeenReady || !overlapped
+}

@@ -1,0 +1,119 @@
+package plan
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+// While a rolling update is stuck at db-1, db-0 and db-2 are the quorum. If they go down, they must get the chance to
+// restart with their old template.
+func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
+	const stuck = 1
+
+	for name, x := range map[string]struct {
+		change      func(seen *Observation) // is called after db-0 has crashed
+		wantDeleted string
+	}{
+		"one member crashes": {
+			change: func(*Observation) {},
+		},
+		"all nodes reboot": {
+			change: func(seen *Observation) { crash(&seen.Pods[2], seen.Pods[0].UnreadySince) },
+		},
+		"the updated member runs, but cannot join": {
+			change: func(seen *Observation) { startWithoutQuorum(&seen.Pods[stuck]) },
+		},
+		"the spec is edited again": {
+			change:      func(seen *Observation) { seen.StatefulSet.Revision = "r3" },
+			wantDeleted: "db-1",
+		},
+		"the spec is edited again, and the stuck Pod is being recreated": {
+			change: func(seen *Observation) {
+				seen.StatefulSet.Revision = "r3"
+				seen.Pods = slices.Delete(seen.Pods, stuck, stuck+1)
+			},
+		},
+		"the spec is reverted while no Pod is ready": {
+			change: func(seen *Observation) {
+				seen.StatefulSet.Revision = "r1"
+				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
+			},
+			wantDeleted: "db-1",
+		},
+		"restarting the member fails too": {
+			change:      func(seen *Observation) { seen.Pods[0].FailingFor = restartPatience + time.Second },
+			wantDeleted: "db-0",
+		},
+		"a pause has cleared the operation": {
+			change: func(seen *Observation) { seen.Persisted.Operation = nil },
+		},
+		"the member was updated successfully just before": {
+			change: func(seen *Observation) { seen.Pods[0].CreatedAt = seen.Pods[stuck].CreatedAt },
+		},
+		"the updated Pod is ready only between the crashes of its sidecar": {
+			change: func(seen *Observation) {
+				startWithoutQuorum(&seen.Pods[stuck])
+				seen.Pods[stuck].HasBeenReady = true
+				seen.Pods[stuck].SidecarFailing = true
+			},
+		},
+		"the updated member was ready until it lost the quorum": {
+			change: func(seen *Observation) {
+				startWithoutQuorum(&seen.Pods[stuck])
+				seen.Pods[stuck].HasBeenReady = true
+			},
+			wantDeleted: "db-0",
+		},
+		"a corrected template runs a member, which has never had a quorum": {
+			change: func(seen *Observation) {
+				startWithoutQuorum(&seen.Pods[stuck])
+				seen.Pods[stuck].CreatedAt = seen.Pods[0].UnreadySince.Add(time.Second)
+			},
+			wantDeleted: "db-0",
+		},
+		"all members have failed before the update": {
+			change: func(seen *Observation) {
+				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
+				seen.Pods[stuck].Revision = "r1"
+				seen.Pods[stuck].HasBeenReady = true
+			},
+			wantDeleted: "db-0",
+		},
+		"the updated Pod has become ready": {
+			change:      func(seen *Observation) { seen.Pods[stuck].Ready = true },
+			wantDeleted: "db-0",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithStuckUpdate()
+			seen := w.observe().seen
+			crash(&seen.Pods[0], w.now)
+			x.change(&seen)
+
+			var deleted string
+			if step, ok := deleteDeadPods(w.want, seen); ok {
+				deleted = step.Member()
+			}
+			if deleted != x.wantDeleted {
+				t.Errorf("deleted Pod = %q, want %q", deleted, x.wantDeleted)
+			}
+		})
+	}
+}
+
+// crash changes p to a Pod whose member has stopped at the given time.
+func crash(p *Pod, at time.Time) {
+	p.Report = nil
+	p.Ready = false
+	p.Running = false
+	p.UnreadySince = at
+}
+
+// startWithoutQuorum changes p to a Pod whose member runs and answers the operator, but is not ready.
+func startWithoutQuorum(p *Pod) {
+	p.Running = true
+	p.Report = &admin.Status{Name: p.Name, State: admin.StateJoined}
+}
