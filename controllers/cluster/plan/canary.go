@@ -3,6 +3,8 @@ package plan
 import (
 	"slices"
 	"time"
+
+	"raftsman.dev/api/admin"
 )
 
 // The rule deleteDeadPods updates Pods even without a quorum, because a new template may be what brings their members
@@ -32,7 +34,7 @@ func (o Observation) isBetterOffRestarting(p Pod) bool {
 		return false
 	}
 
-	hasPassed := func(other Pod) bool { return !o.outdated(other) && other.vouchesForTemplate(p) }
+	hasPassed := func(other Pod) bool { return !o.outdated(other) && o.vouchesForTemplate(other, p) }
 	return o.hasCanary() && !slices.ContainsFunc(o.Pods, hasPassed)
 }
 
@@ -44,17 +46,42 @@ func (o Observation) hasCanary() bool {
 	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return !o.outdated(p) || p.Terminating || !p.HasBeenReady })
 }
 
-// vouchesForTemplate reports whether p shows that its template works well enough to give it to the Pod dead.
-func (p Pod) vouchesForTemplate(dead Pod) bool {
-	if p.Ready {
+// vouchesForTemplate reports whether canary shows that its template works well enough to give it to the Pod dead.
+func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
+	switch {
+	case canary.Ready:
+		return true
+	case canary.Report == nil || canary.SidecarFailing:
+		return false
+	case canary.HasBeenReady:
 		return true
 	}
-	if p.Report == nil || p.SidecarFailing {
-		return false
+
+	// The member runs, but has never been ready. That is excused only if it had no members to form a quorum with: the
+	// dead member was already down when the canary was created, and the old template runs no other member.
+	runsOldTemplate := func(p Pod) bool { return p.Revision == dead.Revision && p.Report != nil }
+	return !canary.CreatedAt.Before(dead.UnreadySince) && !slices.ContainsFunc(o.Pods, runsOldTemplate)
+}
+
+// deleteNeverReadyPods is the rule that deletes outdated Pods whose members run but have never been ready, if the
+// quorum is lost. For example, two of three Pods have a wrong DNS setting, and the user has reverted the spec. The Pods
+// are not dead, and the rolling update cannot replace them, because it needs a leader.
+func deleteNeverReadyPods(_ Spec, seen Observation) (Step, bool) {
+	if !seen.Persisted.Initialized || seen.verdict().Quorum != admin.QuorumLost {
+		return Step{}, false
 	}
 
-	// The member runs, but is not ready. That may be only because it lacks the dead member for a quorum, unless it did
-	// not become ready either while that member was still serving.
-	overlapped := p.CreatedAt.Before(dead.UnreadySince)
-	return p.HasBeenReady || !overlapped
+	for _, p := range seen.Pods {
+		if p.HasBeenReady || !seen.isMember(p) || !seen.outdated(p) || p.Terminating {
+			continue
+		}
+		if seen.claimDeletion(p.Name) != "" {
+			continue // stopping the Pod would delete the member's data
+		}
+
+		s := deleteOutdatedPod(seen, p, "and has never been ready")
+		s.Recreates = newPod(p.Name)
+		return s, true
+	}
+	return Step{}, false
 }

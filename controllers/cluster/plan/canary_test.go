@@ -67,8 +67,15 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 			},
 			wantDeleted: "db-0",
 		},
-		"a corrected template runs a member, which has never had a quorum": {
+		"a member that cannot join is recreated after the crash": {
 			change: func(seen *Observation) {
+				startWithoutQuorum(&seen.Pods[stuck])
+				seen.Pods[stuck].CreatedAt = seen.Pods[0].UnreadySince.Add(time.Second)
+			},
+		},
+		"a corrected template runs the only member": {
+			change: func(seen *Observation) {
+				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
 				startWithoutQuorum(&seen.Pods[stuck])
 				seen.Pods[stuck].CreatedAt = seen.Pods[0].UnreadySince.Add(time.Second)
 			},
@@ -99,6 +106,53 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 			}
 			if deleted != x.wantDeleted {
 				t.Errorf("deleted Pod = %q, want %q", deleted, x.wantDeleted)
+			}
+		})
+	}
+}
+
+// A template can run members that never join, for example with a wrong DNS setting. If a node drain gives it to a
+// second Pod, the quorum is lost, and reverting the spec must bring it back.
+func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
+	for name, x := range map[string]struct {
+		change      func(seen *Observation)
+		wantDeleted bool
+	}{
+		"two Pods have never been ready": {
+			change:      func(*Observation) {},
+			wantDeleted: true,
+		},
+		"the Pods have been ready": {
+			change: func(seen *Observation) {
+				seen.Pods[1].HasBeenReady = true
+				seen.Pods[2].HasBeenReady = true
+			},
+		},
+		"their claims are being deleted": {
+			change: func(seen *Observation) {
+				seen.Claims[1].Terminating = true
+				seen.Claims[2].Terminating = true
+			},
+		},
+		"the new Pods would be rejected": {
+			change: func(seen *Observation) {
+				seen.Refused = map[Recreation]string{newPod("db-1"): "denied", newPod("db-2"): "denied"}
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newStartedWorld(1)
+			w.currentGroup().leader = ""
+			seen := w.observe().seen
+			for _, n := range []int{1, 2} {
+				seen.Pods[n].Revision = "reverted"
+				seen.Pods[n].HasBeenReady = false
+			}
+			x.change(&seen)
+
+			step := Next(w.want, seen, w.now)
+			if _, deleted := step.Action.(DeletePod); deleted != x.wantDeleted {
+				t.Errorf("step = %s, want DeletePod = %t", step, x.wantDeleted)
 			}
 		})
 	}

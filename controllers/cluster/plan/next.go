@@ -70,6 +70,7 @@ var rules = []rule{
 
 	// Unblock Pods that cannot start. A quorum may depend on them.
 	deleteDeadPods,
+	deleteNeverReadyPods,
 	deletePodsWithoutClaim,
 	createClaims,
 

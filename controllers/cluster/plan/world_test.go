@@ -160,8 +160,8 @@ type podState struct {
 	terminating  bool
 	forceDeleted bool
 	crashedAt    time.Time
-	// createdAt is when the Pod was created. lastReadyAt and lastRunningAt are the last iterations in which it was ready
-	// and running, or createdAt if it never was.
+	// createdAt is when the Pod was created. lastReadyAt and lastRunningAt are the last iterations in which it was
+	// ready and running, or createdAt if it never was.
 	createdAt, lastReadyAt, lastRunningAt time.Time
 }
 
