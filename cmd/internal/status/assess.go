@@ -318,7 +318,8 @@ func (c *Cluster) outageRunbook() string {
 
 func (c *Cluster) checkMembers(leader *admin.Status) {
 	for _, m := range c.Members {
-		switch problem := c.problemOf(m, leader); {
+		problem := c.problemOf(m, leader)
+		switch {
 		case problem == "":
 		case m.Routine != "":
 			c.Add(TopicMembers, Note, "", "%s: %s", m.Name, m.Routine)
