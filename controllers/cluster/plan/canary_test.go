@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -155,6 +156,31 @@ func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
 				t.Errorf("step = %s, want DeletePod = %t", step, x.wantDeleted)
 			}
 		})
+	}
+}
+
+// Five members keep their quorum if one crashes during a stuck update, so the rolling update could replace its Pod too.
+func TestUpdateOfFiveMembersWaitsForACanaryThatCannotJoin(t *testing.T) {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 5})
+	w.startCluster()
+	w.template("r2", true)
+	for range 20 {
+		w.tick()
+		w.reconcile()
+	}
+
+	w.pods[2].running = false
+	at := w.observe()
+	leader, _ := at.seen.Leader()
+
+	canary := &at.seen.Pods[4]
+	startWithoutQuorum(canary)
+	canary.Report.MemberID = w.claims[4].member
+	canary.Report.ClusterID = leader.Report.ClusterID
+	canary.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNetwork}
+
+	if step := w.next(at); step.Acts() {
+		t.Errorf("step = %s, want a wait until the kubelet has restarted db-2", step)
 	}
 }
 

@@ -75,7 +75,9 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 // delaysUpdate reports whether the update of another Pod must wait for p.
 func (o Observation) delaysUpdate(p, leader Pod) bool {
 	if p.isImpaired() && !p.Terminating {
-		return false // rollingUpdate has already asked healthObstacle whether that is acceptable
+		// rollingUpdate has already asked healthObstacle whether an impaired member is acceptable. However, if an
+		// updated member has never been ready and does not replicate, the new template may be the cause.
+		return !o.outdated(p) && !p.HasBeenReady && !keepsUp(leader, p.Report.MemberID)
 	}
 	serves := !p.Terminating && (p.Ready || o.isHeldBack(p)) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
 	return !serves
