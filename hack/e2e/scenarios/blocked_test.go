@@ -128,7 +128,10 @@ func (s *suite) blocked(t *testing.T) {
 	s.apply(t, membersClass)
 	c.awaitReady(t, 3)
 
+	// A rolling update starts only if the quota has room for one more Pod.
 	c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
+	c.awaitReadyMessage(t, api.ReasonRequestRefused, "exceeded quota: small")
+	s.apply(t, fmt.Sprintf(smallQuota, 4))
 	c.awaitReadyMessage(t, api.ReasonPodBlocked, "localhost/no-such-image:1")
 	c.defaultImage(t)
 	c.awaitReady(t, 3)
