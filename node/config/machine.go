@@ -38,12 +38,29 @@ func (m *Machine) setDefaults() {
 		m.Bind = listen.System(0o700)
 	}
 	if m.Dial == nil {
-		m.Dial = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext
+		m.Dial = dialWithOwnLookup(nil)
 	}
 	if m.FS == nil {
 		m.FS = vfs.OS()
 	}
 	if m.OpenLocation == nil {
 		m.OpenLocation = objectstore.Open
+	}
+}
+
+// dialWithOwnLookup returns a dial function whose calls do not share DNS lookups. dialDNS connects to a name server,
+// and is nil except in tests.
+//
+// A net.Resolver merges concurrent lookups of the same name, and keeps a merged lookup going for as long as new callers
+// join. That delays the contact with a peer that has just returned. For example, Docker forwards the name of a stopped
+// container to an external name server, which may never answer. After the container has started, a new lookup succeeds
+// at once, but a dial that joins the old lookup times out.
+func dialWithOwnLookup(dialDNS certs.Dial) certs.Dial {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		dialer := net.Dialer{
+			KeepAlive: 5 * time.Second,
+			Resolver:  &net.Resolver{Dial: dialDNS},
+		}
+		return dialer.DialContext(ctx, network, address)
 	}
 }

@@ -89,7 +89,8 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 	// the new ID later. However, if an existing member already has the address, this can only be a replacement, which
 	// needs the new member's name. Wait longer in that case.
 	timeout := min(s.ElectionTimeout, time.Second)
-	if checkAddressFree(s.Members(), addresses[0], 0) != nil {
+	isTaken := checkAddressFree(s.Members(), addresses[0], 0) != nil
+	if isTaken {
 		timeout = promotionWait
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -99,6 +100,12 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 		peer, err := s.Transport.RequestIdentity(ctx, address)
 		if cause, ok := errors.AsType[transport.VersionError](err); ok {
 			return raft.Member{}, &outcome.JoinError{Problem: cause.Error()}
+		}
+
+		// The client gets etcd's error for a taken address, which some tools rely on, so only the log shows the cause.
+		if err != nil && isTaken {
+			s.Logger.Error(err, "cannot replace a member, because its replacement does not answer: start it first",
+				"address", address)
 		}
 
 		// Ignore a process that has data, such as a member that was just removed. It may still be restarted empty.
