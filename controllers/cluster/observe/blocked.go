@@ -314,11 +314,10 @@ func hasFailingSidecar(p *corev1.Pod) bool {
 const sidecarSettleTime = 10 * time.Second
 
 // recentSidecarCrash describes a container other than the member's that has crashed, and has not run for
-// sidecarSettleTime since. It returns "" if there is none. A node reboot does not count as a crash (see crashedAt).
+// sidecarSettleTime since. It returns "" if there is none.
 func recentSidecarCrash(p *corev1.Pod, now time.Time) string {
 	for _, c := range containerStatuses(p) {
-		last := c.LastTerminationState.Terminated
-		if c.Name == api.MemberContainer || last == nil || last.Reason == "Unknown" {
+		if c.Name == api.MemberContainer || !hasCrashed(c) {
 			continue
 		}
 		if running := c.State.Running; running != nil && now.Sub(running.StartedAt.Time) < sidecarSettleTime {

@@ -325,17 +325,22 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	return seen
 }
 
-// crashedAt returns when the member's container last terminated in Pod p, or the zero time if it never did. The exit
-// code does not matter, because a member that fails its liveness probe may still stop cleanly. A node reboot, for which
-// the container runtime gives the reason Unknown, does not count as a crash.
+// crashedAt returns when the member's container last crashed in Pod p, or the zero time if it never did.
 func crashedAt(p *corev1.Pod) time.Time {
 	for _, c := range p.Status.ContainerStatuses {
-		last := c.LastTerminationState.Terminated
-		if c.Name == api.MemberContainer && last != nil && last.Reason != "Unknown" {
-			return last.FinishedAt.Time
+		if c.Name == api.MemberContainer && hasCrashed(c) {
+			return c.LastTerminationState.Terminated.FinishedAt.Time
 		}
 	}
 	return time.Time{}
+}
+
+// hasCrashed reports whether a container's previous run ended in a crash. The exit code does not matter, because a
+// container that fails its liveness probe may still stop cleanly. A node reboot, for which the container runtime gives
+// the reason Unknown, does not count as a crash.
+func hasCrashed(c corev1.ContainerStatus) bool {
+	last := c.LastTerminationState.Terminated
+	return last != nil && last.Reason != "Unknown"
 }
 
 // unreadySince returns when the unready Pod p stopped being ready. For a Pod that has never been ready, that is when it
