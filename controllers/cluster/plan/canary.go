@@ -75,8 +75,8 @@ func deleteNeverReadyPods(_ Spec, seen Observation) (Step, bool) {
 		if p.HasBeenReady || !seen.isMember(p) || !seen.outdated(p) || p.Terminating {
 			continue
 		}
-		if seen.claimDeletion(p.Name) != "" {
-			continue // stopping the Pod would delete the member's data
+		if seen.deletionLosesNeededData(p) {
+			continue
 		}
 
 		s := deleteOutdatedPod(seen, p, "and has never been ready")

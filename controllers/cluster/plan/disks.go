@@ -175,6 +175,8 @@ func describeVolume(seen Observation, name string) string {
 	switch {
 	case !ok:
 		return text + ", and has no volume"
+	case seen.losesDataWhenDeleted(p):
+		return fmt.Sprintf("%s, and its volume %s is being deleted: deleting the Pod loses the data", text, c.Name)
 	case c.MemberID != "":
 		return fmt.Sprintf("%s, and its volume %s belongs to member %s", text, c.Name, c.MemberID)
 	default:

@@ -343,6 +343,12 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
+	if loss := seen.hibernationLoss(); loss != "" && seen.StatefulSet.Replicas > 0 {
+		s := Step{Reason: api.ReasonMemberUnhealthy, Operation: api.OperationHibernate}
+		return s.wait("hibernating would lose the quorum, because %s; "+
+			"set replicas to 3 or more until the operator has replaced the member", loss)
+	}
+
 	s := Step{
 		Reason:    api.ReasonHibernated,
 		Operation: api.OperationHibernate,
@@ -450,6 +456,9 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 		// Before a cluster exists, there is no quorum to protect.
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
 		if !dead || !seen.outdated(p) || p.Terminating || seen.isBetterOffRestarting(p) {
+			continue
+		}
+		if seen.deletionLosesNeededData(p) {
 			continue
 		}
 

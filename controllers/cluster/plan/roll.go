@@ -182,15 +182,6 @@ func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	return next, next.Name != ""
 }
 
-// claimDeletion returns a warning if the named Pod's claim is being deleted, and "" otherwise.
-func (o Observation) claimDeletion(pod string) string {
-	claim, _ := o.claim(pod)
-	if !claim.Terminating {
-		return ""
-	}
-	return fmt.Sprintf("volume claim %s is being deleted: the data of %s is lost when its Pod stops", claim.Name, pod)
-}
-
 // awaitMembers is the rule that waits for desired members that are missing, lagging or not ready.
 func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if seen.StatefulSet.Revision == "" {
