@@ -93,6 +93,9 @@ type Status struct {
 	Membership *Membership `json:"membership,omitempty"`
 	// Progress is the leader's view of the other members. It is nil unless this member is the leader.
 	Progress []Progress `json:"progress,omitempty"`
+	// Disconnected lists the IDs of the members to which this member has no connection. It can send them nothing, not
+	// even a vote, because each member sends only on the connections that it has opened.
+	Disconnected []string `json:"disconnected,omitempty"`
 	// StepDowns counts how often this member has given up leadership since its process started. LastStepDown is the
 	// most recent reason.
 	StepDowns    uint64 `json:"stepDowns,omitempty"`

@@ -284,8 +284,7 @@ func awaitRemainingMembers(want Spec, seen Observation, m *Membership, s Step) S
 }
 
 // transferLeadership turns s into a leadership transfer to the best of the candidates, or into a wait if none is
-// suitable. It prefers a Pod with the newest StatefulSet revision, which a rollout will not restart again, and then the
-// lowest ordinal.
+// suitable (see isBetterLeader). Among equally good candidates, it takes the lowest ordinal.
 //
 // Normally only healthy candidates are considered. If there are none, a candidate that merely keeps up is accepted,
 // provided that clients lose nothing by it: the current leader is unhealthy too, or the cluster is not open to clients
@@ -305,8 +304,7 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 		if !slices.Contains(candidates, p.Report.MemberID) || !keepsUp(leader, p.Report.MemberID) {
 			continue
 		}
-		newer := seen.outdated(best) && !seen.outdated(p)
-		if !found || newer {
+		if !found || seen.isBetterLeader(p, best) {
 			best, found = p, true
 		}
 	}
@@ -319,4 +317,27 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 	s.Action, s.Event = TransferLeadership{Leader: leader, To: best}, api.EventLeadershipTransferred
 	s.Message = fmt.Sprintf("transferring leadership from %s to %s", leader.Name, best.Name)
 	return s
+}
+
+// isBetterLeader reports whether the member in p is a better target for a leadership transfer than the member in other.
+// Both must have reports.
+//
+// The better target is the one that more members are connected to. A Pod that has just been restarted has a new IP
+// address, which the members learn from DNS at different times. Until then, they can send it neither their votes nor
+// their clients' requests. In a tie, a Pod with the newest revision is better, because it will not be restarted again.
+func (o Observation) isBetterLeader(p, other Pod) bool {
+	if a, b := o.countDisconnectedFrom(p), o.countDisconnectedFrom(other); a != b {
+		return a < b
+	}
+	return o.outdated(other) && !o.outdated(p)
+}
+
+// countDisconnectedFrom returns the number of members that report that they have no connection to the member in target.
+func (o Observation) countDisconnectedFrom(target Pod) (n int) {
+	for _, p := range o.Pods {
+		if p.Report != nil && slices.Contains(p.Report.Disconnected, target.Report.MemberID) {
+			n++
+		}
+	}
+	return n
 }

@@ -88,3 +88,23 @@ func TestDeadPodUnderFullQuota(t *testing.T) {
 		}
 	}
 }
+
+// The member that was restarted last has a new IP address, which some members may not have learned from DNS yet.
+func TestLeadershipGoesToAMemberThatAllCanReach(t *testing.T) {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 5})
+	w.startCluster()
+	seen := w.observe().seen
+	leader, _ := seen.Leader()
+	followers := without(leader.membership().Voters(), []string{leader.Report.MemberID})
+
+	target := func() Pod {
+		return transferLeadership(seen, leader, followers, Step{}).Action.(TransferLeadership).To
+	}
+	usual := target()
+
+	other, _ := find(seen.Pods, func(p Pod) bool { return p.Name != leader.Name && p.Name != usual.Name })
+	other.Report.Disconnected = []string{usual.Report.MemberID}
+	if got := target(); got.Name == usual.Name {
+		t.Errorf("target = %s, want another member, because %s cannot reach it", got.Name, other.Name)
+	}
+}

@@ -89,7 +89,7 @@ func newPeer(t *Transport, id raft.MemberID) *peer {
 	return p
 }
 
-// status returns the peer's status. The caller fills in Address.
+// status returns the peer's status. The caller fills in Inbound and Address.
 func (p *peer) status() PeerStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -120,8 +120,11 @@ type Peer struct {
 
 // PeerStatus is the state of the connection to a peer.
 type PeerStatus struct {
-	ID        raft.MemberID
+	ID raft.MemberID
+	// Connected is set if this member can send messages to the peer. Inbound is set if the peer can send messages to
+	// this member. Each direction has its own connections, which the sender opens.
 	Connected bool
+	Inbound   bool
 	Address   string // the known address at which the peer last answered
 	// ClientURLs are the comma-separated client URLs that the peer sent in the last successful handshake.
 	ClientURLs string
@@ -253,16 +256,22 @@ func (t *Transport) ensureLocked(id raft.MemberID) *peer {
 // needs replies: it may be a leader that is not in this member's membership yet, or a removed member that has to learn
 // of its removal.
 func (t *Transport) sweepLocked() {
-	connected := map[raft.MemberID]bool{}
-	for _, id := range t.mu.conns {
-		connected[id] = true
-	}
+	senders := t.sendersLocked()
 	for id, p := range t.mu.peers {
-		if !p.isMember && !connected[id] {
+		if !p.isMember && !senders[id] {
 			p.cancel()
 			delete(t.mu.peers, id)
 		}
 	}
+}
+
+// sendersLocked returns the set of members that have a message connection to this member.
+func (t *Transport) sendersLocked() map[raft.MemberID]bool {
+	senders := map[raft.MemberID]bool{}
+	for _, id := range t.mu.conns {
+		senders[id] = true
+	}
+	return senders
 }
 
 // Send queues messages for their receivers and never blocks. If a message cannot be queued, Send drops it and calls
@@ -299,9 +308,12 @@ func (t *Transport) queueOf(id raft.MemberID) (p *peer, maxBytes int) {
 func (t *Transport) Peers() []PeerStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var all []PeerStatus
+	senders := t.sendersLocked()
 	for id, p := range t.mu.peers {
 		status := p.status()
+		status.Inbound = senders[id]
 		status.Address = t.mu.lastAddresses[id]
 		all = append(all, status)
 	}

@@ -85,7 +85,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	}
 
 	fillRaftStatus(&st, raftStatus)
-	m.fillObstacles(st.Progress)
+	m.fillConnections(&st)
 	m.fillLocalStatus(&st)
 	m.fillVersions(&st, raftStatus.Membership)
 	for _, a := range m.Disk.Store.Alarms() {
@@ -109,13 +109,17 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	return st, nil
 }
 
-// fillObstacles adds the reasons why the leader cannot connect to its peers. The leader must report them, because a new
-// member that the leader cannot reach has not joined yet, and so reports no cause itself.
-func (m Member) fillObstacles(progress []admin.Progress) {
+// fillConnections adds the peers to which this member is not connected, and on a leader also the reasons. The leader
+// must report them, because a new member that the leader cannot reach has not joined yet, and so reports no cause
+// itself.
+func (m Member) fillConnections(st *admin.Status) {
 	for _, peer := range m.Transport.Peers() {
-		i := slices.IndexFunc(progress, func(p admin.Progress) bool { return p.ID == formatID(peer.ID) })
-		if i >= 0 {
-			progress[i].Obstacle = peer.Obstacle.String()
+		id := formatID(peer.ID)
+		if !peer.Connected {
+			st.Disconnected = append(st.Disconnected, id)
+		}
+		if i := slices.IndexFunc(st.Progress, func(p admin.Progress) bool { return p.ID == id }); i >= 0 {
+			st.Progress[i].Obstacle = peer.Obstacle.String()
 		}
 	}
 }

@@ -328,7 +328,22 @@ func (a *assessor) delay(o observation) time.Duration {
 			return a.limit()
 		}
 	}
+
+	// A follower that cannot receive a quorum's votes must not be given the leadership either. This is common for a few
+	// seconds after a Pod's restart, until the other members have learned its new address from DNS.
+	if !o.status.Leads() && !o.hearsQuorum() {
+		return a.limit()
+	}
 	return a.quorumRoundTrip(o)
+}
+
+// hearsQuorum reports whether the members that can send messages to this member, together with itself, form a quorum.
+func (o observation) hearsQuorum() bool {
+	heard := map[raft.MemberID]bool{o.status.Self: true}
+	for id, p := range o.peers {
+		heard[id] = p.Inbound
+	}
+	return quorum.Vote(o.voters(), heard) == quorum.Won
 }
 
 // quorumRoundTrip returns this member's round-trip time to the nearest quorum, or the limit if it is not connected to a

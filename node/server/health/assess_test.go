@@ -42,7 +42,7 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 	for i, c := range contacts {
 		id := raft.MemberID(2 + i)
 		members = append(members, raft.Member{ID: id, Suffrage: raft.SuffrageVoter})
-		o.peers[id] = transport.PeerStatus{Connected: c.Recent, Contact: c}
+		o.peers[id] = transport.PeerStatus{Connected: c.Recent, Inbound: c.Recent, Contact: c}
 	}
 	o.status.Membership.Members = members
 	return o
