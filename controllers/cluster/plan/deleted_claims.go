@@ -1,6 +1,9 @@
 package plan
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Kubernetes keeps a deleted claim, with its data, until the Pod that uses it is deleted. The data thus survives any
 // number of container restarts, and a user who has deleted claims by accident has not lost anything yet. The rules
@@ -36,19 +39,43 @@ func (o Observation) deletionLosesNeededData(p Pod) bool {
 	return !keepsQuorum(leader, voters, voters, o.membersBeingDeleted())
 }
 
-// hibernationLoss returns a warning if too few voters would keep their data for a quorum once all Pods have stopped,
-// and "" otherwise.
-func (o Observation) hibernationLoss() string {
+// lossIfAllPodsStop returns a warning if stopping all Pods would delete a member's data and leave too few voters with
+// their data for a quorum. Otherwise it returns "". For example, with three voters:
+//
+//	claim of db-0     claim of db-1   claim of db-2   result
+//	being deleted     intact          intact          "": two voters keep their data
+//	being deleted     being deleted   intact          a warning
+//	replaced, empty   being deleted   intact          a warning
+//	replaced, empty   gone            intact          "": stopping the Pods makes nothing worse
+func (o Observation) lossIfAllPodsStop() string {
 	p, found := find(o.Pods, o.losesDataWhenDeleted)
 	if !found {
 		return ""
 	}
 
-	if m := o.Membership(); m != nil {
-		kept := without(m.Voters(), o.memberIDs(func(p Pod) bool { return o.claimDeletion(p.Name) != "" }))
-		if int32(len(kept)) >= quorum(len(m.Voters())) {
-			return ""
+	// If no member answers, assume that every Pod runs a voter.
+	m := o.Membership()
+	voters := int(o.StatefulSet.Replicas)
+	if m != nil {
+		voters = len(m.Voters())
+	}
+
+	var kept int32
+	for _, c := range o.Claims {
+		user, hasPod := o.pod(c.Pod)
+		belongsToVoter := hasPod && c.MemberID != ""
+		if m != nil {
+			belongsToVoter = slices.Contains(m.Voters(), c.MemberID)
+		}
+		wasWiped := user.Report != nil && user.Report.MemberID != c.MemberID
+		if belongsToVoter && !c.Terminating && !wasWiped {
+			kept++
 		}
 	}
-	return o.claimDeletion(p.Name)
+
+	if kept >= quorum(voters) {
+		return ""
+	}
+	return o.claimDeletion(p.Name) + "; to keep that data, wait with 3 or more replicas until the member is " +
+		"replaced, or to discard it, delete the Pod"
 }

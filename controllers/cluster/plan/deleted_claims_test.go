@@ -20,8 +20,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 		"three of five members": {replicas: 5, crashed: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: x.replicas})
-			w.startCluster()
+			w := newWorldWithMembers(x.replicas)
 			for n := range x.crashed {
 				w.pods[n].running = false
 				w.claims[n].terminating = true
@@ -39,8 +38,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 
 // Deleting a crashed Pod is the first thing that many users try.
 func TestQuorumLossWarnsOfADeletedClaim(t *testing.T) {
-	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 1})
-	w.startCluster()
+	w := newWorldWithMembers(1)
 	w.pods[0].running = false
 	w.claims[0].terminating = true
 
@@ -50,31 +48,90 @@ func TestQuorumLossWarnsOfADeletedClaim(t *testing.T) {
 	}
 }
 
+// deletedClaimCases describe clusters with deleted claims, and whether all of their Pods may be stopped.
+var deletedClaimCases = map[string]struct {
+	replicas int32
+	change   func(w *world)
+	mayStop  bool
+}{
+	"the only claim": {
+		replicas: 1,
+		change:   func(w *world) { w.deleteClaims(0) },
+	},
+	"one of three claims": {
+		replicas: 3,
+		change:   func(w *world) { w.deleteClaims(0) },
+		mayStop:  true,
+	},
+	"two of three claims": {
+		replicas: 3,
+		change:   func(w *world) { w.deleteClaims(0, 1) },
+	},
+	"the last claim with data": {
+		replicas: 3,
+		change: func(w *world) {
+			w.deleteClaims(0, 1, 2)
+			w.pods[0].terminating = true
+			w.pods[1].terminating = true
+			w.runUntil(30, func() bool { return false })
+		},
+	},
+}
+
+// deleteClaims deletes the claims with the given ordinals, but not their Pods.
+func (w *world) deleteClaims(ordinals ...int) {
+	for _, n := range ordinals {
+		w.claims[n].terminating = true
+	}
+}
+
+func newWorldWithMembers(replicas int32) *world {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: replicas})
+	w.startCluster()
+	w.runUntilDone()
+	return w
+}
+
 func TestHibernationWaitsIfItWouldLoseTheQuorumsData(t *testing.T) {
-	for name, x := range map[string]struct {
-		replicas int32
-		deleted  int // this many claims are being deleted
-		wantWait bool
-	}{
-		"the only claim":      {replicas: 1, deleted: 1, wantWait: true},
-		"two of three claims": {replicas: 3, deleted: 2, wantWait: true},
-		"one of three claims": {replicas: 3, deleted: 1},
-	} {
+	for name, x := range deletedClaimCases {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: x.replicas})
-			w.startCluster()
-			for n := range x.deleted {
-				w.claims[n].terminating = true
-			}
+			w := newWorldWithMembers(x.replicas)
+			x.change(w)
 			w.want.Replicas = 0
 
 			step := w.next(w.observe())
-			if step.Waiting() != x.wantWait {
-				t.Fatalf("step = %s, want waiting = %t", step, x.wantWait)
-			}
-			if x.wantWait && !strings.Contains(step.Message, "is being deleted") {
-				t.Errorf("message = %q, want it to say that a claim is being deleted", step.Message)
+			if waits := strings.Contains(step.Message, "is being deleted"); waits == x.mayStop || waits == step.Acts() {
+				t.Errorf("step = %s, want a wait for the deleted claim: %t", step, !x.mayStop)
 			}
 		})
+	}
+}
+
+func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
+	for name, x := range deletedClaimCases {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithMembers(x.replicas)
+			x.change(w)
+			w.confirmRestore()
+
+			at := w.observe()
+			why := checkRestoreInPlace(at.want, at.seen)
+			if rejected := strings.Contains(why, "is being deleted"); rejected == x.mayStop {
+				t.Errorf("rejection = %q, want one for the deleted claim: %t", why, !x.mayStop)
+			}
+		})
+	}
+}
+
+func TestHibernationCountsTheClaimsIfNoMemberAnswers(t *testing.T) {
+	w := newWorldWithMembers(5)
+	w.deleteClaims(4)
+	for n := range 5 {
+		w.unreachable[n] = true
+	}
+	w.want.Replicas = 0
+
+	if step := w.next(w.observe()); !step.Acts() {
+		t.Errorf("step = %s, want hibernation to start, because four of five claims are intact", step)
 	}
 }

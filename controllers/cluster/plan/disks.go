@@ -154,6 +154,10 @@ func describeVolume(seen Observation, name string) string {
 	if exists && p.Report != nil {
 		r := p.Report
 		at := describeLog(r)
+		if seen.losesDataWhenDeleted(p) {
+			at += ", on a volume that is being deleted (deleting the Pod loses the data)"
+		}
+
 		switch r.State {
 		case admin.StateUnjoined:
 			return fmt.Sprintf("%s has an empty volume and the new member ID %s", name, r.MemberID)

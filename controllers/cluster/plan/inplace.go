@@ -121,6 +121,9 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	if why := checkPodsStop(seen); why != "" {
 		return why
 	}
+	if loss := seen.lossIfAllPodsStop(); loss != "" {
+		return "the old data could not be brought back if the restore fails, because " + loss
+	}
 	// A cluster that is down anyway loses nothing by being stopped, so this check applies only if it could be serving.
 	if why := checkRestart(want, seen); why != "" && seen.mayServe() {
 		return "the cluster is not stopped, because it could stay down: " + why

@@ -322,18 +322,19 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 // isBetterLeader reports whether the member in p is a better target for a leadership transfer than the member in other.
 // Both must have reports.
 //
-// The better target is the one that more members are connected to. A Pod that has just been restarted has a new IP
+// The better target is the one with fewer missing connections. A Pod that has just been restarted has a new IP
 // address, which the members learn from DNS at different times. Until then, they can send it neither their votes nor
 // their clients' requests. In a tie, a Pod with the newest revision is better, because it will not be restarted again.
 func (o Observation) isBetterLeader(p, other Pod) bool {
-	if a, b := o.countDisconnectedFrom(p), o.countDisconnectedFrom(other); a != b {
+	if a, b := o.countMissingConnections(p), o.countMissingConnections(other); a != b {
 		return a < b
 	}
 	return o.outdated(other) && !o.outdated(p)
 }
 
-// countDisconnectedFrom returns the number of members that report that they have no connection to the member in target.
-func (o Observation) countDisconnectedFrom(target Pod) (n int) {
+// countMissingConnections returns the number of connections to and from the member in target that are reported as down.
+func (o Observation) countMissingConnections(target Pod) int {
+	n := len(target.Report.Disconnected)
 	for _, p := range o.Pods {
 		if p.Report != nil && slices.Contains(p.Report.Disconnected, target.Report.MemberID) {
 			n++

@@ -343,10 +343,9 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	if loss := seen.hibernationLoss(); loss != "" && seen.StatefulSet.Replicas > 0 {
+	if loss := seen.lossIfAllPodsStop(); loss != "" && seen.StatefulSet.Replicas > 0 {
 		s := Step{Reason: api.ReasonMemberUnhealthy, Operation: api.OperationHibernate}
-		return s.wait("hibernating would lose the quorum, because %s; "+
-			"set replicas to 3 or more until the operator has replaced the member", loss)
+		return s.wait("hibernating would lose the quorum, because %s", loss)
 	}
 
 	s := Step{

@@ -107,4 +107,10 @@ func TestLeadershipGoesToAMemberThatAllCanReach(t *testing.T) {
 	if got := target(); got.Name == usual.Name {
 		t.Errorf("target = %s, want another member, because %s cannot reach it", got.Name, other.Name)
 	}
+
+	other.Report.Disconnected = nil
+	usual.Report.Disconnected = without(followers, []string{usual.Report.MemberID})
+	if got := target(); got.Name == usual.Name {
+		t.Errorf("target = %s, want another member, because it cannot reach the other followers", got.Name)
+	}
 }

@@ -104,8 +104,8 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 
 		// The client gets etcd's error for a taken address, which some tools rely on, so only the log shows the cause.
 		if err != nil && isTaken {
-			s.Logger.Error(err, "cannot replace a member, because its replacement does not answer: start it first",
-				"address", address)
+			s.Logger.Error(err, "nothing answers at an address that belongs to a member: "+
+				"if you are replacing that member, start its replacement first", "address", address)
 		}
 
 		// Ignore a process that has data, such as a member that was just removed. It may still be restarted empty.
