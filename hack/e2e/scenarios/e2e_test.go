@@ -51,6 +51,7 @@ func (s *suite) scenarios() []scenario {
 		{"all disks lost: reported, and no new cluster is formed", s.allDisksLost, false},
 		{"quorum lost: reported within seconds with the state of every disk, and not repaired", s.quorumLost, false},
 		{"hibernate: to zero replicas and back, with all data", s.hibernate, false},
+		{"all claims deleted: hibernation waits, and the members are replaced one by one", s.claimsDeleted, false},
 		{"operator killed repeatedly: roll", s.rollWithoutOperator, false},
 		{"leader killed repeatedly: scale", s.scaleKillingLeaders, false},
 		{"leader killed repeatedly: roll", s.rollKillingLeaders, false},

@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/e2e/lib/load"
 )
 
 func splitWords(text string) []string { return strings.Fields(text) }
@@ -261,6 +262,42 @@ func (c cluster) awaitReplaced(t *testing.T, ordinal int, old string) {
 				t.Errorf("%s has %s (%s) as %s in its membership", m.Name, x.Name, x.ID, x.Suffrage)
 			}
 		}
+	}
+}
+
+// claimsDeleted deletes all claims while their Pods run, and asks for hibernation, which would lose all data. It then
+// follows the advice in the status.
+func (s *suite) claimsDeleted(t *testing.T) {
+	c := s.demo()
+	id := c.awaitReady(t, 3).Status.ClusterID
+	s.client(t)
+	before := c.ids(t, 3)
+	pods := c.uids(t)
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "claims", Value: "kept"}); a.Error != "" {
+		t.Fatal(a.Error)
+	}
+
+	// Without the pause, the operator would start to replace the first member at once.
+	c.patch(t, `{"spec":{"paused":true}}`)
+	c.awaitState(t, "paused", func(live *api.RaftCluster) error {
+		if reason := condition(live, api.ConditionProgressing).Reason; reason != api.ReasonPaused {
+			return fmt.Errorf("Progressing has the reason %s", reason)
+		}
+		return nil
+	})
+	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "--wait=false")
+
+	c.patch(t, `{"spec":{"paused":false,"replicas":0}}`)
+	c.awaitReadyMessage(t, api.ReasonMemberUnhealthy, "hibernating would lose the quorum")
+	c.samePods(t, pods)
+
+	c.resize(t, 3)
+	for ordinal, old := range before {
+		c.awaitReplaced(t, ordinal, old)
+	}
+	c.oneCluster(t, 3, id)
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "claims"}); a.Value != "kept" {
+		t.Errorf("read after all members were replaced = %+v, want the value \"kept\"", a)
 	}
 }
 
