@@ -1,6 +1,7 @@
 package lsm
 
 import (
+	"math"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -41,12 +42,30 @@ func TestOpenAfterLongUptimeNeedsLittleMemory(t *testing.T) {
 	})
 
 	// The first start replaces the manifest, so the second start shows what the data itself needs.
-	old := bytesAllocatedByOpen(t, disk)
-	young := bytesAllocatedByOpen(t, disk)
+	old := leastAllocatedByOpen(t, disk)
+	bytesAllocatedByOpen(t, disk) // the first start, this time on the disk itself
+	young := leastAllocatedByOpen(t, disk)
 	if want := young + memTableBytes; old > want {
 		t.Errorf("the start after %d flushes allocates %d bytes and the next one %d, want at most %d",
 			flushes, old, young, want)
 	}
+}
+
+// leastAllocatedByOpen opens several copies of disk, and returns the lowest result of bytesAllocatedByOpen. The runtime
+// counts the allocations of the whole process. A single result thus includes however much of Pebble's background work
+// happens to run before Open returns, and the refilling of pools that the garbage collector has just emptied.
+func leastAllocatedByOpen(t *testing.T, disk vfs.FS) int64 {
+	const copies = 10
+
+	least := int64(math.MaxInt64)
+	for range copies {
+		clone := vfs.NewMem()
+		if _, err := vfs.Clone(disk, clone, "store", "store"); err != nil {
+			t.Fatal(err)
+		}
+		least = min(least, bytesAllocatedByOpen(t, clone))
+	}
+	return least
 }
 
 func bytesAllocatedByOpen(t *testing.T, disk vfs.FS) int64 {
