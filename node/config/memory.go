@@ -21,7 +21,7 @@ type Sizes struct {
 	WarmBytes int64
 	// CachedKeys is the maximum number of keys whose latest version the store caches. Each takes cachedKeyBytes.
 	CachedKeys int
-	// RecentBytes is the size of two in-memory buffers: the tail of the log for slow followers, and the most recent
+	// RecentBytes is the size of each of two buffers: the tail of the log for slow followers, and the most recent
 	// events for watchers. Older entries and events are read from disk.
 	RecentBytes int
 	// PendingBytes limits the entries that this member is processing. It applies separately to each stage: proposed but
@@ -60,7 +60,18 @@ func SizesWithin(limit memorylimit.Limit) Sizes {
 // programBytes is the memory that a member needs without any data or clients.
 const programBytes = 24 << 20
 
-// SizesFor derives the sizes from the memory that the process may use.
+// SizesFor derives the sizes from the memory that the process may use. Together, the buffers take about two thirds of
+// that memory. The rest is left for garbage between two collections, and for the page cache. For example, the leader
+// of three members divides 512 MiB as follows:
+//
+//	the program                         24 MiB
+//	clients                            205 MiB
+//	four memtables                      24 MiB
+//	block cache                         27 MiB
+//	cached keys                         14 MiB
+//	recent entries and events           12 MiB
+//	three stages of pending entries     15 MiB
+//	two followers and incoming frames   15 MiB
 func SizesFor(memory int64) Sizes {
 	memory = max(memory, MinMemory)
 	// share returns 1/part of the memory that the program itself does not need, but at most maximum.

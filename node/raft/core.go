@@ -7,7 +7,8 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// Role is a member's current role in the Raft protocol. Whether it may vote depends on its suffrage, not on its role.
+// Role is a member's current role in the Raft protocol. Whether it may vote depends not on its role, but on its
+// Suffrage in the membership, such as voter or learner.
 type Role uint8
 
 const (
@@ -70,7 +71,7 @@ type Core struct {
 	lastStepDownReason string
 
 	space           Space // free space of this member's own disk
-	clusterSpace    Space // the leader's latest decision, which determines the commands that it accepts
+	clusterSpace    Space // the cluster's free space as the leader judges it, which limits the commands it accepts
 	replicated      Index // the index that all responsive members hold, according to the last heartbeat
 	leaderCompacted Index // the index up to which the leader has compacted, according to the last heartbeat
 

@@ -90,7 +90,7 @@ func reportSecretErrors(t *plan.TLS, errs ...error) {
 		switch {
 		case errors.Is(err, errUnreadable):
 			t.Warn(err.Error())
-			t.Pending = t.Status.Problem
+			t.Pending = t.Status.Problem // Warn has appended the error to Problem
 		case err != nil:
 			t.Refuse(err.Error())
 		}
@@ -128,8 +128,10 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 			t.Warn(fmt.Sprintf("%s cannot use its new certificates: %s", p.Name, problem))
 		}
 
+		// This member has just answered over mTLS, so its certificate has not expired. If ConfirmedExpiry has passed,
+		// the member must thus have loaded newer files, whose expiry is unknown.
 		if !s.ConfirmedExpiry.After(in.Now) {
-			continue // the time is unset or has passed
+			continue
 		}
 		if s.ConfirmedExpiry.After(earliest) {
 			continue // another certificate expires first

@@ -28,7 +28,7 @@ type Home struct {
 }
 
 // Home returns where the member last ran. It returns the zero Home if the record is missing or damaged, because losing
-// this record must not stop a member.
+// this record must not stop a member. It returns an error only if the file cannot be read.
 func (d *Dir) Home() (Home, error) {
 	b, err := vfs.ReadFile(d.fs, filepath.Join(d.path, homeFile), maxHomeBytes)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -147,8 +147,9 @@ func (p *probe) reset() {
 	}
 }
 
-// measure returns the current wait. The result grows by at most one period per call, so that a process that was
-// suspended does not send its clients away just when it can serve them again.
+// measure returns the current wait, which grows by at most one period per call. Without that limit, a process that was
+// suspended for a minute would measure a wait of a minute as soon as it resumes. It would then declare itself unhealthy
+// and send its clients away, although it can serve them again.
 func (p *probe) measure() time.Duration {
 	var age time.Duration
 	if began := p.began.Load(); began != nil {

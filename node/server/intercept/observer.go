@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
-// Observer counts and times the calls to a gRPC server, and logs slow calls. Its interceptors must come before the
-// Guard's, so that they see the status that the client receives.
+// Observer counts and times the calls to a gRPC server, and logs slow calls. Its interceptors must run before those of
+// the Guard, which converts errors, so that they see the status that the client receives.
 type Observer struct {
 	log      logr.Logger
 	work     func() Work
@@ -108,7 +108,7 @@ func (o *Observer) Unary(
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName:
 		o.writes.Observe(took)
 	}
-	// Time spent in queues does not make a call slow.
+	// Waiting for a lock or for an election does not make a call slow.
 	if took-t.spent[StageQueue] >= slowRequest {
 		o.logSlow(t, info.FullMethod, took, err)
 	}

@@ -67,7 +67,7 @@ func (p Permission) sameKeys(q Permission) bool { return p.Key == q.Key && p.End
 // spans is a sorted list of ranges that neither overlap nor touch. None of them has Single set.
 type spans []Range
 
-// spansOf returns the union of the key ranges of all permissions that allow access.
+// spansOf returns the union of the key ranges of all permissions that allow access, which is Read or Write.
 func spansOf(all []Permission, access Access) (union spans) {
 	var ranges []Range
 	for _, p := range all {

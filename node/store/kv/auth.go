@@ -42,7 +42,7 @@ func (b *batch) changeAuth(c *auth.Change) error {
 	}
 
 	if next != b.auth {
-		b.auth = next
+		b.auth = next // the row is written when the batch is committed
 		b.meta.hashRow(&b.buf, rowAuth(), next.AppendTo(nil))
 	}
 	return nil
@@ -81,7 +81,7 @@ func (s *Store) leaseOwner(id int64) (string, error) {
 	row := rowLease(nil, id)
 	value, closer, err := p.gen.db.Get(row)
 	if err != nil || closer == nil {
-		return "", engine.ReadError("a lease", err)
+		return "", engine.ReadError("a lease", err) // nil if the lease does not exist
 	}
 	l, err := decodeLease(row, value)
 	return l.Owner, errors.Join(err, closer.Close())
@@ -94,7 +94,7 @@ func (b *batch) leaseOwner(id int64) (string, error) {
 
 // authorizeCommand returns auth.ErrDenied unless r permits c. Without the root role, a user may only grant leases, run
 // transactions and revoke leases. Revoking a lease, or attaching a key to it, also requires permission to write all
-// keys that the lease already has.
+// keys that the lease already has. If the lease has an owner, authorizeAttach and authorizeRevoke check that too.
 func authorizeCommand(c *command.Command, r auth.Rights, state leaseState) error {
 	if r.Unrestricted() {
 		return nil

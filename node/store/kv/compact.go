@@ -77,8 +77,8 @@ func (s *Store) GC(events int) (more bool, err error) {
 }
 
 // purgeSome runs one GC step, and returns the approximate number of purged events. The step's rows are committed
-// together with the updated metadata. A step has two phases, sweep and drop, each of which visits about the given
-// number of events.
+// together with the updated metadata. A step first deletes the key versions that compacted events have replaced
+// (sweep), and then the events themselves (drop). Each phase visits about the given number of events.
 func (s *Store) purgeSome(events int) (int, error) {
 	s.metrics.purging()
 	m := s.meta

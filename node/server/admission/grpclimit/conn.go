@@ -25,7 +25,14 @@ var errNotReading = errors.New("the client exceeds its share of memory and does 
 // To reset a stream, conn injects an invalid frame into the bytes that gRPC reads (see appendStreamError). The reader
 // may be blocked at that time, so stream.reset wakes it by setting the read deadline.
 //
-// gRPC reads from the connection on one goroutine and writes to it on another.
+// A stream's memory is always released by endLocked, which is reached in one of four ways:
+//
+//	the call completes                 the server writes the status (sentLocked)
+//	the client resets the stream       abandon, as soon as gRPC can discard the unsent messages
+//	the member needs the memory back   stream.reset makes gRPC write a reset frame (sentLocked)
+//	the connection closes              cancelStreams
+//
+// gRPC reads from the connection on one goroutine (the reader), and writes to it on another (the writer).
 type conn struct {
 	net.Conn
 	account         *admission.Account
@@ -35,11 +42,11 @@ type conn struct {
 
 	// These fields are used only by the reading goroutine.
 	in           *bufio.Reader
-	floodLimiter admission.FloodLimiter
-	injected     []byte // injected frames, which gRPC reads before the client's next frame
-	unread       int    // bytes that remain before the client's next frame header
-	opening      frame  // the last HEADERS frame from the client
-	inHeaders    bool   // a CONTINUATION frame must follow, so nothing may be injected
+	floodLimiter admission.FloodLimiter // slows down a client that sends a flood of small frames
+	injected     []byte                 // injected frames, which gRPC reads before the client's next frame
+	unread       int                    // bytes that remain before the client's next frame header
+	opening      frame                  // the client's last HEADERS frame, from which open takes the stream ID
+	inHeaders    bool                   // a CONTINUATION frame must follow, so nothing may be injected
 
 	mu struct {
 		sync.Mutex
@@ -63,6 +70,7 @@ func newConn(inner net.Conn, account *admission.Account, maxMessageBytes int) *c
 	return c
 }
 
+// cancelStreams cancels the handlers of all streams, and releases the streams' memory.
 func (c *conn) cancelStreams() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,8 +151,8 @@ func (c *conn) wasWoken() bool {
 	return woken && c.SetReadDeadline(time.Time{}) == nil
 }
 
-// nextFrame peeks at the client's next frame and updates the charges. After a read error it has changed nothing, so it
-// can be called again.
+// nextFrame peeks at the client's next frame and updates the charges. After a read error it has consumed and charged
+// nothing, so it can be called again.
 func (c *conn) nextFrame() error {
 	header, err := c.in.Peek(headerBytes)
 	if err != nil {
@@ -169,8 +177,18 @@ func (c *conn) nextFrame() error {
 	return nil
 }
 
-// receiveData charges a DATA frame. If the frame starts a unary request that is rejected, receiveData instead waits
-// until the stream has ended, so that gRPC discards the frame.
+// receiveData charges a DATA frame before gRPC buffers it.
+//
+// If the frame starts a unary request for which there is no memory, gRPC must not buffer the frame. gRPC discards the
+// frames of a stream that has ended, so receiveData holds the frame back until then:
+//
+//	reader    charge rejects the request, and wakes the handler. receiveData waits.
+//	handler   returns the error from stream.awaitRequest.
+//	writer    writes that error as the status, which ends the stream.
+//	reader    passes the frame to gRPC, which discards it.
+//
+// The connection's other streams receive nothing in the meantime. The wait is short unless the writer is blocked
+// because the client does not read. receiveData then returns errNotReading, and gRPC closes the connection.
 func (c *conn) receiveData(f frame) error {
 	// The payload starts with the padding length (1 byte, only if the frame is padded). At the start of a message, the
 	// gRPC prefix follows: a compression flag (1 byte) and the message length (4 bytes).
@@ -182,7 +200,7 @@ func (c *conn) receiveData(f frame) error {
 	start = start[headerBytes:]
 	bytes := f.length
 	if f.flags&flagPadded != 0 && bytes > 0 {
-		bytes -= 1 + int(start[0])
+		bytes -= 1 + int(start[0]) // negative if the padding is invalid; charge treats that like an empty frame
 		start = start[1:]
 	}
 
@@ -219,7 +237,8 @@ func (c *conn) abandon(id uint32) {
 	}
 }
 
-// endWhenIdleLocked releases the stream's memory as soon as it has no unsent messages or the writer is not blocked.
+// endWhenIdleLocked releases the stream's memory as soon as it has no unsent messages or the writer is not blocked. It
+// checks several times per RequestTimeout, so that a request that waits for this memory can still get it in time.
 func (c *conn) endWhenIdleLocked(s *stream) {
 	if len(s.unsent) == 0 || !c.writing.Load() {
 		c.endLocked(s.id)
