@@ -122,11 +122,6 @@ func stoppingMembers(cluster *nodetest.Cluster) (names []string) {
 	return names
 }
 
-func hasFile(cluster *nodetest.Cluster, name, file string) bool {
-	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, file))
-	return err == nil
-}
-
 // The only member of a cluster has one damaged value. Requests that read this value fail, even as part of a write. All
 // other requests are served, before and after a restart.
 func TestOnlyMemberServesUndamagedKeys(t *testing.T) {
@@ -159,7 +154,7 @@ func testOnlyMemberServesUndamagedKeys(t *testing.T) {
 	if nodetest.Get(t, client, "intact") != repairValue("intact") {
 		t.Error("the intact key has lost its value after a restart")
 	}
-	checkEqual(t, "store moved aside", hasFile(cluster, "a", "aside-store"), false)
+	checkEqual(t, "store moved aside", hasQuarantinedStore(cluster, "a"), false)
 
 	// A client can repair the key by overwriting it.
 	_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: []byte("new"), PrevKv: true})
@@ -237,7 +232,7 @@ func TestOnlyMemberKeepsUnusableStore(t *testing.T) {
 			do(t, cluster, cluster.Config("a").DataDir)
 
 			cluster.CheckReportsCorrupt("a", "--salvage")
-			if hasFile(cluster, "a", "aside-store") {
+			if hasQuarantinedStore(cluster, "a") {
 				t.Error("the store was moved aside, want it left in place")
 			}
 		})
