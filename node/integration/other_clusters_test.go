@@ -66,6 +66,16 @@ func (g *staticCluster) awaitOtherCluster(name, other string) {
 	})
 }
 
+// checkSecondClusterDoesNotStart checks that the named member, which has become a cluster of its own, does not start
+// because a related cluster is already running.
+func (g *staticCluster) checkSecondClusterDoesNotStart(name string) {
+	g.t.Helper()
+	const want = "on one member only"
+	if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), want) {
+		g.t.Fatalf("start of %s: error = %v, want %q", name, err, want)
+	}
+}
+
 // checkKeepServing waits long enough for many periodic checks, and then writes through each member. It needs virtual
 // time.
 func (g *staticCluster) checkKeepServing(names string) {
@@ -189,9 +199,7 @@ func TestRestoreReplacesOnlyAClusterThatIsDown(t *testing.T) {
 	nodetest.Expect(t, nil)(restore.Run(nodetest.Context(t), repository.Repository, request))
 	g.Leader()
 	g.AwaitReady("b", "c")
-	if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-		t.Fatalf("start of a: error = %v, want \"on one member only\"", err)
-	}
+	g.checkSecondClusterDoesNotStart("a")
 	g.CheckWrites("refused")
 
 	g.Stop("b", "c")
@@ -200,8 +208,9 @@ func TestRestoreReplacesOnlyAClusterThatIsDown(t *testing.T) {
 	g.AwaitReady("a")
 }
 
-// An unreachable member in the list prolongs the checks of a's first start, during which a already responds to b and c.
-// Since that start is rejected, b and c must not consider their cluster replaced.
+// Member a is recovered as a new cluster while b and c still serve, so its start is rejected. However, a already
+// responds to its peers while it checks them, and the cut link to c makes that check take long. Members b and c must
+// not conclude from these responses that their cluster was replaced.
 func TestRefusedMemberReplacesNoCluster(t *testing.T) {
 	inVirtualTime(t, testRefusedMemberReplacesNoCluster)
 }
@@ -214,9 +223,7 @@ func testRefusedMemberReplacesNoCluster(t *testing.T) {
 	g.makeOnlyMember("a")
 	g.Network.SetLink("a", "c", memnet.Link{Cut: true})
 	for range 3 { // a supervisor restarts it
-		if _, err := g.TryStart(g.configs["a"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-			t.Fatalf("start of a: error = %v, want \"on one member only\"", err)
-		}
+		g.checkSecondClusterDoesNotStart("a")
 	}
 	g.checkKeepServing("bc")
 }
@@ -357,7 +364,5 @@ func testNewClusterOnEveryMemberOfKubeadm(t *testing.T) {
 	g.setForce("a", true)
 	g.start("a")
 
-	if _, err := g.TryStart(g.configs["b"]); !strings.Contains(fmt.Sprint(err), "on one member only") {
-		t.Errorf("start of b: error = %v, want \"on one member only\"", err)
-	}
+	g.checkSecondClusterDoesNotStart("b")
 }

@@ -29,6 +29,18 @@ import (
 // PutLeased(member, key, id) grants the lease id with a TTL that outlasts the test, and attaches the key to it.
 // nodetest.Expect(t, want) checks that the error of the call in the following parentheses matches want.
 
+// The IDs of the leases that the tests grant.
+const (
+	oldLease = 7
+	newLease = 8
+)
+
+// The bumps of a rollback.
+const (
+	keepRevision  newcluster.Bump = 0
+	raiseRevision newcluster.Bump = 1000
+)
+
 // rollback replaces the data of the stopped member that cfg describes with a saved state, as a new cluster.
 type rollback func(cfg *node.Config, bump newcluster.Bump)
 
@@ -45,7 +57,7 @@ func saveAsBackup(t *testing.T, cluster *nodetest.Cluster) rollback {
 
 	return func(cfg *node.Config, bump newcluster.Bump) {
 		cfg.DataDir = t.TempDir()
-		req := restore.Request{Target: nodetest.RestoreTarget(*cfg), KeepRevision: bump == 0}
+		req := restore.Request{Target: nodetest.RestoreTarget(*cfg), KeepRevision: bump == keepRevision}
 		nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
 	}
 }
@@ -102,8 +114,7 @@ func TestSessionsEndAfterARollback(t *testing.T) {
 			nodetest.NoError(t, concurrency.NewMutex(holder, "y").Lock(ctx))
 
 			stopped := time.Now()
-			cluster.RestartWith("a", func(cfg *node.Config) { rollBack(cfg, newcluster.BumpByClock) })
-			cluster.AwaitReady("a")
+			rollBackMember(cluster, rollBack, newcluster.BumpByClock)
 
 			ctx = nodetest.Context(t)
 			select {
@@ -231,20 +242,19 @@ func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cluster := nodetest.StartCluster(t, nil, "a")
-			cluster.PutLeased("a", "old", 7)
+			cluster.PutLeased("a", "old", oldLease)
 
-			// The last argument is the bump. With 0, the rollback keeps the revision.
-			rollBackMember(cluster, save(t, cluster), 1000)
-			checkNotRenewable(t, cluster, "a", 7)
-			cluster.PutLeased("a", "new", 8)
+			rollBackMember(cluster, save(t, cluster), raiseRevision)
+			checkNotRenewable(t, cluster, "a", oldLease)
+			cluster.PutLeased("a", "new", newLease)
 
-			rollBackMember(cluster, save(t, cluster), 0)
-			checkNotRenewable(t, cluster, "a", 7)
-			checkRenewable(t, cluster, "a", 8)
+			rollBackMember(cluster, save(t, cluster), keepRevision)
+			checkNotRenewable(t, cluster, "a", oldLease)
+			checkRenewable(t, cluster, "a", newLease)
 
-			rollBackMember(cluster, save(t, cluster), 1000)
-			checkNotRenewable(t, cluster, "a", 7)
-			checkNotRenewable(t, cluster, "a", 8)
+			rollBackMember(cluster, save(t, cluster), raiseRevision)
+			checkNotRenewable(t, cluster, "a", oldLease)
+			checkNotRenewable(t, cluster, "a", newLease)
 			cluster.AwaitKeyCount("a", 2)
 		})
 	}
@@ -255,9 +265,9 @@ func TestLeasesAfterRepeatedRollbacks(t *testing.T) {
 func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
-	cluster.PutLeased("a", "old", 7)
-	rollBackMember(cluster, saveAsSurvivor(t, cluster), 1000)
-	cluster.PutLeased("a", "new", 8)
+	cluster.PutLeased("a", "old", oldLease)
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), raiseRevision)
+	cluster.PutLeased("a", "new", newLease)
 
 	cluster.Start(cluster.NewConfig("b"))
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
@@ -275,8 +285,8 @@ func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
 			return fmt.Errorf("a was the leader; result of the transfer: %w", err)
 		})
 
-		checkNotRenewable(t, cluster, "b", 7)
-		checkRenewable(t, cluster, "b", 8)
+		checkNotRenewable(t, cluster, "b", oldLease)
+		checkRenewable(t, cluster, "b", newLease)
 	}
 	checkWithLeaderB()
 
@@ -285,24 +295,24 @@ func TestNonRenewableLeaseOnANewLeader(t *testing.T) {
 	cluster.AwaitReady("a", "b")
 	checkWithLeaderB()
 
-	lease, err := dialAll(t, cluster).TimeToLive(nodetest.Context(t), 7, clientv3.WithAttachedKeys())
+	lease, err := dialAll(t, cluster).TimeToLive(nodetest.Context(t), oldLease, clientv3.WithAttachedKeys())
 	nodetest.NoError(t, err)
 	if lease.TTL <= 0 || len(lease.Keys) != 1 {
-		t.Errorf("lease 7 has the TTL %d and the keys %q, want a positive TTL and one key", lease.TTL, lease.Keys)
+		t.Errorf("restored lease: TTL = %d, keys = %q; want a positive TTL and one key", lease.TTL, lease.Keys)
 	}
 }
 
-// startWithRestoredLeases starts a cluster with the non-renewable leases 7 and 8. regrant replaces lease 8 with a
-// renewable lease that has the same ID.
+// startWithRestoredLeases starts a cluster in which both oldLease and newLease are non-renewable. regrant replaces
+// newLease with a renewable lease that has the same ID.
 func startWithRestoredLeases(t *testing.T) (cluster *nodetest.Cluster, regrant func()) {
 	cluster = nodetest.StartCluster(t, nil, "a")
-	cluster.PutLeased("a", "x", 7)
-	cluster.PutLeased("a", "y", 8)
-	rollBackMember(cluster, saveAsSurvivor(t, cluster), 1000)
+	cluster.PutLeased("a", "x", oldLease)
+	cluster.PutLeased("a", "y", newLease)
+	rollBackMember(cluster, saveAsSurvivor(t, cluster), raiseRevision)
 
 	return cluster, func() {
-		nodetest.Expect(t, nil)(dialAll(t, cluster).Revoke(nodetest.Context(t), 8))
-		cluster.PutLeased("a", "y", 8)
+		nodetest.Expect(t, nil)(dialAll(t, cluster).Revoke(nodetest.Context(t), newLease))
+		cluster.PutLeased("a", "y", newLease)
 	}
 }
 
@@ -318,8 +328,8 @@ func TestMigrationOfNonRenewableLeases(t *testing.T) {
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), config, to))
 
 	to.start(config)
-	checkNotRenewable(t, to.cluster, "a", 7)
-	checkRenewable(t, to.cluster, "a", 8)
+	checkNotRenewable(t, to.cluster, "a", oldLease)
+	checkRenewable(t, to.cluster, "a", newLease)
 }
 
 // This is TestMigrationOfNonRenewableLeases for a restore that replays the archive and keeps the revision.
@@ -340,8 +350,8 @@ func TestArchiveOfNonRenewableLeases(t *testing.T) {
 		nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
 	})
 	cluster.AwaitReady("a")
-	checkNotRenewable(t, cluster, "a", 7)
-	checkRenewable(t, cluster, "a", 8)
+	checkNotRenewable(t, cluster, "a", oldLease)
+	checkRenewable(t, cluster, "a", newLease)
 }
 
 // After a conversion from etcd or a migration, the cluster stays closed to clients until all members have the data. No
@@ -355,17 +365,21 @@ func TestLeasesDoNotExpireWhileTheClusterIsClosed(t *testing.T) {
 		target.Closed = true
 
 		const ttl = 10 * time.Second
+		noKeys := func(func(kv.KeyValue, error) bool) {} // an iterator that yields nothing
+		lease := kv.Lease{ID: oldLease, TTL: int64(ttl.Seconds())}
 		nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
-			nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: func(func(kv.KeyValue, error) bool) {}}))
-			return in.Finish(kv.Completion{Auth: auth.New(), Leases: []kv.Lease{{ID: 7, TTL: int64(ttl.Seconds())}}})
+			nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: noKeys}))
+			return in.Finish(kv.Completion{Auth: auth.New(), Leases: []kv.Lease{lease}})
 		}))
+
+		// Stay closed for much longer than the TTL.
 		m := cluster.Start(cfg)
 		<-time.After(3 * ttl)
 
 		nodetest.NoError(t, m.Membership.OpenToClients(nodetest.Context(t)))
 		cluster.AwaitReady("a")
 		leases := pb.NewLeaseClient(cluster.Dial("a"))
-		got, err := leases.LeaseTimeToLive(nodetest.Context(t), &pb.LeaseTimeToLiveRequest{ID: 7})
+		got, err := leases.LeaseTimeToLive(nodetest.Context(t), &pb.LeaseTimeToLiveRequest{ID: oldLease})
 		if err != nil || got.TTL < int64(ttl.Seconds())-2 {
 			t.Errorf("the lease has %d s left (error %v), want nearly its TTL of %v", got.GetTTL(), err, ttl)
 		}

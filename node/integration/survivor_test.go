@@ -25,6 +25,14 @@ import (
 // After a quorum loss, newcluster.FromSurvivor (the command `raftsman new-cluster`) turns the data directory of one
 // surviving member into a new single-member cluster. Bump is the amount by which it raises the revision.
 
+const (
+	// survivorBump is the Bump of the recoveries in this file.
+	survivorBump = 1000
+	// chosenClusterID is an arbitrary ID for a new cluster. With randomClusterID, the recovery generates one.
+	chosenClusterID raft.ClusterID = 9
+	randomClusterID raft.ClusterID = 0
+)
+
 // appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first
 // entry.
 func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Position {
@@ -66,7 +74,8 @@ func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.PutLeased("a", "k", 7)
 	cluster.AwaitEqual()
-	old := cluster.Member("a").Identity.Member
+	oldA := cluster.Member("a").Identity.Member
+	oldB := cluster.Member("b").Identity.Member
 	oldCluster := cluster.Member("a").Membership.Local.Cluster()
 
 	cluster.StopLeaderLast()
@@ -76,20 +85,11 @@ func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	s := newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.ListenPeer,
-		Member:      old,
-		Cluster:     9,
-		Bump:        1000,
+		Member:      oldA,
+		Cluster:     chosenClusterID,
+		Bump:        survivorBump,
 	}
-	// The recovery rejects the wrong member ID, and reuse of the old cluster ID.
-	for want, wrong := range map[string]newcluster.Survivor{
-		"the right volume": {Member: old + 1},
-		"the old cluster":  {Member: old, Cluster: oldCluster},
-	} {
-		wrong.DataDir = s.DataDir
-		wrong.PeerAddress = s.PeerAddress
-		_, err := newcluster.FromSurvivor(wrong)
-		checkErrorContains(t, "FromSurvivor with a wrong ID", err, want)
-	}
+	checkRecoveryRejectsWrongIDs(t, cfg, oldA, oldCluster)
 
 	// The recovery is idempotent.
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
@@ -97,9 +97,28 @@ func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 2)
-	cluster.CheckCompactedAt("a", 3+1000) // the revision after both puts, plus the bump
+	cluster.CheckCompactedAt("a", 3+survivorBump) // the puts of k and tail create the revisions 2 and 3
 
-	// An old member comes back. With the survivor's vote it would have a quorum, so the two must ignore each other.
+	checkOldMemberIsIgnored(t, cluster)
+	checkOldMemberJoinsWithoutItsData(t, cluster, oldB, oldCluster)
+}
+
+// checkRecoveryRejectsWrongIDs tries two invalid recoveries of the stopped member that has the given IDs.
+func checkRecoveryRejectsWrongIDs(t *testing.T, cfg node.Config, member raft.MemberID, oldCluster raft.ClusterID) {
+	s := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}
+	s.Member = member + 1 // any other ID
+	_, err := newcluster.FromSurvivor(s)
+	checkErrorContains(t, "FromSurvivor that expects another member", err, "the right volume")
+
+	s.Member = member
+	s.Cluster = oldCluster
+	_, err = newcluster.FromSurvivor(s)
+	checkErrorContains(t, "FromSurvivor that reuses the old cluster ID", err, "the old cluster")
+}
+
+// checkOldMemberIsIgnored runs member b of the old cluster next to the survivor a. With the survivor's vote, b would
+// have a quorum, so the two must ignore each other.
+func checkOldMemberIsIgnored(t *testing.T, cluster *nodetest.Cluster) {
 	term := cluster.Member("a").Runner.Status().Term
 	stale := cluster.Restart("b")
 	nodetest.Eventually(t, "a campaign of the old member", func() error {
@@ -116,14 +135,19 @@ func testSurvivorRecoversFromQuorumLoss(t *testing.T) {
 	checkEqual(t, "leader of the old member", stale.Runner.Status().Leader, 0)
 	checkEqual(t, "revision of the old member", stale.Disk.Store.Revision(), 2)
 	cluster.Stop("b")
+}
 
-	// When told that its cluster is abandoned, the old member moves its data aside and can join the new cluster.
-	cfg = cluster.Config("b")
+// checkOldMemberJoinsWithoutItsData starts b, whose ID was oldID, with the setting that its cluster is abandoned. The
+// member must move its data aside, and can then join the new cluster of a.
+func checkOldMemberJoinsWithoutItsData(
+	t *testing.T, cluster *nodetest.Cluster, oldID raft.MemberID, oldCluster raft.ClusterID,
+) {
+	cfg := cluster.Config("b")
 	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
 	emptied := cluster.Start(cfg)
 	checkEqual(t, "cluster ID after abandoning the data", emptied.Identity.Cluster, 0)
 	checkEqual(t, "revision after abandoning the data", emptied.Disk.Store.Revision(), 1)
-	aside := filepath.Join(cfg.DataDir, "member", "aside-"+stale.Identity.Member.String())
+	aside := filepath.Join(cfg.DataDir, "member", "aside-"+oldID.String())
 	nodetest.Expect(t, nil)(os.Stat(filepath.Join(aside, "store")))
 
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
@@ -146,49 +170,58 @@ func TestInterruptedNewClusterCanBeRepeated(t *testing.T) {
 	nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{
 		DataDir:     after,
 		PeerAddress: "localhost:1",
-		Cluster:     9,
-		Bump:        1000,
+		Cluster:     chosenClusterID,
+		Bump:        survivorBump,
 	}))
 
-	// The recovery rewrites these parts in this order. Each number of rewritten parts is tried twice: repeating the
-	// recovery with a random cluster ID (0), and with the same ID (9).
+	// The recovery rewrites these parts in this order, and may be interrupted before or after each of them.
 	parts := []string{"member/identity", "member/store", "member/log"}
-	for step := range 2 * (len(parts) + 1) {
-		cluster := nodetest.NewCluster(t)
-		changed := parts[:step/2]
-		cfg := cluster.NewConfig("a")
-		ok := nodetest.Expect(t, nil)
-		cfg.DataDir = nodetest.CopyDir(t, before)
-		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "member", "new-cluster-unfinished"), nil)
-		newer := nodetest.CopyDir(t, after)
+	for done := range len(parts) + 1 {
+		// The repeated recovery need not use the same cluster ID as the interrupted one.
+		for _, clusterID := range []raft.ClusterID{randomClusterID, chosenClusterID} {
+			changed := parts[:done]
+			cluster := nodetest.NewCluster(t)
+			cfg := cluster.NewConfig("a")
+			cfg.DataDir = interruptedRecoveryDir(t, before, after, changed)
 
-		for _, part := range changed {
-			nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, part)))
-			nodetest.NoError(t, os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part)))
+			if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
+				t.Fatalf("Start after a change of %v: error = %v, want \"run it again\"", changed, err)
+			}
+
+			nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{
+				DataDir:     cfg.DataDir,
+				PeerAddress: cfg.ListenPeer,
+				Member:      member,
+				Cluster:     clusterID,
+				Bump:        survivorBump,
+			}))
+
+			const minRevision = 2 + survivorBump // the put in the log creates revision 2
+			store := cluster.Start(cfg).Disk.Store
+			cluster.AwaitKeyCount("a", 1)
+			if store.Revision() < minRevision || store.Compacted() != store.Revision() {
+				t.Errorf("after a change of %v: revision %d, compacted at %d; want both equal and at least %d",
+					changed, store.Revision(), store.Compacted(), minRevision)
+			}
+
+			cluster.Stop("a")
 		}
-
-		if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
-			t.Fatalf("Start after a change of %v: error = %v, want \"run it again\"", changed, err)
-		}
-
-		ok(newcluster.FromSurvivor(newcluster.Survivor{
-			DataDir:     cfg.DataDir,
-			PeerAddress: cfg.ListenPeer,
-			Member:      member,
-			Cluster:     raft.ClusterID(step % 2 * 9),
-			Bump:        1000,
-		}))
-
-		// The put in the log creates revision 2, and the bump adds 1000.
-		store := cluster.Start(cfg).Disk.Store
-		cluster.AwaitKeyCount("a", 1)
-		if store.Revision() < 1002 || store.Compacted() != store.Revision() {
-			t.Errorf("after a change of %v: revision %d, compacted at %d; want both equal and at least 1002",
-				changed, store.Revision(), store.Compacted())
-		}
-
-		cluster.Stop("a")
 	}
+}
+
+// interruptedRecoveryDir returns a copy of the data directory before, with the marker file of an unfinished recovery.
+// The changed parts are copied from the data directory after.
+func interruptedRecoveryDir(t *testing.T, before, after string, changed []string) string {
+	t.Helper()
+	dir := nodetest.CopyDir(t, before)
+	nodetest.WriteFile(t, filepath.Join(dir, "member", "new-cluster-unfinished"), nil)
+
+	newer := nodetest.CopyDir(t, after)
+	for _, part := range changed {
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, part)))
+		nodetest.NoError(t, os.Rename(filepath.Join(newer, part), filepath.Join(dir, part)))
+	}
+	return dir
 }
 
 // The member stopped after its store had switched to a snapshot, but before its log was reset. The log is shorter than
@@ -232,11 +265,8 @@ func TestNewClusterOfACopy(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "before", "v")
 	cfg := cluster.CopyMembers(names...)["b"]
 
-	id, err := newcluster.FromSurvivor(newcluster.Survivor{
-		DataDir:     cfg.DataDir,
-		PeerAddress: cfg.ListenPeer,
-		Bump:        1000,
-	})
+	survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: survivorBump}
+	id, err := newcluster.FromSurvivor(survivor)
 	nodetest.NoError(t, err)
 
 	original := cluster.Member("b").Identity
@@ -265,7 +295,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 	}
 
 	// The recovery cannot be repeated while the member is running.
-	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
+	_, err = newcluster.FromSurvivor(survivor)
 	checkErrorContains(t, "FromSurvivor on a running member", err, "in use")
 }
 
@@ -276,7 +306,8 @@ func TestNewClusterRejectsMissingAddressAndEmptyDirectory(t *testing.T) {
 		":2380": "--initial-advertise-peer-urls",
 		"h:1":   "holds no member",
 	} {
-		_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000})
+		survivor := newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: survivorBump}
+		_, err := newcluster.FromSurvivor(survivor)
 		checkErrorContains(t, fmt.Sprintf("FromSurvivor with the address %q", address), err, want)
 	}
 }
@@ -293,7 +324,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	_, err := newcluster.FromSurvivor(newcluster.Survivor{
 		DataDir:     cfg.DataDir,
 		PeerAddress: cfg.ListenPeer,
-		Bump:        1000,
+		Bump:        survivorBump,
 	})
 	nodetest.NoError(t, err)
 
