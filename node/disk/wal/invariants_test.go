@@ -38,19 +38,27 @@ func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, 
 	return l, restored
 }
 
-// Open treats a damaged write in one of three ways. Each key lists the entries that Open must return. Parentheses mark
-// lost entries, which have a position but no content.
+// Open treats a damaged write in one of three ways, depending on its place in the log and on the store's position.
 func TestDocumentedRepair(t *testing.T) {
-	for want, test := range map[string]struct {
+	for name, test := range map[string]struct {
 		damaged string
 		covered raft.LogStart
+		// want lists the indexes that Open returns. Parentheses mark lost entries, which have no content.
+		want string
 	}{
-		// The last write may have been torn by a crash, so it is dropped.
-		"1 2 3 4": {damaged: "five"},
-		// A later write shows that this write was durable, so all its entries are kept as lost.
-		"1 2 (3) (4) 5": {damaged: "three"},
-		// The store already has entry 3, so the log is compacted up to there.
-		"(4) 5": {damaged: "three", covered: startAt(raft.Position{Index: 3, Term: 1})},
+		"the last write is dropped, because a crash may have torn it": {
+			damaged: "five",
+			want:    "1 2 3 4",
+		},
+		"the entries of an earlier write are kept as lost, because that write was durable": {
+			damaged: "three",
+			want:    "1 2 (3) (4) 5",
+		},
+		"a damaged entry that the store already has is compacted": {
+			damaged: "three",
+			covered: startAt(raft.Position{Index: 3, Term: 1}),
+			want:    "(4) 5",
+		},
 	} {
 		l, restored := openDocumented(t, test.damaged, test.covered)
 		must(t, l.CheckInvariants())
@@ -63,46 +71,67 @@ func TestDocumentedRepair(t *testing.T) {
 			}
 			got = append(got, text)
 		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("entries after damaging %q = %v, want %s", test.damaged, got, want)
+		if strings.Join(got, " ") != test.want {
+			t.Errorf("%s: entries = %v, want %s", name, got, test.want)
 		}
 	}
 }
 
 // CheckInvariants detects each kind of inconsistency in the log's in-memory index. The index is a list of runs, each of
-// which locates consecutive entries on disk. The test starts from these runs:
-//
-//	runs[0]  entries 1 and 2
-//	runs[1]  entry 3, which was lost and has been repaired
-//	runs[2]  entry 4, which is lost
-//	runs[3]  entry 5
-//
-// It then breaks one invariant at a time. Each key is part of the expected error text.
+// which locates consecutive entries on disk. Each case starts from a valid index and breaks one invariant.
 func TestViolatedInvariants(t *testing.T) {
-	for want, spoil := range map[string]func(*Log){
-		// Entry 4 is missing between 3 and 5.
-		"do not follow": func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, 2, 3) },
-		// The index ends before the log does.
-		"but its index": func(l *Log) { l.mu.runs = l.mu.runs[:2] },
-		// A repaired entry must have a run of its own.
-		"share one": func(l *Log) { l.mu.runs[1].last++ },
-		// The placeholder for entry 4 has another index.
-		"has the position": func(l *Log) { l.mu.runs[2].lost.Index++ },
-		// An entry that the store has must not count as lost.
-		"the store covers": func(l *Log) { l.opts.Covered.Position.Index = 4 },
-		// A later entry must not need an older segment than an earlier entry.
-		"is older": func(l *Log) { l.mu.runs[3].origin-- },
-		// The run refers to a segment that does not exist.
-		"is missing": func(l *Log) { l.mu.runs[1].segment++ },
-	} {
-		l, _ := openDocumented(t, "three", raft.LogStart{})
-		must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{entry(3, 1, "three")}}}))
-		must(t, l.CheckInvariants())
+	// The positions of the runs in the valid index. Run 0 has the entries 1 and 2. The log has a single segment.
+	const (
+		repairedRun = 1 // entry 3, which was lost and has been repaired
+		lostRun     = 2 // entry 4, which is lost and has only a placeholder
+		lastRun     = 3 // entry 5
+	)
 
-		spoil(l)
-		if err := l.CheckInvariants(); !contains(err, want) {
-			t.Errorf("CheckInvariants = %v, want an error with %q", err, want)
-		}
+	for name, test := range map[string]struct {
+		violate func(*Log)
+		wantErr string
+	}{
+		"the index has a gap between two runs": {
+			violate: func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, lostRun, lostRun+1) },
+			wantErr: "do not follow",
+		},
+		"the index ends before the log does": {
+			violate: func(l *Log) { l.mu.runs = l.mu.runs[:lostRun] },
+			wantErr: "but its index",
+		},
+		"a repaired entry shares its run with the next entry": {
+			violate: func(l *Log) { l.mu.runs[repairedRun].last++ },
+			wantErr: "share one",
+		},
+		"a placeholder has a different index than its run": {
+			violate: func(l *Log) { l.mu.runs[lostRun].lost.Index++ },
+			wantErr: "has the position",
+		},
+		"an entry counts as lost although the store has applied it": {
+			violate: func(l *Log) { l.opts.Covered.Position.Index = 4 },
+			wantErr: "the store covers",
+		},
+		// A run's origin is the oldest segment that the run needs.
+		"a run needs an older segment than the run before it": {
+			violate: func(l *Log) { l.mu.runs[lastRun].origin-- },
+			wantErr: "is older",
+		},
+		"a run refers to a segment that does not exist": {
+			violate: func(l *Log) { l.mu.runs[repairedRun].segment++ },
+			wantErr: "is missing",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// The damage loses the whole write with the entries 3 and 4. Repair only entry 3.
+			l, _ := openDocumented(t, "three", raft.LogStart{})
+			must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{entry(3, 1, "three")}}}))
+			must(t, l.CheckInvariants())
+
+			test.violate(l)
+			if err := l.CheckInvariants(); !contains(err, test.wantErr) {
+				t.Errorf("CheckInvariants = %v, want an error with %q", err, test.wantErr)
+			}
+		})
 	}
 }
 

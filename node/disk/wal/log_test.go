@@ -347,43 +347,40 @@ func TestDamagedVersionByteIsNotAnotherVersion(t *testing.T) {
 }
 
 // A repair (fill) that does not match a lost entry is rejected before anything is written. The log has lost entry 3 in
-// term 1 ("three") and entry 4 in term 2, among others. Each case turns the valid repair of these two entries into an
-// invalid one.
+// term 1 ("three") and entry 4 in term 2, among others. Each case starts from a batch with valid repairs for these two
+// entries, and makes it invalid.
 func TestFillIsRefused(t *testing.T) {
-	for name, corrupt := range map[string]func([]raft.Batch) []raft.Batch{
-		"entry is not lost": func([]raft.Batch) []raft.Batch {
-			return []raft.Batch{{Repairs: []raft.Entry{entry(1, 1, "one")}}}
-		},
-		"past end": func([]raft.Batch) []raft.Batch {
-			return []raft.Batch{{Repairs: []raft.Entry{entry(99, 1, "one")}}}
-		},
-		"content": func(b []raft.Batch) []raft.Batch { b[0].Repairs[0].Payload = []byte("x"); return b },
-		"sum":     func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 1, "x"); return b },
-		"term":    func(b []raft.Batch) []raft.Batch { b[0].Repairs[0] = entry(3, 2, "three"); return b },
-		"order":   func(b []raft.Batch) []raft.Batch { slices.Reverse(b[0].Repairs); return b },
-		"twice":   func(b []raft.Batch) []raft.Batch { b[0].Repairs[1] = b[0].Repairs[0]; return b },
-		// In the last two cases, the same batch overwrites the entries or replaces the log with a snapshot.
-		"replaced": func(b []raft.Batch) []raft.Batch { b[0].Entries = []raft.Entry{entry(4, 9, "y")}; return b },
-		"restarted": func(b []raft.Batch) []raft.Batch {
-			start := startAt(raft.Position{Index: 50, Term: 9})
-			b[0].LogStart = &start
-			return b
+	for name, invalidate := range map[string]func(*raft.Batch){
+		"the entry is not lost":               func(b *raft.Batch) { b.Repairs = []raft.Entry{entry(1, 1, "one")} },
+		"the entry is past the log's end":     func(b *raft.Batch) { b.Repairs = []raft.Entry{entry(99, 1, "one")} },
+		"the payload fails its checksum":      func(b *raft.Batch) { b.Repairs[0].Payload = []byte("x") },
+		"the lost entry had another checksum": func(b *raft.Batch) { b.Repairs[0] = entry(3, 1, "x") },
+		"the lost entry had another term":     func(b *raft.Batch) { b.Repairs[0] = entry(3, 2, "three") },
+		"the repairs are out of order":        func(b *raft.Batch) { slices.Reverse(b.Repairs) },
+		"an entry is repaired twice":          func(b *raft.Batch) { b.Repairs[1] = b.Repairs[0] },
+		"the batch also overwrites entry 4":   func(b *raft.Batch) { b.Entries = []raft.Entry{entry(4, 9, "y")} },
+		"the batch also replaces the log with a snapshot": func(b *raft.Batch) {
+			b.LogStart = new(startAt(raft.Position{Index: 50, Term: 9}))
 		},
 	} {
-		o := &workload{rng: rand.New(rand.NewPCG(1, 1)), lostContent: map[raft.Index]raft.Entry{}}
-		disk := o.loseWrite(t).disk(t)
-		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
-		must(t, err)
-		before := imageOf(t, disk)
-		fills := []raft.Batch{{Repairs: []raft.Entry{o.lostContent[3], o.lostContent[4]}}}
-		if err := l.Append(corrupt(fills)); !errors.Is(err, raft.ErrMalformed) {
-			t.Errorf("%s: Append of the fill: got %v, want ErrMalformed", name, err)
-		}
-		if !imageOf(t, disk).equal(before) {
-			t.Errorf("%s: the rejected Append changed the disk", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			o := &workload{rng: rand.New(rand.NewPCG(1, 1)), lostContent: map[raft.Index]raft.Entry{}}
+			disk := o.loseWrite(t).disk(t)
+			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
+			must(t, err)
+			before := imageOf(t, disk)
 
-		must(t, l.Close())
+			batch := raft.Batch{Repairs: []raft.Entry{o.lostContent[3], o.lostContent[4]}}
+			invalidate(&batch)
+			if err := l.Append([]raft.Batch{batch}); !errors.Is(err, raft.ErrMalformed) {
+				t.Errorf("Append: error = %v, want ErrMalformed", err)
+			}
+			if !imageOf(t, disk).equal(before) {
+				t.Error("the rejected Append changed the disk")
+			}
+
+			must(t, l.Close())
+		})
 	}
 }
 

@@ -9,63 +9,77 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Compact durably removes the segments' names, but leaves their disk space to Release, which frees releaseBytes in each
-// call. Close frees whatever is left. The test runs twice: with calls of Release, and with Close alone.
+// Compact durably removes the names of old segments, but leaves their disk space to Release, which frees releaseBytes
+// in each call. Freeing a whole segment at once would delay the syncs of other writes.
+
+const (
+	removedSegments = 3
+	// A segment is just over twice as large as releaseBytes, so freeing it takes three calls of Release.
+	removedSegmentBytes = 2*releaseBytes + 1
+	callsPerSegment     = 3
+)
+
+// compactedLog fills removedSegments segments, and compacts the log up to its last entry, which is in the next segment.
+// It checks that the compaction is durable although it has not truncated any file.
+func compactedLog(t *testing.T) (*Log, *truncateRecorder) {
+	t.Helper()
+	disk := vfstest.NewMem()
+	recorder := &truncateRecorder{FS: disk, sizes: map[string]int64{}}
+	l, _, err := Open(recorder, "log", Options{SegmentBytes: removedSegmentBytes, Create: true, Salt: testSalt})
+	must(t, err)
+
+	payload := string(make([]byte, releaseBytes/2))
+	last := raft.Entry{}
+	for l.Stats().Segments <= removedSegments {
+		last = entry(int(last.Index)+1, 1, payload)
+		must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{last}}}))
+	}
+
+	must(t, l.Compact(raft.LogStart{Position: last.Position()}))
+	if len(recorder.sizes) > 0 {
+		t.Fatalf("Compact has truncated %v, want that left to Release", recorder.sizes)
+	}
+
+	crashed := disk.Crash(rand.New(rand.NewPCG(1, 2)))
+	reopened, got, err := Open(crashed, "log", Options{SegmentBytes: removedSegmentBytes, Salt: testSalt})
+	must(t, err)
+	if got.LogStart.Position != last.Position() {
+		t.Fatalf("log start after a power loss = %v, want %v", got.LogStart.Position, last.Position())
+	}
+	must(t, reopened.Close())
+	return l, recorder
+}
+
 func TestReleaseFreesSpaceInSteps(t *testing.T) {
-	// A segment is just over two steps large, so freeing it takes three calls.
-	const segments, size = 3, 2*releaseBytes + 1
-	for _, onlyClose := range []bool{false, true} {
-		disk := vfstest.NewMem()
-		truncated := &truncateRecorder{FS: disk, sizes: map[string]int64{}}
-		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true, Salt: testSalt})
-		if err != nil {
-			t.Fatal(err)
-		}
+	l, recorder := compactedLog(t)
 
-		// Fill three segments, and compact the log up to its last entry, which is in the fourth.
-		payload := string(make([]byte, releaseBytes/2))
-		last := raft.Entry{}
-		for l.Stats().Segments <= segments {
-			last = entry(int(last.Index)+1, 1, payload)
-			if err := l.Append([]raft.Batch{{Entries: []raft.Entry{last}}}); err != nil {
-				t.Fatal(err)
-			}
+	calls := 0
+	for more := true; more; calls++ {
+		if calls > 100 {
+			t.Fatalf("Release still reports more work after %d calls", calls)
 		}
+		var err error
+		more, err = l.Release()
+		must(t, err)
+	}
+	if want := callsPerSegment * removedSegments; calls != want {
+		t.Errorf("freeing the segments took %d calls of Release, want %d", calls, want)
+	}
 
-		if err := l.Compact(raft.LogStart{Position: last.Position()}); err != nil {
-			t.Fatal(err)
-		}
-		if len(truncated.sizes) > 0 {
-			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.sizes)
-		}
+	must(t, l.Close())
+	if recorder.open != 0 {
+		t.Errorf("%d files are open after Close, want 0", recorder.open)
+	}
+}
 
-		// The compaction is already durable.
-		crashed := disk.Crash(rand.New(rand.NewPCG(1, 2)))
-		again, got, err := Open(crashed, "log", Options{SegmentBytes: size, Salt: testSalt})
-		if err != nil || got.LogStart.Position != last.Position() {
-			t.Fatalf("after a power loss the log starts after %v, want %v: %v",
-				got.LogStart.Position, last.Position(), err)
-		}
-		if err := again.Close(); err != nil {
-			t.Fatal(err)
-		}
+// A removed segment keeps its disk space as long as it is open, so Close must close the segments that Release has not
+// reached.
+func TestCloseFreesUnreleasedSegments(t *testing.T) {
+	l, recorder := compactedLog(t)
 
-		steps := 0
-		for more := !onlyClose; more; steps++ {
-			if more, err = l.Release(); err != nil || steps > 100 {
-				t.Fatalf("call %d of Release: got %v, want no error and an end within 100 calls", steps, err)
-			}
-		}
-
-		if want := 3 * segments; !onlyClose && steps != want {
-			t.Errorf("freed in %d parts, want %d", steps, want)
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if truncated.open != 0 {
-			t.Errorf("without Release = %v: %d files are open after Close, want 0", onlyClose, truncated.open)
-		}
+	must(t, l.Close())
+	if recorder.open != 0 {
+		t.Errorf("%d files are open after Close, want 0", recorder.open)
 	}
 }
 
