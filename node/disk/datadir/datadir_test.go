@@ -85,50 +85,66 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	}
 }
 
-// Open rejects a directory that is locked, belongs to another member, or has a damaged or missing identity. Each step
-// leaves the directory in the state that the next step needs.
+// Open rejects a directory that is locked, belongs to another member, or has a damaged or missing identity.
 func TestOpenErrors(t *testing.T) {
-	disk := vfstest.NewMem()
-	d := open(t, disk, "a")
-
-	// The directory is still open.
-	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, vfs.ErrLocked) {
-		t.Fatalf("a second Open: got %v, want ErrLocked", err)
+	// stoppedMember returns the disk of member "a", which has joined cluster 7 and is not running.
+	stoppedMember := func(t *testing.T) *vfstest.Mem {
+		disk := vfstest.NewMem()
+		d := open(t, disk, "a")
+		if err := errors.Join(d.Join(7), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return disk
+	}
+	wantOpenError := func(t *testing.T, disk vfs.FS, name string, want error) {
+		t.Helper()
+		if _, err := Open(disk, "data", name, 0, seededRandom(1)); !errors.Is(err, want) {
+			t.Errorf("Open as member %q: error = %v, want %v", name, err, want)
+		}
 	}
 
-	// Joining the same cluster twice is allowed, but joining another cluster is not.
+	t.Run("the directory is already open", func(t *testing.T) {
+		disk := vfstest.NewMem()
+		open(t, disk, "a")
+		wantOpenError(t, disk, "a", vfs.ErrLocked)
+	})
+
+	t.Run("the directory belongs to another member", func(t *testing.T) {
+		wantOpenError(t, stoppedMember(t), "b", ErrForeign)
+	})
+
+	t.Run("the identity is damaged", func(t *testing.T) {
+		const withinMemberID = 12 // the member ID occupies bytes 8 to 15
+		disk := stoppedMember(t)
+		f, err := disk.Open("data/member/identity")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.WriteAt([]byte{0xff}, withinMemberID); err != nil {
+			t.Fatal(err)
+		}
+		wantOpenError(t, disk, "a", ErrCorrupt)
+	})
+
+	// Such a directory must not be mistaken for a new one.
+	t.Run("the directory has a log but no identity", func(t *testing.T) {
+		disk := stoppedMember(t)
+		if err := disk.Remove("data/member/identity"); err != nil {
+			t.Fatal(err)
+		}
+		createFile(t, disk, "data/member/log/1")
+		wantOpenError(t, disk, "a", ErrCorrupt)
+	})
+}
+
+// Joining the same cluster twice is allowed, but joining another cluster is not.
+func TestJoinRejectsAnotherCluster(t *testing.T) {
+	d := open(t, vfstest.NewMem(), "a")
 	if err := errors.Join(d.Join(7), d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Join(8); !errors.Is(err, ErrForeign) {
-		t.Fatalf("join another cluster: got %v, want ErrForeign", err)
-	}
-
-	// The directory belongs to member "a".
-	if _, err := Open(disk, "data", "b", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
-		t.Fatalf("Open with another name: got %v, want ErrForeign", err)
-	}
-
-	// Overwrite a byte of the member ID, which occupies bytes 8 to 15.
-	f, err := disk.Open("data/member/identity")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt([]byte{0xff}, 12); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("Open with a damaged identity: got %v, want ErrCorrupt", err)
-	}
-
-	// A directory with a log but without an identity must not be mistaken for a new one.
-	if err := disk.Remove("data/member/identity"); err != nil {
-		t.Fatal(err)
-	}
-
-	createFile(t, disk, "data/member/log/1")
-	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("Open with a log and no identity: got %v, want ErrCorrupt", err)
+		t.Errorf("Join of another cluster: error = %v, want ErrForeign", err)
 	}
 }
 

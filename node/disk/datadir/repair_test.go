@@ -107,7 +107,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 
 // Whichever disk operation of QuarantineStore fails, the damaged store is either still marked as damaged or already in
 // quarantine, and a second call completes the work. The number 12 exceeds the number of operations in a call.
-func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
+func TestInterruptedStoreQuarantineIsCompleted(t *testing.T) {
 	for after := range 12 {
 		disk, d := dirWithStore(t, "old")
 		if err := d.MarkStoreDamaged("block 3"); err != nil {
@@ -115,7 +115,7 @@ func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 		}
 
 		faulty := vfstest.NewFaulty(disk)
-		faulty.Set(vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errors.New("simulated power loss")})
+		faulty.Set(vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errors.New("simulated disk failure")})
 		d.fs = faulty
 		_ = d.QuarantineStore()
 		d.fs = disk
