@@ -112,19 +112,19 @@ func TestNumberOfScansDependsOnRoom(t *testing.T) {
 		room     int64
 		maxScans int
 	}{
-		{"no records", 0, 0, 0, 1},
-		{"in memory", 1000, 256 << 10, 0, 1},
-		{"one merge", 10_000, 256 << 10, plenty, 1},
-		{"several levels of merges", 5000, 8 << 10, plenty, 1},
-		{"records larger than the memory", 50, 1, plenty, 1},
+		{name: "no records", maxScans: 1},
+		{name: "in memory", records: 1000, memory: 256 << 10, maxScans: 1},
+		{name: "one merge", records: 10_000, memory: 256 << 10, room: plenty, maxScans: 1},
+		{name: "several levels of merges", records: 5000, memory: 8 << 10, room: plenty, maxScans: 1},
+		{name: "records larger than the memory", records: 50, memory: 1, room: plenty, maxScans: 1},
 		// 2.2 MB in 1.1 MB of room: the first scan, and up to four parts.
-		{"room for half", 20_000, 256 << 10, 1100 << 10, 5},
+		{name: "room for half", records: 20_000, memory: 256 << 10, room: 1100 << 10, maxScans: 5},
 		// 550 KB of runs fit, but merging them into longer runs does not: the first scan, and two parts.
-		{"room for the runs but not for their merges", 5000, 64 << 10, 600 << 10, 3},
+		{name: "no room to merge the runs", records: 5000, memory: 64 << 10, room: 600 << 10, maxScans: 3},
 		// 1.1 MB in a buffer of 192 KiB: about nine parts, some of which may have to be divided again.
-		{"a full volume", 10_000, 256 << 10, 0, 14},
+		{name: "a full volume", records: 10_000, memory: 256 << 10, room: 0, maxScans: 14},
 		// Each part is divided until it has one record. A binary tree with 50 leaves has 99 nodes.
-		{"no room and no memory", 50, 1, 0, 99},
+		{name: "no room and no memory", records: 50, memory: 1, room: 0, maxScans: 99},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			random := shuffled(test.records)

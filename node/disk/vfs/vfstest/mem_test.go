@@ -26,75 +26,86 @@ func crashes(m *Mem, n uint64) []*Mem {
 	return all
 }
 
-// contentAfterCrash returns a file's content on a crashed disk, or "-" if the file does not exist.
+// missing stands for the content of a file that does not exist.
+const missing = "<missing>"
+
+// contentAfterCrash returns a file's content on a crashed disk, or missing.
 func contentAfterCrash(t *testing.T, m *Mem, path string) string {
 	t.Helper()
 	b, err := vfs.ReadFile(m, path, 1<<20)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "-"
+		return missing
 	}
 	must(t, err)
 	return string(b)
 }
 
-// outcomes simulates many power losses, and returns the distinct results, sorted and separated by spaces. Each result
-// lists the contents of paths, separated by commas, with "-" for a missing file. For example, "-,t t,-" means that
-// exactly one of two files exists, and holds "t".
-func outcomes(t *testing.T, m *Mem, paths ...string) string {
+// possibleContents simulates many power losses, and returns the distinct contents that a file has afterwards, sorted.
+func possibleContents(t *testing.T, m *Mem, path string) []string {
 	t.Helper()
 	var all []string
 	for _, after := range crashes(m, 200) {
-		var one []string
-		for _, path := range paths {
-			one = append(one, contentAfterCrash(t, after, path))
-		}
-		all = append(all, strings.Join(one, ","))
+		all = append(all, contentAfterCrash(t, after, path))
 	}
 	slices.Sort(all)
-	return strings.Join(slices.Compact(all), " ")
+	return slices.Compact(all)
 }
 
-// TestCrashOutcomes checks the possible results of a power loss after each step of making a file durable.
+// TestCrashOutcomes follows one file from its creation to its removal, and checks after each step which results a power
+// loss can have.
 func TestCrashOutcomes(t *testing.T) {
 	m := NewMem()
-	check := func(when, want string, paths ...string) {
+	wantPossible := func(when, path string, want ...string) {
 		t.Helper()
-		if got := outcomes(t, m, paths...); got != want {
-			t.Errorf("%s: found one of [%s], want [%s]", when, got, want)
+		slices.Sort(want)
+		if got := possibleContents(t, m, path); !slices.Equal(got, want) {
+			t.Errorf("%s: possible contents of %s = %q, want %q", when, path, got, want)
 		}
 	}
 
+	// A new file is durable only once its content, its name and its directory's name are synced.
 	must(t, m.MkdirAll("d"))
 	f, err := m.Create("d/f")
 	must(t, err)
 	_, err = f.WriteAt([]byte("one"), 0)
 	must(t, err)
-
-	// The file may be empty (the first result is ""), missing or complete.
-	check("nothing synced", " - one", "d/f")
+	wantPossible("nothing is synced", "d/f", missing, "", "one")
 	must(t, f.Sync())
-	check("content synced, but no name", "- one", "d/f")
+	wantPossible("only the content is synced", "d/f", missing, "one")
 	must(t, m.SyncDir("d"))
-	check("the name of the directory is not synced", "- one", "d/f")
+	wantPossible("the directory's own name is not synced", "d/f", missing, "one")
 	must(t, m.SyncDir("."))
-	check("all synced", "one", "d/f")
+	wantPossible("everything is synced", "d/f", "one")
+
+	// An overwrite and a truncation survive independently of each other.
 	_, err = f.WriteAt([]byte("two"), 0)
 	must(t, err)
-	check("overwritten", "one two", "d/f")
-
-	// The overwrite and the truncation survive independently of each other.
+	wantPossible("after an overwrite", "d/f", "one", "two")
 	must(t, f.Truncate(1))
-	check("overwritten and truncated", "o one t two", "d/f")
+	wantPossible("after an overwrite and a truncation", "d/f", "one", "two", "o", "t")
 	must(t, f.Sync())
-	check("synced again", "t", "d/f")
+	wantPossible("the truncation is synced", "d/f", "t")
+
+	// A rename is atomic, so the file always has exactly one of its two names.
 	must(t, m.Rename("d/f", "g"))
-	check("renamed: under exactly one of the two names", "-,t t,-", "d/f", "g")
+	wantPossible("after a rename", "d/f", missing, "t")
+	wantPossible("after a rename", "g", missing, "t")
+	for _, after := range crashes(m, 200) {
+		atOldName := contentAfterCrash(t, after, "d/f")
+		atNewName := contentAfterCrash(t, after, "g")
+		if (atOldName == missing) == (atNewName == missing) {
+			t.Fatalf("after a rename: d/f holds %q and g holds %q, want exactly one missing", atOldName, atNewName)
+		}
+	}
 	must(t, m.SyncDir("."))
-	check("the new directory synced", "-,t", "d/f", "g")
+	wantPossible("the rename's target directory is synced", "d/f", missing)
+	wantPossible("the rename's target directory is synced", "g", "t")
+
+	// A removal is durable once the directory is synced.
 	must(t, m.Remove("g"))
-	check("removed", "- t", "g")
+	wantPossible("after a removal", "g", missing, "t")
 	must(t, m.SyncDir("."))
-	check("removal synced", "-", "g")
+	wantPossible("the removal is synced", "g", missing)
 	must(t, f.Close())
 }
 
@@ -170,12 +181,13 @@ func TestWriteFileIsAtomic(t *testing.T) {
 		must(t, vfs.WriteFile(m, ".", "f", []byte("old")))
 		stop := errors.New("power")
 		err := vfs.WriteFile(NewFaulty(m, Rule{Ops: OpChange, After: cut, Err: stop}), ".", "f", []byte("new"))
-		got := outcomes(t, m, "f")
-		if err == nil && got != "new" {
-			t.Fatalf("possible contents after a successful WriteFile = [%s], want only \"new\"", got)
-		}
-		if got != "old" && got != "new" && got != "new old" {
-			t.Fatalf("possible contents after %d operations = [%s], want only \"old\" or \"new\"", cut, got)
+		for _, got := range possibleContents(t, m, "f") {
+			if err == nil && got != "new" {
+				t.Fatalf("content after a successful WriteFile = %q, want \"new\"", got)
+			}
+			if got != "old" && got != "new" {
+				t.Fatalf("content after %d operations = %q, want \"old\" or \"new\"", cut, got)
+			}
 		}
 
 		if err == nil {
