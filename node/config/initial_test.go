@@ -7,40 +7,60 @@ import (
 	"time"
 )
 
-// TestSetInitialCluster parses and validates values of --initial-cluster for a member with the name a and no data.
-func TestSetInitialCluster(t *testing.T) {
-	for _, c := range []struct {
-		cfg  Config
-		text string
-		want string // the resulting InitialCluster, or a substring of the error
-	}{
-		// Without the flag, the member forms a cluster alone, with an address that is filled in later. There is no such
-		// default under the operator or with discovery, and the flag is required at a non-loopback address.
-		{Config{}, "", "a="},
-		{Config{Managed: true}, "", ""},
-		{Config{Discover: "peers:2380"}, "", ""},
-		{Config{ListenPeer: "10.0.0.1:1"}, "", "--initial-cluster is missing"},
-		// The members are sorted by name.
-		{Config{ListenPeer: "10.0.0.1:1"}, "b=http://b:1,a=http://a:1", "a=a:1,b=b:1"},
-		// Invalid lists.
-		{Config{}, "b=http://b:1", "does not list this member"},
-		{Config{}, "a=http://a:1,a=http://b:1", "name a twice"},
-		{Config{}, "a=http://a:1,b=http://a:1", "address a:1 twice"},
-		{Config{}, "a=http://0.0.0.0:1", "that other members reach"},
-		{Config{}, "http://a:1", "NAME=URL"},
-		{Config{}, "a=a:1", "http://host:port"},
-		{Config{}, "a=https://a:1", "has no certificate"},
-	} {
-		cfg := c.cfg
-		cfg.Name = "a"
-		cfg.DataDir = t.TempDir()
+// parseInitialCluster parses and validates a value of --initial-cluster for a member with the name a and no data.
+func parseInitialCluster(t *testing.T, cfg Config, flag string) (members string, err error) {
+	cfg.Name = "a"
+	cfg.DataDir = t.TempDir()
+	err = cmp.Or(cfg.SetInitialCluster(flag), cfg.validateInitialCluster())
+	return cfg.InitialCluster.String(), err
+}
 
-		if err := cmp.Or(cfg.SetInitialCluster(c.text), cfg.validateInitialCluster()); err != nil {
-			if c.want == "" || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("SetInitialCluster(%q): error = %v, want %q", c.text, err, c.want)
-			}
-		} else if got := cfg.InitialCluster.String(); got != c.want {
-			t.Errorf("SetInitialCluster(%q): InitialCluster = %q, want %q", c.text, got, c.want)
+func TestSetInitialCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg  Config
+		flag string
+		want string
+	}{
+		// The address is empty, because it is filled in later.
+		"without the flag, the member forms a cluster alone": {want: "a="},
+
+		"there is no default under the operator": {cfg: Config{Managed: true}, want: ""},
+		"there is no default with discovery":     {cfg: Config{Discover: "peers:2380"}, want: ""},
+		"the members are sorted by name": {
+			cfg:  Config{ListenPeer: "10.0.0.1:1"},
+			flag: "b=http://b:1,a=http://a:1",
+			want: "a=a:1,b=b:1",
+		},
+	} {
+		got, err := parseInitialCluster(t, c.cfg, c.flag)
+		if err != nil {
+			t.Errorf("%s: error = %v, want nil", name, err)
+		} else if got != c.want {
+			t.Errorf("%s: InitialCluster = %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestInvalidInitialClusterIsRejected(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg     Config
+		flag    string
+		wantErr string
+	}{
+		"no flag at a non-loopback address": {
+			cfg:     Config{ListenPeer: "10.0.0.1:1"},
+			wantErr: "--initial-cluster is missing",
+		},
+		"only other members":          {flag: "b=http://b:1", wantErr: "does not list this member"},
+		"a duplicate name":            {flag: "a=http://a:1,a=http://b:1", wantErr: "name a twice"},
+		"a duplicate address":         {flag: "a=http://a:1,b=http://a:1", wantErr: "address a:1 twice"},
+		"a wildcard address":          {flag: "a=http://0.0.0.0:1", wantErr: "that other members reach"},
+		"a URL without a name":        {flag: "http://a:1", wantErr: "NAME=URL"},
+		"a URL without a scheme":      {flag: "a=a:1", wantErr: "http://host:port"},
+		"https without a certificate": {flag: "a=https://a:1", wantErr: "has no certificate"},
+	} {
+		if _, err := parseInitialCluster(t, c.cfg, c.flag); err == nil || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: error = %v, want it to contain %q", name, err, c.wantErr)
 		}
 	}
 }
