@@ -123,22 +123,24 @@ func isOpen(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
 
 // TestOldVersionIsExplained checks that the log suggests --tls-min-version only if that flag would admit the client.
 func TestOldVersionIsExplained(t *testing.T) {
-	for _, c := range []struct {
-		port    Port
-		highest uint16
-		hints   int
+	for name, c := range map[string]struct {
+		port       Port
+		maxVersion uint16
+		wantHints  int
 	}{
-		{Client, tls.VersionTLS12, 1},
-		{Client, tls.VersionTLS13, 0}, // fails for lack of a client certificate
-		{Peer, tls.VersionTLS12, 0},
+		"TLS 1.2 on the client port":    {port: Client, maxVersion: tls.VersionTLS12, wantHints: 1},
+		"TLS 1.3 without a certificate": {port: Client, maxVersion: tls.VersionTLS13, wantHints: 0},
+		"TLS 1.2 on the peer port":      {port: Peer, maxVersion: tls.VersionTLS12, wantHints: 0},
 	} {
-		f := newFixture(t)
-		client := anonymous()
-		client.MaxVersion = c.highest
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			client := anonymous()
+			client.MaxVersion = c.maxVersion
 
-		_, _ = f.connect(c.port, client)
-		f.wantLogged("handshake failed", 1)
-		f.wantLogged("--tls-min-version=TLS1.2", c.hints)
+			_, _ = f.connect(c.port, client)
+			f.wantLogged("handshake failed", 1)
+			f.wantLogged("--tls-min-version=TLS1.2", c.wantHints)
+		})
 	}
 }
 
@@ -152,12 +154,13 @@ func TestClientModes(t *testing.T) {
 		plain, anonymous, certified bool // which clients are accepted: without TLS, without and with a certificate
 	}{
 		{port: Client, mode: "Disable", plain: true},
-		{Client, "Allow\n", true, true, true}, // a trailing newline in the file is ignored
+		// A trailing newline in the file is ignored.
+		{port: Client, mode: "Allow\n", plain: true, anonymous: true, certified: true},
 		{port: Client, mode: "Require", certified: true},
 
 		// The kubelet's probes use TLS without a certificate, in every mode.
-		{Metrics, "Disable", true, true, true},
-		{Metrics, "Allow", true, true, true},
+		{port: Metrics, mode: "Disable", plain: true, anonymous: true, certified: true},
+		{port: Metrics, mode: "Allow", plain: true, anonymous: true, certified: true},
 		{port: Metrics, mode: "Require", anonymous: true, certified: true},
 
 		{port: Peer, mode: "Disable", certified: true},
@@ -362,13 +365,48 @@ func TestUnusableFiles(t *testing.T) {
 	f := newFixture(t)
 	f.writeAndReload(pki.FileClientMode, "Require")
 	digest := f.Status().Digest
-	for i, c := range []struct{ file, text, want string }{
-		{pki.FileMemberCert, "garbage", "no certificate found"},
-		{pki.FileServerKey, f.read(pki.FileMemberKey), "does not match"},
-		{pki.FileClientCA, "", "no certificate found"},
-		{pki.FileMemberCA, f.read(pki.FileMemberCA) + "-----BEGIN", "truncated"},
-		{pki.FileServerCert, strings.Repeat("x", maxFileBytes+1), "larger than"},
-		{pki.FileClientMode, "", "[Disable Allow Require]"},
+	for i, c := range []struct {
+		name string
+		file string
+		text string
+		want string // a substring of the reported problem
+	}{
+		{
+			name: "certificate that is not PEM",
+			file: pki.FileMemberCert,
+			text: "garbage",
+			want: "no certificate found",
+		},
+		{
+			name: "key of another certificate",
+			file: pki.FileServerKey,
+			text: f.read(pki.FileMemberKey),
+			want: "does not match",
+		},
+		{
+			name: "empty CA bundle",
+			file: pki.FileClientCA,
+			text: "",
+			want: "no certificate found",
+		},
+		{
+			name: "CA bundle that ends within a certificate",
+			file: pki.FileMemberCA,
+			text: f.read(pki.FileMemberCA) + "-----BEGIN",
+			want: "truncated",
+		},
+		{
+			name: "oversized file",
+			file: pki.FileServerCert,
+			text: strings.Repeat("x", maxFileBytes+1),
+			want: "larger than",
+		},
+		{
+			name: "empty client mode",
+			file: pki.FileClientMode,
+			text: "",
+			want: "[Disable Allow Require]",
+		},
 	} {
 		// Break the file and reload twice, which must log the problem only once. Also try to start with the file.
 		good := f.read(c.file)
@@ -377,16 +415,18 @@ func TestUnusableFiles(t *testing.T) {
 		_, err := load(t.Context(), f.options, time.Now, f.settle, f.log)
 		s := f.Status()
 		if s.Digest != digest {
-			t.Errorf("bad %s: Digest = %s, want the previous digest %s", c.file, s.Digest, digest)
+			t.Errorf("%s: Digest = %s, want the previous digest %s", c.name, s.Digest, digest)
 		}
 		if s.Problem != fmt.Sprint(err) {
-			t.Errorf("bad %s: Problem = %q, want the error from load, %v", c.file, s.Problem, err)
+			t.Errorf("%s: Problem = %q, want the error from load, %v", c.name, s.Problem, err)
 		}
 		if !strings.Contains(s.Problem, c.want) || !strings.Contains(s.Problem, f.path(c.file)) {
-			t.Errorf("bad %s: Problem = %q, want it to contain the file's path and %q", c.file, s.Problem, c.want)
+			t.Errorf("%s: Problem = %q, want it to contain the file's path and %q", c.name, s.Problem, c.want)
 		}
 
+		// The log accumulates over the cases, so it must have one line for each case so far.
 		f.wantLogged("cannot reload", i+1)
+
 		// Clients can still connect, and restoring the file clears the problem.
 		must(f.connect(Client, f.clientFrom(DirClient)))
 		f.writeAndReload(c.file, good)
@@ -399,13 +439,16 @@ func TestUnusableFiles(t *testing.T) {
 // TestUnusablePeerFileErrorHasFlag checks that the error for an individual file mentions that file's flag.
 func TestUnusablePeerFileErrorHasFlag(t *testing.T) {
 	f := newFixture(t)
-	for want, files := range map[string]Files{
-		"does not identify a member": f.options.Files(Client),
-		"not a regular file":         {Cert: f.dir},
+	for name, c := range map[string]struct {
+		files   Files
+		wantErr string
+	}{
+		"the client port's certificate": {files: f.options.Files(Client), wantErr: "does not identify a member"},
+		"a directory":                   {files: Files{Cert: f.dir}, wantErr: "not a regular file"},
 	} {
-		err := f.load(Options{Peer: files})
-		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), want) {
-			t.Errorf("load: error = %v, want it to contain --peer-cert-file and %q", err, want)
+		err := f.load(Options{Peer: c.files})
+		if !strings.Contains(fmt.Sprint(err), "--peer-cert-file") || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("load with %s: error = %v, want it to contain --peer-cert-file and %q", name, err, c.wantErr)
 		}
 	}
 }

@@ -64,48 +64,122 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		return s
 	}
 
-	// The three auth states: disabled, enabled without the caller "u", and enabled with that caller.
-	off := auth.New()
-	without := enabled()
-	with := enabled(auth.Role{Name: "u"})
+	disabled := auth.New()
+	userMissing := enabled()
+	userExists := enabled(auth.Role{Name: "u"})
+
 	read, write := (*Services).read, (*Services).propose
 	compact := func(b *Services, ctx context.Context, _ command.Command) (kv.Result, error) {
 		_, err := (&kvServer{services: *b}).Compact(ctx, &pb.CompactionRequest{})
 		return kv.Result{}, err
 	}
-	members := func(b *Services, ctx context.Context, _ command.Command) (kv.Result, error) {
+	listMembers := func(b *Services, ctx context.Context, _ command.Command) (kv.Result, error) {
 		_, err := (&clusterServer{services: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		return kv.Result{}, err
 	}
 
+	// The store accesses that laggingMember records. A proposal has no caller while the member's own state says that
+	// authentication is disabled.
+	const (
+		anonymousProposal = ""
+		proposalAsUser    = "u"
+		storeRead         = "read"
+	)
+
 	for name, c := range map[string]struct {
-		request          func(*Services, context.Context, command.Command) (kv.Result, error)
-		state, committed *auth.State
-		// A proposal is recorded as its caller, which is "" while the member believes that authentication is disabled.
-		// If it has been enabled in the meantime, that proposal fails, and is repeated as "u" if that user exists.
-		accesses []string
-		err      error
+		request      func(*Services, context.Context, command.Command) (kv.Result, error)
+		applied      *auth.State
+		committed    *auth.State
+		wantAccesses []string
+		wantErr      error
 	}{
-		"write while disabled":      {write, off, off, []string{""}, nil},
-		"write during enabling":     {write, off, with, []string{"", "u"}, nil},
-		"refused during enabling":   {write, off, without, []string{""}, auth.ErrDenied},
-		"compact during enabling":   {compact, off, without, []string{""}, auth.ErrDenied},
-		"write after a grant":       {write, without, with, []string{"u"}, nil},
-		"write after disabling":     {write, without, off, []string{""}, nil},
-		"write during a revocation": {write, with, without, []string{"u"}, auth.ErrDenied},
-		"refused write":             {write, without, without, nil, auth.ErrDenied},
-		"read after a grant":        {read, without, with, []string{"read"}, nil},
-		"read during a revocation":  {read, with, without, []string{"read"}, auth.ErrDenied},
-		"members after a deletion":  {members, with, without, nil, auth.ErrDenied},
-		"refused read":              {read, without, without, nil, auth.ErrDenied},
+		"a write succeeds while authentication is disabled": {
+			request:      write,
+			applied:      disabled,
+			committed:    disabled,
+			wantAccesses: []string{anonymousProposal},
+		},
+		"a write is repeated as the user if authentication has just been enabled": {
+			request:      write,
+			applied:      disabled,
+			committed:    userExists,
+			wantAccesses: []string{anonymousProposal, proposalAsUser},
+		},
+		"an unknown user's write is not repeated if authentication has just been enabled": {
+			request:      write,
+			applied:      disabled,
+			committed:    userMissing,
+			wantAccesses: []string{anonymousProposal},
+			wantErr:      auth.ErrDenied,
+		},
+		"an unknown user's compaction is denied if authentication has just been enabled": {
+			request:      compact,
+			applied:      disabled,
+			committed:    userMissing,
+			wantAccesses: []string{anonymousProposal},
+			wantErr:      auth.ErrDenied,
+		},
+		"a write succeeds if the user has just been added": {
+			request:      write,
+			applied:      userMissing,
+			committed:    userExists,
+			wantAccesses: []string{proposalAsUser},
+		},
+		"an unknown user's write succeeds if authentication has just been disabled": {
+			request:      write,
+			applied:      userMissing,
+			committed:    disabled,
+			wantAccesses: []string{anonymousProposal},
+		},
+		"a write is denied when it is applied if the user has just been deleted": {
+			request:      write,
+			applied:      userExists,
+			committed:    userMissing,
+			wantAccesses: []string{proposalAsUser},
+			wantErr:      auth.ErrDenied,
+		},
+		"an unknown user's write is never proposed": {
+			request:      write,
+			applied:      userMissing,
+			committed:    userMissing,
+			wantAccesses: nil,
+			wantErr:      auth.ErrDenied,
+		},
+		"a read succeeds if the user has just been added": {
+			request:      read,
+			applied:      userMissing,
+			committed:    userExists,
+			wantAccesses: []string{storeRead},
+		},
+		"a read's result is withheld if the user has just been deleted": {
+			request:      read,
+			applied:      userExists,
+			committed:    userMissing,
+			wantAccesses: []string{storeRead},
+			wantErr:      auth.ErrDenied,
+		},
+		"a member list is denied if the user has just been deleted": {
+			request:      listMembers,
+			applied:      userExists,
+			committed:    userMissing,
+			wantAccesses: nil,
+			wantErr:      auth.ErrDenied,
+		},
+		"an unknown user's read never reaches the store": {
+			request:      read,
+			applied:      userMissing,
+			committed:    userMissing,
+			wantAccesses: nil,
+			wantErr:      auth.ErrDenied,
+		},
 	} {
-		m := &laggingMember{state: c.state, committed: c.committed}
+		m := &laggingMember{state: c.applied, committed: c.committed}
 		_, err := c.request(m.services(), intercept.WithCaller(t.Context(), auth.Caller{Name: "u"}), command.Command{})
-		if !errors.Is(err, c.err) {
-			t.Errorf("%s: error = %v, want %v", name, err, c.err)
+		if !errors.Is(err, c.wantErr) {
+			t.Errorf("%s: error = %v, want %v", name, err, c.wantErr)
 		}
-		if !slices.Equal(m.accesses, c.accesses) {
-			t.Errorf("%s: store accesses = %q, want %q", name, m.accesses, c.accesses)
+		if !slices.Equal(m.accesses, c.wantAccesses) {
+			t.Errorf("%s: store accesses = %q, want %q", name, m.accesses, c.wantAccesses)
 		}
 	}
 }

@@ -31,33 +31,88 @@ var (
 // Starting until it has caught up, and then Serving. In the state Away it makes its clients fail over. If it has no
 // contact with the other members, it moves on to CutOff after closingTime, which is longer than drainTime.
 //
-// The inputs are, in order: the health verdict, the error with which the member rejects requests, whether it has caught
-// up, and the time in the current state. A period is one second, and a learner stays in Starting for three periods.
+// Of the inputs, serving is the error with which the member rejects requests, and lasted is the time in the current
+// state.
 func TestTransitions(t *testing.T) {
-	const caughtUp, catchingUp = true, false
-	learner := outcome.ErrLearner
+	const period = time.Second
 
 	for name, c := range map[string]struct {
 		from   State
 		inputs stateInputs
 		want   State
 	}{
-		"a long catch-up":        {Starting, stateInputs{othersServe, nil, catchingUp, time.Hour}, Starting},
-		"a cluster that forms":   {Starting, stateInputs{healthy, outcome.ErrNotOpen, caughtUp, time.Hour}, Starting},
-		"a voter has caught up":  {Starting, stateInputs{healthy, nil, caughtUp, 0}, Serving},
-		"a new learner":          {Starting, stateInputs{healthy, learner, caughtUp, time.Second}, Starting},
-		"a learner that stays":   {Starting, stateInputs{healthy, learner, caughtUp, 3 * time.Second}, Serving},
-		"all are slow":           {Serving, stateInputs{allAreSlow, nil, caughtUp, time.Hour}, Serving},
-		"a state that differs":   {Serving, stateInputs{allAreSlow, outcome.ErrDiverged, caughtUp, 0}, Away},
-		"the contact is lost":    {Serving, stateInputs{noContact, nil, caughtUp, time.Hour}, Away},
-		"clients are moving":     {Away, stateInputs{noContact, nil, caughtUp, drainTime}, Away},
-		"clients have moved":     {Away, stateInputs{noContact, nil, caughtUp, closingTime}, CutOff},
-		"others still serve":     {Away, stateInputs{othersServe, nil, caughtUp, time.Hour}, Away},
-		"still no contact":       {CutOff, stateInputs{noContact, nil, caughtUp, 0}, CutOff},
-		"the contact returns":    {CutOff, stateInputs{othersServe, nil, caughtUp, 0}, Away},
-		"the partition has gone": {CutOff, stateInputs{healthy, nil, caughtUp, 0}, Serving},
+		"a member waits until it has caught up, however long that takes": {
+			from:   Starting,
+			inputs: stateInputs{verdict: othersServe, caughtUp: false, lasted: time.Hour},
+			want:   Starting,
+		},
+		"a member waits until its cluster is open": {
+			from:   Starting,
+			inputs: stateInputs{verdict: healthy, serving: outcome.ErrNotOpen, caughtUp: true, lasted: time.Hour},
+			want:   Starting,
+		},
+		"a voter serves as soon as it has caught up": {
+			from:   Starting,
+			inputs: stateInputs{verdict: healthy, caughtUp: true},
+			want:   Serving,
+		},
+		"a learner waits for its promotion": {
+			from:   Starting,
+			inputs: stateInputs{verdict: healthy, serving: outcome.ErrLearner, caughtUp: true, lasted: period},
+			want:   Starting,
+		},
+		"a learner that is not promoted serves after three periods": {
+			from:   Starting,
+			inputs: stateInputs{verdict: healthy, serving: outcome.ErrLearner, caughtUp: true, lasted: 3 * period},
+			want:   Serving,
+		},
+		"a slow member keeps its clients if all members are slow": {
+			from:   Serving,
+			inputs: stateInputs{verdict: allAreSlow, caughtUp: true, lasted: time.Hour},
+			want:   Serving,
+		},
+		"a diverged member sends its clients away even if all members are slow": {
+			from:   Serving,
+			inputs: stateInputs{verdict: allAreSlow, serving: outcome.ErrDiverged, caughtUp: true},
+			want:   Away,
+		},
+		"a member that loses contact sends its clients away": {
+			from:   Serving,
+			inputs: stateInputs{verdict: noContact, caughtUp: true, lasted: time.Hour},
+			want:   Away,
+		},
+		"a member without contact gives its clients time to move": {
+			from:   Away,
+			inputs: stateInputs{verdict: noContact, caughtUp: true, lasted: drainTime},
+			want:   Away,
+		},
+		"a member without contact is cut off after closingTime": {
+			from:   Away,
+			inputs: stateInputs{verdict: noContact, caughtUp: true, lasted: closingTime},
+			want:   CutOff,
+		},
+		"a member is never cut off while it knows that others serve": {
+			from:   Away,
+			inputs: stateInputs{verdict: othersServe, caughtUp: true, lasted: time.Hour},
+			want:   Away,
+		},
+		"a member stays cut off while it has no contact": {
+			from:   CutOff,
+			inputs: stateInputs{verdict: noContact, caughtUp: true},
+			want:   CutOff,
+		},
+		"a cut-off member sends its clients away once it learns that others serve": {
+			from:   CutOff,
+			inputs: stateInputs{verdict: othersServe, caughtUp: true},
+			want:   Away,
+		},
+		"a cut-off member serves as soon as it is healthy": {
+			from:   CutOff,
+			inputs: stateInputs{verdict: healthy, caughtUp: true},
+			want:   Serving,
+		},
 	} {
-		if got := c.from.next(c.inputs, time.Second); got != c.want {
+		if got := c.from.next(c.inputs, period); got != c.want {
 			t.Errorf("%s: next state after %d = %d, want %d", name, c.from, got, c.want)
 		}
 	}
@@ -108,7 +163,7 @@ func TestWhichCallsEnd(t *testing.T) {
 		{slowDisk, voter{verdict: othersServe}},
 		{cutOff, voter{verdict: noContact}},
 		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
-		// Again, now that GOAWAY has had time to arrive.
+		// The divergence has moved the gate from CutOff back to Away, so calls again end only at the next update.
 		{diverged, voter{verdict: othersServe, serving: outcome.ErrDiverged}},
 	}
 
@@ -116,22 +171,71 @@ func TestWhichCallsEnd(t *testing.T) {
 	goClient := metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")
 	requiresLeader := metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 
-	for _, c := range []struct {
-		method string
-		client metadata.MD
-		want   string
+	for name, c := range map[string]struct {
+		method  string
+		client  metadata.MD
+		endedBy string
+		// startsInPartition is whether a partitioned member still accepts a new call of this kind.
+		startsInPartition bool
 	}{
-		{pb.KV_Put_FullMethodName, nil, slowDisk},
-		{pb.Watch_Watch_FullMethodName, goClient, slowDisk},
-		{pb.Watch_Watch_FullMethodName, requiresLeader, slowDisk},
-		{pb.Watch_Watch_FullMethodName, nil, diverged},
-		{pb.Lease_LeaseTimeToLive_FullMethodName, nil, cutOff},
-		{pb.Lease_LeaseKeepAlive_FullMethodName, goClient, diverged}, // its handler may end it sooner
-		{pb.Lease_LeaseKeepAlive_FullMethodName, nil, diverged},
-		{v3lockpb.Lock_Lock_FullMethodName, goClient, diverged},
-		{v3electionpb.Election_Campaign_FullMethodName, requiresLeader, diverged},
-		{v3electionpb.Election_Observe_FullMethodName, goClient, diverged},
-		{pb.Maintenance_Snapshot_FullMethodName, goClient, never},
+		// These calls fail over as soon as another member serves better.
+		"put": {
+			method:  pb.KV_Put_FullMethodName,
+			endedBy: slowDisk,
+		},
+		"watch of the Go client": {
+			method:  pb.Watch_Watch_FullMethodName,
+			client:  goClient,
+			endedBy: slowDisk,
+		},
+		"watch that requires a leader": {
+			method:  pb.Watch_Watch_FullMethodName,
+			client:  requiresLeader,
+			endedBy: slowDisk,
+		},
+		// The leader answers this call, so the member's own disk does not matter.
+		"lease TTL request": {
+			method:  pb.Lease_LeaseTimeToLive_FullMethodName,
+			endedBy: cutOff,
+		},
+		// Clients may never retry these calls, so they end only when the member rejects all clients.
+		"watch of another client": {
+			method:            pb.Watch_Watch_FullMethodName,
+			endedBy:           diverged,
+			startsInPartition: true,
+		},
+		"lock": {
+			method:  v3lockpb.Lock_Lock_FullMethodName,
+			client:  goClient,
+			endedBy: diverged,
+		},
+		"campaign": {
+			method:  v3electionpb.Election_Campaign_FullMethodName,
+			client:  requiresLeader,
+			endedBy: diverged,
+		},
+		"election observer": {
+			method:  v3electionpb.Election_Observe_FullMethodName,
+			client:  goClient,
+			endedBy: diverged,
+		},
+		"keep-alive of another client": {
+			method:  pb.Lease_LeaseKeepAlive_FullMethodName,
+			endedBy: diverged,
+		},
+		// The keep-alive handler may end this stream sooner, because only the handler can tell that a renewal is late.
+		"keep-alive of the Go client": {
+			method:  pb.Lease_LeaseKeepAlive_FullMethodName,
+			client:  goClient,
+			endedBy: diverged,
+		},
+		// A snapshot needs only the local store.
+		"snapshot": {
+			method:            pb.Maintenance_Snapshot_FullMethodName,
+			client:            goClient,
+			endedBy:           never,
+			startsInPartition: true,
+		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g, member := startGate(t)
@@ -149,25 +253,22 @@ func TestWhichCallsEnd(t *testing.T) {
 					got = fault.name
 				}
 			}
-			if got != c.want {
-				t.Errorf("%s with metadata %v was ended by %s, want %s", c.method, c.client, got, c.want)
+			if got != c.endedBy {
+				t.Errorf("the %s was ended by %s, want %s", name, got, c.endedBy)
 			}
 
-			// New calls during a partition are rejected, except for snapshots, which need only the local store, and
-			// watches of clients that might not retry. The channel of a rejected call already holds its error.
+			// Start a new call during a partition. The channel of a rejected call already holds its error.
 			*member = voter{verdict: noContact}
 			g.Update()
-			isPlainWatch := c.method == pb.Watch_Watch_FullMethodName && c.client == nil
-			wantRejected := c.want != never && !isPlainWatch
-			if rejected := len(beginCall(ctx, g, c.method)) > 0; rejected != wantRejected {
-				t.Errorf("new call of %s during a partition: rejected = %v, want %v", c.method, rejected, wantRejected)
+			if started := len(beginCall(ctx, g, c.method)) == 0; started != c.startsInPartition {
+				t.Errorf("new %s during a partition: started = %v, want %v", name, started, c.startsInPartition)
 			}
 
 			// Once the member has recovered, new calls run again.
 			*member = voter{verdict: healthy}
 			g.Update()
 			if len(beginCall(ctx, g, c.method)) > 0 {
-				t.Errorf("new call of %s was ended after the member recovered, want it to keep running", c.method)
+				t.Errorf("a new %s was ended after the member recovered, want it to keep running", name)
 			}
 		})
 	}

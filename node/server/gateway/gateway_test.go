@@ -291,8 +291,12 @@ func TestSplitRoutesByFirstBytes(t *testing.T) {
 	for _, x := range []struct {
 		begins string
 		to     net.Listener
+	}{
+		{begins: "PRI * HTTP/2.0\r\n", to: s.GRPC()},
 		// PROPFIND shares its first two letters with the HTTP/2 preface.
-	}{{"PRI * HTTP/2.0\r\n", s.GRPC()}, {"PROPFIND / HTTP/1.1\r\n", s.HTTP()}, {"GET / HTTP/1.1\r\n", s.HTTP()}} {
+		{begins: "PROPFIND / HTTP/1.1\r\n", to: s.HTTP()},
+		{begins: "GET / HTTP/1.1\r\n", to: s.HTTP()},
+	} {
 		client, err := net.Dial("tcp", address.String())
 		if err != nil {
 			t.Fatal(err)

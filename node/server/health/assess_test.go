@@ -333,35 +333,48 @@ func TestFullDiskThatBlocksTheLog(t *testing.T) {
 }
 
 // TestMessageNamesObstacles checks that the message lists the voters b and c if they cannot be dialed, grouped by the
-// reason. Leader 2 is b, and leader 0 means that none is known.
+// reason (the obstacle).
 func TestMessageNamesObstacles(t *testing.T) {
-	const (
-		none    = transport.ObstacleNone
-		dns     = transport.ObstacleDNS
-		refused = transport.ObstacleRefused
-	)
+	const memberB, memberC = 2, 3
 
-	for _, c := range []struct {
-		leader raft.MemberID
-		b, c   transport.Obstacle
+	for name, c := range map[string]struct {
+		leader raft.MemberID // 0 if no leader is known
+		toB    transport.Obstacle
+		toC    transport.Obstacle
 		want   string
 	}{
-		{0, none, none, "no leader is known"},
-		{0, dns, dns, "no leader is known, and it cannot connect to b, c (DNS lookups fail)"},
-		{0, dns, refused,
-			"no leader is known, and it cannot connect to c (connection refused) or to b (DNS lookups fail)"},
-		{2, dns, none, "the leader b does not answer it in time, and it cannot connect to b (DNS lookups fail)"},
+		"no obstacles": {
+			toB:  transport.ObstacleNone,
+			toC:  transport.ObstacleNone,
+			want: "no leader is known",
+		},
+		"the same obstacle for both peers": {
+			toB:  transport.ObstacleDNS,
+			toC:  transport.ObstacleDNS,
+			want: "no leader is known, and it cannot connect to b, c (DNS lookups fail)",
+		},
+		"two different obstacles": {
+			toB:  transport.ObstacleDNS,
+			toC:  transport.ObstacleRefused,
+			want: "no leader is known, and it cannot connect to c (connection refused) or to b (DNS lookups fail)",
+		},
+		"only the leader is unreachable": {
+			leader: memberB,
+			toB:    transport.ObstacleDNS,
+			toC:    transport.ObstacleNone,
+			want:   "the leader b does not answer it in time, and it cannot connect to b (DNS lookups fail)",
+		},
 	} {
 		o := follower(3*time.Second, transport.Contact{}, transport.Contact{})
 		o.confirmation = o.read
 		o.status.Leader = c.leader
 		o.status.Membership.Members[1].Name = "b"
 		o.status.Membership.Members[2].Name = "c"
-		o.peers[2] = transport.PeerStatus{Obstacle: c.b}
-		o.peers[3] = transport.PeerStatus{Obstacle: c.c}
+		o.peers[memberB] = transport.PeerStatus{Obstacle: c.toB}
+		o.peers[memberC] = transport.PeerStatus{Obstacle: c.toC}
 
 		if got := diagnose(o).Message; got != c.want {
-			t.Errorf("message = %q, want %q", got, c.want)
+			t.Errorf("%s: message = %q, want %q", name, got, c.want)
 		}
 	}
 }
@@ -432,21 +445,35 @@ func TestHealthyWithFirstRead(t *testing.T) {
 func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 	at := func(d time.Duration) transport.Contact { return transport.Contact{Recent: true, RoundTrip: d} }
 	down := transport.Contact{}
-	for want, o := range map[time.Duration]observation{
-		// The only member is its own quorum.
-		0: follower(0),
-		// With three members, the nearest connected peer completes a quorum.
-		1:   follower(0, at(200), at(1)),
-		200: follower(0, at(200), down),
-		// With five members, the second nearest peer does.
-		20: follower(0, at(40), at(10), at(30), at(20)),
-		// A member that sends its clients away reports the unhealthy limit, however short its round trips are.
-		3 * time.Second: follower(time.Minute, at(1), at(1)),
+	for name, c := range map[string]struct {
+		observed observation
+		want     time.Duration
+	}{
+		"the only member is its own quorum": {
+			observed: follower(0),
+			want:     0,
+		},
+		"with three members, the nearest peer completes a quorum": {
+			observed: follower(0, at(200), at(1)),
+			want:     1,
+		},
+		"a disconnected peer does not count": {
+			observed: follower(0, at(200), down),
+			want:     200,
+		},
+		"with five members, the second nearest peer completes a quorum": {
+			observed: follower(0, at(40), at(10), at(30), at(20)),
+			want:     20,
+		},
+		"a member that sends its clients away reports the wait at which it becomes unhealthy": {
+			observed: follower(time.Minute, at(1), at(1)),
+			want:     3 * time.Second,
+		},
 	} {
 		a := assessor{period: time.Second}
-		a.assessUntilStable(o)
-		if got := a.delay(o); got != want {
-			t.Errorf("delay = %v, want %v", got, want)
+		a.assessUntilStable(c.observed)
+		if got := a.delay(c.observed); got != c.want {
+			t.Errorf("%s: delay = %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -278,21 +278,45 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
-// TestInvalidSettings checks that New rejects invalid settings. Each key is a substring of the expected error.
+// TestInvalidSettings checks that New rejects invalid settings with an error that says how to correct them.
 func TestInvalidSettings(t *testing.T) {
 	private, _ := keyOptions(t, ecKey())
 	_, otherPublic := keyOptions(t, ecKey())
-	for want, cfg := range map[string]Config{
-		"--bcrypt-cost":     {BcryptCost: 3},
-		"specify simple":    {Token: "other"},
-		"set sign-method":   {Token: "jwt,sign-method=none" + private},
-		"key is missing":    {Token: "jwt,sign-method=HS256" + otherPublic},
-		"positive duration": {Token: "jwt,ttl=5"},
-		"not a PEM private": {Token: "jwt,sign-method=RS256" + private},
-		"one key pair":      {Token: "jwt,sign-method=ES256" + private + otherPublic},
+	for name, c := range map[string]struct {
+		cfg     Config
+		wantErr string
+	}{
+		"a bcrypt cost below the minimum": {
+			cfg:     Config{BcryptCost: bcrypt.MinCost - 1},
+			wantErr: "--bcrypt-cost",
+		},
+		"an unknown kind of token": {
+			cfg:     Config{Token: "other"},
+			wantErr: "specify simple",
+		},
+		"unsigned tokens": {
+			cfg:     Config{Token: "jwt,sign-method=none" + private},
+			wantErr: "set sign-method",
+		},
+		"HMAC with only a public key": {
+			cfg:     Config{Token: "jwt,sign-method=HS256" + otherPublic},
+			wantErr: "key is missing",
+		},
+		"a TTL without a unit": {
+			cfg:     Config{Token: "jwt,ttl=5"},
+			wantErr: "positive duration",
+		},
+		"RSA with an ECDSA key": {
+			cfg:     Config{Token: "jwt,sign-method=RS256" + private},
+			wantErr: "not a PEM private",
+		},
+		"keys from two different pairs": {
+			cfg:     Config{Token: "jwt,sign-method=ES256" + private + otherPublic},
+			wantErr: "one key pair",
+		},
 	} {
-		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("New(%+v): error = %v, want it to contain %q", cfg, err, want)
+		if _, err := New(c.cfg); err == nil || !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("New with %s: error = %v, want it to contain %q", name, err, c.wantErr)
 		}
 	}
 }

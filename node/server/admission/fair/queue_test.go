@@ -47,21 +47,36 @@ func admissionOrder(t *testing.T, batches ...batch) (names string) {
 }
 
 // TestOrderFollowsCostAndClass checks that users are served in proportion to their class, and inversely to their costs.
-// Each key is the expected order, with one letter per admitted request. Ties go to the user who has queued first.
+// Ties go to the user who has queued first.
 func TestOrderFollowsCostAndClass(t *testing.T) {
-	a, b := User{"a", Normal}, User{"b", Normal}
-	for want, batches := range map[string][]batch{
-		// Equal costs: the users alternate.
-		"ababaaa": {{a, 5, 1}, {b, 2, 1}},
-		// A request of a costs as much as four requests of b.
-		"bbbabbbbaa": {{a, 3, 4}, {b, 7, 1}},
-		// A System user gets eight admissions for each admission of a Normal user.
-		"rrrrrrrarrra": {{a, 2, 1}, {User{"r", System}, 10, 1}},
-		// A Normal user gets eight admissions for each admission of a Background user.
-		"aaaaaaaazaaaaz": {{a, 12, 1}, {User{"z", Background}, 2, 1}},
+	a := User{"a", Normal}
+	b := User{"b", Normal}
+	system := User{"r", System}
+	background := User{"z", Background}
+
+	for name, c := range map[string]struct {
+		batches []batch
+		want    string // the user name of each admitted request, in order
+	}{
+		"users with equal costs alternate": {
+			batches: []batch{{user: a, count: 5, cost: 1}, {user: b, count: 2, cost: 1}},
+			want:    "ababaaa",
+		},
+		"a request of cost 4 counts as four requests of cost 1": {
+			batches: []batch{{user: a, count: 3, cost: 4}, {user: b, count: 7, cost: 1}},
+			want:    "bbbabbbbaa",
+		},
+		"a System user gets eight admissions for each one of a Normal user": {
+			batches: []batch{{user: a, count: 2, cost: 1}, {user: system, count: 10, cost: 1}},
+			want:    "rrrrrrrarrra",
+		},
+		"a Normal user gets eight admissions for each one of a Background user": {
+			batches: []batch{{user: a, count: 12, cost: 1}, {user: background, count: 2, cost: 1}},
+			want:    "aaaaaaaazaaaaz",
+		},
 	} {
-		if got := admissionOrder(t, batches...); got != want {
-			t.Errorf("%+v: admission order = %s, want %s", batches, got, want)
+		if got := admissionOrder(t, c.batches...); got != c.want {
+			t.Errorf("%s: admission order = %s, want %s", name, got, c.want)
 		}
 	}
 }
