@@ -20,8 +20,8 @@ import (
 //
 // A trial is one run of a random scenario of faults. The scenario is "mild" if clients may notice nothing but a delay.
 // The trial's goClients use etcd's Go client, and goClients[0] has all endpoints. A clientChecker checks the calls of
-// one client, whose single endpoint is the member named only. The call option unchecked exempts a call from those
-// checks. violationf fails the test.
+// one client. If the client has a single endpoint, clientChecker.only is the name of that member. The call option
+// unchecked exempts a call from those checks. violationf fails the test.
 
 // observedElection is an election whose leader proclaims a new value after the faults.
 const observedElection = "observed"
@@ -42,15 +42,15 @@ func (x *trial) startOneShotClients(protocol string, dial func(member string) gr
 	election := x.newLockQueue(protocol+" election", callCampaign)
 
 	for _, name := range x.names {
-		j := clientChecker{
+		checker := clientChecker{
 			trial: x,
 			name:  fmt.Sprintf("the one-shot %s client of %s", protocol, name),
 			only:  name,
 		}
 		c := &oneShotClient{
-			clientChecker: j,
+			clientChecker: checker,
 			conn:          dial(name),
-			watcher:       &watcher{client: j, key: x.goClients[0].watcher.key},
+			watcher:       &watcher{client: checker, key: x.goClients[0].watcher.key},
 		}
 		x.oneShots = append(x.oneShots, c)
 
@@ -58,22 +58,22 @@ func (x *trial) startOneShotClients(protocol string, dial func(member string) gr
 		x.work.Go(func() { c.checkEnd("renewal stream", c.keepAlive(lease)) })
 		x.work.Go(func() { c.checkEnd("watch", c.watcher.follow(c.conn)) })
 		x.work.Go(func() { c.checkEnd("Observe stream", c.observe()) })
-		x.work.Go(func() { lock.takeTurn(j, c.conn) })
-		x.work.Go(func() { election.takeTurn(j, c.conn) })
+		x.work.Go(func() { lock.takeTurn(checker, c.conn) })
+		x.work.Go(func() { election.takeTurn(checker, c.conn) })
 	}
 }
 
 // checkEnd checks the result of a stream or a waiting call that the client does not resume. However long a fault lasts,
 // such a call may fail only if its member has stopped.
-func (j clientChecker) checkEnd(call string, err error) {
-	if err != nil && !j.memberHasStopped() {
-		j.trial.violationf("the "+call+" of %s has ended: %v", j.name, err)
+func (c clientChecker) checkEnd(call string, err error) {
+	if err != nil && !c.memberHasStopped() {
+		c.trial.violationf("the "+call+" of %s has ended: %v", c.name, err)
 	}
 }
 
 // memberHasStopped reports whether the client's only member has been out of service at any time. The zero attempt
 // stands for a call that spans the whole trial.
-func (j clientChecker) memberHasStopped() bool { return j.memberWasDown(attempt{}) }
+func (c clientChecker) memberHasStopped() bool { return c.memberWasDown(attempt{}) }
 
 // keepAlive renews a lease on a single stream. It returns the stream's error, unless etcd would have ended the stream
 // too, which etcd does when a renewal gets no response within the request timeout.
@@ -231,19 +231,19 @@ func (x *trial) newLockQueue(name string, acquire acquireFunc) *lockQueue {
 }
 
 // takeTurn waits for the lock with a single call, and then releases it for the next client.
-func (q *lockQueue) takeTurn(j clientChecker, conn grpc.ClientConnInterface) {
+func (q *lockQueue) takeTurn(checker clientChecker, conn grpc.ClientConnInterface) {
 	x := q.trial
-	lease := x.goClientOf(j.only).lease
+	lease := x.goClientOf(checker.only).lease
 
 	q.waiting.Add(1)
 	err := q.acquire(x.t.Context(), conn, q.name, lease)
 	q.waiting.Add(-1)
-	j.checkEnd("wait for the "+q.name, err)
+	checker.checkEnd("wait for the "+q.name, err)
 
 	if err == nil && q.held.Load() {
-		x.violationf("%s has acquired the %s before its release", j.name, q.name)
+		x.violationf("%s has acquired the %s before its release", checker.name, q.name)
 	}
-	if err == nil || j.memberHasStopped() { // as on etcd, a member that stops may leave the key behind
+	if err == nil || checker.memberHasStopped() { // as on etcd, a member that stops may leave the key behind
 		q.leave(lease)
 	}
 }

@@ -59,6 +59,7 @@ func startWithHTTP2(t *testing.T) (*nodetest.Cluster, map[string]*http.Client) {
 // case of its own, because it uses the same kind of server as the metrics port.
 func TestPanicEndsProcess(t *testing.T) {
 	t.Parallel()
+	const panicExitCode = 2 // of the Go runtime
 	clientPort, metricsPort := (*nodetest.Member).ClientAddress, (*nodetest.Member).MetricsAddress
 
 	for _, test := range []struct {
@@ -68,10 +69,12 @@ func TestPanicEndsProcess(t *testing.T) {
 		metric   brokenMetric
 		exitCode int
 	}{
-		{"collector", metricsPort, "HTTP/1.1", brokenMetric{value: "broken", inCollect: true}, 2},
-		{"metrics port", metricsPort, "HTTP/1.1", brokenMetric{value: "broken"}, 2},
-		{"client port", clientPort, "HTTP/1.1", brokenMetric{value: "broken"}, 2},
-		{"client port with HTTP2", clientPort, "HTTP/2.0", brokenMetric{value: "broken"}, 2},
+		{"collector", metricsPort, "HTTP/1.1", brokenMetric{value: "broken", inCollect: true}, panicExitCode},
+		{"metrics port", metricsPort, "HTTP/1.1", brokenMetric{value: "broken"}, panicExitCode},
+		{"client port", clientPort, "HTTP/1.1", brokenMetric{value: "broken"}, panicExitCode},
+		{"client port with HTTP2", clientPort, "HTTP/2.0", brokenMetric{value: "broken"}, panicExitCode},
+
+		// ErrAbortHandler is not a bug, but the way in which a handler asks net/http to abort a response.
 		{"aborted request", clientPort, "HTTP/1.1", brokenMetric{value: http.ErrAbortHandler}, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -80,6 +83,7 @@ func TestPanicEndsProcess(t *testing.T) {
 				return
 			}
 
+			// The rest runs in the child process.
 			cluster, clients := startWithHTTP2(t)
 			test.metric.Gauge = prometheus.NewGauge(prometheus.GaugeOpts{Name: "broken"})
 			cluster.Member("a").Metrics.RegisterCollector(test.metric)
@@ -103,8 +107,11 @@ func checkExitOfChild(t *testing.T, want int) {
 	out, err := child.CombinedOutput()
 
 	hasTrace := strings.Contains(string(out), "panic: broken") && strings.Contains(string(out), ".brokenMetric.")
-	if child.ProcessState.ExitCode() != want || hasTrace != (want != 0) {
+	if child.ProcessState.ExitCode() != want {
 		t.Errorf("the process ended with %v, want exit code %d:\n%s", err, want, out)
+	}
+	if wantTrace := want != 0; hasTrace != wantTrace {
+		t.Errorf("the output has the stack trace = %t, want %t:\n%s", hasTrace, wantTrace, out)
 	}
 }
 

@@ -124,6 +124,7 @@ func TestCompressedFlood(t *testing.T) {
 func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
+	const lease = 7
 	everything := &pb.WatchRequest{
 		RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1},
@@ -134,31 +135,41 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 	readOne := nodetest.OpGet("large/0")
 	for _, client := range []slowClient{
 		{
-			"writes that read",
-			pb.KV_Txn_FullMethodName,
-			&pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}},
-			1500,
+			name:    "writes that read",
+			method:  pb.KV_Txn_FullMethodName,
+			request: &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}},
+			times:   1500,
 		},
 		{
-			"keys of a lease",
-			pb.Lease_LeaseTimeToLive_FullMethodName,
-			&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true},
-			1500,
-		},
-		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
-		{
-			"ranges",
-			pb.KV_Range_FullMethodName,
-			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10},
-			300,
+			name:    "keys of a lease",
+			method:  pb.Lease_LeaseTimeToLive_FullMethodName,
+			request: &pb.LeaseTimeToLiveRequest{ID: lease, Keys: true},
+			times:   1500,
 		},
 		{
-			"streamed ranges",
-			pb.KV_RangeStream_FullMethodName,
-			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")},
-			1500,
+			name:    "gets",
+			method:  pb.KV_Range_FullMethodName,
+			request: &pb.RangeRequest{Key: []byte("large/0")},
+			times:   1500,
 		},
-		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
+		{
+			name:    "ranges",
+			method:  pb.KV_Range_FullMethodName,
+			request: &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10},
+			times:   300,
+		},
+		{
+			name:    "streamed ranges",
+			method:  pb.KV_RangeStream_FullMethodName,
+			request: &pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")},
+			times:   1500,
+		},
+		{
+			name:    "watchers",
+			method:  pb.Watch_Watch_FullMethodName,
+			request: everything,
+			times:   1500,
+		},
 	} {
 		t.Run(client.name, func(t *testing.T) {
 			t.Parallel()
@@ -168,7 +179,7 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
 			}
 
-			leaseWithLongKeys(t, p, 7)
+			leaseWithLongKeys(t, p, lease)
 
 			// The small flow control windows keep the responses in the member.
 			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
@@ -206,11 +217,13 @@ func TestJSONClientsStayWithinMemory(t *testing.T) {
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
 		"unread JSON": func(t *testing.T, p *nodetest.Process) {
 			const body = `{"key":"bGFyZ2Uv","range_end":"bGFyZ2Uw","limit":5}` // large/ to large0
-			postWithoutReading(t, p, 80, "/v3/kv/range", len(body), body)
+			const connections = 80
+			postWithoutReading(t, p, connections, "/v3/kv/range", len(body), body)
 		},
 		"unfinished JSON": func(t *testing.T, p *nodetest.Process) {
-			const size = 3_900_000
-			postWithoutReading(t, p, 150, "/v3/kv/put", size, `{"key":"YQ==","value":"`+strings.Repeat("A", size-100))
+			const connections, contentLength = 150, 3_900_000
+			unfinished := `{"key":"YQ==","value":"` + strings.Repeat("A", contentLength-100)
+			postWithoutReading(t, p, connections, "/v3/kv/put", contentLength, unfinished)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -226,8 +239,8 @@ func TestJSONClientsStayWithinMemory(t *testing.T) {
 	}
 }
 
-// postWithoutReading sends a request on each connection. It returns when the member has begun to respond to each
-// request, or after 3 s.
+// postWithoutReading sends a request on each connection, with length as its Content-Length. It returns when the member
+// has begun to respond to each request, or after 3 s.
 func postWithoutReading(t *testing.T, p *nodetest.Process, connections int, path string, length int, body string) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -289,28 +302,35 @@ func TestUnfinishedRequestsStayWithinMemory(t *testing.T) {
 
 	go io.Copy(io.Discard, c)
 	var headers bytes.Buffer
-	for field := range slices.Chunk([]string{
-		":method", "POST", ":authority", "a", ":path", pb.KV_Put_FullMethodName, "content-type", "application/grpc",
-	}, 2) {
-		// A buffer does not fail.
-		_ = hpack.NewEncoder(&headers).WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
+	for _, field := range []hpack.HeaderField{
+		{Name: ":method", Value: "POST"},
+		{Name: ":authority", Value: "a"},
+		{Name: ":path", Value: pb.KV_Put_FullMethodName},
+		{Name: "content-type", Value: "application/grpc"},
+	} {
+		nodetest.NoError(t, hpack.NewEncoder(&headers).WriteField(field))
 	}
 
 	// Each request announces size bytes in its gRPC prefix, and then stops one byte short.
-	message := append(binary.BigEndian.AppendUint32([]byte{0}, size), make([]byte, size-1)...)
+	const uncompressed = 0
+	prefix := binary.BigEndian.AppendUint32([]byte{uncompressed}, size)
+	message := append(prefix, make([]byte, size-1)...)
+
 	frames := http2.NewFramer(c, nil)
 	_, err = io.WriteString(c, http2.ClientPreface)
 	err = errors.Join(err, frames.WriteSettings())
 	sent := uint32(0)
 
 	for ; sent < streams && err == nil; sent++ { // on a slow machine the member may disconnect the client first
+		const maxFrameBytes, endStream = 16 << 10, false
+		stream := 2*sent + 1 // a client's streams have odd IDs
 		err = frames.WriteHeaders(http2.HeadersFrameParam{
-			StreamID:      2*sent + 1,
+			StreamID:      stream,
 			BlockFragment: headers.Bytes(),
 			EndHeaders:    true,
 		})
-		for part := range slices.Chunk(message, 16<<10) {
-			err = errors.Join(err, frames.WriteData(2*sent+1, false, part))
+		for part := range slices.Chunk(message, maxFrameBytes) {
+			err = errors.Join(err, frames.WriteData(stream, endStream, part))
 		}
 	}
 
@@ -353,7 +373,8 @@ func TestWatchOfLargeDeletionNeedsFragments(t *testing.T) {
 	})
 	nodetest.NoError(t, err)
 
-	for got, more := 0, true; more || got != values; {
+	got := 0
+	for more := true; more; {
 		r := fragmented.Next()
 		for _, e := range r.GetEvents() {
 			key := fmt.Sprintf("large/%03d", got)
@@ -363,11 +384,10 @@ func TestWatchOfLargeDeletionNeedsFragments(t *testing.T) {
 			}
 			got++
 		}
-
 		more = r.GetFragment()
-		if !more && got != values {
-			t.Fatalf("the last fragment ends after %d events, want %d", got, values)
-		}
+	}
+	if got != values {
+		t.Fatalf("the last fragment ends after %d events, want %d", got, values)
 	}
 
 	r := unfragmented.Next()

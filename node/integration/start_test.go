@@ -75,7 +75,7 @@ func TestStartRejectsInvalidSettings(t *testing.T) {
 	}{
 		{"no name", func(cfg *node.Config) { cfg.Name = "" }, []string{"--name"}},
 		{"no directory", func(cfg *node.Config) { cfg.DataDir = "" }, []string{"--data-dir"}},
-		{"a list under an operator", func(cfg *node.Config) {
+		{"initial cluster under an operator", func(cfg *node.Config) {
 			cfg.InitialCluster = config.Alone(cfg.Name)
 			cfg.Managed = true
 		}, []string{"--initial-cluster", "--managed", "mutually exclusive"}},
@@ -95,7 +95,7 @@ func TestStartRejectsInvalidSettings(t *testing.T) {
 			[]string{"--initial-advertise-peer-urls"},
 		},
 		{
-			"client URL",
+			"client URL with an unsupported scheme",
 			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"ftp://x"} },
 			[]string{"--advertise-client-urls", "http://host:port"},
 		},
@@ -244,20 +244,19 @@ func TestRestartWithoutDNS(t *testing.T) {
 		return nil, ctx.Err()
 	}
 
-	// The cases are an unknown client URL, unknown peers, and a DNS server that does not respond.
 	peers := membership.InitialCluster{{Name: "a", Address: "a.invalid:2380"}, {Name: "b", Address: "b.invalid:2380"}}
-	for _, change := range []func(*node.Config){
-		func(cfg *node.Config) {
-			cfg.AdvertiseClient, cfg.LookupHost = []string{"http://a.invalid:2379"}, notFound
-		},
-		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, notFound },
-		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, silent },
-	} {
-		cluster.Stop("a")
-		cfg := cluster.Config("a")
-		change(&cfg)
-		cluster.Start(cfg)
-		cluster.AwaitReady("a")
+
+	// Each restart keeps the changes of the previous ones.
+	checkRestart := func(what string, change func(*node.Config)) {
+		t.Helper()
+		t.Log("restarting with", what)
+		cluster.RestartWith("a", change)
 		nodetest.Put(t, cluster.KV("a"), "k", "v")
 	}
+	checkRestart("a client URL that does not resolve", func(cfg *node.Config) {
+		cfg.AdvertiseClient = []string{"http://a.invalid:2379"}
+		cfg.LookupHost = notFound
+	})
+	checkRestart("peer names that do not resolve", func(cfg *node.Config) { cfg.InitialCluster = peers })
+	checkRestart("a DNS server that does not respond", func(cfg *node.Config) { cfg.LookupHost = silent })
 }

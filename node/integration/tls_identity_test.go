@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"log"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -41,18 +42,22 @@ func peerChecksum(parts ...[]byte) []byte {
 		crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// helloOf returns the first handshake message of the peer protocol, as m would send it (see package transport).
+// helloOf returns the first handshake message of the peer protocol, as m would send it (see package transport). kind is
+// connMessages for a connection that carries Raft messages, or connIdentity for one that only asks who answers.
 func helloOf(m, to *nodetest.Member, kind byte) []byte {
-	// The message has a magic string, the kind of connection and the range of versions. The cluster ID, the IDs of the
-	// sender and the receiver, and the sender's incarnation follow.
-	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
-	for _, v := range []uint64{
-		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
-		uint64(m.Identity.Incarnation),
-	} {
-		b = binary.LittleEndian.AppendUint64(b, v)
-	}
-	b = append(b, 0, 0, 0, 0)
+	b := append([]byte("RAFTPEER"), kind)
+
+	// The widest range of cluster versions, which overlaps every member's range.
+	b = binary.LittleEndian.AppendUint16(b, 0)
+	b = binary.LittleEndian.AppendUint16(b, math.MaxUint16)
+
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.Membership.Local.Cluster()))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.Identity.Member))
+	b = binary.LittleEndian.AppendUint64(b, uint64(to.Identity.Member))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.Identity.Incarnation))
+
+	const refusal, nameLength, addressLength, clientURLsLength = 0, 0, 0, 0
+	b = append(b, refusal, nameLength, addressLength, clientURLsLength)
 	return append(b, peerChecksum(b)...)
 }
 
@@ -62,6 +67,23 @@ func peerRecordOf(m *nodetest.Member) []byte {
 	b := make([]byte, messageBytes)
 	binary.LittleEndian.PutUint64(b, m.PeerIdentity().RunID)
 	return append(b, peerChecksum(b)...)
+}
+
+// heartbeatFrameOf returns a heartbeat from m whose fields are all zero. The term must be below 128, which msgpack
+// encodes as a single byte.
+func heartbeatFrameOf(m *nodetest.Member, term byte) []byte {
+	const arrayOfThree, emptyArray, uint64Follows = 0x93, 0x90, 0xcf // msgpack type bytes
+	const anyIncarnation = 0
+
+	// The body is [term, sender's incarnation, receiver's incarnation], followed by the heartbeat's fields.
+	body := []byte{arrayOfThree, term, uint64Follows}
+	body = binary.BigEndian.AppendUint64(body, uint64(m.Identity.Incarnation))
+	body = append(body, anyIncarnation, emptyArray)
+
+	// The header has the length of the body, the kind of frame, and three reserved bytes.
+	header := binary.LittleEndian.AppendUint32(nil, uint32(len(body)))
+	header = append(header, frameHeartbeat, 0, 0, 0)
+	return slices.Concat(header, peerChecksum(header, body), body)
 }
 
 // sendToPeerPort sends data to the peer port of m, and reports whether m responds. Otherwise m has closed the
@@ -309,13 +331,8 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	before := cluster.Status("a")
 
 	const forgedTerm = 100
-	// The body is msgpack: [term, sender incarnation, receiver incarnation (0 matches any)], followed by [] for a
-	// heartbeat whose fields are all zero.
-	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Incarnation))
-	body = append(body, 0, 0x90)
-	header := []byte{byte(len(body)), 0, 0, 0, frameHeartbeat, 0, 0, 0}
-	forged := slices.Concat(helloOf(sender, target, connMessages), peerRecordOf(sender), header,
-		peerChecksum(header, body), body)
+	handshake := slices.Concat(helloOf(sender, target, connMessages), peerRecordOf(sender))
+	forged := slices.Concat(handshake, heartbeatFrameOf(sender, forgedTerm))
 
 	// None of these callers may get a response, or change the member's term.
 	for who, config := range map[string]*tls.Config{
@@ -460,23 +477,26 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 // connection slots.
 func TestPortsServeDuringFlood(t *testing.T) {
 	t.Parallel()
+	const clientSlots = 16
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)
 		cfg.Default()
-		cfg.Sizes.ClientBytes = 1 << 20 // 16 slots
+		cfg.Sizes.ClientBytes = 1 << 20 // request memory for clientSlots connections
 	}, "a")
 	m := cluster.Member("a")
 	d, err := listen.ProcessDescriptors()
 	nodetest.NoError(t, err)
 
 	for address, slots := range map[string]int{
-		m.ClientAddress():  16,
+		m.ClientAddress():  clientSlots,
 		m.PeerAddress():    d.Peer,
 		m.AdminAddress():   d.Admin,
 		m.MetricsAddress(): d.Metrics,
 	} {
-		for range 5 * slots { // waiting for their deadlines would exceed nodetest.Timeout
+		// Open so many connections that the callers below would time out if the port waited for each handshake's
+		// deadline.
+		for range 5 * slots {
 			_, _ = nodetest.DialFrom(t, "127.0.0.2", address).Write([]byte{0x16}) // begins a TLS handshake
 		}
 	}

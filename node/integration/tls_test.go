@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -172,30 +173,49 @@ func TestInvalidTLSFlags(t *testing.T) {
 	other, _ := one.SignLoopback("y")
 	mixed := cluster.WriteTLSFiles("mixed", other, key, nil)
 
-	for _, c := range []struct {
+	for name, c := range map[string]struct {
 		files     certs.Files
 		advertise string
 		want      []string
 	}{
-		{certs.Files{Cert: good.Cert}, "", []string{"--cert-file", "--key-file", "private key"}},
-		{certs.Files{Key: good.Key}, "", []string{"--key-file", "--cert-file"}},
-		{certs.Files{CA: good.Cert}, "", []string{"--trusted-ca-file", "--cert-file"}},
-		{mixed, "", []string{"--key-file " + mixed.Key, "does not match", mixed.Cert}},
-		{good, "http://x:1", []string{"--advertise-client-urls", "https://host:port"}},
-		{certs.Files{}, "https://x:1", []string{"--advertise-client-urls", "--cert-file"}},
+		"certificate without a key": {
+			files: certs.Files{Cert: good.Cert},
+			want:  []string{"--cert-file", "--key-file", "private key"},
+		},
+		"key without a certificate": {
+			files: certs.Files{Key: good.Key},
+			want:  []string{"--key-file", "--cert-file"},
+		},
+		"CA without a certificate": {
+			files: certs.Files{CA: good.Cert},
+			want:  []string{"--trusted-ca-file", "--cert-file"},
+		},
+		"key of another certificate": {
+			files: mixed,
+			want:  []string{"--key-file " + mixed.Key, "does not match", mixed.Cert},
+		},
+		"http URL with TLS": {
+			files:     good,
+			advertise: "http://x:1",
+			want:      []string{"--advertise-client-urls", "https://host:port"},
+		},
+		"https URL without TLS": {
+			advertise: "https://x:1",
+			want:      []string{"--advertise-client-urls", "--cert-file"},
+		},
 	} {
 		cfg := cluster.NewConfig("x")
 		cfg.ClientTLS = c.files
 		cfg.AdvertiseClient = config.SplitList(c.advertise)
 		m, err := node.Start(cfg)
 		if err == nil {
-			t.Errorf("Start succeeded, want an error (Stop returned %v)", m.Stop(context.Background()))
+			t.Errorf("%s: Start succeeded, want an error (Stop returned %v)", name, m.Stop(context.Background()))
 		}
 
-		checkErrorContains(t, "Start", err, c.want...)
+		checkErrorContains(t, name, err, c.want...)
 
 		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("Stat of the data directory: error = %v, want ErrNotExist", err)
+			t.Errorf("%s: Stat of the data directory: error = %v, want ErrNotExist", name, err)
 		}
 	}
 }
@@ -290,14 +310,15 @@ func TestHTTPOverTLS(t *testing.T) {
 	address := cluster.Member("a").ClientAddress()
 
 	for _, protocols := range [][]string{nil, {"http/1.1"}, {"h2", "http/1.1"}} {
+		offersHTTP2 := slices.Contains(protocols, "h2")
 		secure := one.Client(one)
 		secure.NextProtos = protocols
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: len(protocols) == 2}}
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: offersHTTP2}}
 		p := nodetest.Fetch(t, c, "https://"+address+"/v3/kv/range", `{"key":"YQ=="}`)
-		if p.Code != 200 || (p.Proto == "HTTP/2.0") != (len(protocols) == 2) {
-			t.Errorf("offering %q: got %d %s %s, want 200, in HTTP/2 only if offered",
-				protocols, p.Code, p.Proto, p.Text)
+		if p.Code != http.StatusOK {
+			t.Errorf("offering %q: response = %d %s, want 200", protocols, p.Code, p.Text)
 		}
+		checkEqual(t, fmt.Sprintf("offering %q: HTTP/2 is used", protocols), p.Proto == "HTTP/2.0", offersHTTP2)
 		c.CloseIdleConnections()
 	}
 

@@ -34,6 +34,8 @@ func testWatchHistory(t *testing.T) {
 	}
 
 	nodetest.Put(t, kv, "k", "3")
+
+	// Events are described as "TYPE key=value@revision", followed by the previous value and revision.
 	want := []string{"PUT k=1@2", "PUT k=2@3 was 1@2", "DELETE k=@4 was 2@3", "PUT k=3@5"}
 	for _, name := range names {
 		w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
@@ -86,19 +88,20 @@ func testWatchProgressInterval(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = interval }, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
-	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
+	checkIdle := func(what string, r *pb.WatchResponse, wantCreated bool) {
+		t.Helper()
+		checkEqual(t, what+": Created", r.Created, wantCreated)
+		checkEqual(t, what+": Canceled", r.Canceled, false)
+		checkEqual(t, what+": number of events", len(r.Events), 0)
+		checkEqual(t, what+": revision", r.Header.GetRevision(), 1)
+	}
+	checkIdle("first response", w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true}), true)
 
-	// Response 0 confirms the creation. The next two are progress notifications.
-	for i := range 3 {
-		if i > 0 {
-			began := time.Now()
-			r = w.Next()
-			if took := time.Since(began); took < interval || took > 2*interval {
-				t.Errorf("notification %d came after %v, want about %v", i, took, interval)
-			}
-		}
-		if r.Created != (i == 0) || r.Canceled || len(r.Events) != 0 || r.Header.GetRevision() != 1 {
-			t.Errorf("response %d = %v, want revision 1 without events or cancellation, and Created: %t", i, r, i == 0)
+	for i := range 2 {
+		began := time.Now()
+		checkIdle(fmt.Sprint("notification ", i), w.Next(), false)
+		if took := time.Since(began); took < interval || took > 2*interval {
+			t.Errorf("notification %d came after %v, want about %v", i, took, interval)
 		}
 	}
 }
