@@ -77,13 +77,13 @@ func TestValues(t *testing.T) {
 // TestFailureIsFinal checks that after an invalid value, every read returns a zero value even though input remains.
 func TestFailureIsFinal(t *testing.T) {
 	for _, c := range []struct{ kind, input string }{
-		{"flags", "02"},
-		{"uvarint", "ffffffffffffffffff02"},
-		{"bool", "02"},
-		{"count", "03"},
-		{"bytes", "7f"},
-		{"bytes", "ffffffffffffffffff01"},
-		{"text", "7f"},
+		{"flags", "02"},                     // a bit outside the mask 0b101
+		{"uvarint", "ffffffffffffffffff02"}, // overflows 64 bits
+		{"bool", "02"},                      // neither 0 nor 1
+		{"count", "03"},                     // above the limit of 2
+		{"bytes", "7f"},                     // longer than the input
+		{"bytes", "ffffffffffffffffff01"},   // the largest possible length
+		{"text", "7f"},                      // longer than the input
 	} {
 		for next, read := range readers() {
 			d := NewDecoder(append(fromHex(t, c.input), bytes.Repeat([]byte{1}, 16)...))
