@@ -126,32 +126,34 @@ func TestEntriesFollowEachOther(t *testing.T) {
 	}
 }
 
-func TestInvalidEntriesAndMembershipsAreRejected(t *testing.T) {
+func TestInvalidEntriesAreRejected(t *testing.T) {
 	for name, e := range map[string]Entry{
-		"kind 0":         sealed(1, 1, 0, nil),
-		"kind 4":         sealed(1, 1, 4, nil),
-		"payload":        sealed(1, 1, EntryCommand, make([]byte, MaxPayload+1)),
-		"wrong checksum": {Index: 1, Term: 1, Kind: EntryNoop, Sum: 1},
+		"no kind":           sealed(1, 1, 0, nil),
+		"unknown kind":      sealed(1, 1, 4, nil),
+		"payload too large": sealed(1, 1, EntryCommand, make([]byte, MaxPayload+1)),
+		"wrong checksum":    {Index: 1, Term: 1, Kind: EntryNoop, Sum: 1},
 	} {
 		if err := e.Check(); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: error %v, want %v", name, err, ErrMalformed)
 		}
 	}
+}
 
+func TestInvalidMembershipsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", maxString+1)
 	for name, m := range map[string]Membership{
-		"ID 0":         {Members: []Member{{Suffrage: SuffrageVoter}}},
-		"suffrage 0":   {Members: []Member{{ID: 1}}},
-		"suffrage 5":   {Members: []Member{{ID: 1, Suffrage: 5}}},
-		"twice":        {Members: []Member{{ID: 1, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
-		"out of order": {Members: []Member{{ID: 2, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
-		"name":         {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, Name: long}}},
-		"address":      {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, PeerAddress: long}}},
-		"client URL":   {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: []string{long}}}},
-		"number of URLs": {
+		"no ID":            {Members: []Member{{Suffrage: SuffrageVoter}}},
+		"no suffrage":      {Members: []Member{{ID: 1}}},
+		"unknown suffrage": {Members: []Member{{ID: 1, Suffrage: 5}}},
+		"duplicate ID":     {Members: []Member{{ID: 1, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
+		"unsorted IDs":     {Members: []Member{{ID: 2, Suffrage: SuffrageVoter}, {ID: 1, Suffrage: SuffrageVoter}}},
+		"name too long":    {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, Name: long}}},
+		"address too long": {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, PeerAddress: long}}},
+		"URL too long":     {Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: []string{long}}}},
+		"too many URLs": {
 			Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: make([]string, maxClientURLs+1)}},
 		},
-		"number of members": {Members: make([]Member, maxMembers+1)},
+		"too many members": {Members: make([]Member, maxMembers+1)},
 	} {
 		if err := m.Check(); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: error %v, want %v", name, err, ErrMalformed)
@@ -160,7 +162,9 @@ func TestInvalidEntriesAndMembershipsAreRejected(t *testing.T) {
 			t.Errorf("%s: decoded with error %v, want %v", name, err, ErrMalformed)
 		}
 	}
+}
 
+func TestNewerMembershipFormatIsRejected(t *testing.T) {
 	newer := append([]byte{membershipVersion + 1}, sampleMembership().AppendTo(nil)[1:]...)
 	if _, err := DecodeMembership(newer); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "version 2") {
 		t.Errorf("newer format version: error = %v, want ErrMalformed that mentions version 2", err)

@@ -14,7 +14,8 @@ import (
 // TestSecondLeaderOfATerm checks that an append from a second leader of the current term is rejected. A follower keeps
 // its leader, and a leader steps down.
 func TestSecondLeaderOfATerm(t *testing.T) {
-	for role, leader := range map[Role]MemberID{RoleFollower: 2, RoleLeader: 0} {
+	// A leader that has stepped down knows no leader, which is written as 0.
+	for role, wantLeader := range map[Role]MemberID{RoleFollower: 2, RoleLeader: 0} {
 		h := harnessInRole(t, role)
 		last := h.log.last
 
@@ -30,7 +31,7 @@ func TestSecondLeaderOfATerm(t *testing.T) {
 		if !errors.Is(err, ErrMalformed) {
 			t.Errorf("%v: error = %v, want ErrMalformed", role, err)
 		}
-		checkEqual(t, role.String()+": leader", h.leader, leader)
+		checkEqual(t, role.String()+": leader", h.leader, wantLeader)
 		checkEqual(t, role.String()+": last position", h.log.last, last)
 	}
 }
@@ -121,32 +122,51 @@ func (in *fuzzInput) entries(at Position) (all []Entry) {
 	return all
 }
 
-// body returns a message body of any type, or nil. All types are filled from the same few values: a position, a number
-// and two flags.
+// body returns a message body of any type, or nil. Only one type is returned, so all types share the same few input
+// values: a position, a number and two flags.
 func (in *fuzzInput) body(h *harness) Body {
 	kind := in.number()*10 + in.number()
 	at := in.position()
 	n := in.number()
-	x := in.flag()
-	y := in.flag()
+	flag1 := in.flag()
+	flag2 := in.flag()
 	// Often use a position that the member's log holds, so that the message gets past the consistency check.
 	if term, ok := h.log.term(at.Index); ok && in.flag() {
 		at.Term = term
 	}
 
-	hash, entries := StateHash{at.Index, uint32(n)}, in.entries(at)
-	all := []Body{
-		VoteRequest{x, y, n, at}, VoteReply{x, y, h.Core.campaign}, Append{at, Index(n), entries},
-		AppendReply{Index(n), x, at},
-		Heartbeat{at.Index, n, Space{x, y}, hash, x, y, Index(n), at.Index},
-		HeartbeatReply{n, Space{x, y}, hash, int(n)}, TimeoutNow{},
-		Forward{[]Proposal{{n, x, !x, []byte("p")}}}, ForwardRefused{[]uint64{n}, Refusal(n)}, ReadRequest{n},
-		// 70 is the request ID of the read that harnessInRole leaves pending.
-		ReadReply{70, at.Index, Refusal(n)},
-		NotMember{at.Index}, RepairRequest{at.Index, Index(n)}, RepairReply{Index(n), entries},
-		SnapshotRequest{Index(n), at}, nil,
-	}
+	entries := in.entries(at)
+	hash := StateHash{Index: at.Index, Sum: uint32(n)}
+	space := Space{Low: flag1, Out: flag2}
+	const pendingRead = 70 // the request ID of the read that harnessInRole leaves pending
 
+	all := []Body{
+		VoteRequest{Pre: flag1, Transfer: flag2, Campaign: n, Last: at},
+		VoteReply{Pre: flag1, Granted: flag2, Campaign: h.Core.campaign},
+		Append{Prev: at, Commit: Index(n), Entries: entries},
+		AppendReply{Match: Index(n), Rejected: flag1, Hint: at},
+		Heartbeat{
+			Commit:     at.Index,
+			Read:       n,
+			Space:      space,
+			StateHash:  hash,
+			Diverged:   flag1,
+			NoReply:    flag2,
+			Replicated: Index(n),
+			Compacted:  at.Index,
+		},
+		HeartbeatReply{Read: n, Space: space, StateHash: hash, Delay: int(n)},
+		TimeoutNow{},
+		Forward{Proposals: []Proposal{{Ref: n, Grows: flag1, Repairs: !flag1, Payload: []byte("p")}}},
+		ForwardRefused{Refs: []uint64{n}, Reason: Refusal(n)},
+		ReadRequest{Ref: n},
+		ReadReply{Ref: pendingRead, Index: at.Index, Reason: Refusal(n)},
+		NotMember{Config: at.Index},
+		RepairRequest{From: at.Index, To: Index(n)},
+		RepairReply{First: Index(n), Entries: entries},
+		SnapshotRequest{Min: Index(n), Committed: at},
+		nil,
+	}
 	return all[kind%uint64(len(all))]
 }
 
@@ -171,9 +191,15 @@ func FuzzStep(f *testing.F) {
 			case 0:
 				h.tick(2 * int(in.number()%10))
 			case 1:
-				h.SnapshotReceived(from, LogStart{in.position(), in.index(), in.membership()})
+				start := LogStart{Position: in.position(), Config: in.index(), Membership: in.membership()}
+				h.SnapshotReceived(from, start)
 			case 2:
-				h.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
+				h.Answer(from, Question{
+					Report: Report(in.number()),
+					Index:  in.index(),
+					Term:   Term(in.number()),
+					Sum:    uint32(in.number()),
+				})
 			default:
 				// number()/9 is usually 0, so most messages have the sender's known incarnation and the member's term.
 				m := Message{

@@ -61,9 +61,8 @@ func (h *harness) wantApplied(upTo Index) {
 	}
 }
 
-// Votes depend only on log positions, so lost entries do not affect them. However, a member that cannot read its whole
-// log must not campaign, even after TimeoutNow.
-func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
+// Votes depend only on log positions, so lost entries do not affect them.
+func TestDamagedMemberVotes(t *testing.T) {
 	// The member's log ends at 4@1, which is lost. The keys are the ends of the candidate's log.
 	for last, want := range map[Position]bool{{3, 1}: false, {4, 1}: true, {5, 1}: true, {2, 2}: true} {
 		h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 4)
@@ -72,7 +71,10 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 			t.Errorf("candidate whose log ends at %v: vote granted = %v, want %v", last, got.Granted, want)
 		}
 	}
+}
 
+// A member that cannot read its whole log must not campaign until the log is repaired.
+func TestDamagedMemberDoesNotCampaign(t *testing.T) {
 	// With entry 2 lost, neither a timeout nor TimeoutNow starts a campaign.
 	h := newDamagedHarness(t, 1, []Term{1, 1, 1}, 2)
 	h.tick(5 * h.cfg.ElectionTicks)
@@ -92,33 +94,72 @@ func TestDamagedMemberVotesAndDoesNotCampaign(t *testing.T) {
 // above the commit index. Lost entries that are already committed do not limit the ack.
 func TestAcksStopBeforeTheFirstLostEntryAboveCommit(t *testing.T) {
 	// In all cases the member's log ends at 5@1.
-	for _, c := range []struct {
+	for name, c := range map[string]struct {
 		commit Index // known before the append
-		append Append
 		lost   []Index
-		want   Index
+		append Append
+		want   Index // the acknowledged index
 	}{
-		// The first lost entry is not committed, so the ack stops before it.
-		{1, Append{Prev: Position{5, 1}, Commit: 1}, []Index{4}, 3},
-		{1, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 1},
-		// Committed entries do not count: first entry 2, then both lost entries.
-		{3, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 3},
-		{4, Append{Prev: Position{5, 1}, Commit: 1}, []Index{2, 4}, 5},
-		{1, Append{Prev: Position{5, 1}, Commit: 4}, []Index{2, 4}, 5}, // the append advances the commit index
-		// A new entry does not move the ack past the lost entry.
-		{1, Append{Prev: Position{5, 1}, Entries: commands(5, 2)}, []Index{4}, 3},
-		// The append repairs the lost entry.
-		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 1, 1)}, []Index{4}, 5},
-		{1, Append{Prev: Position{3, 1}, Entries: commands(3, 2)}, []Index{4}, 4}, // the append replaces it
-		// The ack covers all committed entries, even beyond the end of the append.
-		{5, Append{Prev: Position{1, 1}, Entries: commands(1, 1)}, []Index{3}, 5},
+		"one uncommitted entry is lost": {
+			commit: 1,
+			lost:   []Index{4},
+			append: Append{Prev: Position{5, 1}, Commit: 1},
+			want:   3,
+		},
+		"two uncommitted entries are lost": {
+			commit: 1,
+			lost:   []Index{2, 4},
+			append: Append{Prev: Position{5, 1}, Commit: 1},
+			want:   1,
+		},
+		"the first of two lost entries is committed": {
+			commit: 3,
+			lost:   []Index{2, 4},
+			append: Append{Prev: Position{5, 1}, Commit: 1},
+			want:   3,
+		},
+		"both lost entries are committed": {
+			commit: 4,
+			lost:   []Index{2, 4},
+			append: Append{Prev: Position{5, 1}, Commit: 1},
+			want:   5,
+		},
+		"the append commits both lost entries": {
+			commit: 1,
+			lost:   []Index{2, 4},
+			append: Append{Prev: Position{5, 1}, Commit: 4},
+			want:   5,
+		},
+		"a new entry does not move the ack past the lost entry": {
+			commit: 1,
+			lost:   []Index{4},
+			append: Append{Prev: Position{5, 1}, Entries: commands(5, 2)},
+			want:   3,
+		},
+		"the append repairs the lost entry": {
+			commit: 1,
+			lost:   []Index{4},
+			append: Append{Prev: Position{3, 1}, Entries: commands(3, 1, 1)},
+			want:   5,
+		},
+		"the append replaces the lost entry": {
+			commit: 1,
+			lost:   []Index{4},
+			append: Append{Prev: Position{3, 1}, Entries: commands(3, 2)},
+			want:   4,
+		},
+		"the ack covers committed entries beyond the end of the append": {
+			commit: 5,
+			lost:   []Index{3},
+			append: Append{Prev: Position{1, 1}, Entries: commands(1, 1)},
+			want:   5,
+		},
 	} {
 		h := newDamagedHarness(t, c.commit, []Term{1, 1, 1, 1}, c.lost...)
 		h.step(2, 2, c.append)
-		if got := onlySent[AppendReply](h, 2); got.Rejected || got.Match != c.want {
-			t.Errorf("commit %d, lost %d: %+v is answered with %+v, want an ack of %d",
-				c.commit, c.lost, c.append, got, c.want)
-		}
+		reply := onlySent[AppendReply](h, 2)
+		checkEqual(t, name+": Rejected", reply.Rejected, false)
+		checkEqual(t, name+": Match", reply.Match, c.want)
 	}
 }
 
@@ -261,8 +302,8 @@ func TestRepairOfTruncatedEntryIsDropped(t *testing.T) {
 	h.wantLost()
 }
 
-// A member in any role answers a repair request with its intact entries in the range, from memory or from disk.
-func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
+// A member answers a repair request with its intact entries in the range. First is the first index of its log.
+func TestRepairIsAnsweredFromMemory(t *testing.T) {
 	// The log ends at index 4, and entry 3 is lost here too. The request's higher term is not adopted.
 	h := newDamagedHarness(t, 4, []Term{1, 1, 1}, 3)
 	h.step(2, 9, RepairRequest{From: 2, To: 9})
@@ -270,11 +311,14 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	requireSlice(t, "entries in the reply from memory", indexesOf(got.Entries), 2, 4)
 	requireEqual(t, "First in the reply from memory", got.First, 1)
 	h.wantRole(RoleFollower, 1)
+}
 
+// A member reads the requested entries from disk if they are no longer in memory.
+func TestRepairIsAnsweredFromDisk(t *testing.T) {
 	// This member's log holds entries 11 to 14, and the tiny TailBytes drops them from memory. The request begins
 	// before the log's start, so the disk read begins at 11.
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
-	h = harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
+	h := harnessOf(t, Config{ID: 1, TailBytes: 1}, Restored{
 		LogStart: start,
 		Hard:     HardState{Term: 1, Commit: 14},
 		Entries:  commands(10, 1, 1, 1, 1),
@@ -282,15 +326,17 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 	})
 	h.takeSent()
 	h.step(2, 1, RepairRequest{From: 9, To: 12})
-	if len(h.fetches) != 1 || h.fetches[0].From != 11 || !h.fetches[0].Repair || h.fetches[0].To != 2 {
-		t.Fatalf("fetches %+v, want from 11 on for member 2", h.fetches)
-	}
+	requireEqual(t, "disk reads after the first request", len(h.fetches), 1)
+	requireEqual(t, "Fetch.From", h.fetches[0].From, 11)
+	requireEqual(t, "Fetch.To", h.fetches[0].To, 2)
+	requireEqual(t, "Fetch.Repair", h.fetches[0].Repair, true)
+
 	h.step(2, 1, RepairRequest{From: 12, To: 12}) // a second request does not start a second disk read
 	// The reply leaves out entry 13, which was read but not requested.
 	h.input(func(core *Core) {
 		core.Fetched(Fetch{To: 2, Repair: true}, Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)})
 	})
-	got = onlySent[RepairReply](h, 2)
+	got := onlySent[RepairReply](h, 2)
 	requireSlice(t, "entries in the reply from disk", indexesOf(got.Entries), 11, 12)
 	requireEqual(t, "First in the reply from disk", got.First, 11)
 	requireEqual(t, "disk reads", len(h.fetches), 1)
@@ -478,7 +524,7 @@ func TestLeaderIgnoresSnapshots(t *testing.T) {
 }
 
 // A snapshot request includes a committed position. A member whose log holds that position applies entries up to it,
-// and can then send the snapshot. A leader ignores the position, because it commits only by counting acks.
+// and can then send the snapshot.
 func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	h := newCompactedHarness(t, 10)
 	h.wantApplied(11)
@@ -498,9 +544,11 @@ func TestSnapshotRequestCarriesCommittedPosition(t *testing.T) {
 	h.input(func(core *Core) { core.SnapshotSent(2, Position{}, false) })
 	h.step(2, 1, SnapshotRequest{Min: 14})
 	requireEqual(t, "snapshots after a request for an unapplied index", len(h.streams), 1)
+}
 
-	// A leader's commit index does not move.
-	h = newCompactedHarness(t, 10)
+// A leader ignores the committed position in a snapshot request, because it commits only by counting acks.
+func TestLeaderIgnoresCommittedPosition(t *testing.T) {
+	h := newCompactedHarness(t, 10)
 	h.winElection()
 	h.step(2, 1, SnapshotRequest{Min: 13, Committed: Position{13, 1}})
 	checkEqual(t, "leader's commit index after a snapshot request", h.commit, 11)

@@ -97,33 +97,34 @@ func leaderWithTrimmedLog(t *testing.T) *harness {
 func TestFetchedEntriesAreSent(t *testing.T) {
 	entries := commands(1, 1, 1, 1, 1)
 	for name, c := range map[string]struct {
-		span Span
-		sent int // number of appends that the result causes
+		span        Span
+		unknownPeer bool // the entries were read for a peer that is not in the membership
+		probeSent   bool // the leader is still waiting for member 3 to answer a probe
+		wantAppends int
 	}{
-		"one entry":        {Span{Prev: Position{1, 1}, Entries: entries[:1]}, 1},
-		"all of them":      {Span{Prev: Position{1, 1}, Entries: entries}, 1},
-		"wrong Prev index": {Span{Prev: Position{2, 1}, Entries: entries[1:]}, 0},
-		"wrong Prev term":  {Span{Prev: Position{1, 7}, Entries: entries}, 0},
-		"wrong entry term": {Span{Prev: Position{1, 1}, Entries: commands(1, 7)}, 0},
+		"one entry":        {span: Span{Prev: Position{1, 1}, Entries: entries[:1]}, wantAppends: 1},
+		"all entries":      {span: Span{Prev: Position{1, 1}, Entries: entries}, wantAppends: 1},
+		"wrong Prev index": {span: Span{Prev: Position{2, 1}, Entries: entries[1:]}},
+		"wrong Prev term":  {span: Span{Prev: Position{1, 7}, Entries: entries}},
+		"wrong entry term": {span: Span{Prev: Position{1, 1}, Entries: commands(1, 7)}},
 		"past the end of the log": {
-			Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)},
-			0,
+			span: Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)},
 		},
-		"for an unknown member":      {Span{}, 0},
-		"while an answer is awaited": {Span{Prev: Position{1, 1}, Entries: entries}, 0},
+		"for an unknown member":      {unknownPeer: true},
+		"while a probe is in flight": {span: Span{Prev: Position{1, 1}, Entries: entries}, probeSent: true},
 	} {
 		h := leaderWithTrimmedLog(t)
 		f := Fetch{To: 3}
-		switch name {
-		case "for an unknown member":
+		if c.unknownPeer {
 			f.To = 9
-		case "while an answer is awaited":
+		}
+		if c.probeSent {
 			h.peer(3).probeSent = true
 		}
 
 		h.input(func(core *Core) { core.Fetched(f, c.span) })
-		if n := len(sentTo[Append](h, 3)); n != c.sent {
-			t.Errorf("%s: sent %d appends, want %d", name, n, c.sent)
+		if n := len(sentTo[Append](h, 3)); n != c.wantAppends {
+			t.Errorf("%s: sent %d appends, want %d", name, n, c.wantAppends)
 		}
 
 		h.takeSent()

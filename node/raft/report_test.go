@@ -6,40 +6,52 @@ import "testing"
 // about that peer, such as "you were removed", on which the peer acts only if other members confirm it.
 //
 // The answering member is one of voters 1 to 3, is in term 2, has committed index 2, and has the state checksum 7 at
-// that index. Member 4 is not in the membership. A Question is written as {report, index, term, checksum}.
+// that index. Member 4 is not in the membership.
 func TestAnswersToReports(t *testing.T) {
 	h := newHarness(t, 1, voters(3), 2, 2)
 	h.step(2, 2, Heartbeat{Commit: 2})
 	h.Core.Applied(2, []StateHash{{2, 7}}, false)
 	sum := h.log.at(2).Sum
 
-	for _, c := range []struct {
-		from MemberID
-		q    Question
-		want Verdict
+	const member, outsider = 3, 4
+	added := Question{Report: ReportAdded}
+	// removedSince asks "Was I removed?". The asking member is in the membership at the given index.
+	removedSince := func(config Index) Question { return Question{Report: ReportRemoved, Index: config} }
+	// committed asks "Is this entry committed?". A checksum of 0 matches any content.
+	committed := func(at Position, sum uint32) Question {
+		return Question{Report: ReportConflict, Index: at.Index, Term: at.Term, Sum: sum}
+	}
+	// diverged asks "Is my state checksum at this index wrong?".
+	diverged := func(at Index, sum uint32) Question { return Question{Report: ReportDiverged, Index: at, Sum: sum} }
+	// reached asks "Has the cluster reached this term?".
+	reached := func(term Term) Question { return Question{Report: ReportTerm, Term: term} }
+
+	for name, c := range map[string]struct {
+		from     MemberID
+		question Question
+		want     Verdict
 	}{
-		{3, Question{Report: ReportAdded}, VerdictYes},
-		{4, Question{Report: ReportAdded}, VerdictNo},
-		{3, Question{Report: ReportRemoved, Index: 1}, VerdictNo},
-		{4, Question{Report: ReportRemoved, Index: 1}, VerdictYes},
-		{4, Question{Report: ReportRemoved, Index: 2}, VerdictUnknown}, // member 4 may have been added later
-		// "This entry is committed." A checksum of 0 matches any content.
-		{3, Question{ReportConflict, 2, 2, 0}, VerdictYes},
-		{3, Question{ReportConflict, 2, 2, sum}, VerdictYes},
-		{3, Question{ReportConflict, 2, 2, sum + 1}, VerdictNo},
-		{3, Question{ReportConflict, 2, 3, 0}, VerdictNo},
-		{3, Question{ReportConflict, 3, 2, 0}, VerdictNo}, // not committed
-		// "Your state checksum at this index is wrong." The member has no checksum at index 4.
-		{3, Question{ReportDiverged, 2, 0, 7}, VerdictNo},
-		{3, Question{ReportDiverged, 2, 0, 8}, VerdictYes},
-		{3, Question{ReportDiverged, 4, 0, 8}, VerdictUnknown},
-		// "The cluster has reached this term." An election for the next term is plausible.
-		{3, Question{Report: ReportTerm, Term: 3}, VerdictYes},
-		{3, Question{Report: ReportTerm, Term: 4}, VerdictNo},
-		{3, Question{Report: 200}, VerdictUnknown},
+		"a member was added":                    {member, added, VerdictYes},
+		"an outsider was not added":             {outsider, added, VerdictNo},
+		"a member was not removed":              {member, removedSince(1), VerdictNo},
+		"an outsider was removed":               {outsider, removedSince(1), VerdictYes},
+		"an outsider may have been added later": {outsider, removedSince(2), VerdictUnknown},
+
+		"committed entry, any content":   {member, committed(Position{2, 2}, 0), VerdictYes},
+		"committed entry, same content":  {member, committed(Position{2, 2}, sum), VerdictYes},
+		"committed entry, other content": {member, committed(Position{2, 2}, sum+1), VerdictNo},
+		"committed index, other term":    {member, committed(Position{2, 3}, 0), VerdictNo},
+		"uncommitted entry":              {member, committed(Position{3, 2}, 0), VerdictNo},
+
+		"same state checksum":            {member, diverged(2, 7), VerdictNo},
+		"other state checksum":           {member, diverged(2, 8), VerdictYes},
+		"no state checksum at the index": {member, diverged(4, 8), VerdictUnknown},
+
+		"one term ahead, as in an election": {member, reached(3), VerdictYes},
+		"two terms ahead":                   {member, reached(4), VerdictNo},
+
+		"unknown kind of report": {member, Question{Report: 200}, VerdictUnknown},
 	} {
-		if got := h.Answer(c.from, c.q).Verdict; got != c.want {
-			t.Errorf("Answer(%d, %+v): verdict = %d, want %d", c.from, c.q, got, c.want)
-		}
+		checkEqual(t, name+": verdict", h.Answer(c.from, c.question).Verdict, c.want)
 	}
 }

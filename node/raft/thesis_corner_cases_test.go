@@ -27,15 +27,17 @@ import (
 // campaign.
 func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 	for _, role := range []Role{RolePreCandidate, RoleCandidate} {
+		pre := role == RolePreCandidate
 		for name, c := range map[string]struct {
-			reply  VoteReply
-			counts bool
+			reply         VoteReply
+			otherCampaign bool
+			counts        bool
 		}{
-			"matching":              {VoteReply{Pre: role == RolePreCandidate}, true},
-			"of the other kind":     {VoteReply{Pre: role != RolePreCandidate}, false},
-			"from another campaign": {VoteReply{Pre: role == RolePreCandidate, Campaign: 1 << 40}, false},
+			"matching":              {reply: VoteReply{Pre: pre}, counts: true},
+			"of the other kind":     {reply: VoteReply{Pre: !pre}},
+			"from another campaign": {reply: VoteReply{Pre: pre}, otherCampaign: true},
 			// A granted pre-vote must carry the next term, but all replies here carry the current term.
-			"granted in the wrong term": {VoteReply{Pre: true, Granted: true}, false},
+			"granted in the wrong term": {reply: VoteReply{Pre: true, Granted: true}},
 		} {
 			h := newHarness(t, 1, voters(5))
 			h.fireElectionTimer()
@@ -44,9 +46,10 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 			}
 
 			h.wantRole(role, h.hard.Term)
-			// A zero Campaign in the table becomes the current campaign, and any other value becomes a different
-			// campaign.
-			c.reply.Campaign ^= h.Core.campaign
+			c.reply.Campaign = h.Core.campaign
+			if c.otherCampaign {
+				c.reply.Campaign += 1 << 40
+			}
 			before := len(h.votes)
 			h.step(2, h.hard.Term, c.reply)
 			if counted := len(h.votes) > before; counted != c.counts {

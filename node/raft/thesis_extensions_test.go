@@ -135,8 +135,10 @@ func TestSection421LearnersCountForNothing(t *testing.T) {
 	h.ack(2, 5)
 	h.input(func(core *Core) { core.ChangeMembership(5, Change{Promote: []MemberID{4, 5}}) })
 	h.wantRefused(RefusedLagging)
+}
 
-	// A learner never campaigns.
+// §4.2.1: a learner never campaigns.
+func TestSection421LearnersDoNotCampaign(t *testing.T) {
 	learner := newHarness(t, 4, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageVoter, SuffrageLearner))
 	learner.tick(100)
 	learner.wantRole(RoleFollower, 1)
@@ -196,9 +198,12 @@ func TestSection423DisruptiveServers(t *testing.T) {
 			t.Errorf("%v: sent %d replies to a disruptive server, want 0", role, n)
 		}
 	}
+}
 
+// §4.2.3: a follower answers vote requests again once its leader has been silent for the minimum election timeout.
+func TestSection423VotesResumeAfterTheTimeout(t *testing.T) {
 	h := harnessInRole(t, RoleFollower)
-	h.elapsed = h.cfg.ElectionTicks // the minimum election timeout has passed
+	h.elapsed = h.cfg.ElectionTicks
 	h.step(3, 99, VoteRequest{Last: Position{99, 98}})
 	if !onlySent[VoteReply](h, 3).Granted {
 		t.Error("the vote was denied after the leader was silent for an election timeout, want it granted")

@@ -89,26 +89,27 @@ func TestFigure31ConflictsAreReplaced(t *testing.T) {
 
 // 5. commitIndex becomes the lesser of leaderCommit and the index of the last new entry, never less.
 func TestFigure31CommitFollowsTheLeader(t *testing.T) {
-	for _, c := range []struct {
-		prev   Position
-		n      int   // number of entries in the append
-		commit Index // the leader's commit index
-		want   Index
+	// The member's log is 1@1 2@2 3@2, of which entry 1 is committed.
+	for name, c := range map[string]struct {
+		prev         Position
+		entries      int // number of entries in the append
+		leaderCommit Index
+		want         Index
 	}{
-		{Position{3, 2}, 1, 4, 4}, {Position{3, 2}, 1, 3, 3}, {Position{3, 2}, 1, 9, 4},
-		{Position{2, 2}, 0, 9, 2}, // 3@2 may still conflict with the leader's log
-		{Position{2, 2}, 1, 9, 3}, {Position{1, 1}, 0, 0, 1},
+		"leaderCommit at the new entry":     {prev: Position{3, 2}, entries: 1, leaderCommit: 4, want: 4},
+		"leaderCommit before the new entry": {prev: Position{3, 2}, entries: 1, leaderCommit: 3, want: 3},
+		"leaderCommit after the new entry":  {prev: Position{3, 2}, entries: 1, leaderCommit: 9, want: 4},
+		"3@2 may still conflict":            {prev: Position{2, 2}, entries: 0, leaderCommit: 9, want: 2},
+		"the append confirms 3@2":           {prev: Position{2, 2}, entries: 1, leaderCommit: 9, want: 3},
+		"the commit index never decreases":  {prev: Position{1, 1}, entries: 0, leaderCommit: 0, want: 1},
 	} {
 		h := newHarness(t, 1, voters(3), 2, 2)
 		h.step(2, 2, Append{
 			Prev:    c.prev,
-			Commit:  c.commit,
-			Entries: commands(c.prev.Index, slices.Repeat([]Term{2}, c.n)...),
+			Commit:  c.leaderCommit,
+			Entries: commands(c.prev.Index, slices.Repeat([]Term{2}, c.entries)...),
 		})
-		if h.commit != c.want {
-			t.Errorf("prev %v, %d entries, leader's commit %d: commit %d, want %d",
-				c.prev, c.n, c.commit, h.commit, c.want)
-		}
+		checkEqual(t, name+": commit index", h.commit, c.want)
 	}
 }
 
@@ -219,15 +220,19 @@ func TestFigure31CandidateAsksForVotes(t *testing.T) {
 // Candidates: a candidate becomes the leader with the votes of a majority. Only each member's first reply counts
 // (§3.4).
 func TestFigure31MajorityWins(t *testing.T) {
-	for _, c := range []struct {
+	// The member is one of five voters, and votes for itself. The denials arrive before the grants.
+	for name, c := range map[string]struct {
 		yes, no []MemberID
 		want    Role
 	}{
-		// The member is one of five voters, and votes for itself. The denials arrive before the grants.
-		{nil, nil, RoleCandidate}, {[]MemberID{2}, nil, RoleCandidate}, {[]MemberID{2, 2, 2}, nil, RoleCandidate},
-		{[]MemberID{2, 3}, nil, RoleLeader}, {[]MemberID{2, 3}, []MemberID{4, 5}, RoleLeader},
-		{nil, []MemberID{2, 3}, RoleCandidate}, {nil, []MemberID{2, 3, 4}, RoleFollower},
-		{[]MemberID{3, 4}, []MemberID{3, 4, 5}, RoleFollower}, // 3 and 4 had refused before
+		"no replies":                 {want: RoleCandidate},
+		"one grant":                  {yes: []MemberID{2}, want: RoleCandidate},
+		"one grant, repeated":        {yes: []MemberID{2, 2, 2}, want: RoleCandidate},
+		"two grants":                 {yes: []MemberID{2, 3}, want: RoleLeader},
+		"two grants and two denials": {yes: []MemberID{2, 3}, no: []MemberID{4, 5}, want: RoleLeader},
+		"two denials":                {no: []MemberID{2, 3}, want: RoleCandidate},
+		"three denials":              {no: []MemberID{2, 3, 4}, want: RoleFollower},
+		"grants after three denials": {yes: []MemberID{3, 4}, no: []MemberID{3, 4, 5}, want: RoleFollower},
 	} {
 		h := newHarness(t, 1, voters(5))
 		h.campaign()
@@ -237,9 +242,7 @@ func TestFigure31MajorityWins(t *testing.T) {
 		for _, id := range c.yes {
 			h.step(id, 2, VoteReply{Granted: true, Campaign: h.Core.campaign})
 		}
-		if h.role != c.want {
-			t.Errorf("granted by %d, denied by %d: role = %v, want %v", c.yes, c.no, h.role, c.want)
-		}
+		checkEqual(t, name+": role", h.role, c.want)
 	}
 }
 
@@ -406,18 +409,24 @@ func TestSection35HintsSkipTerms(t *testing.T) {
 
 // §3.6.1: "up to date" compares the term of the last entry first, then the length.
 func TestSection361UpToDate(t *testing.T) {
-	for _, c := range []struct {
+	// Each case describes the candidate's log, compared with the voter's log.
+	for name, c := range map[string]struct {
 		last    Position
 		granted bool
 	}{
-		{Position{3, 2}, true}, {Position{4, 2}, true}, {Position{2, 3}, true}, {Position{1, 3}, true},
-		{Position{2, 2}, false}, {Position{9, 1}, false}, {Position{0, 0}, false},
+		"equal":                     {Position{3, 2}, true},
+		"same term, longer":         {Position{4, 2}, true},
+		"higher term, shorter":      {Position{2, 3}, true},
+		"higher term, much shorter": {Position{1, 3}, true},
+		"same term, shorter":        {Position{2, 2}, false},
+		"lower term, longer":        {Position{9, 1}, false},
+		"empty":                     {Position{0, 0}, false},
 	} {
 		for _, pre := range []bool{true, false} {
 			h := newHarness(t, 1, voters(3), 2, 2) // ends at 3@2
 			h.step(2, 5, VoteRequest{Pre: pre, Last: c.last})
 			if r := onlySent[VoteReply](h, 2); r.Granted != c.granted {
-				t.Errorf("pre %v, last %v: granted %v, want %v", pre, c.last, r.Granted, c.granted)
+				t.Errorf("%s (pre-vote: %v): granted = %v, want %v", name, pre, r.Granted, c.granted)
 			}
 		}
 	}
