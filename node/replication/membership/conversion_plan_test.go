@@ -12,6 +12,19 @@ import (
 // answers. The plan picks the member with the newest database, the "founder", whose database is imported. etcd's logs
 // are not imported. If converting could lose data, there is an "obstacle" instead of a plan.
 
+// A member has two IDs. answer.Etcd.Member is the ID that it had in etcd. answer.Member is its Raftsman ID, which is
+// generated at random for each new Raftsman data directory. stoppedEtcd gives member a the IDs 1 and 101, member b the
+// IDs 2 and 102, and so on.
+const (
+	raftsmanIDOfA   = 101
+	otherRaftsmanID = 9 // belongs to no member of stoppedEtcd
+	etcdIDOfB       = 2
+	otherEtcdID     = 9 // belongs to no member of stoppedEtcd
+
+	etcdClusterID      = 1
+	otherEtcdClusterID = 2
+)
+
 // stoppedEtcd returns the answers of a stopped etcd cluster whose databases and logs all end at index 7. The members
 // use "a", "b" and so on as both their names and their addresses.
 func stoppedEtcd(size int) survey {
@@ -26,7 +39,7 @@ func stoppedEtcd(size int) survey {
 		a := answer{Identity: transport.Identity{Member: raft.MemberID(100 + x.ID), Name: x.Name}}
 		a.Etcd = &EtcdState{
 			Member:      x.ID,
-			Cluster:     1,
+			Cluster:     etcdClusterID,
 			Applied:     7,
 			Revision:    5,
 			LastRequest: 7,
@@ -38,10 +51,10 @@ func stoppedEtcd(size int) survey {
 	return seen
 }
 
-// planOfA returns the plan that member a computes, or the text of its obstacle. 101 is the Raftsman ID that stoppedEtcd
-// gives to a.
+// planOfA returns the plan that member a computes, or the text of its obstacle.
 func planOfA(seen survey) (conversionPlan, string) {
-	plan, blocked := planConversion(raft.Member{ID: 101, PeerAddress: "own"}, seen.answers["a"].Etcd, seen)
+	self := raft.Member{ID: raftsmanIDOfA, PeerAddress: "own"}
+	plan, blocked := planConversion(self, seen.answers["a"].Etcd, seen)
 	if blocked != nil {
 		return plan, blocked.String()
 	}
@@ -53,18 +66,19 @@ func planOfA(seen survey) (conversionPlan, string) {
 // in its log.
 func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 	for _, test := range []struct {
+		name            string
 		applied, logged []uint64
 		founder         string // "" if the conversion must be rejected
 	}{
-		{[]uint64{7}, []uint64{7}, "a"},
-		{[]uint64{7}, []uint64{8}, ""},
-		{[]uint64{6, 7, 6}, []uint64{7, 7, 9}, "b"},
-		{[]uint64{6, 7, 6}, []uint64{7, 8, 9}, ""},
-		{[]uint64{6, 7, 9}, []uint64{9, 9, 9}, "c"},
-		{[]uint64{7, 6, 6, 6}, []uint64{7, 7, 7, 8}, "a"},
-		{[]uint64{7, 6, 6, 6}, []uint64{7, 7, 8, 8}, ""},
-		{[]uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 7, 8, 8}, "a"},
-		{[]uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 8, 8, 8}, ""},
+		{"a single member has applied its whole log", []uint64{7}, []uint64{7}, "a"},
+		{"a single member has an unapplied request", []uint64{7}, []uint64{8}, ""},
+		{"one of three logs is ahead", []uint64{6, 7, 6}, []uint64{7, 7, 9}, "b"},
+		{"two of three logs are ahead", []uint64{6, 7, 6}, []uint64{7, 8, 9}, ""},
+		{"only one database has all requests", []uint64{6, 7, 9}, []uint64{9, 9, 9}, "c"},
+		{"one of four logs is ahead", []uint64{7, 6, 6, 6}, []uint64{7, 7, 7, 8}, "a"},
+		{"two of four logs are ahead", []uint64{7, 6, 6, 6}, []uint64{7, 7, 8, 8}, ""},
+		{"two of five logs are ahead", []uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 7, 8, 8}, "a"},
+		{"three of five logs are ahead", []uint64{7, 6, 6, 6, 6}, []uint64{7, 7, 8, 8, 8}, ""},
 	} {
 		seen := stoppedEtcd(len(test.applied))
 		for i, a := range seen.all() {
@@ -75,64 +89,107 @@ func TestConversionKeepsEveryRequestThatMayBeCommitted(t *testing.T) {
 
 		plan, obstacle := planOfA(seen)
 		if plan.founder.Name != test.founder {
-			t.Errorf("databases %v, logs %v: founder = %q (obstacle %q), want %q",
-				test.applied, test.logged, plan.founder.Name, obstacle, test.founder)
+			t.Errorf("%s: founder = %q (obstacle %q), want %q", test.name, plan.founder.Name, obstacle, test.founder)
 		}
 		if want := test.founder == ""; strings.Contains(obstacle, lacksWrites) != want {
-			t.Errorf("databases %v, logs %v: obstacle = %q, want it to report missing writes = %t",
-				test.applied, test.logged, obstacle, want)
+			t.Errorf("%s: obstacle = %q, want it to report missing writes = %t", test.name, obstacle, want)
 		}
 	}
 }
 
-// Each case maps part of the expected obstacle text to a change that breaks an otherwise convertible cluster.
-func TestConversionObstacles(t *testing.T) {
-	change := func(seen survey, address string, f func(*answer)) {
-		a := seen.answers[address]
-		f(&a)
-		seen.answers[address] = a
-	}
+// editAnswer changes the answer from one address. A change through answer.Etcd, which is a pointer, does not need it.
+func editAnswer(seen survey, address string, edit func(*answer)) {
+	a := seen.answers[address]
+	edit(&a)
+	seen.answers[address] = a
+}
 
-	for want, cause := range map[string]func(survey){
-		"waitingFor: [c at c]": func(seen survey) { delete(seen.answers, "c") },
-		"member b at b has another member list": func(seen survey) { // b was recovered with --force-new-cluster
-			b := seen.answers["b"].Etcd
-			b.Members = b.Members[1:2]
-		},
-		"member c is ahead of the logs of the majority": func(seen survey) {
-			// a and b were restored from a snapshot, and etcd has run on them since. c still has the old history.
-			seen.answers["c"].Etcd.Applied = 5000
-			seen.answers["c"].Etcd.Last = 5000
-		},
-		"the members b and a have different data": func(seen survey) { // the snapshots differ only in their users
-			for i, a := range seen.all() {
-				a.Etcd.NeverRan = true
-				a.Etcd.Checksum = uint32(i)
-			}
-		},
-		"member c at c has no data": func(seen survey) { change(seen, "c", func(a *answer) { a.Etcd = nil }) },
-		"already belongs to the Raftsman cluster": func(seen survey) {
-			change(seen, "c", func(a *answer) { *a = answer{Identity: transport.Identity{Member: 9, Cluster: 9}} })
-		},
-		"member b at b has the files of another": func(seen survey) { seen.answers["b"].Etcd.Cluster = 2 },
-		"member c at c has the files of another": func(seen survey) { seen.answers["c"].Etcd.Member = 2 },
-		"has a copy of the files": func(seen survey) {
-			change(seen, "a", func(a *answer) { a.Member = 9 })
-		},
-		"not in etcd's member list": func(seen survey) { seen.answers["a"].Etcd.Member = 9 },
-		"have different data":       func(seen survey) { seen.answers["c"].Etcd.Revision-- },
-		"was restored from a snapshot": func(seen survey) { // c was not restored
-			seen.answers["a"].Etcd.NeverRan = true
-			seen.answers["b"].Etcd.NeverRan = true
-			seen.answers["c"].Etcd.Applied = 5000
-		},
-	} {
-		seen := stoppedEtcd(3)
-		cause(seen)
-		if _, got := planOfA(seen); !strings.Contains(got, want) {
-			t.Errorf("got the obstacle %q, want one with %q", got, want)
-		}
+// wantObstacle checks that member a reports an obstacle that contains the text want.
+func wantObstacle(t *testing.T, seen survey, want string) {
+	t.Helper()
+	if _, got := planOfA(seen); !strings.Contains(got, want) {
+		t.Errorf("obstacle = %q, want one with %q", got, want)
 	}
+}
+
+// Every member in etcd's member list must answer with its own etcd files. Each case breaks that rule in an otherwise
+// convertible cluster.
+func TestConversionNeedsTheFilesOfEveryMember(t *testing.T) {
+	t.Run("c does not answer", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		delete(seen.answers, "c")
+		wantObstacle(t, seen, "waitingFor: [c at c]")
+	})
+	t.Run("c has an empty data directory", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		editAnswer(seen, "c", func(c *answer) { c.Etcd = nil })
+		wantObstacle(t, seen, "member c at c has no data")
+	})
+	t.Run("c has Raftsman data instead of etcd files", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["c"] = answer{Identity: transport.Identity{Member: otherRaftsmanID, Cluster: 9}}
+		wantObstacle(t, seen, "already belongs to the Raftsman cluster")
+	})
+	t.Run("b has files from another etcd cluster", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["b"].Etcd.Cluster = otherEtcdClusterID
+		wantObstacle(t, seen, "member b at b has the files of another")
+	})
+	t.Run("c has the files of b", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["c"].Etcd.Member = etcdIDOfB
+		wantObstacle(t, seen, "member c at c has the files of another")
+	})
+	t.Run("b was recovered with --force-new-cluster and lists only itself", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		b := seen.answers["b"].Etcd
+		b.Members = b.Members[1:2]
+		wantObstacle(t, seen, "member b at b has another member list")
+	})
+	t.Run("the planning member runs on a copy of the files of a", func(t *testing.T) {
+		// The process that answers at a's address is not the process that computes the plan.
+		seen := stoppedEtcd(3)
+		editAnswer(seen, "a", func(original *answer) { original.Member = otherRaftsmanID })
+		wantObstacle(t, seen, "has a copy of the files")
+	})
+	t.Run("the planning member was removed from etcd", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["a"].Etcd.Member = otherEtcdID
+		wantObstacle(t, seen, "not in etcd's member list")
+	})
+}
+
+// All databases must come from one history. Restoring an etcd snapshot starts a new history at a low index, so a member
+// that was not restored would otherwise become the founder, and undo the restore.
+func TestConversionNeedsASingleHistory(t *testing.T) {
+	const endOfOldHistory = 5000
+
+	t.Run("only a and b were restored", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["a"].Etcd.NeverRan = true
+		seen.answers["b"].Etcd.NeverRan = true
+		seen.answers["c"].Etcd.Applied = endOfOldHistory
+		wantObstacle(t, seen, "was restored from a snapshot")
+	})
+	t.Run("only a and b were restored, and etcd has run on them since", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["c"].Etcd.Applied = endOfOldHistory
+		seen.answers["c"].Etcd.Last = endOfOldHistory
+		wantObstacle(t, seen, "member c is ahead of the logs of the majority")
+	})
+	t.Run("the members were restored from snapshots that differ only in their users", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		for i, a := range seen.all() {
+			a.Etcd.NeverRan = true
+			a.Etcd.Checksum = uint32(i) // covers users, roles and leases
+		}
+		wantObstacle(t, seen, "the members b and a have different data")
+	})
+	t.Run("c has another revision at the same applied index", func(t *testing.T) {
+		seen := stoppedEtcd(3)
+		seen.answers["c"].Etcd.Revision--
+		wantObstacle(t, seen, "have different data")
+	})
 }
 
 // The new cluster's ID is a hash of the answers. It must change whenever an earlier import may have become outdated.
@@ -145,17 +202,19 @@ func TestConvertedClusterIDFollowsEtcdsFiles(t *testing.T) {
 	}
 
 	for name, change := range map[string]func(*answer){
-		"etcd has applied an entry":  func(a *answer) { a.Etcd.Applied-- },
-		"etcd has logged a request":  func(a *answer) { a.Etcd.LastRequest++ },
-		"a member has lost its copy": func(a *answer) { a.Member++ },
+		"c has another applied index":                          func(c *answer) { c.Etcd.Applied-- },
+		"c has logged another request":                         func(c *answer) { c.Etcd.LastRequest++ },
+		"c lost its imported data, and so has a new member ID": func(c *answer) { c.Member = otherRaftsmanID },
 	} {
 		seen := stoppedEtcd(3)
-		c := seen.answers["c"]
-		change(&c)
-		seen.answers["c"] = c
+		editAnswer(seen, "c", change)
 
-		if after, obstacle := planOfA(seen); after.cluster == before.cluster || obstacle != "" {
-			t.Errorf("%s: got the cluster ID %v and the obstacle %q, want a new ID", name, after.cluster, obstacle)
+		after, obstacle := planOfA(seen)
+		if obstacle != "" {
+			t.Errorf("%s: obstacle = %q, want none", name, obstacle)
+		}
+		if after.cluster == before.cluster {
+			t.Errorf("%s: the cluster ID is still %v, want a new ID", name, after.cluster)
 		}
 	}
 }
