@@ -17,85 +17,105 @@ import (
 // entries after that snapshot, up to KeepSegments or the store size.
 //
 // No snapshot is really sent. trackSnapshot reports the start of a stream, and SnapshotSent reports its end and whether
-// it succeeded. Peers 7 and 8 do not exist, so they never acknowledge anything. With KeepEntries at 10, any 50 writes
-// compact the log unless something holds it back.
+// it succeeded. With KeepEntries at 10, any 50 writes compact the log unless something holds it back.
 func TestLogIsKeptForASnapshot(t *testing.T) {
 	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10, KeepSegments: 1000, SnapshotTicks: 1 << 40})
-	l := w.leader()
-	writes := 0
+	l := &snapshotSender{host: w.leader()}
+	l.putMany(50)
 
-	write := func(n int) {
-		for range n {
-			writes++
-			p, err := l.put(fmt.Sprint("k", writes%20), fmt.Sprint(writes))
-			l.must(err)
-			w.outcome(p)
-		}
-	}
+	l.checkAckEndsRetention()
+	l.checkSnapshotTicksEndRetention()
+	l.checkLogSizeEndsRetention()
+}
 
-	// from is the index of the current snapshot.
-	var from raft.Index
-	requireRetained := func(when string) {
-		t.Helper()
-		if first := l.replica.BasicStatus().First; first > from+1 {
-			t.Fatalf("%s: first log index = %d, want at most %d", when, first, from+1)
-		}
-	}
-	requireCompacted := func(when string) {
-		t.Helper()
-		if first := l.replica.BasicStatus().First; first <= from+1 {
-			t.Fatalf("%s: first log index = %d, want more than %d", when, first, from+1)
-		}
-	}
+// snapshotSender is a leader that pretends to send snapshots.
+type snapshotSender struct {
+	*host
+	puts          int
+	snapshotIndex raft.Index // the index of the newest snapshot
+}
 
-	// A follower receives a snapshot and acknowledges it.
-	write(50)
-	from = l.replica.Applied()
+// A follower receives a snapshot and acknowledges it.
+func (l *snapshotSender) checkAckEndsRetention() {
 	follower := l.replica.Status().Progress[0].ID
-	l.replica.trackSnapshot(follower)
-	write(150)
-	requireRetained("while sending to a follower")
+	l.beginSnapshot(follower)
+	l.putMany(150)
+	l.requireRetained("while sending to a follower")
 
-	l.replica.SnapshotSent(follower, raft.Position{Index: from, Term: 1}, true)
-	write(50)
-	requireCompacted("after the follower's acknowledgement")
+	l.replica.SnapshotSent(follower, raft.Position{Index: l.snapshotIndex, Term: 1}, true)
+	l.putMany(50)
+	l.requireCompacted("after the follower's acknowledgement")
+}
 
-	// The stream to peer 7 fails twice, and the peer never returns.
-	from = l.replica.Applied()
-	l.replica.trackSnapshot(7)
-	write(150)
-	requireRetained("while sending to peer 7")
+// The stream to a peer fails twice, and the peer never returns.
+func (l *snapshotSender) checkSnapshotTicksEndRetention() {
+	const gone = 7 // no such member exists
+	l.beginSnapshot(gone)
+	l.putMany(150)
+	l.requireRetained("while sending to a peer that is gone")
 
-	l.replica.SnapshotSent(7, raft.Position{}, false)
-	l.replica.trackSnapshot(7) // the stream is resumed with the same state
-	l.replica.SnapshotSent(7, raft.Position{}, false)
-	write(150)
-	requireRetained("after the stream failed")
+	l.replica.SnapshotSent(gone, raft.Position{}, false)
+	l.replica.trackSnapshot(gone) // the stream is resumed with the same state
+	l.replica.SnapshotSent(gone, raft.Position{}, false)
+	l.putMany(150)
+	l.requireRetained("after the stream failed")
 
 	// Let SnapshotTicks expire.
-	l.replica.snapshotPeers[7].untilTick = l.replica.Now()
-	write(50)
-	requireCompacted("after SnapshotTicks")
+	l.replica.snapshotPeers[gone].untilTick = l.replica.Now()
+	l.putMany(50)
+	l.requireCompacted("after SnapshotTicks")
 	if n := len(l.replica.snapshotPeers); n != 0 {
-		t.Fatalf("%d snapshot peers are tracked after SnapshotTicks, want 0", n)
+		l.w.t.Fatalf("%d snapshot peers are tracked after SnapshotTicks, want 0", n)
 	}
+}
 
-	// Peer 8 receives a snapshot but never acknowledges it, so only the size limits end the retention.
-	from = l.replica.Applied()
-	l.replica.trackSnapshot(8)
-	l.replica.SnapshotSent(8, raft.Position{Index: from, Term: 1}, true)
-	write(100)
-	requireRetained("before the acknowledgement")
+// A peer receives a snapshot but never acknowledges it, so only the size limits end the retention.
+func (l *snapshotSender) checkLogSizeEndsRetention() {
+	const silent = 8 // no such member exists
+	l.beginSnapshot(silent)
+	l.replica.SnapshotSent(silent, raft.Position{Index: l.snapshotIndex, Term: 1}, true)
+	l.putMany(100)
+	l.requireRetained("before the acknowledgement")
 
 	// Write enough to exceed KeepSegments. The limit is then the store size, which is first huge and then one segment.
 	l.replica.tuning.KeepSegments = 1
 	l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
-	write(600)
-	requireRetained("while the log is smaller than the store")
+	l.putMany(600)
+	l.requireRetained("while the log is smaller than the store")
 
 	l.replica.ReportStoreSize(l.wal.SegmentBytes())
-	write(50)
-	requireCompacted("once the log is larger than the store")
+	l.putMany(50)
+	l.requireCompacted("once the log is larger than the store")
+}
+
+func (l *snapshotSender) beginSnapshot(to raft.MemberID) {
+	l.snapshotIndex = l.replica.Applied()
+	l.replica.trackSnapshot(to)
+}
+
+func (l *snapshotSender) putMany(n int) {
+	for range n {
+		l.puts++
+		p, err := l.put(fmt.Sprint("k", l.puts%20), fmt.Sprint(l.puts))
+		l.must(err)
+		l.w.outcome(p)
+	}
+}
+
+// requireRetained fails the test unless the log has all entries after the newest snapshot.
+func (l *snapshotSender) requireRetained(when string) {
+	l.w.t.Helper()
+	if first := l.replica.BasicStatus().First; first > l.snapshotIndex+1 {
+		l.w.t.Fatalf("%s: first log index = %d, want at most %d", when, first, l.snapshotIndex+1)
+	}
+}
+
+// requireCompacted is the opposite of requireRetained.
+func (l *snapshotSender) requireCompacted(when string) {
+	l.w.t.Helper()
+	if first := l.replica.BasicStatus().First; first <= l.snapshotIndex+1 {
+		l.w.t.Fatalf("%s: first log index = %d, want more than %d", when, first, l.snapshotIndex+1)
+	}
 }
 
 // The leader retains the entries that an unreachable follower lacks only while the log is smaller than the store and

@@ -12,8 +12,16 @@ import (
 )
 
 // A proposalTracker holds a member's proposals until they have an outcome. It gives each command an ID, which consists
-// of the member, its incarnation and a sequence number. Here the member is always 7 and the incarnation 3. The other
-// two arguments of newProposalTracker limit the number and the bytes of waiting proposals. Times are in ticks.
+// of the member, its incarnation and a sequence number. Times are in ticks.
+
+// newTracker returns the tracker of member 7 in incarnation 3, with limits for the number and the total size of waiting
+// proposals.
+func newTracker(maxCount, maxBytes int) *proposalTracker {
+	return newProposalTracker(7, 3, maxCount, maxBytes)
+}
+
+// ownID returns the ID that such a tracker gives to its proposal number seq.
+func ownID(seq uint64) command.ID { return command.ID{Origin: 7, Incarnation: 3, Seq: seq} }
 
 // put returns a small command.
 func put() command.Command {
@@ -61,7 +69,7 @@ func sequenceNumbers(ps []*Proposal) (seqs []uint64) {
 // Sequence numbers increase by one. Each command's Floor is the lowest sequence number that had no outcome when the
 // command was registered. The store may forget the IDs below the floor.
 func TestSequencesAndFloors(t *testing.T) {
-	w := newProposalTracker(7, 3, 10, 1<<20)
+	w := newTracker(10, 1<<20)
 	var ps []*Proposal
 
 	floor := func(p *Proposal) uint64 {
@@ -70,7 +78,7 @@ func TestSequencesAndFloors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := (command.ID{Origin: 7, Incarnation: 3, Seq: p.seq}); c.ID != want {
+		if want := ownID(p.seq); c.ID != want {
 			t.Fatalf("command ID = %+v, want %+v", c.ID, want)
 		}
 		return c.Floor
@@ -87,7 +95,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 
 	answer := func(seq uint64) {
-		w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
+		w.applied(ownID(seq), kv.Result{Revision: kv.Revision(seq)})
 	}
 
 	// Complete proposals 2 and 1, in that order, and register a new proposal after each.
@@ -120,43 +128,49 @@ func TestSequencesAndFloors(t *testing.T) {
 // A proposal is not completed by a result for another origin, incarnation or sequence number, or by a duplicate's
 // result.
 func TestOnlyOwnResultsCount(t *testing.T) {
-	w := newProposalTracker(7, 3, 10, 1<<20)
+	w := newTracker(10, 1<<20)
 	p := mustRegister(t, w, 100)
-	w.applied(command.ID{Origin: 8, Incarnation: 3, Seq: 1}, kv.Result{})
-	w.applied(command.ID{Origin: 7, Incarnation: 2, Seq: 1}, kv.Result{})
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{Duplicate: true})
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
+	otherMember, otherIncarnation := ownID(1), ownID(1)
+	otherMember.Origin++
+	otherIncarnation.Incarnation--
+	w.applied(otherMember, kv.Result{})
+	w.applied(otherIncarnation, kv.Result{})
+	w.applied(ownID(1), kv.Result{Duplicate: true})
+	w.applied(ownID(2), kv.Result{})
+
 	if o := outcomeOf(p); o != nil {
 		t.Fatalf("outcome %+v, want none", o)
 	}
 }
 
-// The number and total size of waiting proposals stay within their limits, and completed proposals make room for new
-// ones.
-func TestRoomForProposals(t *testing.T) {
-	w := newProposalTracker(7, 3, 2, 1<<20)
-	first := mustRegister(t, w, 100)
+// The number of waiting proposals is limited, and completing the oldest proposal makes room for a new one.
+func TestNumberOfProposalsIsLimited(t *testing.T) {
+	w := newTracker(2, 1<<20)
+	mustRegister(t, w, 100)
 	mustRegister(t, w, 100)
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("third proposal with a limit of 2: error = %v, want ErrBusy", err)
 	}
 	// Completing proposal 2 makes no room, because the window starts at the lowest sequence number without an outcome.
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
+	w.applied(ownID(2), kv.Result{})
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("third proposal while the first is waiting: error = %v, want ErrBusy", err)
 	}
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
+	w.applied(ownID(1), kv.Result{})
 	mustRegister(t, w, 100)
+}
 
-	// A second tracker has room for many proposals, but only for the bytes of two.
-	size := len(first.encoded.Payload)
-	w = newProposalTracker(7, 3, 100, 2*size)
+// The total size of waiting proposals is limited, and a completed proposal no longer counts.
+func TestSizeOfProposalsIsLimited(t *testing.T) {
+	// The tracker has room for many proposals, but only for the bytes of two.
+	size := len(mustRegister(t, newTracker(2, 1<<20), 100).encoded.Payload)
+	w := newTracker(100, 2*size)
 	mustRegister(t, w, 100)
 	mustRegister(t, w, 100) // reaches the limit
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("proposal above the byte limit: error = %v, want ErrBusy", err)
 	}
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 1}, kv.Result{})
+	w.applied(ownID(1), kv.Result{})
 	mustRegister(t, w, 100)
 	if w.mu.bytes != 2*size {
 		t.Fatalf("%d bytes are counted, want %d", w.mu.bytes, 2*size)
@@ -164,7 +178,7 @@ func TestRoomForProposals(t *testing.T) {
 }
 
 func TestMalformedCommandIsNotRegistered(t *testing.T) {
-	w := newProposalTracker(7, 3, 100, 1<<20)
+	w := newTracker(100, 1<<20)
 	empty := command.Command{Txn: command.Txn{Success: []command.Op{{}}}}
 	if _, err := w.register(empty, raft.Proposal{}, false, 100); !errors.Is(err, kv.ErrMalformed) {
 		t.Fatalf("register with an empty operation: error = %v, want ErrMalformed", err)
@@ -173,45 +187,48 @@ func TestMalformedCommandIsNotRegistered(t *testing.T) {
 
 // The error of a proposal that times out depends on whether any of its attempts may still take effect. A rejection by
 // the member's own Raft core ends an attempt. A rejection by the leader does not, because the network may have
-// delivered another copy. The test has six proposals with a deadline at tick 50:
-//
-//	proposal  attempts  rejected                           error
-//	1         0                                            ErrNoLeader
-//	2         1                                            ErrUnknown
-//	3         1         by its own core: no leader         ErrNoLeader
-//	4         1         by its own core: busy              ErrBusy
-//	5         1         by the leader                      ErrUnknown
-//	6         2         by its own core, one attempt only  ErrUnknown
+// delivered another copy. The test also checks which proposals are due to be resent before their deadline at tick 50.
 func TestAttemptsAndOutcomes(t *testing.T) {
-	w := newProposalTracker(7, 3, 100, 1<<20)
+	// The sequence numbers of the six proposals, named after what happens to each.
+	const (
+		neverSent        = 1
+		unanswered       = 2
+		noLeader         = 3 // rejected by the member's own core
+		busy             = 4 // rejected by the member's own core
+		rejectedByLeader = 5
+		sentTwice        = 6 // the member's own core rejects only one of the attempts
+		unregistered     = 9
+	)
+	w := newTracker(100, 1<<20)
 	var ps []*Proposal
 	for range 6 {
 		ps = append(ps, mustRegister(t, w, 50))
 	}
 
-	w.recordAttempt(ps[1:])
-	w.recordAttempt(ps[5:]) // a second attempt
+	w.recordAttempt(ps[1:]) // all but neverSent
+	w.recordAttempt(ps[5:]) // sentTwice
 	if got := due(w, 29); len(got) != 0 {
 		t.Fatalf("due while in flight = %v, want none: slow proposals must not be resent", got)
 	}
-	if got := dueForNewLeader(w, 5); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
-		t.Fatalf("due after a leader change = %v, want 2 to 6: proposal 1 was never sent", got)
+	want := []uint64{unanswered, noLeader, busy, rejectedByLeader, sentTwice}
+	if got := dueForNewLeader(w, 5); !slices.Equal(got, want) {
+		t.Fatalf("due after a leader change = %v, want all that were sent: %v", got, want)
 	}
 
 	// The last argument is the tick of the rejection. A rejected proposal is due one tick later.
-	w.refused(3, raft.RefusedNoLeader, 30) // rejected by this member's own core, so that attempt is over
-	w.refused(4, raft.RefusedBusy, 30)
-	w.refused(6, raft.RefusedBusy, 30) // one of two attempts
-	w.refused(1, raft.RefusedBusy, 30) // never sent, so there is no attempt to end
-	w.refused(9, raft.RefusedBusy, 30) // an unknown proposal
-	w.refusedByLeader(5, raft.RefusedNoLeader, 40)
-	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
+	w.refused(noLeader, raft.RefusedNoLeader, 30)
+	w.refused(busy, raft.RefusedBusy, 30)
+	w.refused(sentTwice, raft.RefusedBusy, 30)
+	w.refused(neverSent, raft.RefusedBusy, 30)    // ignored, because there is no attempt to end
+	w.refused(unregistered, raft.RefusedBusy, 30) // ignored
+	w.refusedByLeader(rejectedByLeader, raft.RefusedNoLeader, 40)
+	w.refusedByLeader(unregistered, raft.RefusedNoLeader, 40) // ignored
 
-	if got := due(w, 31); !slices.Equal(got, []uint64{3, 4, 6}) {
-		t.Fatalf("due at tick 31 = %v, want [3 4 6]", got)
+	if got, want := due(w, 31), []uint64{noLeader, busy, sentTwice}; !slices.Equal(got, want) {
+		t.Fatalf("due at tick 31 = %v, want %v", got, want)
 	}
-	if got := due(w, 41); !slices.Equal(got, []uint64{3, 4, 5, 6}) {
-		t.Fatalf("due at tick 41 = %v, want [3 4 5 6]", got)
+	if got, want := due(w, 41), []uint64{noLeader, busy, rejectedByLeader, sentTwice}; !slices.Equal(got, want) {
+		t.Fatalf("due at tick 41 = %v, want %v", got, want)
 	}
 	if got := due(w, 49); len(got) != 4 || w.count() != 6 {
 		t.Fatalf("just before the deadline: due = %v and count = %d, want 4 due and count 6", got, w.count())
@@ -220,23 +237,27 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 		t.Fatalf("at the deadline: due = %v and count = %d, want none due and count 0", got, w.count())
 	}
 
-	for i, want := range []error{
-		outcome.ErrNoLeader, outcome.ErrUnknown, outcome.ErrNoLeader,
-		outcome.ErrBusy, outcome.ErrUnknown, outcome.ErrUnknown,
+	for seq, want := range map[int]error{
+		neverSent:        outcome.ErrNoLeader,
+		unanswered:       outcome.ErrUnknown,
+		noLeader:         outcome.ErrNoLeader,
+		busy:             outcome.ErrBusy,
+		rejectedByLeader: outcome.ErrUnknown,
+		sentTwice:        outcome.ErrUnknown,
 	} {
-		if o := outcomeOf(ps[i]); o == nil || !errors.Is(o.Err, want) {
-			t.Errorf("the outcome of proposal %d is %+v, want %v", i+1, o, want)
+		if o := outcomeOf(ps[seq-1]); o == nil || !errors.Is(o.Err, want) {
+			t.Errorf("the outcome of proposal %d is %+v, want %v", seq, o, want)
 		}
 	}
 }
 
 // stop fails each waiting proposal exactly once, and new proposals are rejected afterwards.
 func TestStopAnswersAllProposals(t *testing.T) {
-	w := newProposalTracker(7, 3, 100, 1<<20)
+	w := newTracker(100, 1<<20)
 	a := mustRegister(t, w, 50)
 	b := mustRegister(t, w, 50)
 	c := mustRegister(t, w, 50)
-	w.applied(command.ID{Origin: 7, Incarnation: 3, Seq: 2}, kv.Result{})
+	w.applied(ownID(2), kv.Result{})
 	w.stop()
 
 	for _, p := range []*Proposal{a, c} {
