@@ -266,70 +266,84 @@ func TestResumePointsAreBounded(t *testing.T) {
 // If the sender or the receiver has lost its state, the snapshot starts again from the first chunk. Chunks of a
 // different state are never accepted as a prefix.
 func TestSnapshotRestartsIfEitherSideLostItsState(t *testing.T) {
+	const (
+		id, otherID = 1, 2
+		chunks      = 50
+		unbroken    = 1 << 20 // more bytes than any stream has
+	)
 	rng := rand.New(rand.NewPCG(3, 3))
-	src, other := newState(50, rng), newState(50, rng)
+	src, other := newState(chunks, rng), newState(chunks, rng)
 
-	// Interrupt snapshot 1, which has 50 chunks, after 1000 bytes. Each of the following cases continues from there. A
-	// limit of 1<<20 bytes lets a stream complete.
-	s, r := src.source(1), &receiver{}
-	_ = r.stream(t, s, 1000)
-	held := r.held
+	// Interrupt the snapshot after 1000 bytes. Each subtest continues from there.
+	s, first := src.source(id), &receiver{}
+	_ = first.stream(t, s, 1000)
+	held := first.held
 	if held.Chunks == 0 {
 		t.Fatal("the receiver holds no chunks after the first stream, want some")
 	}
-
-	// The receiver has lost its chunks.
-	r = &receiver{}
-	if err := r.stream(t, s, 1<<20); err != nil || !slices.Equal(r.chunks, src.chunks) {
-		t.Fatalf("receiver without chunks: got %d chunks and error %v, want the whole snapshot", len(r.chunks), err)
-	}
-
-	// The sender has lost the snapshot, and sends a new one with a different ID.
-	r = &receiver{held: held, chunks: src.chunks[:held.Chunks]}
-	if err := r.stream(t, other.source(2), 1<<20); err != nil || !slices.Equal(r.chunks, other.chunks) {
-		t.Fatalf("sender with a new snapshot: got %d chunks and error %v, want the new snapshot", len(r.chunks), err)
-	}
-
-	// The receiver reports the right ID, but a wrong checksum or number of chunks.
-	for _, h := range []HeldChunks{
-		{ID: 1, Chunks: held.Chunks, Sum: held.Sum + 1},
-		{ID: 1, Chunks: held.Chunks - 1, Sum: held.Sum},
-		{ID: 1, Chunks: 51, Sum: held.Sum},
-		{ID: 1, Chunks: 1 << 60},
-	} {
+	resumedStream := func(t *testing.T) io.Reader {
 		var wire bytes.Buffer
-		if err := s.Send(&wire, h, unthrottled); !errors.Is(err, ErrMismatch) || wire.Len() != 0 {
-			t.Errorf("Send for %+v = %v after %d bytes, want ErrMismatch after 0 bytes", h, err, wire.Len())
+		if err := s.Send(&wire, held, unthrottled); err != nil {
+			t.Fatal(err)
 		}
+		return &wire
 	}
 
-	// The stream resumes at a chunk that the receiver did not ask for.
-	var wire bytes.Buffer
-	if err := s.Send(&wire, held, unthrottled); err != nil {
-		t.Fatal(err)
-	}
-
-	for _, h := range []HeldChunks{{}, {2, held.Chunks, held.Sum}, {1, held.Chunks + 1, held.Sum}} {
-		if _, err := NewReader(bytes.NewReader(wire.Bytes()), h); !errors.Is(err, ErrMalformed) {
-			t.Errorf("NewReader with %+v: error = %v, want ErrMalformed", h, err)
+	t.Run("a receiver that lost its chunks gets the whole snapshot", func(t *testing.T) {
+		r := &receiver{}
+		if err := r.stream(t, s, unbroken); err != nil || !slices.Equal(r.chunks, src.chunks) {
+			t.Errorf("got %d chunks and error %v, want the whole snapshot", len(r.chunks), err)
 		}
-	}
+	})
 
-	// A receiver with a wrong combined checksum detects it at the footer.
-	r = &receiver{held: HeldChunks{1, held.Chunks, held.Sum + 1}}
-	if err := r.read(bytes.NewReader(wire.Bytes())); !errors.Is(err, ErrMalformed) || errors.Is(err, ErrInterrupted) {
-		t.Errorf("wrong combined checksum: error = %v, want ErrMalformed but not ErrInterrupted", err)
-	}
+	t.Run("a new snapshot replaces the held chunks", func(t *testing.T) {
+		r := &receiver{held: held, chunks: src.chunks[:held.Chunks]}
+		if err := r.stream(t, other.source(otherID), unbroken); err != nil || !slices.Equal(r.chunks, other.chunks) {
+			t.Errorf("got %d chunks and error %v, want the new snapshot", len(r.chunks), err)
+		}
+	})
+
+	t.Run("the sender rejects held chunks that do not match its own", func(t *testing.T) {
+		for name, h := range map[string]HeldChunks{
+			"wrong checksum":          {ID: id, Chunks: held.Chunks, Sum: held.Sum + 1},
+			"one chunk too few":       {ID: id, Chunks: held.Chunks - 1, Sum: held.Sum},
+			"more chunks than exist":  {ID: id, Chunks: chunks + 1, Sum: held.Sum},
+			"a huge number of chunks": {ID: id, Chunks: 1 << 60},
+		} {
+			var wire bytes.Buffer
+			if err := s.Send(&wire, h, unthrottled); !errors.Is(err, ErrMismatch) || wire.Len() != 0 {
+				t.Errorf("%s: Send = %v after %d bytes, want ErrMismatch after 0 bytes", name, err, wire.Len())
+			}
+		}
+	})
+
+	t.Run("the receiver rejects a stream that does not continue its chunks", func(t *testing.T) {
+		for name, h := range map[string]HeldChunks{
+			"it holds nothing":          {},
+			"it holds another snapshot": {ID: otherID, Chunks: held.Chunks, Sum: held.Sum},
+			"it holds one more chunk":   {ID: id, Chunks: held.Chunks + 1, Sum: held.Sum},
+		} {
+			if _, err := NewReader(resumedStream(t), h); !errors.Is(err, ErrMalformed) {
+				t.Errorf("%s: NewReader error = %v, want ErrMalformed", name, err)
+			}
+		}
+	})
+
+	t.Run("the footer reveals that the held chunks have a wrong checksum", func(t *testing.T) {
+		r := &receiver{held: HeldChunks{ID: id, Chunks: held.Chunks, Sum: held.Sum + 1}}
+		if err := r.read(resumedStream(t)); !errors.Is(err, ErrMalformed) || errors.Is(err, ErrInterrupted) {
+			t.Errorf("error = %v, want ErrMalformed but not ErrInterrupted", err)
+		}
+	})
 }
 
-// A transfer is resumed only for the same snapshot, and only while the log has the entries that follow it. The receiver
-// accepts a resumed stream only for the log position that it holds.
+// A transfer is resumed only for the same snapshot, and only while the log has the entries that follow it.
 func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 	s := newState(3, rand.New(rand.NewPCG(1, 9))).source(7)
 	at := s.Meta().LogStart.Position
 	for _, c := range []struct {
-		held  ID
-		first raft.Index
+		held  ID         // the snapshot of which the receiver holds chunks
+		first raft.Index // the first index in the sender's log
 		want  bool
 	}{
 		{held: 7, first: 1, want: true},
@@ -342,11 +356,16 @@ func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 			t.Errorf("CanResume(%v, %d) = %t, want %t", c.held, c.first, got, c.want)
 		}
 	}
+}
+
+// The receiver accepts a resumed stream only for the log position that it holds.
+func TestResumedStreamMustHaveTheSamePosition(t *testing.T) {
+	s := newState(3, rand.New(rand.NewPCG(1, 9))).source(7)
+	at := s.Meta().LogStart.Position
 
 	// Read one chunk of a first stream.
 	var whole, rest bytes.Buffer
-	sent := func(int) error { return nil }
-	if err := s.Send(&whole, HeldChunks{}, sent); err != nil {
+	if err := s.Send(&whole, HeldChunks{}, unthrottled); err != nil {
 		t.Fatal(err)
 	}
 
@@ -354,22 +373,22 @@ func TestOnlyTheSameSnapshotIsResumed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if on, err := in.Resumes(raft.Position{}); on || err != nil {
-		t.Fatalf("Resumes on the first stream = %v, %v; want false and nil", on, err)
+	if resumes, err := in.Resumes(raft.Position{}); resumes || err != nil {
+		t.Fatalf("Resumes on the first stream = %v, %v; want false and nil", resumes, err)
 	}
 	if _, err := in.Next(); err != nil {
 		t.Fatal(err)
 	}
 
 	// A second stream continues after that chunk.
-	if err := s.Send(&rest, in.HeldChunks(), sent); err != nil {
+	if err := s.Send(&rest, in.HeldChunks(), unthrottled); err != nil {
 		t.Fatal(err)
 	}
 	if in, err = NewReader(&rest, in.HeldChunks()); err != nil {
 		t.Fatal(err)
 	}
-	if on, err := in.Resumes(at); !on || err != nil {
-		t.Fatalf("Resumes on the second stream = %v, %v; want true and nil", on, err)
+	if resumes, err := in.Resumes(at); !resumes || err != nil {
+		t.Fatalf("Resumes on the second stream = %v, %v; want true and nil", resumes, err)
 	}
 	if _, err := in.Resumes(raft.Position{Index: at.Index + 1, Term: at.Term}); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("Resumes with a different position: error = %v, want ErrMalformed", err)
