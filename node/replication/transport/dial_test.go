@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -34,8 +35,9 @@ func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 }
 
 // Dialing a peer tries several addresses, and each can fail differently. The peer's status shows the most informative
-// failure as its Obstacle: a failed handshake over a DNS failure, that over an unknown name, that over a refused
-// connection, and that over silence. A discovered address may belong to any member, so its failure does not count.
+// failure as its Obstacle. From most to least informative, these are: a failed handshake, a DNS failure, an unknown
+// name, a refused connection, and no answer. A discovered address may belong to any member, so its failure does not
+// count.
 func TestStatusReportsObstacle(t *testing.T) {
 	dialing := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	silent := dialing(os.ErrDeadlineExceeded)
@@ -44,24 +46,39 @@ func TestStatusReportsObstacle(t *testing.T) {
 	badCertificate := errors.New("unknown authority")
 
 	for name, c := range map[string]struct {
-		// The errors from dialing the last address, dialing the address in the membership, running discovery, and
-		// dialing the discovered address.
-		last, named, lookup, discovered error
-		want                            Obstacle
+		// Each of these three dials times out, unless the case specifies another error.
+		last       error // dialing the address at which the peer was last reached
+		named      error // dialing the peer's address in the membership
+		discovered error // dialing the address that discovery returns
+
+		lookup error // the error of discovery itself
+		want   Obstacle
 	}{
-		"filtered":               {silent, silent, nil, silent, ObstacleNoAnswer},
-		"no route":               {silent, dialing(syscall.EHOSTUNREACH), nil, silent, ObstacleNoAnswer},
-		"frozen":                 {silent, context.DeadlineExceeded, nil, silent, ObstacleNoAnswer},
-		"stopped":                {refused, refused, nil, silent, ObstacleRefused},
-		"no Pod":                 {silent, dialing(&net.DNSError{IsNotFound: true}), nil, silent, ObstacleUnknownName},
-		"moved, and DNS is down": {silent, dnsDown, nil, silent, ObstacleDNS},
-		"only discovery fails":   {silent, silent, dnsDown, silent, ObstacleDNS},
-		"bad peer certificate":   {badCertificate, dnsDown, dnsDown, silent, ObstacleHandshake},
-		"bad other certificate":  {refused, refused, nil, badCertificate, ObstacleRefused},
+		"a firewall drops all packets": {want: ObstacleNoAnswer},
+		"no route to the peer":         {named: dialing(syscall.EHOSTUNREACH), want: ObstacleNoAnswer},
+		"the peer is frozen":           {named: context.DeadlineExceeded, want: ObstacleNoAnswer},
+		"the peer has stopped":         {last: refused, named: refused, want: ObstacleRefused},
+		"the peer has no Pod":          {named: dialing(&net.DNSError{IsNotFound: true}), want: ObstacleUnknownName},
+		"the peer moved, DNS is down":  {named: dnsDown, want: ObstacleDNS},
+		"only discovery fails":         {lookup: dnsDown, want: ObstacleDNS},
+		"the peer has a bad certificate": {
+			last:   badCertificate,
+			named:  dnsDown,
+			lookup: dnsDown,
+			want:   ObstacleHandshake,
+		},
+		"a discovered member has a bad certificate": {
+			last:       refused,
+			named:      refused,
+			discovered: badCertificate,
+			want:       ObstacleRefused,
+		},
 	} {
 		errs := map[string]error{"last": c.last, "named": c.named, "discovered": c.discovered}
 		a := startWith(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, Config{
-			Dial:     func(_ context.Context, address string) (net.Conn, error) { return nil, errs[address] },
+			Dial: func(_ context.Context, address string) (net.Conn, error) {
+				return nil, cmp.Or(errs[address], silent)
+			},
 			Discover: func(context.Context) ([]string, error) { return []string{"discovered"}, c.lookup },
 		})
 

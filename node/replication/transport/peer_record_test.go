@@ -77,32 +77,38 @@ func TestCheckRollback(t *testing.T) {
 // pre-votes and a leader's messages. It records an acknowledged index only as far as that index is committed, because
 // the peer may truncate later entries. Every message here is from incarnation 2 in term 3.
 func TestReportedState(t *testing.T) {
-	for _, c := range []struct {
-		body      raft.Body
-		committed raft.Index    // the receiver knows this index to be committed
-		at        raft.Term     // in this term or earlier
-		want      ReportedState // incarnation, term, durable index
+	// The receiver knows that index 90 is committed.
+	const committed = 90
+	nothing := ReportedState{}
+	termOnly := ReportedState{Incarnation: 2, Term: 3}
+	termAndIndex := func(i raft.Index) ReportedState { return ReportedState{Incarnation: 2, Term: 3, DurableIndex: i} }
+
+	for name, c := range map[string]struct {
+		body       raft.Body
+		commitTerm raft.Term // index 90 was committed in this term or earlier
+		want       ReportedState
 	}{
-		{raft.VoteRequest{Last: raft.Position{Index: 50, Term: 2}}, 90, 3, ReportedState{2, 3, 0}},
-		{raft.VoteRequest{Pre: true}, 90, 3, ReportedState{}},
-		{raft.VoteReply{Granted: true}, 90, 3, ReportedState{2, 3, 0}},
-		{raft.VoteReply{}, 90, 3, ReportedState{2, 3, 0}},
-		{raft.VoteReply{Pre: true, Granted: true}, 90, 3, ReportedState{}},
-		{raft.AppendReply{Match: 80}, 90, 3, ReportedState{2, 3, 80}},
-		{raft.AppendReply{Match: 99}, 90, 2, ReportedState{2, 3, 90}},
-		// The index was committed by a later leader, whose log may differ there.
-		{raft.AppendReply{Match: 80}, 90, 4, ReportedState{2, 3, 0}},
-		{raft.AppendReply{Match: 80, Rejected: true}, 90, 3, ReportedState{}},
-		{raft.Heartbeat{Commit: 80}, 90, 3, ReportedState{}},
-		{raft.HeartbeatReply{}, 90, 3, ReportedState{}},
-		{raft.Append{Commit: 80}, 90, 3, ReportedState{}},
-		{raft.TimeoutNow{}, 90, 3, ReportedState{}},
+		"vote request":     {raft.VoteRequest{Last: raft.Position{Index: 50, Term: 2}}, 3, termOnly},
+		"pre-vote request": {raft.VoteRequest{Pre: true}, 3, nothing},
+		"granted vote":     {raft.VoteReply{Granted: true}, 3, termOnly},
+		"denied vote":      {raft.VoteReply{}, 3, termOnly},
+		"granted pre-vote": {raft.VoteReply{Pre: true, Granted: true}, 3, nothing},
+
+		"ack below the commit index": {raft.AppendReply{Match: 80}, 3, termAndIndex(80)},
+		"ack above the commit index": {raft.AppendReply{Match: 99}, 2, termAndIndex(committed)},
+		// The leader of term 4 may have committed a different entry at index 80.
+		"ack from before the commit's term": {raft.AppendReply{Match: 80}, 4, termOnly},
+		"rejected append":                   {raft.AppendReply{Match: 80, Rejected: true}, 3, nothing},
+
+		"heartbeat":       {raft.Heartbeat{Commit: 80}, 3, nothing},
+		"heartbeat reply": {raft.HeartbeatReply{}, 3, nothing},
+		"append":          {raft.Append{Commit: 80}, 3, nothing},
+		"TimeoutNow":      {raft.TimeoutNow{}, 3, nothing},
 	} {
-		var s PeerRecord
-		s.RecordMessage(&raft.Message{FromIncarnation: 2, Term: 3, Body: c.body}, c.committed, c.at)
-		if s.Reported != c.want {
-			t.Errorf("%+v with %d committed in term %d is recorded as %+v, want %+v",
-				c.body, c.committed, c.at, s.Reported, c.want)
+		var record PeerRecord
+		record.RecordMessage(&raft.Message{FromIncarnation: 2, Term: 3, Body: c.body}, committed, c.commitTerm)
+		if record.Reported != c.want {
+			t.Errorf("%s: Reported = %+v, want %+v", name, record.Reported, c.want)
 		}
 	}
 }
@@ -199,8 +205,9 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		name        string
 		incarnation raft.Incarnation
 		held        DiskState
-		older       bool
+		older       bool // the volume must be detected as an older copy
 	}{
+		// a has seen incarnation 5 of b, which acknowledged entry 40 in term 3.
 		{"the up-to-date volume", 6, DiskState{Incarnation: 5, Term: 3, Last: 40}, false},
 		{"an older incarnation", 4, DiskState{Incarnation: 3, Term: 3, Last: 40}, true},
 		{"the same incarnation again", 5, DiskState{Incarnation: 4, Term: 3, Last: 40}, true},
@@ -208,7 +215,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 		{"a lower term", 6, DiskState{Incarnation: 5, Term: 2, Last: 40}, true},
 		{"a shorter log", 6, DiskState{Incarnation: 5, Term: 3, Last: 39}, true},
 	} {
-		for _, dials := range []bool{true, false} {
+		for _, bDials := range []bool{true, false} {
 			a := startWithRecordOfB(t)
 
 			// b starts again on the case's volume.
@@ -222,7 +229,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 			again.setKnownAddresses(1, a.address)
 			from, to := again, a
-			if !dials {
+			if !bDials {
 				from, to = a, again
 			}
 
@@ -231,7 +238,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 				conn.Close()
 			}
 			if (err != nil) != c.older {
-				t.Errorf("%s, dials %v: the handshake returns %v, want failure %t", c.name, dials, err, c.older)
+				t.Errorf("%s, b dials %v: the handshake returns %v, want failure %t", c.name, bDials, err, c.older)
 			}
 
 			if c.older {
@@ -251,7 +258,7 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 				conn, _, err := right.connect(t.Context(), kindMessages, a.address, 1)
 				if err != nil {
-					t.Fatalf("%s, dials %v: connect from the current volume = %v, want nil", c.name, dials, err)
+					t.Fatalf("%s, b dials %v: connect from the current volume = %v, want nil", c.name, bDials, err)
 				}
 
 				conn.Close()

@@ -49,31 +49,50 @@ func TestPoll(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		report             raft.Report
-		verdicts           [2]raft.Verdict
-		theirs             raft.Membership
+		verdicts           [2]raft.Verdict // from members 2 and 3
+		theirs             raft.Membership // the membership in both answers
 		confirmed, refuted bool
 	}{
-		"both agree": {raft.ReportDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		"both agree": {
+			report:    raft.ReportDiverged,
+			verdicts:  [2]raft.Verdict{yes, yes},
+			theirs:    votersOf(1, 2, 3),
+			confirmed: true,
+		},
 		// A divergence is counted in member 1's own membership, so the other membership in this answer does not matter.
-		"one agrees":    {raft.ReportDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
-		"they disagree": {raft.ReportDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
+		"one agrees": {
+			report:   raft.ReportDiverged,
+			verdicts: [2]raft.Verdict{yes, unknown},
+			theirs:   votersOf(2),
+		},
+		"they disagree": {
+			report:   raft.ReportDiverged,
+			verdicts: [2]raft.Verdict{yes, no},
+			theirs:   votersOf(1, 2, 3),
+		},
 		"one denies": {
-			raft.ReportDiverged,
-			[2]raft.Verdict{unknown, no},
-			votersOf(1, 2, 3),
-			false,
-			true,
+			report:   raft.ReportDiverged,
+			verdicts: [2]raft.Verdict{unknown, no},
+			theirs:   votersOf(1, 2, 3),
+			refuted:  true,
 		},
-		"neither knows": {raft.ReportDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		"neither knows": {
+			report:   raft.ReportDiverged,
+			verdicts: [2]raft.Verdict{unknown, unknown},
+			theirs:   votersOf(1, 2, 3),
+		},
 		// A removal is counted in the membership from the answers, because member 1 may not know the current one.
-		"one of two remaining members": {
-			raft.ReportRemoved,
-			[2]raft.Verdict{yes, unknown},
-			votersOf(2, 3),
-			false,
-			false,
+		"one of two remaining members agrees": {
+			report:   raft.ReportRemoved,
+			verdicts: [2]raft.Verdict{yes, unknown},
+			theirs:   votersOf(2, 3),
 		},
-		"the only remaining member": {raft.ReportRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
+		"the only remaining member agrees": {
+			report:    raft.ReportRemoved,
+			verdicts:  [2]raft.Verdict{yes, unknown},
+			theirs:    votersOf(2),
+			confirmed: true,
+		},
 	} {
 		a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1}, nil)
 		for i, verdict := range c.verdicts {
