@@ -312,9 +312,8 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 		}
 
 		_, err := Open(disk, "data", "member-0", 0, seededRandom(1))
-		otherVersion := errors.Is(err, ErrForeign) && bad[versionOffset] != whole[versionOffset]
-		if !errors.Is(err, ErrCorrupt) && !otherVersion {
-			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt, or ErrForeign for another version", bad, err)
+		if !errors.Is(err, ErrCorrupt) {
+			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt", bad, err)
 		}
 		if !strings.Contains(err.Error(), "data/member/identity") {
 			t.Fatalf("Open error = %v, want it to contain the identity file's path", err)

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"errors"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -105,32 +106,54 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 	}
 }
 
-// Whichever disk operation of QuarantineStore fails, the damaged store is either still marked as damaged or already in
-// quarantine, and a second call completes the work. The number 12 exceeds the number of operations in a call.
-func TestInterruptedStoreQuarantineIsCompleted(t *testing.T) {
-	for after := range 12 {
+// The power fails at each disk operation of QuarantineStore in turn, and finally after the call has returned.
+func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
+	const maxOperations = 20
+	const crashesPerOperation = 20 // each crash loses a different part of what was not synced
+
+	for operations := range maxOperations {
 		disk, d := dirWithStore(t, "old")
 		if err := d.MarkStoreDamaged("block 3"); err != nil {
 			t.Fatal(err)
 		}
 
-		faulty := vfstest.NewFaulty(disk)
-		faulty.Set(vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errors.New("simulated disk failure")})
-		d.fs = faulty
-		_ = d.QuarantineStore()
-		d.fs = disk
+		d.fs = vfstest.NewFaulty(disk, vfstest.Rule{
+			Ops:   vfstest.OpChange,
+			After: operations,
+			Err:   errors.New("simulated power loss"),
+		})
+		err := d.QuarantineStore()
 
-		reason, damageErr := d.StoreDamage()
-		quarantined, listErr := d.HasQuarantinedStore()
-		if err := errors.Join(damageErr, listErr); err != nil {
-			t.Fatal(err)
+		for seed := range uint64(crashesPerOperation) {
+			crashed := disk.Crash(rand.New(rand.NewPCG(seed, seed)))
+			checkQuarantineIsCompleted(t, crashed, operations)
 		}
-		if reason == "" && !quarantined {
-			t.Fatalf("after %d operations the store is neither marked nor quarantined, want at least one", after)
+		if err == nil {
+			return
 		}
+	}
+	t.Fatalf("QuarantineStore needs more than %d disk operations", maxOperations)
+}
 
-		if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {
-			t.Fatalf("second QuarantineStore after %d operations: got %v, want the old store in quarantine", after, err)
-		}
+// checkQuarantineIsCompleted restarts a member on a crashed disk. The damaged store must still be marked as damaged, or
+// already be in quarantine, because the member would otherwise use it again. A second call must complete the work.
+func checkQuarantineIsCompleted(t *testing.T, disk *vfstest.Mem, operations int) {
+	t.Helper()
+	d := open(t, disk, "m0")
+
+	reason, damageErr := d.StoreDamage()
+	quarantined, listErr := d.HasQuarantinedStore()
+	if err := errors.Join(damageErr, listErr); err != nil {
+		t.Fatal(err)
+	}
+	if reason == "" && !quarantined {
+		t.Fatalf("after %d operations the store is neither marked nor quarantined, want at least one", operations)
+	}
+
+	if err := d.QuarantineStore(); err != nil {
+		t.Fatalf("second QuarantineStore after %d operations: error = %v, want nil", operations, err)
+	}
+	if got := quarantinedContent(t, disk); got != "old" {
+		t.Fatalf("quarantined store after %d operations = %q, want \"old\"", operations, got)
 	}
 }
