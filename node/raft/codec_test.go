@@ -153,7 +153,7 @@ func TestInvalidMembershipsAreRejected(t *testing.T) {
 		"too many URLs": {
 			Members: []Member{{ID: 1, Suffrage: SuffrageVoter, ClientURLs: make([]string, maxClientURLs+1)}},
 		},
-		"too many members": {Members: make([]Member, maxMembers+1)},
+		"too many members": voters(maxMembers + 1),
 	} {
 		if err := m.Check(); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: error %v, want %v", name, err, ErrMalformed)

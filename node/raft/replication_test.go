@@ -110,7 +110,7 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 		"past the end of the log": {
 			span: Span{Prev: Position{1, 1}, Entries: commands(1, slices.Repeat([]Term{1}, 9)...)},
 		},
-		"for an unknown member":      {unknownPeer: true},
+		"for an unknown member":      {span: Span{Prev: Position{1, 1}, Entries: entries}, unknownPeer: true},
 		"while a probe is in flight": {span: Span{Prev: Position{1, 1}, Entries: entries}, probeSent: true},
 	} {
 		h := leaderWithTrimmedLog(t)
