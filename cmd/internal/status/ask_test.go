@@ -38,26 +38,35 @@ func statusOutput(t *testing.T, endpoints Endpoints) string {
 // the verdict must depend on the first member's report and on whether the user specified the endpoints.
 func TestDiscoverWithRefusedConnections(t *testing.T) {
 	loseQuorum := func(r *admin.Status) { r.Quorate = false }
-	tests := []struct {
-		want      string // a part of the output
-		isDefault bool   // the endpoints are the defaults, not the user's choice
-		change    func(*admin.Status)
+	tests := map[string]struct {
+		change           func(*admin.Status)
+		defaultEndpoints bool
+		wantText         string // a part of the output
 	}{
-		// The leader a is in contact with b and c, so the refusals must not count as failures.
-		{"Available\n", false, func(*admin.Status) {}},
-
-		// A follower cannot tell whether b is up.
-		{"b       voter  unknown", false, func(r *admin.Status) { r.Role = admin.RoleFollower }},
-
-		// The leader confirms that b has failed.
-		{"another failure would stop it", false, func(r *admin.Status) { r.Progress[0].Active = false }},
-
-		// Without a quorum at a, refusals prove an outage only at endpoints that the user has specified.
-		{"Unavailable", false, loseQuorum},
-		{"Unknown", true, loseQuorum},
+		"the leader is in contact with b and c, so they have not failed": {
+			change:   func(*admin.Status) {},
+			wantText: "Available\n",
+		},
+		"a follower cannot tell whether b is up": {
+			change:   func(r *admin.Status) { r.Role = admin.RoleFollower },
+			wantText: "b       voter  unknown",
+		},
+		"the leader confirms that b has failed": {
+			change:   func(r *admin.Status) { r.Progress[0].Active = false },
+			wantText: "another failure would stop it",
+		},
+		"without a quorum, refusals at specified endpoints prove an outage": {
+			change:   loseQuorum,
+			wantText: "Unavailable",
+		},
+		"without a quorum, refusals at default endpoints prove nothing": {
+			change:           loseQuorum,
+			defaultEndpoints: true,
+			wantText:         "Unknown",
+		},
 	}
 
-	for _, test := range tests {
+	for name, test := range tests {
 		// healthy returns the report of a, the leader of a healthy cluster with the members a, b and c.
 		_, report := healthy()
 		test.change(report)
@@ -68,9 +77,9 @@ func TestDiscoverWithRefusedConnections(t *testing.T) {
 		b.Close()
 		c.Close()
 
-		text := statusOutput(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.isDefault})
-		if !strings.Contains(text, test.want) {
-			t.Errorf("status output:\n%s\nwant it to contain %q", text, test.want)
+		text := statusOutput(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.defaultEndpoints})
+		if !strings.Contains(text, test.wantText) {
+			t.Errorf("%s: status output:\n%s\nwant it to contain %q", name, text, test.wantText)
 		}
 	}
 }
@@ -114,20 +123,24 @@ func TestDiscoverWithEndpointOutsideCluster(t *testing.T) {
 	stopped := serveReport(t, nil)
 	stopped.Close()
 
+	const (
+		specified = false
+		defaults  = true
+	)
 	for _, test := range []struct {
 		urls      []string
 		isDefault bool
 		want      string // a regular expression for the last line of the output
 	}{
-		{[]string{one, other}, false, `warning .* belongs to another cluster.*`},
-		{[]string{one, other}, true, `warning .* belongs to another cluster.*`},
-		{[]string{one, empty}, false, `warning .* is not a member of this cluster.*`},
-		{[]string{one, stopped.URL}, false, `warning .* connection refused.*`},
+		{[]string{one, other}, specified, `warning .* belongs to another cluster.*`},
+		{[]string{one, other}, defaults, `warning .* belongs to another cluster.*`},
+		{[]string{one, empty}, specified, `warning .* is not a member of this cluster.*`},
+		{[]string{one, stopped.URL}, specified, `warning .* connection refused.*`},
 
 		// An unused default endpoint is not a problem: the output ends with the member table. If the first default
 		// endpoint is the unused one, a note says where the cluster was found.
-		{[]string{one, stopped.URL}, true, `a +leader .*`},
-		{[]string{stopped.URL, one}, true, `note .* was found at ` + one + `.*`},
+		{[]string{one, stopped.URL}, defaults, `a +leader .*`},
+		{[]string{stopped.URL, one}, defaults, `note .* was found at ` + one + `.*`},
 	} {
 		text := statusOutput(t, Endpoints{URLs: test.urls, Default: test.isDefault})
 		if !regexp.MustCompile(test.want + `\n$`).MatchString(text) {

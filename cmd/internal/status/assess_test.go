@@ -60,144 +60,297 @@ func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 	}
 }
 
-// Each case changes the reports of a healthy cluster, and checks the printed status and the exit code. l is the report
-// of the leader, a. l.Progress[1] is the leader's view of c, and c.Members[2] holds c's own report.
-func TestAssess(t *testing.T) {
-	tests := []struct {
-		want   string // a part of the output
-		exit   error
-		change func(c *Cluster, leader *admin.Status)
-	}{
-		{"survives 1 failure", nil, func(*Cluster, *admin.Status) {}},
-		{"c: it has not caught up", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Progress[1].Caught = false }},
-		{"c: the leader gets no replies", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Progress[1].Active = false
-		}},
+// assessCase changes the cluster that healthy returns, and specifies the resulting status. The cluster's Members hold
+// the reports of a, b and c, in that order. The leader's Progress holds its own view of b and c.
+type assessCase struct {
+	change   func(c *Cluster, leader *admin.Status)
+	wantText string // a part of the output
+	wantExit error  // nil for exit code 0
+}
 
-		// Low disk space and alarms block writes for all clients.
-		{"puts are rejected", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
-		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
-		{"for deletes by root", ExitFailed, func(_ *Cluster, l *admin.Status) {
-			l.NoSpace = true
-			l.Disk = &admin.Disk{Out: true}
-		}},
-		{"cluster has taken over", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
-		{"NOSPACE: clear it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
-		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
+// runAssessCases checks the printed status and the exit code of each case. It also checks that every warning and
+// failure refers to an existing runbook.
+func runAssessCases(t *testing.T, cases map[string]assessCase) {
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			c, leader := healthy()
+			test.change(c, leader)
+			c.Assess()
 
-		// Unhealthy members cause a warning as long as the cluster serves clients.
-		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			freezeDisk(c.Members[2])
-		}},
-		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) }},
-		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
-			freezeDisk(c.Members[1])
-			freezeDisk(c.Members[2])
-		}},
-		{"a: it is unhealthy (Lagging): slow", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			for _, m := range c.Members {
-				m.Report.Leader = "a"
-				m.Report.Quorate = false
-				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "slow"}
+			var text strings.Builder
+			c.Write(&text)
+			if !strings.Contains(text.String(), test.wantText) {
+				t.Errorf("status output:\n%s\nwant it to contain %q", &text, test.wantText)
 			}
-		}},
-		{"a: it is unhealthy (NoLeader): DNS", ExitFailed, func(c *Cluster, _ *admin.Status) {
-			for _, m := range c.Members {
-				m.Report.Quorate = false
-				m.Report.Ready = false
-				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "DNS"}
+			if got := Exit(c); !errors.Is(got, test.wantExit) {
+				t.Errorf("Exit = %v, want %v; output:\n%s", got, test.wantExit, &text)
 			}
-		}},
 
-		// Obstacle is the reason why the leader cannot connect to a member.
-		{"joined the cluster: the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
-			c.Members[2].Report.State = admin.StateUnjoined
-			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
-		}},
-		{"c: the leader cannot connect to it (DNS)", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
-		}},
-		{"c: it was added, but the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
-			c.Members[2] = Member{Name: "c", ID: "c", NoAnswerReason: "no answer"}
-			l.Membership.Members[2].Suffrage = admin.SuffrageLearner
-			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
-		}},
-
-		// The members' checksums differ at index 7.
-		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
-
-		// A disk is "filling" below twice LowBytes. Once it is low, it must reach RecoveryBytes again.
-		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
-		}},
-		{"110 B are free, and puts are accepted again at 125 B", ExitFailed, func(_ *Cluster, l *admin.Status) {
-			l.NoSpace = true
-			l.Disk = &admin.Disk{FreeBytes: 110, LowBytes: 100, RecoveryBytes: 125, Low: true}
-		}},
-		{"90 B are free, and the disk recovers at 125 B", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			c.Members[2].Report.Disk = &admin.Disk{FreeBytes: 90, LowBytes: 100, RecoveryBytes: 125, Low: true}
-		}},
-
-		// Problems with the archive and with certificates.
-		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Archive = &admin.Archive{Problem: "denied"}
-		}},
-		{"could not prune the archive: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Archive = &admin.Archive{PruneProblem: "denied"}
-		}},
-		{"specify the branch", ExitWarning, func(_ *Cluster, l *admin.Status) {
-			l.Archive = &admin.Archive{RestoreProblem: "specify the branch"}
-		}},
-		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
-		{"a: renew it", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Expiring: "renew it"} }},
-		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {
-			// Joint consensus: the new configuration has two voters.
-			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing
-		}},
-
-		// Members that do not respond to the command may still be working.
-		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
-		}},
-		{"Unknown: no member has confirmed", ExitUnknown, func(c *Cluster, _ *admin.Status) {
-			c.Members[0] = Member{Name: "a", NoAnswerReason: "timeout"}
-			c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
-			c.Members[2].Report.Quorate = false
-		}},
-
-		// An unfinalized upgrade is only a note, which ends with the caller's text about the rollback.
-		{"is 0.2, and it is too late", nil, func(c *Cluster, l *admin.Status) {
-			l.ClusterVersion = "0.2"
-			c.Rollback = "it is too late"
-		}},
-		{"Unavailable: none of the reachable members has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
-			l.ClusterID = "2" // its quorum belongs to another cluster
-			c.Members[1].Report.Quorate = false
-			c.Members[2].Report.Quorate = false
-		}},
+			for _, check := range c.Checks {
+				if check.Result.rank() >= Warning.rank() && !slices.Contains(api.Runbooks(), check.Runbook) {
+					t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
+				}
+			}
+		})
 	}
+}
 
-	for _, test := range tests {
-		c, leader := healthy()
-		test.change(c, leader)
-		c.Assess()
+func TestAssessQuorum(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"three healthy voters": {
+			change:   func(*Cluster, *admin.Status) {},
+			wantText: "survives 1 failure",
+		},
+		"a joint configuration leads to two voters": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Membership.Members[2].Suffrage = admin.SuffrageOutgoing
+			},
+			wantText: "another failure would stop it",
+		},
+		"a follower responds only to the leader": {
+			change: func(c *Cluster, _ *admin.Status) {
+				c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
+			},
+			wantText: "b: timeout; it has recently answered the leader",
+			wantExit: ExitWarning,
+		},
+		"only a follower without a quorum responds": {
+			change: func(c *Cluster, _ *admin.Status) {
+				c.Members[0] = Member{Name: "a", NoAnswerReason: "timeout"}
+				c.Members[1] = Member{Name: "b", NoAnswerReason: "timeout"}
+				c.Members[2].Report.Quorate = false
+			},
+			wantText: "Unknown: no member has confirmed",
+			wantExit: ExitUnknown,
+		},
+		"the only member with a quorum belongs to another cluster": {
+			change: func(c *Cluster, leader *admin.Status) {
+				leader.ClusterID = "2" // its quorum belongs to another cluster
+				c.Members[1].Report.Quorate = false
+				c.Members[2].Report.Quorate = false
+			},
+			wantText: "Unavailable: none of the reachable members has a quorum",
+			wantExit: ExitFailed,
+		},
+	})
+}
 
-		var text strings.Builder
-		c.Write(&text)
-		if !strings.Contains(text.String(), test.want) {
-			t.Errorf("status output:\n%s\nwant it to contain %q", &text, test.want)
-		}
-		if got := Exit(c); !errors.Is(got, test.exit) {
-			t.Errorf("case %q: Exit = %v, want %v; output:\n%s", test.want, got, test.exit, &text)
-		}
+// Obstacle is the reason why the leader cannot connect to a member.
+func TestAssessReplication(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"a follower lags": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Progress[1].Caught = false },
+			wantText: "c: it has not caught up",
+			wantExit: ExitWarning,
+		},
+		"a follower does not reply to the leader": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Progress[1].Active = false
+			},
+			wantText: "c: the leader gets no replies",
+			wantExit: ExitWarning,
+		},
+		"the leader cannot connect to a follower": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+			},
+			wantText: "c: the leader cannot connect to it (DNS)",
+			wantExit: ExitWarning,
+		},
+		"the leader cannot connect to a member that has not joined": {
+			change: func(c *Cluster, leader *admin.Status) {
+				c.Members[2].Report.State = admin.StateUnjoined
+				leader.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+			},
+			wantText: "joined the cluster: the leader cannot connect to it (DNS)",
+			wantExit: ExitWarning,
+		},
+		"neither the leader nor the command reaches a learner": {
+			change: func(c *Cluster, leader *admin.Status) {
+				c.Members[2] = Member{Name: "c", ID: "c", NoAnswerReason: "no answer"}
+				leader.Membership.Members[2].Suffrage = admin.SuffrageLearner
+				leader.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+			},
+			wantText: "c: it was added, but the leader cannot connect to it (DNS)",
+			wantExit: ExitWarning,
+		},
+		"the checksums of the members differ at index 7": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Suspected = 7 },
+			wantText: "no majority agrees",
+			wantExit: ExitWarning,
+		},
+	})
+}
 
-		// Every warning and failure must refer to an existing runbook.
-		for _, check := range c.Checks {
-			if check.Result.rank() >= Warning.rank() && !slices.Contains(api.Runbooks(), check.Runbook) {
-				t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
-			}
-		}
-	}
+// Unhealthy members cause only a warning as long as the cluster serves clients.
+func TestAssessUnhealthyMembers(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"one frozen disk is reported with its cause": {
+			change: func(c *Cluster, _ *admin.Status) {
+				freezeDisk(c.Members[2])
+			},
+			wantText: "c: it is unhealthy (Disk): frozen",
+			wantExit: ExitWarning,
+		},
+		"one frozen disk uses up the failure tolerance": {
+			change:   func(c *Cluster, _ *admin.Status) { freezeDisk(c.Members[2]) },
+			wantText: "another failure would stop it",
+			wantExit: ExitWarning,
+		},
+		"two frozen disks stop the cluster": {
+			change: func(c *Cluster, _ *admin.Status) {
+				freezeDisk(c.Members[1])
+				freezeDisk(c.Members[2])
+			},
+			wantText: "Unavailable: too few voters can write",
+			wantExit: ExitFailed,
+		},
+		"all members lag, but have a leader": {
+			change: func(c *Cluster, _ *admin.Status) {
+				for _, m := range c.Members {
+					m.Report.Leader = "a"
+					m.Report.Quorate = false
+					m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "slow"}
+				}
+			},
+			wantText: "a: it is unhealthy (Lagging): slow",
+			wantExit: ExitWarning,
+		},
+		"no member has a leader": {
+			change: func(c *Cluster, _ *admin.Status) {
+				for _, m := range c.Members {
+					m.Report.Quorate = false
+					m.Report.Ready = false
+					m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "DNS"}
+				}
+			},
+			wantText: "a: it is unhealthy (NoLeader): DNS",
+			wantExit: ExitFailed,
+		},
+	})
+}
+
+// A disk is "filling" below twice LowBytes. Once it is low, it must reach RecoveryBytes again. NoSpace means that the
+// cluster rejects puts, which is a failure because it affects all clients.
+func TestAssessDiskSpace(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"a filling disk": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
+			},
+			wantText: "a: its disk is filling",
+			wantExit: ExitWarning,
+		},
+		"a low disk on a follower while puts are accepted": {
+			change: func(c *Cluster, _ *admin.Status) {
+				c.Members[2].Report.Disk = &admin.Disk{FreeBytes: 90, LowBytes: 100, RecoveryBytes: 125, Low: true}
+			},
+			wantText: "90 B are free, and the disk recovers at 125 B",
+			wantExit: ExitWarning,
+		},
+		"NoSpace is reported as a failed check": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.NoSpace = true },
+			wantText: "puts are rejected",
+			wantExit: ExitFailed,
+		},
+		"NoSpace limits the verdict": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.NoSpace = true },
+			wantText: "Available: only for reads",
+			wantExit: ExitFailed,
+		},
+		"NoSpace lasts until the disk has recovered": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.NoSpace = true
+				leader.Disk = &admin.Disk{FreeBytes: 110, LowBytes: 100, RecoveryBytes: 125, Low: true}
+			},
+			wantText: "110 B are free, and puts are accepted again at 125 B",
+			wantExit: ExitFailed,
+		},
+		"a full disk also limits deletes": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.NoSpace = true
+				leader.Disk = &admin.Disk{Out: true}
+			},
+			wantText: "for deletes by root",
+			wantExit: ExitFailed,
+		},
+	})
+}
+
+// An alarm blocks writes. A migration freezes its source cluster with the CORRUPT alarm, so disarming that alarm
+// without checking could leave two clusters that accept writes.
+func TestAssessAlarms(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"NOSPACE can simply be cleared": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Alarms = []string{"NOSPACE"} },
+			wantText: "NOSPACE: clear it with",
+			wantExit: ExitFailed,
+		},
+		"CORRUPT warns of a migration": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Alarms = []string{"CORRUPT"} },
+			wantText: "cluster has taken over",
+			wantExit: ExitFailed,
+		},
+		"CORRUPT also explains how to clear it": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Alarms = []string{"CORRUPT"} },
+			wantText: "etcdctl alarm disarm",
+			wantExit: ExitFailed,
+		},
+	})
+}
+
+func TestAssessArchive(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"the leader cannot archive": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Archive = &admin.Archive{Problem: "denied"}
+			},
+			wantText: "a cannot archive changes: denied",
+			wantExit: ExitWarning,
+		},
+		"the leader cannot prune": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Archive = &admin.Archive{PruneProblem: "denied"}
+			},
+			wantText: "could not prune the archive: denied",
+			wantExit: ExitWarning,
+		},
+		"a restore would have a problem": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Archive = &admin.Archive{RestoreProblem: "specify the branch"}
+			},
+			wantText: "specify the branch",
+			wantExit: ExitWarning,
+		},
+	})
+}
+
+func TestAssessCertificates(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"a key is invalid": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.TLS = &admin.TLS{Problem: "bad key"} },
+			wantText: "a: bad key",
+			wantExit: ExitWarning,
+		},
+		"a certificate expires soon": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.TLS = &admin.TLS{Expiring: "renew it"} },
+			wantText: "a: renew it",
+			wantExit: ExitWarning,
+		},
+	})
+}
+
+// An unfinalized upgrade is only a note, which ends with the caller's text about the rollback.
+func TestAssessUpgrade(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"the cluster version has not been raised": {
+			change: func(c *Cluster, leader *admin.Status) {
+				leader.ClusterVersion = "0.2"
+				c.Rollback = "it is too late"
+			},
+			wantText: "is 0.2, and it is too late",
+		},
+	})
 }
 
 func TestRunbookNamesMatchAPI(t *testing.T) {
