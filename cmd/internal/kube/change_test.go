@@ -32,38 +32,60 @@ func TestReplaceAnnotatesMemberID(t *testing.T) {
 // cluster's only schedule, or else to spec.backup. The schedule "a" writes to the claim "of-a". Schedules of other
 // clusters must be ignored.
 func TestBackupTarget(t *testing.T) {
-	tests := []struct {
+	const (
+		specBackup = "spec.backup" // the RaftBackup has no target of its own
+		rejected   = "an error"
+	)
+	tests := map[string]struct {
 		schedules []string
 		options   BackupOptions
-		want      string // the target claim, "inherited" for spec.backup, or "" for an error
+		want      string // the target claim, specBackup or rejected
 	}{
-		{nil, BackupOptions{}, "inherited"},
-		{nil, BackupOptions{Schedule: "a"}, ""},
-		{[]string{"a"}, BackupOptions{}, "of-a"},
-		{[]string{"a"}, BackupOptions{Claim: "own"}, "own"},
-		{[]string{"a", "b"}, BackupOptions{}, ""},
-		{[]string{"a", "b"}, BackupOptions{Schedule: "b"}, "of-b"},
+		"no schedule": {
+			want: specBackup,
+		},
+		"the specified schedule does not exist": {
+			options: BackupOptions{Schedule: "a"},
+			want:    rejected,
+		},
+		"one schedule": {
+			schedules: []string{"a"},
+			want:      "of-a",
+		},
+		"a specified claim overrides the schedule": {
+			schedules: []string{"a"},
+			options:   BackupOptions{Claim: "own"},
+			want:      "own",
+		},
+		"two schedules are ambiguous": {
+			schedules: []string{"a", "b"},
+			want:      rejected,
+		},
+		"one of two schedules is specified": {
+			schedules: []string{"a", "b"},
+			options:   BackupOptions{Schedule: "b"},
+			want:      "of-b",
+		},
 	}
 
-	for _, test := range tests {
+	for name, test := range tests {
 		w := newFakeKube()
 		w.cluster.Spec.Backup = &api.BackupSpec{}
 		w.addSchedule("foreign", "of-another-cluster").Spec.Backup.ClusterName = "other"
-		for _, name := range test.schedules {
-			w.addSchedule(name, "of-"+name)
+		for _, schedule := range test.schedules {
+			w.addSchedule(schedule, "of-"+schedule)
 		}
 
-		got := ""
+		got := rejected
 		backup, err := w.open(t).CreateBackup(t.Context(), test.options, time.Now())
 		switch {
 		case err == nil && backup.Spec.Target == nil:
-			got = "inherited"
+			got = specBackup
 		case err == nil:
 			got = string(backup.Spec.Target.Volume.ClaimName)
 		}
 		if got != test.want {
-			t.Errorf("schedules %q, options %+v: target = %q (error: %v), want %q",
-				test.schedules, test.options, got, err, test.want)
+			t.Errorf("%s: target = %q (error: %v), want %q", name, got, err, test.want)
 		}
 	}
 }

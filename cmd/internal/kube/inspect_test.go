@@ -86,145 +86,295 @@ func TestVerdictWhenPodsCannotBeListed(t *testing.T) {
 	}
 }
 
-// Each case changes the healthy cluster, and checks the status output and exit code for a user who may not read Secrets
-// and therefore cannot query the members.
-func TestStatusForUserWithViewRole(t *testing.T) {
-	tests := []struct {
-		want   string // a regular expression that the output must match
-		exit   error
-		change func(*fakeKube)
-	}{
-		{`note +the members were not queried: .* get the Secret demo-metrics`, nil, func(*fakeKube) {}},
+// statusCase changes the healthy cluster, and specifies the resulting status.
+type statusCase struct {
+	change   func(*fakeKube)
+	wantText string // a regular expression that the output must match
+	wantExit error  // nil for exit code 0, which also means that there is no warning
+}
 
-		// As nodes fail, the verdict follows the readiness of the Pods, even though the operator still reports
-		// Available.
-		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
-			status.ExitWarning, func(w *fakeKube) { w.loseNode(1) }},
-		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *fakeKube) {
-			w.loseNode(1)
-			w.loseNode(2)
-		}},
-		{`(?s)Unavailable: 0 of 3 members are ready.*still reports Available`, status.ExitFailed, func(w *fakeKube) {
-			w.loseNode(0)
-			w.loseNode(1)
-			w.loseNode(2)
-		}},
-		{`failed +Unavailable: Restoring \(according to the operator\)\n`, status.ExitFailed, func(w *fakeKube) {
-			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
-			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
-		}},
+// runStatusCases checks the output and the exit code of each case, and that the output refers only to existing
+// runbooks. The user has the "view" role, which cannot read Secrets and therefore cannot query the members, so the
+// status depends only on Kubernetes objects.
+func runStatusCases(t *testing.T, cases map[string]statusCase) {
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeKube()
+			w.viewer = true
+			test.change(w)
+			s := w.open(t).Inspect(t.Context(), nil)
 
-		// During an upgrade, the output explains until when a rollback is possible.
-		{`roll back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *fakeKube) {
-			w.addUpgrade().FinalizationTime = metav1.Unix(24*3600, 0)
-		}},
-		{`is not scheduled yet`, nil, func(w *fakeKube) { w.addUpgrade() }},
-		{`still roll back, because it is too new`, nil, func(w *fakeKube) { w.addUpgrade().Problem = "it is too new" }},
-		{`can no longer roll back`, nil, func(w *fakeKube) { w.addUpgrade().Finalizing = true }},
-		{`at any moment`, nil, func(w *fakeKube) {
-			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.addUpgrade().TargetVersion}
-		}},
-		{`until you run kubectl raft finalize-upgrade -n default demo`, nil, func(w *fakeKube) {
-			w.addUpgrade()
-			w.cluster.Spec.AutoFinalize.Enabled = new(false)
-		}},
-
-		// The archive and its pruning. addPrunedArchive adds an archive at revision 7 with a schedule that prunes it,
-		// and returns the schedule's spec. A case that wants only "Available" checks, by its exit code, that there is
-		// no warning.
-		{`Available`, nil, func(w *fakeKube) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
-		{`could not prune the archive: denied`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.Spec.Backup = &api.BackupSpec{}
-			w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
-		}},
-		{`has its own base backup; no RaftBackup is complete`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
-		{`revision 7\n`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
-		{`revision 7; a restore replays up to 3.0 MiB`, nil, func(w *fakeKube) {
-			w.addPrunedArchive()
-			w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
-		}},
-
-		// A schedule does not prune the archive if it is deleted, is suspended, keeps everything, or writes elsewhere.
-		// Different credentials for the same location make no difference.
-		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
-			w.addPrunedArchive()
-			w.others = nil // the schedule is deleted
-		}},
-		{`grows without limit`, status.ExitWarning, func(w *fakeKube) { w.addPrunedArchive().Suspend = true }},
-		{`grows without limit`, status.ExitWarning, func(w *fakeKube) { w.addPrunedArchive().Keep.Count = 0 }},
-		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
-			w.addPrunedArchive().Backup.Target = &api.Location{S3: &api.S3Location{Bucket: "other"}}
-		}},
-		{`grows without limit`, status.ExitWarning, func(w *fakeKube) {
-			w.addPrunedArchiveInAzure().StorageAccount = "other"
-		}},
-		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchiveInAzure().CredentialsSecretName = "other" }},
-		{`Available`, nil, func(w *fakeKube) { w.addPrunedArchive() }},
-
-		// Doubts about restored data are only notes.
-		{`note +.*restored without verifying signatures`, nil, func(w *fakeKube) {
-			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
-		}},
-		{`note +.*the restored backup b was salvaged`, nil, func(w *fakeKube) {
-			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, Salvage: "backup b was salvaged"}
-		}},
-
-		// Problems with Pods, the operator, certificates and schedules.
-		{`demo-0: it has no Pod`, status.ExitWarning, func(w *fakeKube) { w.pods = w.pods[1:] }},
-		{`no operator Pod is ready`, status.ExitWarning, func(w *fakeKube) { w.loseNode(operatorPod) }},
-		{`no operator in namespace mistyped`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "mistyped"}
-		}},
-		{`being deleted.*example.com/hold`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.DeletionTimestamp = new(metav1.Now())
-			w.cluster.Finalizers = []string{"example.com/hold"}
-		}},
-		{`no operator Pod is ready in namespace uninstalled`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.Status.OperatorNamespace = "uninstalled"
-		}},
-		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.Status.TLS.CertificateExpirationTime = new(metav1.NewTime(time.Now().Add(-time.Hour)))
-		}},
-		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *fakeKube) {
-			failed := metav1.Condition{Type: api.ScheduleBackingUp, Status: metav1.ConditionFalse, Message: "denied"}
-			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
-		}},
-
-		// If a condition's message is truncated, the full text comes from status.details.
-		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *fakeKube) {
-			w.cluster.Status.Details = []api.ConditionDetails{
-				{Types: []string{api.ConditionStalled}, Message: "the whole text"},
+			var text strings.Builder
+			s.Write(&text)
+			if !regexp.MustCompile(test.wantText).MatchString(text.String()) {
+				t.Errorf("status output:\n%s\nwant a match for %#q", &text, test.wantText)
 			}
-			w.cluster.Status.Conditions = append(w.cluster.Status.Conditions, metav1.Condition{
-				Type:    api.ConditionStalled,
-				Status:  metav1.ConditionTrue,
-				Reason:  api.ReasonInvalidSpec,
-				Message: "the whole" + api.DetailsMarker + api.RunbookMarker + api.ReasonInvalidSpec,
-			})
-		}},
-	}
-
-	for _, test := range tests {
-		w := newFakeKube()
-		w.viewer = true
-		test.change(w)
-		s := w.open(t).Inspect(t.Context(), nil)
-
-		var text strings.Builder
-		s.Write(&text)
-		if !regexp.MustCompile(test.want).MatchString(text.String()) {
-			t.Errorf("status output:\n%s\nwant a match for %#q", &text, test.want)
-		}
-		if got := status.Exit(s); !errors.Is(got, test.exit) {
-			t.Errorf("case %#q: Exit = %v, want %v; output:\n%s", test.want, got, test.exit, &text)
-		}
-
-		for _, check := range s.Checks {
-			if check.Runbook != "" && !slices.Contains(api.Runbooks(), check.Runbook) {
-				t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
+			if got := status.Exit(s); !errors.Is(got, test.wantExit) {
+				t.Errorf("Exit = %v, want %v; output:\n%s", got, test.wantExit, &text)
 			}
-		}
+
+			for _, check := range s.Checks {
+				if check.Runbook != "" && !slices.Contains(api.Runbooks(), check.Runbook) {
+					t.Errorf("check %q: runbook = %q, want one from api.Runbooks", check.Message, check.Runbook)
+				}
+			}
+		})
 	}
+}
+
+// As nodes fail, the verdict follows the readiness of the Pods, even though the operator still reports Available.
+func TestStatusVerdictForUserWithViewRole(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"a note explains why the members were not queried": {
+			change:   func(*fakeKube) {},
+			wantText: `note +the members were not queried: .* get the Secret demo-metrics`,
+		},
+		"one node is lost": {
+			change:   func(w *fakeKube) { w.loseNode(1) },
+			wantText: `(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
+			wantExit: status.ExitWarning,
+		},
+		"two nodes are lost": {
+			change: func(w *fakeKube) {
+				w.loseNode(1)
+				w.loseNode(2)
+			},
+			wantText: `unknown +Unknown: 1 of 3 members are ready`,
+			wantExit: status.ExitUnknown,
+		},
+		"all nodes are lost": {
+			change: func(w *fakeKube) {
+				w.loseNode(0)
+				w.loseNode(1)
+				w.loseNode(2)
+			},
+			wantText: `(?s)Unavailable: 0 of 3 members are ready.*still reports Available`,
+			wantExit: status.ExitFailed,
+		},
+		"the Pods are ready, but the operator reports a restore": {
+			change: func(w *fakeKube) {
+				available := meta.FindStatusCondition(w.cluster.Status.Conditions, api.ConditionAvailable)
+				available.Status = metav1.ConditionFalse
+				available.Reason = api.ReasonRestoring
+			},
+			wantText: `failed +Unavailable: Restoring \(according to the operator\)\n`,
+			wantExit: status.ExitFailed,
+		},
+	})
+}
+
+// During an upgrade, the output explains until when a rollback is possible.
+func TestStatusOfUpgrade(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"finalization is scheduled": {
+			change: func(w *fakeKube) {
+				w.addUpgrade().FinalizationTime = metav1.Unix(24*3600, 0)
+			},
+			wantText: `roll back until the operator finalizes it, which is due at 1970-01-02T`,
+		},
+		"finalization has no time yet": {
+			change:   func(w *fakeKube) { w.addUpgrade() },
+			wantText: `is not scheduled yet`,
+		},
+		"a problem prevents finalization": {
+			change:   func(w *fakeKube) { w.addUpgrade().Problem = "it is too new" },
+			wantText: `still roll back, because it is too new`,
+		},
+		"finalization has begun": {
+			change:   func(w *fakeKube) { w.addUpgrade().Finalizing = true },
+			wantText: `can no longer roll back`,
+		},
+		"the user has requested finalization": {
+			change: func(w *fakeKube) {
+				w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.addUpgrade().TargetVersion}
+			},
+			wantText: `at any moment`,
+		},
+		"automatic finalization is disabled": {
+			change: func(w *fakeKube) {
+				w.addUpgrade()
+				w.cluster.Spec.AutoFinalize.Enabled = new(false)
+			},
+			wantText: `until you run kubectl raft finalize-upgrade -n default demo`,
+		},
+	})
+}
+
+// addPrunedArchive adds an archive at revision 7, and a schedule that prunes it.
+func TestStatusOfArchive(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"an archive without a status causes no warning": {
+			change:   func(w *fakeKube) { w.cluster.Spec.Backup = &api.BackupSpec{} },
+			wantText: `Available`,
+		},
+		"pruning has failed": {
+			change: func(w *fakeKube) {
+				w.cluster.Spec.Backup = &api.BackupSpec{}
+				w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
+			},
+			wantText: `could not prune the archive: denied`,
+			wantExit: status.ExitWarning,
+		},
+		"a restore needs no RaftBackup": {
+			change:   func(w *fakeKube) { w.addPrunedArchive() },
+			wantText: `has its own base backup; no RaftBackup is complete`,
+		},
+		"the replay size is unknown": {
+			change:   func(w *fakeKube) { w.addPrunedArchive() },
+			wantText: `revision 7\n`,
+		},
+		"the replay size is known": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchive()
+				w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
+			},
+			wantText: `revision 7; a restore replays up to 3.0 MiB`,
+		},
+	})
+}
+
+// A schedule prunes the archive only if it runs, limits the number of backups, and writes to the archive's location.
+// addPrunedArchive returns the spec of such a schedule, and addPrunedArchiveInAzure returns its target.
+func TestStatusWarnsIfNoSchedulePrunesTheArchive(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"the schedule prunes the archive": {
+			change:   func(w *fakeKube) { w.addPrunedArchive() },
+			wantText: `Available`,
+		},
+		"the schedule has other credentials for the same location": {
+			change:   func(w *fakeKube) { w.addPrunedArchiveInAzure().CredentialsSecretName = "other" },
+			wantText: `Available`,
+		},
+		"the schedule is deleted": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchive()
+				w.others = nil
+			},
+			wantText: `grows without limit`,
+			wantExit: status.ExitWarning,
+		},
+		"the schedule is suspended": {
+			change:   func(w *fakeKube) { w.addPrunedArchive().Suspend = true },
+			wantText: `grows without limit`,
+			wantExit: status.ExitWarning,
+		},
+		"the schedule keeps all backups": {
+			change:   func(w *fakeKube) { w.addPrunedArchive().Keep.Count = 0 },
+			wantText: `grows without limit`,
+			wantExit: status.ExitWarning,
+		},
+		"the schedule writes to another bucket": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchive().Backup.Target = &api.Location{S3: &api.S3Location{Bucket: "other"}}
+			},
+			wantText: `grows without limit`,
+			wantExit: status.ExitWarning,
+		},
+		"the schedule writes to another storage account": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchiveInAzure().StorageAccount = "other"
+			},
+			wantText: `grows without limit`,
+			wantExit: status.ExitWarning,
+		},
+	})
+}
+
+// Doubts about restored data are only notes, and do not change the exit code.
+func TestStatusOfRestoredData(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"the signatures were not verified": {
+			change: func(w *fakeKube) {
+				w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
+			},
+			wantText: `note +.*restored without verifying signatures`,
+		},
+		"the backup was salvaged": {
+			change: func(w *fakeKube) {
+				w.cluster.Status.Restore = &api.RestoreStatus{
+					Phase:   api.PhaseComplete,
+					Salvage: "backup b was salvaged",
+				}
+			},
+			wantText: `note +.*the restored backup b was salvaged`,
+		},
+	})
+}
+
+func TestStatusWarnsOfMissingOperator(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"the operator's node is lost": {
+			change:   func(w *fakeKube) { w.loseNode(operatorPod) },
+			wantText: `no operator Pod is ready`,
+			wantExit: status.ExitWarning,
+		},
+		"the annotation specifies a namespace without an operator": {
+			change: func(w *fakeKube) {
+				w.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "mistyped"}
+			},
+			wantText: `no operator in namespace mistyped`,
+			wantExit: status.ExitWarning,
+		},
+		"the operator that managed the cluster is uninstalled": {
+			change: func(w *fakeKube) {
+				w.cluster.Status.OperatorNamespace = "uninstalled"
+			},
+			wantText: `no operator Pod is ready in namespace uninstalled`,
+			wantExit: status.ExitWarning,
+		},
+	})
+}
+
+func TestStatusWarnsOfProblemsInObjects(t *testing.T) {
+	runStatusCases(t, map[string]statusCase{
+		"a member has no Pod": {
+			change:   func(w *fakeKube) { w.pods = w.pods[1:] },
+			wantText: `demo-0: it has no Pod`,
+			wantExit: status.ExitWarning,
+		},
+		"a finalizer holds up the deletion": {
+			change: func(w *fakeKube) {
+				w.cluster.DeletionTimestamp = new(metav1.Now())
+				w.cluster.Finalizers = []string{"example.com/hold"}
+			},
+			wantText: `being deleted.*example.com/hold`,
+			wantExit: status.ExitWarning,
+		},
+		"a certificate has expired": {
+			change: func(w *fakeKube) {
+				w.cluster.Status.TLS.CertificateExpirationTime = new(metav1.NewTime(time.Now().Add(-time.Hour)))
+			},
+			wantText: `a certificate expired \S+ ago`,
+			wantExit: status.ExitWarning,
+		},
+		"a scheduled backup has failed": {
+			change: func(w *fakeKube) {
+				failed := metav1.Condition{
+					Type:    api.ScheduleBackingUp,
+					Status:  metav1.ConditionFalse,
+					Message: "denied",
+				}
+				w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
+			},
+			wantText: `nightly: denied +runbook: BackupFailed`,
+			wantExit: status.ExitWarning,
+		},
+		"a truncated condition message is completed from status.details": {
+			change: func(w *fakeKube) {
+				w.cluster.Status.Details = []api.ConditionDetails{
+					{Types: []string{api.ConditionStalled}, Message: "the whole text"},
+				}
+				w.cluster.Status.Conditions = append(w.cluster.Status.Conditions, metav1.Condition{
+					Type:    api.ConditionStalled,
+					Status:  metav1.ConditionTrue,
+					Reason:  api.ReasonInvalidSpec,
+					Message: "the whole" + api.DetailsMarker + api.RunbookMarker + api.ReasonInvalidSpec,
+				})
+			},
+			wantText: `warning +the whole text +runbook: InvalidSpec`,
+			wantExit: status.ExitWarning,
+		},
+	})
 }
 
 // The status lists demo-0 twice, because its Pod has a new, empty volume. Only demo-1 still has its data.
@@ -246,7 +396,8 @@ func TestMembersAfterLostVolumes(t *testing.T) {
 	}
 }
 
-// In each case, the Pod of demo-2 is missing. That is routine only as long as the operator vouches for it.
+// In each case, the Pod of demo-2 is missing. That causes no warning only as long as the operator
+// reports that it is starting or removing this member.
 func TestMemberThatTheOperatorStartsOrRemovesIsNoFailure(t *testing.T) {
 	for name, test := range map[string]struct {
 		change   func(*api.RaftCluster)
