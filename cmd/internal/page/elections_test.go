@@ -44,56 +44,78 @@ func stepDown(term uint64, reason string) admin.Event {
 	return admin.Event{Kind: admin.EventStepDown, Term: term, Reason: reason}
 }
 
-// Each case maps the expected explanation to the events that the members report.
+// In each case, a has won the election in term 5, and the page must explain why that election took place.
 func TestCauseOfAnElection(t *testing.T) {
-	causes := map[string]func(*fakeCluster){
-		"a started, and found no leader.": func(w *fakeCluster) {
-			w.addEvents("a", 20, following("b", 3), timeout("b", 3), admin.Event{Kind: admin.EventStarted})
-			w.addEvents("a", 10, timeout("", 4))
-			w.addElectionOfA(10, "")
+	tests := map[string]struct {
+		addEvents func(*fakeCluster)
+		wantCause string
+	}{
+		"a restart hides the earlier timeout": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 20, following("b", 3), timeout("b", 3), admin.Event{Kind: admin.EventStarted})
+				w.addEvents("a", 10, timeout("", 4))
+				w.addElectionOfA(10, "")
+			},
+			wantCause: "a started, and found no leader.",
 		},
-		"The leader b fell silent: a received nothing from it for 1.2 s.": func(w *fakeCluster) {
-			w.addEvents("a", 10, following("b", 4), timeout("b", 4))
-			w.addElectionOfA(10, "")
-			w.addEvents("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
+		"the old leader timed out": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("a", 10, following("b", 4), timeout("b", 4))
+				w.addElectionOfA(10, "")
+				w.addEvents("b", 5, stepDown(4, "a is in a higher term")) // a consequence, not the cause
+			},
+			wantCause: "The leader b fell silent: a received nothing from it for 1.2 s.",
 		},
-		"The leader b stopped: it closed its connection to a, and no longer answered.": func(w *fakeCluster) {
-			stopped := admin.Event{Kind: admin.EventTimeout, Term: 4, Peer: "b", Stopped: true}
-			w.addEvents("a", 10, following("b", 4), stopped)
-			w.addElectionOfA(10, "")
+		"the old leader closed its connection": {
+			addEvents: func(w *fakeCluster) {
+				stopped := admin.Event{Kind: admin.EventTimeout, Term: 4, Peer: "b", Stopped: true}
+				w.addEvents("a", 10, following("b", 4), stopped)
+				w.addElectionOfA(10, "")
+			},
+			wantCause: "The leader b stopped: it closed its connection to a, and no longer answered.",
 		},
-		"The leader b stepped down: its disk does not respond.": func(w *fakeCluster) {
-			w.addEvents("b", 12, stepDown(4, "its disk does not respond"))
-			w.addEvents("a", 10, following("b", 4), timeout("b", 4))
-			w.addElectionOfA(10, "")
+		"the old leader stepped down before the timeout": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("b", 12, stepDown(4, "its disk does not respond"))
+				w.addEvents("a", 10, following("b", 4), timeout("b", 4))
+				w.addElectionOfA(10, "")
+			},
+			wantCause: "The leader b stepped down: its disk does not respond.",
 		},
-		"The leader b transferred its leadership (requested).": func(w *fakeCluster) {
-			w.addEvents("b", 10, admin.Event{Kind: admin.EventTransfer, Term: 4, Peer: "a", Reason: "requested"})
-			w.addElectionOfA(10, "b")
+		"the old leader transferred its leadership": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("b", 10, admin.Event{Kind: admin.EventTransfer, Term: 4, Peer: "a", Reason: "requested"})
+				w.addElectionOfA(10, "b")
+			},
+			wantCause: "The leader b transferred its leadership (requested).",
 		},
-		"The cause is unknown: a has restarted since then, or does not answer.": func(w *fakeCluster) {
-			w.addEvents("c", 10, following("b", 4), following("a", 5))
+		"only a follower reports the election": {
+			addEvents: func(w *fakeCluster) {
+				w.addEvents("c", 10, following("b", 4), following("a", 5))
+			},
+			wantCause: "The cause is unknown: a has restarted since then, or does not answer.",
 		},
 	}
 
-	for want, change := range causes {
-		w := newFakeCluster("a", "b", "c")
-		change(w)
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeCluster("a", "b", "c")
+			test.addEvents(w)
 
-		got := w.view().Election
-		if got == nil {
-			t.Errorf("Election = nil, want one with the cause %q", want)
-			continue
-		}
-		if got.Cause != want {
-			t.Errorf("Cause = %q, want %q", got.Cause, want)
-		}
-		if got.Candidate != "a" {
-			t.Errorf("case %q: Candidate = %q, want a", want, got.Candidate)
-		}
-		if !got.Won {
-			t.Errorf("case %q: Won = false, want true", want)
-		}
+			got := w.view().Election
+			if got == nil {
+				t.Fatalf("Election = nil, want one with the cause %q", test.wantCause)
+			}
+			if got.Cause != test.wantCause {
+				t.Errorf("Cause = %q, want %q", got.Cause, test.wantCause)
+			}
+			if got.Candidate != "a" {
+				t.Errorf("Candidate = %q, want a", got.Candidate)
+			}
+			if !got.Won {
+				t.Error("Won = false, want true")
+			}
+		})
 	}
 }
 

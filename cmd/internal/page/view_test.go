@@ -119,150 +119,187 @@ func (w *fakeCluster) observe() *observation {
 
 func (w *fakeCluster) view() *view { return newView(w.observe(), false, w.now) }
 
-// Each case changes a healthy cluster of a (the leader), b and c, and checks the page's headline and its severity.
-func TestSummary(t *testing.T) {
-	const (
-		survivesOne     = "The cluster is serving, and can survive the failure of 1 member."
-		survivesNone    = "The cluster is serving, but cannot survive the next failure of a member."
-		survivesUnknown = "The cluster is serving, but it is unknown how many failures it can survive."
-	)
+// The headlines of a cluster that is serving.
+const (
+	survivesOne     = "The cluster is serving, and can survive the failure of 1 member."
+	survivesNone    = "The cluster is serving, but cannot survive the next failure of a member."
+	survivesUnknown = "The cluster is serving, but it is unknown how many failures it can survive."
+)
 
-	tests := []struct {
-		name   string
-		change func(*fakeCluster)
-		level  level
-		text   string
-	}{
-		{"healthy", func(*fakeCluster) {}, levelOK, survivesOne},
-		{
-			"the operator works",
-			func(w *fakeCluster) { w.cluster.Operator = "The operator restarts c." },
-			levelOK, survivesOne + " The operator restarts c.",
+// summaryCase changes a healthy cluster of a (the leader), b and c, and specifies the page's resulting summary.
+type summaryCase struct {
+	change    func(*fakeCluster)
+	wantLevel level
+	wantText  string // the headline, followed by the details
+}
+
+func runSummaryCases(t *testing.T, cases map[string]summaryCase) {
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeCluster("a", "b", "c")
+			test.change(w)
+
+			got := w.view().Summary
+			if got.Level != test.wantLevel {
+				t.Errorf("Level = %s, want %s", got.Level, test.wantLevel)
+			}
+			if text := strings.TrimSpace(got.Text + " " + got.Detail); text != test.wantText {
+				t.Errorf("summary:\ngot  %s\nwant %s", text, test.wantText)
+			}
+		})
+	}
+}
+
+func TestSummaryOfHealthyCluster(t *testing.T) {
+	runSummaryCases(t, map[string]summaryCase{
+		"healthy": {
+			change:    func(*fakeCluster) {},
+			wantLevel: levelOK,
+			wantText:  survivesOne,
 		},
-		{"the page cannot reach c", func(w *fakeCluster) { w.hideFromPage("c") }, levelOK, survivesOne},
-		{
-			"the page cannot reach the leader",
-			func(w *fakeCluster) { w.hideFromPage("a") },
-			levelWarning, survivesUnknown,
+		"the operator's current step is appended": {
+			change:    func(w *fakeCluster) { w.cluster.Operator = "The operator restarts c." },
+			wantLevel: levelOK,
+			wantText:  survivesOne + " The operator restarts c.",
 		},
-		{
-			"the page reaches only a follower that is cut off",
-			func(w *fakeCluster) {
+		"a checksum mismatch counts only if the current leader reports it": {
+			change:    func(w *fakeCluster) { w.status("b").Suspected = 7 },
+			wantLevel: levelOK,
+			wantText:  survivesOne,
+		},
+	})
+}
+
+// A member must not count as failed just because the page cannot reach it.
+func TestSummaryIfThePageCannotReachMembers(t *testing.T) {
+	runSummaryCases(t, map[string]summaryCase{
+		"the page cannot reach c": {
+			change:    func(w *fakeCluster) { w.hideFromPage("c") },
+			wantLevel: levelOK,
+			wantText:  survivesOne,
+		},
+		"the page cannot reach the leader": {
+			change:    func(w *fakeCluster) { w.hideFromPage("a") },
+			wantLevel: levelWarning,
+			wantText:  survivesUnknown,
+		},
+		"the page reaches only a follower that is cut off": {
+			change: func(w *fakeCluster) {
 				w.cutOff("c")
 				w.hideFromPage("a", "b")
 			},
-			levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page.",
+			wantLevel: levelUnknown,
+			wantText:  "It is unknown whether the cluster is serving: too few members answer this page.",
 		},
-		{
-			"a follower answers, but is cut off",
-			func(w *fakeCluster) { w.cutOff("c") },
-			levelWarning, survivesNone + " c is down or cut off.",
+		"no member answers": {
+			change:    func(w *fakeCluster) { w.hideFromPage("a", "b", "c") },
+			wantLevel: levelUnknown,
+			wantText:  "It is unknown whether the cluster is serving: no member answers this page.",
 		},
-		{
-			"a follower is frozen, and the leader has not noticed",
-			func(w *fakeCluster) { w.cluster.Members[2].Process = ProcessFrozen },
-			levelWarning, survivesNone + " c is down or cut off.",
+	})
+}
+
+func TestSummaryOfDegradedCluster(t *testing.T) {
+	runSummaryCases(t, map[string]summaryCase{
+		"a follower answers the page, but is cut off from the leader": {
+			change:    func(w *fakeCluster) { w.cutOff("c") },
+			wantLevel: levelWarning,
+			wantText:  survivesNone + " c is down or cut off.",
 		},
-		{
-			"a follower is unhealthy",
-			func(w *fakeCluster) { w.slowDisks(notReady, "c") },
-			levelWarning, survivesNone + " c is unhealthy: its disk is slow.",
+		"a follower is frozen, and the leader has not noticed": {
+			change:    func(w *fakeCluster) { w.cluster.Members[2].Process = ProcessFrozen },
+			wantLevel: levelWarning,
+			wantText:  survivesNone + " c is down or cut off.",
 		},
-		{
-			"both followers are unhealthy, but ready",
-			func(w *fakeCluster) { w.slowDisks(stillReady, "b", "c") },
-			levelWarning, survivesNone + " b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
+		"a follower is unhealthy": {
+			change:    func(w *fakeCluster) { w.slowDisks(notReady, "c") },
+			wantLevel: levelWarning,
+			wantText:  survivesNone + " c is unhealthy: its disk is slow.",
 		},
-		{
-			"both followers are unhealthy, and not ready",
-			func(w *fakeCluster) { w.slowDisks(notReady, "b", "c") },
-			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
-				"b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
+		"both followers are unhealthy, but ready": {
+			change:    func(w *fakeCluster) { w.slowDisks(stillReady, "b", "c") },
+			wantLevel: levelWarning,
+			wantText:  survivesNone + " b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
-		{
-			"a former leader has suspected a difference",
-			func(w *fakeCluster) { w.status("b").Suspected = 7 },
-			levelOK,
-			survivesOne,
-		},
-		{
-			"no space",
-			func(w *fakeCluster) { w.status("a").NoSpace = true },
-			levelWarning, "The cluster is serving only reads and deletes, and can survive the failure of 1 member. " +
+		"disk space is low": {
+			change:    func(w *fakeCluster) { w.status("a").NoSpace = true },
+			wantLevel: levelWarning,
+			wantText: "The cluster is serving only reads and deletes, and can survive the failure of 1 member. " +
 				"Disk space is low.",
 		},
-		{
-			"a majority on one node",
-			func(w *fakeCluster) {
+	})
+}
+
+func TestSummaryOfRiskyPlacement(t *testing.T) {
+	runSummaryCases(t, map[string]summaryCase{
+		"a majority on one node": {
+			change: func(w *fakeCluster) {
 				w.cluster.Members[1].Node = "n"
 				w.cluster.Members[2].Node = "n"
 			},
-			levelWarning, survivesOne + " It cannot survive the loss of node n.",
+			wantLevel: levelWarning,
+			wantText:  survivesOne + " It cannot survive the loss of node n.",
 		},
-		{
-			"a majority in one of two zones",
-			func(w *fakeCluster) {
+		"a majority in one of two zones": {
+			change: func(w *fakeCluster) {
 				for i, zone := range []string{"x", "y", "y"} {
 					w.cluster.Members[i].Zone = zone
 				}
 			},
-			levelWarning, survivesOne + " It cannot survive the loss of zone y.",
+			wantLevel: levelWarning,
+			wantText:  survivesOne + " It cannot survive the loss of zone y.",
 		},
-		{
-			"the leader is killed, and the followers have not noticed",
-			func(w *fakeCluster) { w.cluster.Members[0].Process = ProcessStopped },
-			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
+	})
+}
+
+func TestSummaryOfOutage(t *testing.T) {
+	runSummaryCases(t, map[string]summaryCase{
+		"the leader is killed, and the followers have not noticed": {
+			change:    func(w *fakeCluster) { w.cluster.Members[0].Process = ProcessStopped },
+			wantLevel: levelCritical,
+			wantText:  "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
 		},
-		{
-			"the leader fails",
-			(*fakeCluster).loseLeader,
-			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. " +
+		"the leader fails": {
+			change:    (*fakeCluster).loseLeader,
+			wantLevel: levelCritical,
+			wantText: "The cluster is not serving at the moment: it has to elect a leader. " +
 				"a does not answer this page.",
 		},
-		{
-			"the leader is alone",
-			func(w *fakeCluster) {
+		"the leader is alone": {
+			change: func(w *fakeCluster) {
 				w.cutOff("b")
 				w.cutOff("c")
 			},
-			levelCritical, "The cluster is not serving: it has no quorum, with 1 of 3 voters up. " +
+			wantLevel: levelCritical,
+			wantText: "The cluster is not serving: it has no quorum, with 1 of 3 voters up. " +
 				"b and c are down or cut off.",
 		},
-		{
-			"the old half of a joint configuration has no majority",
-			func(w *fakeCluster) {
+		"a joint configuration has no majority of its old voters a and b": {
+			change: func(w *fakeCluster) {
 				members := w.status("a").Membership.Members
 				members[1].Suffrage = admin.SuffrageOutgoing
 				members[2].Suffrage = admin.SuffrageIncoming
 				w.cutOff("b")
 			},
-			levelCritical, "The cluster is not serving: it has no quorum, with 2 of 3 voters up. b is down or cut off.",
+			wantLevel: levelCritical,
+			wantText:  "The cluster is not serving: it has no quorum, with 2 of 3 voters up. b is down or cut off.",
 		},
-		{
-			"no member is ready",
-			func(w *fakeCluster) {
+		"both followers are unhealthy, and not ready": {
+			change:    func(w *fakeCluster) { w.slowDisks(notReady, "b", "c") },
+			wantLevel: levelCritical,
+			wantText: "The cluster is not serving writes: too few voters can write to their disks. " +
+				"b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
+		},
+		"no member is ready": {
+			change: func(w *fakeCluster) {
 				for name := range w.answers {
 					w.status(name).Ready = false
 				}
 			},
-			levelCritical, "The cluster is not serving: it has a leader, but no member is ready for clients.",
+			wantLevel: levelCritical,
+			wantText:  "The cluster is not serving: it has a leader, but no member is ready for clients.",
 		},
-		{
-			"no member answers",
-			func(w *fakeCluster) { w.hideFromPage("a", "b", "c") },
-			levelUnknown, "It is unknown whether the cluster is serving: no member answers this page.",
-		},
-	}
-
-	for _, test := range tests {
-		w := newFakeCluster("a", "b", "c")
-		test.change(w)
-
-		got := w.view().Summary
-		if text := strings.TrimSpace(got.Text + " " + got.Detail); got.Level != test.level || text != test.text {
-			t.Errorf("%s:\ngot  %s: %s\nwant %s: %s", test.name, got.Level, text, test.level, test.text)
-		}
-	}
+	})
 }
 
 func TestStaleResponsesGiveUnknownState(t *testing.T) {
