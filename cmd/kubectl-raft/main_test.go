@@ -64,57 +64,86 @@ func run(t *testing.T, line, input string) (text string, code int) {
 	return out.String(), code
 }
 
-// Each case runs a command line with the given standard input, and checks the exit code and a part of the output. The
-// exit code is 3 if a cluster is unavailable, and 1 for any other error.
-func TestCommandLines(t *testing.T) {
-	tests := []struct {
-		line, input string
-		code        int
-		want        string
-	}{
-		{"kubectl-raft", "", 3, "default    shop  Unavailable"},
-		{"kubectl-raft demo -o json", "", 3, `"state": "Unavailable"`},
-		{"kubectl-raft check demo -o yaml", "", 3, "runbook: QuorumLost"},
-		{"kubectl-raft status demo -o wide", "", 1, "use text, json or yaml"},
-		{"kubectl-raft status nothing", "", 1, "lists all clusters"},
-		{"kubectl-raft stauts", "", 1, "did you mean `kubectl raft status`?"},
-		{"kubectl-raft restrat demo", "", 1, "did you mean `kubectl raft restart`?"},
-		{"kubectl-raft help nothing", "", 1, `has no command "nothing"`},
-		{"kubectl-raft demo --nothing", "", 1, "unknown flag: --nothing"},
-		{"kubectl-raft --help", "", 0, "Management Commands:"},
-		{"kubectl-raft check", "", 1, "specify one of demo, shop"},
-		{"kubectl-raft restart", "", 1, "use kubectl raft restart NAME"},
-		{"kubectl-raft etcdctl demo get key", "", 1, "put -- before"},
-		{"kubectl-raft usage demo --depth 9", "", 1, "use 1 to 8"},
-		{"kubectl-raft revert --prefix p", "", 1, "use kubectl raft revert NAME"},
-		{"kubectl-raft revert demo --from shop", "", 1, "set either a non-empty --prefix"},
-		{"kubectl-raft revert demo --prefix p", "", 1, "answers: see kubectl raft status -n default demo"},
-		{"kubectl-raft clone demo copy", "", 1, "demo has no spec.backup"},
-		{"kubectl-raft clone demo copy --to-time=", "", 1, "set it to the state that you want"},
-		{"kubectl-raft clone demo copy --to-time 14:05", "", 1, "include a time zone"},
-		{"kubectl-raft restore demo --cancel", "", 1, "no restore that can be canceled"},
-		{"kubectl-raft finalize-upgrade demo -y", "", 1, "demo has no upgrade to finalize"},
-		{"kubectl-raft finalize-upgrade shop", "", 1, "nothing was changed"},
-		{"kubectl-raft finalize-upgrade shop", "yes\n", 0, "The operator finalizes the upgrade of shop."},
-		{"kubectl-raft replace demo demo-0", "", 1, "nothing was changed"},
-		{"kubectl-raft replace demo demo-0", "yes\n", 0, "The operator replaces demo-0."},
-		{"kubectl-raft replace demo shop-0 -y", "", 1, "specify one of [demo-0]"},
+// The plugin's exit codes.
+const (
+	exitOK          = 0
+	exitError       = 1
+	exitUnavailable = 3 // the status of a cluster is Unavailable
+)
 
-		// Under this name, the program completes commands, clusters and members for the shell.
-		{"/bin/kubectl_complete-raft rest", "", 0, "restart\t"},
-		{"/bin/kubectl_complete-raft logs ", "", 0, "demo\nshop\n"},
-		{"/bin/kubectl_complete-raft replace shop ", "", 0, "shop-0\n"},
-	}
+// wantResult runs a command line with an empty standard input, and checks its exit code and a part of its output.
+func wantResult(t *testing.T, line string, wantCode int, wantText string) {
+	t.Helper()
+	wantResultWithInput(t, line, "", wantCode, wantText)
+}
 
-	for _, test := range tests {
-		text, code := run(t, test.line, test.input)
-		if code != test.code {
-			t.Errorf("%s: exit code = %d, want %d; output:\n%s", test.line, code, test.code, text)
-		}
-		if !strings.Contains(text, test.want) {
-			t.Errorf("%s: output:\n%s\nwant it to contain %q", test.line, text, test.want)
-		}
+func wantResultWithInput(t *testing.T, line, input string, wantCode int, wantText string) {
+	t.Helper()
+	text, code := run(t, line, input)
+	if code != wantCode {
+		t.Errorf("%s: exit code = %d, want %d; output:\n%s", line, code, wantCode, text)
 	}
+	if !strings.Contains(text, wantText) {
+		t.Errorf("%s: output:\n%s\nwant it to contain %q", line, text, wantText)
+	}
+}
+
+// Without a subcommand, the plugin prints the status of all clusters, or of the specified one.
+func TestStatusOfUnavailableCluster(t *testing.T) {
+	wantResult(t, "kubectl-raft", exitUnavailable, "default    shop  Unavailable")
+	wantResult(t, "kubectl-raft demo -o json", exitUnavailable, `"state": "Unavailable"`)
+	wantResult(t, "kubectl-raft check demo -o yaml", exitUnavailable, "runbook: QuorumLost")
+}
+
+func TestHelpGroupsCommands(t *testing.T) {
+	wantResult(t, "kubectl-raft --help", exitOK, "Management Commands:")
+}
+
+func TestUnknownCommandsAndFlags(t *testing.T) {
+	wantResult(t, "kubectl-raft stauts", exitError, "did you mean `kubectl raft status`?")
+	wantResult(t, "kubectl-raft restrat demo", exitError, "did you mean `kubectl raft restart`?")
+	wantResult(t, "kubectl-raft help nothing", exitError, `has no command "nothing"`)
+	wantResult(t, "kubectl-raft demo --nothing", exitError, "unknown flag: --nothing")
+}
+
+func TestMissingOrUnknownNames(t *testing.T) {
+	wantResult(t, "kubectl-raft status nothing", exitError, "lists all clusters")
+	wantResult(t, "kubectl-raft check", exitError, "specify one of demo, shop")
+	wantResult(t, "kubectl-raft restart", exitError, "use kubectl raft restart NAME")
+	wantResult(t, "kubectl-raft revert --prefix p", exitError, "use kubectl raft revert NAME")
+	wantResult(t, "kubectl-raft replace demo shop-0 -y", exitError, "specify one of [demo-0]")
+}
+
+func TestInvalidArguments(t *testing.T) {
+	wantResult(t, "kubectl-raft status demo -o wide", exitError, "use text, json or yaml")
+	wantResult(t, "kubectl-raft etcdctl demo get key", exitError, "put -- before")
+	wantResult(t, "kubectl-raft usage demo --depth 9", exitError, "use 1 to 8")
+	wantResult(t, "kubectl-raft revert demo --from shop", exitError, "set either a non-empty --prefix")
+	wantResult(t, "kubectl-raft clone demo copy --to-time=", exitError, "set it to the state that you want")
+	wantResult(t, "kubectl-raft clone demo copy --to-time 14:05", exitError, "include a time zone")
+}
+
+// These command lines are valid, but the cluster is not in a state to execute them.
+func TestCommandsThatDoNotApplyToTheCluster(t *testing.T) {
+	wantResult(t, "kubectl-raft revert demo --prefix p", exitError, "answers: see kubectl raft status -n default demo")
+	wantResult(t, "kubectl-raft clone demo copy", exitError, "demo has no spec.backup")
+	wantResult(t, "kubectl-raft restore demo --cancel", exitError, "no restore that can be canceled")
+	wantResult(t, "kubectl-raft finalize-upgrade demo -y", exitError, "demo has no upgrade to finalize")
+}
+
+func TestIrreversibleCommandsNeedConfirmation(t *testing.T) {
+	wantResult(t, "kubectl-raft finalize-upgrade shop", exitError, "nothing was changed")
+	wantResultWithInput(t, "kubectl-raft finalize-upgrade shop", "yes\n", exitOK,
+		"The operator finalizes the upgrade of shop.")
+	wantResult(t, "kubectl-raft replace demo demo-0", exitError, "nothing was changed")
+	wantResultWithInput(t, "kubectl-raft replace demo demo-0", "yes\n", exitOK, "The operator replaces demo-0.")
+}
+
+// Under the name kubectl_complete-raft, the program completes commands, clusters and members for the shell.
+func TestShellCompletion(t *testing.T) {
+	wantResult(t, "/bin/kubectl_complete-raft rest", exitOK, "restart\t")
+	wantResult(t, "/bin/kubectl_complete-raft logs ", exitOK, "demo\nshop\n")
+	wantResult(t, "/bin/kubectl_complete-raft replace shop ", exitOK, "shop-0\n")
 }
 
 func TestHelpFits(t *testing.T) {
