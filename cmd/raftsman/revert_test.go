@@ -84,7 +84,8 @@ func revertPlanAndUndo(s revertStore) {
   delete 1 key
     "p/c"
 A revert is not atomic`)
-	for _, s.input = range []string{"", "\n", "no\n"} {
+	for _, answer := range []string{"", "\n", "no\n"} {
+		s.input = answer
 		s.requireRevert(flags, exitError, "nothing was changed: canceled at the confirmation prompt")
 	}
 	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad+1), exitError, "is in the future")
@@ -378,10 +379,11 @@ func TestRevertAsTenant(t *testing.T) {
 // TestRevertFromACopy reverts with --from, using a second cluster that was restored from a backup and has its own
 // certificates.
 func TestRevertFromACopy(t *testing.T) {
+	const lease = 7
 	original := nodetest.StartCluster(t, nil, "a")
 	address := original.Member("a").ClientAddress()
 	s := revertStore{T: t, conn: original.Dial("a")}
-	original.PutLeased("a", "p/lock", 7)
+	original.PutLeased("a", "p/lock", lease)
 	s.fill("p/", 5, "good")
 	want := s.contents()
 
@@ -391,29 +393,22 @@ func TestRevertFromACopy(t *testing.T) {
 	s.fill("p/", 7, "bad")
 	s.compact(s.write(nodetest.OpDelete("p/000001", "")))
 
-	// Restore the backup as a second cluster, and end the lease there.
-	restored := nodetest.NewCluster(t)
-	ca := nodetest.NewAuthority(t, "copy")
-	cert, key := ca.SignLoopback("root")
-	cfg := restored.NewConfig("b")
-	cfg.ClientTLS = restored.WriteTLSFiles("b", cert, key, ca)
-	cfg.ClientCertAuth = true
-	restored.ClientTLS = ca.Client(ca)
-	wantOutput(t, fmt.Sprintf("raftsman restore --from %s --name b --data-dir %s --initial-advertise-peer-urls %s",
-		backups, cfg.DataDir, "http://"+cfg.ListenPeer), "")
-	restored.Start(cfg)
+	// Revoke the lease in the copy, so that p/lock differs between the two clusters.
+	restored, cfg := startRestoredCopy(t, backups)
 	leases := pb.NewLeaseClient(restored.Dial("b"))
 	nodetest.Eventually(t, "the lease has ended in the copy", func() error {
-		_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7})
+		_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: lease})
 		return err
 	})
 
+	// The source must be another cluster, and needs its own TLS flags.
+	revertFrom := "raftsman revert -y --prefix p/ --endpoints " + address + " --from "
+	wantError(t, revertFrom+address, "the same cluster ID")
+	wantError(t, revertFrom+cfg.ListenClient, "--from", "the certificates")
+
 	// Revert from the copy. Only the key with a lease is skipped.
-	line := "raftsman revert -y --prefix p/ --endpoints " + address + " --from "
-	fromCopy := line + fmt.Sprintf("%s --from-cacert %s --from-cert %s --from-key %s",
+	fromCopy := revertFrom + fmt.Sprintf("%s --from-cacert %s --from-cert %s --from-key %s",
 		cfg.ListenClient, cfg.ClientTLS.CA, cfg.ClientTLS.Cert, cfg.ClientTLS.Key)
-	wantError(t, line+address, "the same cluster ID")
-	wantError(t, line+cfg.ListenClient, "--from", "the certificates")
 	out, err := execute(t.Context(), fromCopy)
 	if !errors.Is(err, output.ExitCode(exitSkipped)) {
 		t.Fatalf("revert from the copy: error = %v, want exit code 2; output:\n%s", err, out)
@@ -424,18 +419,41 @@ func TestRevertFromACopy(t *testing.T) {
 	s.requireContents(want)
 	wantOutput(t, fromCopy+" --deleted-only", "nothing to revert")
 
-	// An unrelated cluster is rejected as the source, unless --deleted-only is set.
-	unrelated := nodetest.StartCluster(t, nil, "c")
-	fromUnrelated := line + unrelated.Member("c").ClientAddress()
+	checkRevertFromUnrelatedCluster(s, revertFrom)
+}
+
+// startRestoredCopy restores the backup as a cluster with the member b, which requires client certificates from a new
+// CA.
+func startRestoredCopy(t *testing.T, backups string) (*nodetest.Cluster, node.Config) {
+	restored := nodetest.NewCluster(t)
+	ca := nodetest.NewAuthority(t, "copy")
+	cert, key := ca.SignLoopback("root")
+	cfg := restored.NewConfig("b")
+	cfg.ClientTLS = restored.WriteTLSFiles("b", cert, key, ca)
+	cfg.ClientCertAuth = true
+	restored.ClientTLS = ca.Client(ca)
+
+	wantOutput(t, fmt.Sprintf("raftsman restore --from %s --name b --data-dir %s --initial-advertise-peer-urls %s",
+		backups, cfg.DataDir, "http://"+cfg.ListenPeer), "")
+	restored.Start(cfg)
+	return restored, cfg
+}
+
+// checkRevertFromUnrelatedCluster checks that an unrelated cluster is rejected as the source, unless --deleted-only is
+// set. revertFrom is a command line that lacks only the value of --from.
+func checkRevertFromUnrelatedCluster(s revertStore, revertFrom string) {
+	before := s.contents()
+	unrelated := nodetest.StartCluster(s.T, nil, "c")
+	fromUnrelated := revertFrom + unrelated.Member("c").ClientAddress()
 
 	// An empty source would delete all keys, and is always rejected.
-	wantError(t, fromUnrelated, "has no key below")
+	wantError(s.T, fromUnrelated, "has no key below")
 
 	// Give the source a key whose revision is too high for an earlier state of the original.
 	for range 10 {
-		nodetest.Put(t, unrelated.KV("c"), "p/other", "v")
+		nodetest.Put(s, unrelated.KV("c"), "p/other", "v")
 	}
-	wantError(t, fromUnrelated, "is not an earlier state")
-	s.requireContents(want)
-	wantOutput(t, fromUnrelated+" --deleted-only", "Reverted 1 key")
+	wantError(s.T, fromUnrelated, "is not an earlier state")
+	s.requireContents(before)
+	wantOutput(s.T, fromUnrelated+" --deleted-only", "Reverted 1 key")
 }

@@ -186,40 +186,82 @@ func TestForceNewClusterSetting(t *testing.T) {
 // Adding harmless settings to the base settings must not change the configuration. The warning must mention them, but
 // not their values. If warning is empty, there must be none.
 func TestIgnoredSettings(t *testing.T) {
-	for _, test := range []struct{ base, added, warning string }{
-		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
-		{"", "--unsafe-no-fsync", "still syncs"},
-		{"", "-experimental-warning-apply-duration 1s", "--warning-apply-duration"},
-		{"", "--quota-backend-bytes=1", "only the volume size limits the store"},
-		{"--name=-pre-vote", "-name -pre-vote", ""},
-		{"", "ETCD_INITIAL_CLUSTER_TOKEN=secret", "ETCD_INITIAL_CLUSTER_TOKEN"},
-		{"", "ETCD_AUTO_TLS=False ETCD_FORCE_NEW_CLUSTER=0 ETCD_START_FROM_SNAPSHOT=no", "ETCD_AUTO_TLS"},
-		{"", "ETCD_VERSION=3.7.3 ETCD_PASSWORD=secret", "ETCD_VERSION"},
-		{"", "ETCD_INSECURE=true ETCD_ARCHIVE=etcd.tar ETCD_MANAGED=true", "ETCD_INSECURE"},
-		{"", "RAFTSMAN_DATADIR=secret", "RAFTSMAN_DATADIR"},
-		{"--managed --name=a", "ETCD_NAME=b ETCD_CERT_FILE=secret ETCD_ROOT_PASSWORD=secret", "ETCD_CERT_FILE"},
-
-		// No warning is needed for empty values, for variables that are meant for something else (Kubernetes Services,
-		// clients), and for variables that agree with the flags.
-		{"", "ETCD_NAME= ETCD_ROOT_PASSWORD= ETCD_WAL_DIR= --discovery=", ""},
-		{"", "ETCD_SERVICE_HOST=x ETCD_PORT=x ETCD_PORT_2379_TCP=x ETCD_METRICS_SERVICE_PORT_HTTP=1", ""},
-		{"", "RAFTSMAN_PORT=x RAFTSMAN_SERVICE_HOST=x RAFTSMAN_XYZ_PORT_2379_TCP_ADDR=x", ""},
-		{"", "RAFTSMAN_PASSWORD=secret ETCDCTL_CACERT=x", ""},
-		{"--election-timeout=2s RAFTSMAN_NAME=a", "ETCD_ELECTION_TIMEOUT=2000 ETCD_NAME=a", ""},
+	for name, test := range map[string]struct{ base, added, warning string }{
+		"tuning flags of etcd": {
+			added:   "--snapshot-count 5 --pre-vote",
+			warning: "--snapshot-count",
+		},
+		"a flag that would disable fsync": {
+			added:   "--unsafe-no-fsync",
+			warning: "still syncs",
+		},
+		"an experimental flag with one dash": {
+			added:   "-experimental-warning-apply-duration 1s",
+			warning: "--warning-apply-duration",
+		},
+		"the backend quota": {
+			added:   "--quota-backend-bytes=1",
+			warning: "only the volume size limits the store",
+		},
+		"a value that looks like a flag": {
+			base:  "--name=-pre-vote",
+			added: "-name -pre-vote",
+		},
+		"the cluster token": {
+			added:   "ETCD_INITIAL_CLUSTER_TOKEN=secret",
+			warning: "ETCD_INITIAL_CLUSTER_TOKEN",
+		},
+		"unsupported features that are turned off": {
+			added:   "ETCD_AUTO_TLS=False ETCD_FORCE_NEW_CLUSTER=0 ETCD_START_FROM_SNAPSHOT=no",
+			warning: "ETCD_AUTO_TLS",
+		},
+		"variables that are not etcd flags": {
+			added:   "ETCD_VERSION=3.7.3 ETCD_PASSWORD=secret",
+			warning: "ETCD_VERSION",
+		},
+		"Raftsman's own flags with etcd's prefix": {
+			added:   "ETCD_INSECURE=true ETCD_ARCHIVE=etcd.tar ETCD_MANAGED=true",
+			warning: "ETCD_INSECURE",
+		},
+		"a misspelled Raftsman variable": {
+			added:   "RAFTSMAN_DATADIR=secret",
+			warning: "RAFTSMAN_DATADIR",
+		},
+		"etcd's variables under the operator": {
+			base:    "--managed --name=a",
+			added:   "ETCD_NAME=b ETCD_CERT_FILE=secret ETCD_ROOT_PASSWORD=secret",
+			warning: "ETCD_CERT_FILE",
+		},
+		"empty values": {
+			added: "ETCD_NAME= ETCD_ROOT_PASSWORD= ETCD_WAL_DIR= --discovery=",
+		},
+		"variables of Services named etcd": {
+			added: "ETCD_SERVICE_HOST=x ETCD_PORT=x ETCD_PORT_2379_TCP=x ETCD_METRICS_SERVICE_PORT_HTTP=1",
+		},
+		"variables of Services named raftsman": {
+			added: "RAFTSMAN_PORT=x RAFTSMAN_SERVICE_HOST=x RAFTSMAN_XYZ_PORT_2379_TCP_ADDR=x",
+		},
+		"variables for clients": {
+			added: "RAFTSMAN_PASSWORD=secret ETCDCTL_CACERT=x",
+		},
+		"variables that agree with other settings": {
+			base:  "--election-timeout=2s RAFTSMAN_NAME=a",
+			added: "ETCD_ELECTION_TIMEOUT=2000 ETCD_NAME=a",
+		},
 	} {
 		got := configure(test.base + " " + test.added)
 		if got.err != nil {
-			t.Errorf("%s: error = %v, want nil", test.added, got.err)
+			t.Errorf("%s: error = %v, want nil", name, got.err)
 		}
 		if want := configure(test.base).cfg; !reflect.DeepEqual(got.cfg, want) {
-			t.Errorf("%s changed the configuration:\ngot  %+v\nwant %+v", test.added, got.cfg, want)
+			t.Errorf("%s: the configuration has changed:\ngot  %+v\nwant %+v", name, got.cfg, want)
 		}
 
 		if !got.warnsAbout(test.warning) {
-			t.Errorf("%s: warnings = %q, want %q", test.added, got.warnings, test.warning)
+			t.Errorf("%s: warnings = %q, want %q", name, got.warnings, test.warning)
 		}
 		if strings.Contains(got.warnings, "secret") {
-			t.Errorf("%s: warnings = %q, want them to omit the value", test.added, got.warnings)
+			t.Errorf("%s: warnings = %q, want them to omit the value", name, got.warnings)
 		}
 	}
 }
