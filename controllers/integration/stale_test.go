@@ -64,46 +64,56 @@ func TestStaleStepsAreRejected(t *testing.T) {
 
 	// With a current spec, an action is stale if any object that it refers to differs from the live object.
 	now := observeNow()
-	pod, claim := now.Seen.Pods[2], now.Seen.Claims[2]
-	set := now.Seen.StatefulSet
+	for name, action := range actionsOnOutdatedObjects(now.Seen) {
+		wantRejected(name, now, action)
+	}
+	c.checkNothingChangedSince(t, now)
+}
+
+// actionsOnOutdatedObjects returns actions whose preconditions do not hold in the healthy cluster of three that seen
+// describes. Each is named after what has changed since it was planned.
+func actionsOnOutdatedObjects(seen plan.Observation) map[string]plan.Action {
+	pod := seen.Pods[2]
+	claim := seen.Claims[2]
+	set := seen.StatefulSet
+	memberID := pod.Report.MemberID
 
 	// Each of these copies differs from the live object in one field.
-	otherPod := pod
-	otherPod.UID = "another"
-	movedPod := pod
-	movedPod.IP = "10.9.9.9"
-	otherClaim := claim
-	otherClaim.UID = "another"
-	recreated := *set
-	recreated.UID = "another"
-	scaled := *set
-	scaled.Replicas = 5
-	larger := *set
-	larger.Storage = quantity.MustParse("7Gi")
+	oldPod := pod
+	oldPod.UID = "another"
+	podAtOldIP := pod
+	podAtOldIP.IP = "10.9.9.9"
+	oldClaim := claim
+	oldClaim.UID = "another"
+	oldSet := *set
+	oldSet.UID = "another"
+	setOfFive := *set
+	setOfFive.Replicas = 5
+	setWithOtherSize := *set
+	setWithOtherSize.Storage = quantity.MustParse("7Gi")
 
-	wantRejected("the deletion of another Pod", now, plan.DeletePod{Pod: otherPod, StatefulSet: set})
-	wantRejected("the eviction of another Pod", now, plan.EvictPod{Pod: otherPod, StatefulSet: set})
-	wantRejected("a Pod that would be recreated from another StatefulSet",
-		now, plan.DeletePod{Pod: pod, StatefulSet: &recreated})
-	wantRejected("a Pod with another address", now, plan.DeletePod{Pod: movedPod, StatefulSet: set})
-	wantRejected("another claim", now, plan.DeleteClaim{Claim: otherClaim, Pod: &pod})
-	wantRejected("a claim in use", now, plan.DeleteClaim{Claim: claim})
-	wantRejected("the claim of another Pod", now, plan.DeleteClaim{Claim: claim, Pod: &movedPod})
-	wantRejected("the annotation of another claim",
-		now, plan.AnnotateClaim{Claim: otherClaim, MemberID: pod.Report.MemberID})
-	wantRejected("a scale-out from another replica count",
-		now, plan.ScaleStatefulSet{StatefulSet: &scaled, Replicas: 4})
-	wantRejected("a claim that is large enough", now, plan.ExpandClaim{Claim: claim, Size: claim.Size})
-	wantRejected("a claim that has a volume", now, plan.DeleteEmptyClaim{Claim: claim})
-	wantRejected("another StatefulSet", now, plan.RecreateStatefulSet{StatefulSet: &recreated})
-	wantRejected("a StatefulSet with another volume size",
-		now, plan.ScaleStatefulSet{StatefulSet: &larger, Replicas: 5})
-	wantRejected("objects for a StatefulSet that was not observed",
-		now, plan.ApplyObjects{Replicas: 1, MinAvailable: 1})
-	wantRejected("a second bootstrap", now, plan.PatchStatus{BootstrapMember: pod.Report.MemberID})
-	wantRejected("a Job on a volume in use", now, plan.RunJob{Member: pod.Name})
-	wantRejected("a Job while other members run", now, plan.RunJob{Member: "demo-3"})
-	c.checkNothingChangedSince(t, now)
+	return map[string]plan.Action{
+		"the Pod to delete was recreated":     plan.DeletePod{Pod: oldPod, StatefulSet: set},
+		"the Pod to evict was recreated":      plan.EvictPod{Pod: oldPod, StatefulSet: set},
+		"the Pod's StatefulSet was recreated": plan.DeletePod{Pod: pod, StatefulSet: &oldSet},
+		"the Pod to delete has a new address": plan.DeletePod{Pod: podAtOldIP, StatefulSet: set},
+
+		"the claim to delete was recreated":   plan.DeleteClaim{Claim: oldClaim, Pod: &pod},
+		"the unused claim now has a Pod":      plan.DeleteClaim{Claim: claim},
+		"the claim's Pod has a new address":   plan.DeleteClaim{Claim: claim, Pod: &podAtOldIP},
+		"the claim to annotate was recreated": plan.AnnotateClaim{Claim: oldClaim, MemberID: memberID},
+		"the claim is already large enough":   plan.ExpandClaim{Claim: claim, Size: claim.Size},
+		"the empty claim now has a volume":    plan.DeleteEmptyClaim{Claim: claim},
+
+		"the StatefulSet was scaled":            plan.ScaleStatefulSet{StatefulSet: &setOfFive, Replicas: 4},
+		"the StatefulSet was already recreated": plan.RecreateStatefulSet{StatefulSet: &oldSet},
+		"the StatefulSet has a new volume size": plan.ScaleStatefulSet{StatefulSet: &setWithOtherSize, Replicas: 5},
+		"the missing StatefulSet now exists":    plan.ApplyObjects{Replicas: 1, MinAvailable: 1},
+
+		"the cluster is already bootstrapped":  plan.PatchStatus{BootstrapMember: memberID},
+		"the Job's volume is now in use":       plan.RunJob{Member: pod.Name},
+		"other members now run beside the Job": plan.RunJob{Member: "demo-3"},
+	}
 }
 
 // everyAction returns one action of each type that changes something, each as destructive as possible.
@@ -114,9 +124,12 @@ func everyAction(seen plan.Observation) []plan.Action {
 	leader, _ := seen.Leader()
 
 	return []plan.Action{
-		plan.ApplyObjects{StatefulSet: set, Replicas: 1}, plan.ScaleStatefulSet{StatefulSet: set, Replicas: 1},
+		plan.ApplyObjects{StatefulSet: set, Replicas: 1},
+		plan.ScaleStatefulSet{StatefulSet: set, Replicas: 1},
 		plan.SetMinAvailable{},
-		plan.PatchStatus{AbandonCluster: true}, plan.BootstrapCluster{Pod: pod}, plan.OpenToClients{Leader: leader},
+		plan.PatchStatus{AbandonCluster: true},
+		plan.BootstrapCluster{Pod: pod},
+		plan.OpenToClients{Leader: leader},
 		plan.ChangeMembership{
 			Leader: leader,
 			Index:  leader.Report.Membership.Index,
@@ -124,11 +137,14 @@ func everyAction(seen plan.Observation) []plan.Action {
 		},
 		plan.TransferLeadership{Leader: leader, To: pod},
 		plan.AnnotateClaim{Claim: claim, MemberID: seen.Pods[1].Report.MemberID},
-		plan.SetClaimOwner{Claim: claim}, plan.EvictPod{Pod: pod, StatefulSet: set},
+		plan.SetClaimOwner{Claim: claim},
+		plan.EvictPod{Pod: pod, StatefulSet: set},
 		plan.DeletePod{Pod: pod, StatefulSet: set},
-		plan.DeleteClaim{Claim: claim, Pod: &pod}, plan.ExpandClaim{Claim: claim},
+		plan.DeleteClaim{Claim: claim, Pod: &pod},
+		plan.ExpandClaim{Claim: claim},
 		plan.RecreateStatefulSet{StatefulSet: set},
-		plan.RunJob{Member: pod.Name}, plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}},
+		plan.RunJob{Member: pod.Name},
+		plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}},
 		plan.RequestMigration{Pod: pod},
 	}
 }
