@@ -114,10 +114,10 @@ func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 	})
 }
 
-// A policy allows only user IDs in the namespace's range, as OpenShift does. The status quotes the rejection, and a
-// security context without IDs solves the problem.
-func TestRejectedUserIDIsReported(t *testing.T) {
-	c := newCluster(t, "")
+// restrictUserIDs installs a policy that allows only user IDs in the namespace's range, as OpenShift does, and waits
+// until the policy is in force.
+func (c *cluster) restrictUserIDs(t *testing.T) {
+	t.Helper()
 	meta := metav1.ObjectMeta{Name: "ids-of-" + c.namespace}
 
 	policy := &admissionv1.ValidatingAdmissionPolicy{
@@ -163,7 +163,10 @@ func TestRejectedUserIDIsReported(t *testing.T) {
 	probe := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "probe"}}
 	probe.Spec = build.StatefulSet(&api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Name: c.name}},
 		build.Defaults{Image: image}, build.Sizes{}).Spec.Template.Spec
-	probe.Spec.ServiceAccountName, probe.Spec.Volumes = "", append(probe.Spec.Volumes, corev1.Volume{Name: "data"})
+
+	// The members' ServiceAccount does not exist yet, and only the StatefulSet controller would add the data volume.
+	probe.Spec.ServiceAccountName = ""
+	probe.Spec.Volumes = append(probe.Spec.Volumes, corev1.Volume{Name: "data"})
 
 	err := wait(t.Context(), waitLimit, "the policy is in force", func() error {
 		err := c.suite.api.Create(t.Context(), probe.DeepCopy(), client.DryRunAll)
@@ -175,19 +178,20 @@ func TestRejectedUserIDIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
 
-	// The default security context has a fixed user ID, which the policy rejects.
+// The default security context has a fixed user ID, which OpenShift rejects. The status quotes the rejection, and a
+// security context without IDs solves the problem.
+func TestRejectedUserIDIsReported(t *testing.T) {
+	c := newCluster(t, "")
+	c.restrictUserIDs(t)
+
 	c.setSpec(t, "{replicas: 3}")
-
 	c.runOperator(t)
 	c.waitNotReady(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
-	err = c.apply(t.Context(),
-		"{replicas: 3, podTemplate: {spec: "+
-			"{securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
-	if err != nil {
-		t.Fatal(err)
-	}
 
+	const withoutIDs = "{runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}"
+	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {securityContext: "+withoutIDs+"}}}")
 	c.waitReady(t)
 }
 

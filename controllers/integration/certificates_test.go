@@ -150,17 +150,21 @@ func TestRotationWithCrashes(t *testing.T) {
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateCAs+"=1")
 
 	// Run until the last step of the rotation, which keeps the old client CA until its certificates have expired. The
-	// old member CA is removed at once. crashes.next selects the write at which each operator crashes.
-	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
-		func() bool {
-			s := c.get(t).Status.TLS
-			return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring &&
-				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.caSecret(t).Data["member-ca.crt"])
-		})
-	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-ca.crt"]) ||
-		!bytes.Equal(c.memberFile(t, pki.FileClientCA),
-			slices.Concat(old["client-ca.crt"], c.caSecret(t).Data["client-ca.crt"])) {
-		t.Error("the members must trust only the new member CA, and both client CAs")
+	// old member CA is removed at once.
+	isRetiring := func() bool {
+		s := c.get(t).Status.TLS
+		return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring &&
+			bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.caSecret(t).Data["member-ca.crt"])
+	}
+	crashPoints := &crashes{at: map[crash]bool{}}
+	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), crashPoints.next, "rotation", isRetiring)
+
+	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-ca.crt"]) {
+		t.Error("the members still trust the old member CA, want only the new one")
+	}
+	bothClientCAs := slices.Concat(old["client-ca.crt"], c.caSecret(t).Data["client-ca.crt"])
+	if got := c.memberFile(t, pki.FileClientCA); !bytes.Equal(got, bothClientCAs) {
+		t.Errorf("trusted client CAs:\n%s\nwant the old and the new CA:\n%s", got, bothClientCAs)
 	}
 
 	c.delete(t)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,7 +88,7 @@ func (c *cluster) runCrashingOperators(
 			t.Fatal(err)
 		}
 		if crashedAt != "" {
-			c.logs.add(fmt.Sprintf("==== the operator crashed, late=%v, at %s", f.afterRequest, crashedAt))
+			c.logs.add(fmt.Sprintf("==== the operator crashed, afterRequest=%v, at %s", f.afterRequest, crashedAt))
 		}
 	}
 }
@@ -108,7 +109,7 @@ func TestOperatorCrashes(t *testing.T) {
 		}
 	})
 	// Operators must have crashed both before and after every kind of request.
-	for _, effect := range []string{
+	for _, request := range []string{
 		"update raftclusters/status", "patch statefulsets", "patch services", "patch serviceaccounts",
 		"patch poddisruptionbudgets",
 		"patch persistentvolumeclaims", "delete persistentvolumeclaims", "create pods/eviction", "delete statefulsets",
@@ -116,8 +117,8 @@ func TestOperatorCrashes(t *testing.T) {
 		"POST /v1/form", "POST /v1/change", "POST /v1/access", "POST /v1/open", "POST /v1/transfer",
 	} {
 		for _, afterRequest := range []bool{false, true} {
-			if !d.at[crash{effect, afterRequest}] {
-				t.Errorf("seed=%d: no operator crashed at %q with afterRequest=%t", shared.seed, effect, afterRequest)
+			if !d.at[crash{request, afterRequest}] {
+				t.Errorf("seed=%d: no operator crashed at %q with afterRequest=%t", shared.seed, request, afterRequest)
 			}
 		}
 	}
@@ -139,20 +140,15 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	id := c.get(t).Status.ClusterID
 	c.checkSettledMembers(t, 3)
 
-	// Scale out and in. Before the scale-in, make a member the leader that will be removed.
-	for _, size := range []int{5, 3} {
-		if size == 3 {
-			c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
-				g.leader = members["demo-3"].member.disk.member
-			})
-		}
-
+	// scaleTo also checks that the voters change in a single joint configuration.
+	scaleTo := func(size int) {
 		c.scale(t, size)
 		before := len(c.membershipChanges())
 		c.runCrashingOperators(t, rng, d.next, fmt.Sprintf("%d voters", size), readyWith(size))
 		c.checkSettledMembers(t, size)
-		// The voters must change in a single step. In the recorded changes, + adds a learner, ^ promotes a member and -
-		// removes a member. Keep the changes that promote or remove, and add no learner.
+
+		// In the recorded changes, + adds a learner, ^ promotes a member and - removes a member. Keep the changes that
+		// promote or remove, and add no learner.
 		joint := slices.DeleteFunc(c.membershipChanges()[before:], func(s string) bool {
 			return !strings.ContainsAny(s, "^-") || strings.Contains(s, "+")
 		})
@@ -160,6 +156,13 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 			t.Errorf("scaling to %d made the joint changes %q, want exactly one", size, joint)
 		}
 	}
+
+	// Scale out and in. The scale-in removes the leader, so that it needs a leadership transfer.
+	scaleTo(5)
+	c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
+		g.leader = members["demo-3"].member.disk.member
+	})
+	scaleTo(3)
 
 	// Replace a member that has lost its disk.
 	first := c.suite.sim.memberIDs(c.namespace)["demo-0"]
@@ -204,22 +207,21 @@ func TestSuspendedOperatorDoesNotBootstrap(t *testing.T) {
 // testSuspendedOperator suspends the first operator just before the request with the label at.
 func testSuspendedOperator(t *testing.T, at string) {
 	c := newCluster(t, "")
-	frozen := make(chan struct{})
-	thaw := make(chan struct{})
-	once := sync.Once{}
+	suspended := make(chan struct{})
+	resume := make(chan struct{})
+	var wasSuspended atomic.Bool
 	old := &crashPlan{remaining: noCrash}
 
 	old.block = func(label string) {
 		// The bootstrap member is persisted by the first status write after all Pods have reported empty volumes.
 		r := c.get(t)
 		waiting := condition(r, api.ConditionReady).Reason == api.ReasonWaitingForFirstMember
-		if label == at && (waiting || r.Status.ClusterID != "") {
-			stop := false
-			once.Do(func() { stop = true })
-			if stop {
-				close(frozen)
-				<-thaw
-			}
+		if label != at || (!waiting && r.Status.ClusterID == "") {
+			return
+		}
+		if wasSuspended.CompareAndSwap(false, true) {
+			close(suspended)
+			<-resume
 		}
 	}
 
@@ -237,7 +239,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 	c.setSpec(t, "replicas: 3")
 
 	select {
-	case <-frozen:
+	case <-suspended:
 	case <-time.After(waitLimit):
 		t.Fatalf("the first operator never reached %s", at)
 	}
@@ -253,7 +255,7 @@ func testSuspendedOperator(t *testing.T, at string) {
 	c.waitReplaced(t, "demo-0", before)
 
 	// The first operator now sends its outdated request, which must have no effect.
-	close(thaw)
+	close(resume)
 	c.checkNotWrittenFor(t, 3*time.Second, c.waitQuiet(t).ResourceVersion)
 	c.checkOnlyCluster(t, id)
 

@@ -140,22 +140,11 @@ func TestQuorumLostAndBack(t *testing.T) {
 	checkCondition(t, lost, api.ConditionDegraded, metav1.ConditionTrue)
 	checkConditionNotTrue(t, lost, api.ConditionReady)
 
-	// The status lists every member, and the last known state of the survivor.
-	c.waitFor(t, "the state of every disk", func(r *api.RaftCluster) bool {
-		message, reported := condition(r, api.ConditionAvailable).Message, 0
-		for _, m := range r.Status.Members {
-			if strings.Contains(message, m.Name) && strings.Contains(message, "member "+originalIDs[m.Name]) &&
-				m.ID == originalIDs[m.Name] {
-				reported++
-			}
-		}
-
-		survivor := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == "demo-0" })
-		if reported != 3 || !strings.Contains(message, "demo-2 does not answer") || survivor < 0 {
-			return false
-		}
-		state := r.Status.Members[survivor].LastKnownState
-		return state != nil && state.Incarnation > 0 && state.Term > 0 && state.LastIndex > 1
+	c.waitFor(t, "the status describes every member", func(r *api.RaftCluster) bool {
+		message := condition(r, api.ConditionAvailable).Message
+		return countListedMembers(r, originalIDs) == 3 &&
+			strings.Contains(message, "demo-2 does not answer") &&
+			hasLastKnownState(r, "demo-0")
 	})
 
 	for _, pod := range majority {
@@ -165,6 +154,28 @@ func TestQuorumLostAndBack(t *testing.T) {
 	c.waitReady(t)
 	c.checkSettledMembers(t, 3)
 	c.checkSameMemberIDs(t, originalIDs)
+}
+
+// countListedMembers counts the members that appear with their ID from ids both in status.members and in the message
+// of the Available condition.
+func countListedMembers(r *api.RaftCluster, ids map[string]string) (n int) {
+	message := condition(r, api.ConditionAvailable).Message
+	for _, m := range r.Status.Members {
+		if m.ID == ids[m.Name] && strings.Contains(message, m.Name) && strings.Contains(message, "member "+m.ID) {
+			n++
+		}
+	}
+	return n
+}
+
+// hasLastKnownState reports whether the status has the incarnation, the term and the last log index of the member.
+func hasLastKnownState(r *api.RaftCluster, name string) bool {
+	i := slices.IndexFunc(r.Status.Members, func(m api.MemberStatus) bool { return m.Name == name })
+	if i < 0 {
+		return false
+	}
+	state := r.Status.Members[i].LastKnownState
+	return state != nil && state.Incarnation > 0 && state.Term > 0 && state.LastIndex > 1
 }
 
 // The operator reports no quorum loss if only it cannot reach the members, or while the cluster is being deleted.
@@ -249,6 +260,7 @@ func TestOneMemberDownIsDegraded(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
+	// Fail one follower. The simulation treats a member as down while its disk is flagged as removed.
 	c.suite.sim.withGroup(c.namespace, func(g *group, members map[string]*process) {
 		for name, p := range members {
 			if p.member.disk.member != g.leader && name != "demo-0" {

@@ -45,6 +45,16 @@ const (
 	readInterval = 10 * time.Second
 )
 
+// The RaftClusters come in groups of five. A cluster's position in its group determines what the test does with it.
+// The clusters at the last two positions are only created.
+const (
+	groupSize = 5
+
+	scaledPosition   = 0 // is scaled out and back in
+	rolledPosition   = 1 // gets rolling updates
+	withUserPosition = 2 // has a user with a password, and a backup schedule
+)
+
 // polledReads matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its
 // PodMonitor.
 var polledReads = regexp.MustCompile(` get \S+/(secrets/raftsman-ca\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
@@ -214,7 +224,7 @@ func (w *manyClusters) create(t *testing.T) {
 			}
 		}
 		w.clusters = append(w.clusters, c)
-		if i%5 == 2 { // edit leaves these alone
+		if i%groupSize == withUserPosition {
 			c.createWithUserAndSchedule(t)
 		} else {
 			c.setSpec(t, "replicas: 3")
@@ -242,18 +252,15 @@ func (c *cluster) createWithUserAndSchedule(t *testing.T) {
 // the other gets a new template and thus a rolling update.
 func (w *manyClusters) edit(t *testing.T) {
 	t.Helper()
-	for _, grown := range []string{"replicas: 5", "replicas: 3"} {
+	for _, replicas := range []string{"replicas: 5", "replicas: 3"} {
 		for i, c := range w.clusters {
-			spec := ""
-			switch i % 5 {
-			case 0:
-				spec = grown
-			case 1:
-				spec = "{replicas: 3, podTemplate: {metadata: {annotations: {note: '" + grown + "'}}}}"
-			default:
-				continue
+			switch i % groupSize {
+			case scaledPosition:
+				c.setSpec(t, replicas)
+			case rolledPosition:
+				// The annotation only needs a different value in each round.
+				c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: '"+replicas+"'}}}}")
 			}
-			c.setSpec(t, spec)
 		}
 		w.waitReady(t)
 	}
