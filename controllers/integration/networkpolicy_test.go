@@ -59,8 +59,12 @@ func TestNetworkPolicy(t *testing.T) {
 	// With the sources listed in the spec, every rule is restricted.
 	change(withSources)
 	c.waitPolicySourceCounts(t, restricted...)
+
+	// An edit that admits all sources is reverted.
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
 	c.waitPolicySourceCounts(t, restricted...)
+
+	// The spec can disable the policy, and enable it again.
 	change("{replicas: 1, networkPolicy: {enabled: false}}")
 	c.waitNoPolicy(t)
 	change(withSources)
@@ -71,7 +75,8 @@ func TestNetworkPolicy(t *testing.T) {
 	c.runOperator(t)
 	c.waitNoPolicy(t)
 
-	// A user's policy with the same name is kept.
+	// A user's policy with the same name is kept. It has one rule without sources. The spec change only makes the
+	// test wait for another reconcile.
 	c.create(t, &networkingv1.NetworkPolicy{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.namespace,
