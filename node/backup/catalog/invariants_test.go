@@ -38,28 +38,54 @@ func TestRoutesInThePackageDocumentation(t *testing.T) {
 	})
 }
 
-// Each case corrupts the route to the newest state in one way, and CheckInvariants must report the violation. The map
-// keys are parts of the expected errors. The correct route has the bases C and A, and the deltas [11-20], [21-25] and
-// [26-28].
+// Each case corrupts the route to the newest state in one way, and CheckInvariants must report the violation. The
+// correct route leads to revision 28 of branch 2, which has the deltas [11-20], [21-25] and [26-28]. Its bases, the
+// backups from which a restore can start, are C and A. A digest is a checksum of all writes up to a revision.
 func TestCheckInvariantsDetectsViolations(t *testing.T) {
 	f := newDocExample(t)
-	for want, corrupt := range map[string]func(*Route){
-		"not the requested point": func(route *Route) { route.Revision-- },
-		"two states":              func(route *Route) { route.Branch.Deltas[1].End.Digest++ },
-		"another history":         func(route *Route) { route.Branch.Deltas[1].Start.Digest++ },
-		`bases are ["C"]`:         func(route *Route) { route.Bases = route.Bases[:1] },
-		`bases are ["A" "C"]`:     func(route *Route) { slices.Reverse(route.Bases) },
-		`backups ["C"] lead`:      func(route *Route) { route.Branch.Deltas = route.Branch.Deltas[1:] },
-		"replaces it": func(route *Route) {
-			route.Branch = route.catalog.Branches[0]
-			route.Revision = route.Branch.End.Revision
+	for name, test := range map[string]struct {
+		corrupt   func(*Route)
+		wantError string
+	}{
+		"the route stops before the newest revision": {
+			corrupt:   func(route *Route) { route.Revision-- },
+			wantError: "not the requested point",
+		},
+		"delta [21-25] ends with another digest than backup C": {
+			corrupt:   func(route *Route) { route.Branch.Deltas[1].End.Digest++ },
+			wantError: "two states",
+		},
+		"delta [21-25] does not start with the digest at the end of [11-20]": {
+			corrupt:   func(route *Route) { route.Branch.Deltas[1].Start.Digest++ },
+			wantError: "another history",
+		},
+		"the usable backup A is missing from the bases": {
+			corrupt:   func(route *Route) { route.Bases = route.Bases[:1] },
+			wantError: `bases are ["C"]`,
+		},
+		"the bases are not ordered newest first": {
+			corrupt:   func(route *Route) { slices.Reverse(route.Bases) },
+			wantError: `bases are ["A" "C"]`,
+		},
+		"backup A is a base, although the delta after it is missing": {
+			corrupt:   func(route *Route) { route.Branch.Deltas = route.Branch.Deltas[1:] },
+			wantError: `backups ["C"] lead`,
+		},
+		"the route leads to the end of branch 1, which was rolled back": {
+			corrupt: func(route *Route) {
+				route.Branch = route.catalog.Branches[0]
+				route.Revision = route.Branch.End.Revision
+			},
+			wantError: "replaces it",
 		},
 	} {
-		route, err := f.FindRoute(t.Context(), Point{})
-		must(t, err)
-		must(t, route.CheckInvariants())
+		t.Run(name, func(t *testing.T) {
+			route, err := f.FindRoute(t.Context(), Point{})
+			must(t, err)
+			must(t, route.CheckInvariants())
 
-		corrupt(&route)
-		wantContains(t, route.CheckInvariants(), want)
+			test.corrupt(&route)
+			wantContains(t, route.CheckInvariants(), test.wantError)
+		})
 	}
 }

@@ -8,9 +8,13 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// newUnscheduled returns a repository with the backups a to e at the revisions 10 to 50, and the deltas between them. b
-// is a manual backup, and the others are the leader's automatic backups. The backups are a day apart according to the
-// object store's clock, but only ten seconds apart according to the writer's clock.
+// newUnscheduled returns a repository with five backups, and the deltas (archived changes) between them. b is a manual
+// backup, and the others are the leader's automatic backups. The two clocks disagree about the ages:
+//
+//	backup                            a    b    c    d    e
+//	revision                          10   20   30   40   50
+//	days by the object store's clock  4    3    2    1    0
+//	seconds by the writer's clock     40   30   20   10   0
 func newUnscheduled(t *testing.T) fixture {
 	f := newFixture(t)
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
@@ -30,81 +34,93 @@ func newUnscheduled(t *testing.T) fixture {
 // Each case changes the repository from newUnscheduled in one way, and checks which backups and deltas PruneArchive
 // keeps.
 //
-// PruneArchive keeps the automatic backups within the period before e, plus the last usable one before the period, at
-// which the archive then starts. A backup must be old by both clocks, so the writer's clock decides: d is 10 s old, c
-// is 20 s old, and a is 40 s old. With the default period of 0, the archive starts at d. The manual backup b is always
-// kept, but the archive never starts at it.
-//
-// PruneArchive deletes nothing if the cluster has a scheduled backup, which does its own pruning, or a manifest that it
-// cannot read, which might be such a backup. "Cold" objects are listed, but cannot be read.
+// PruneArchive keeps the automatic backups within the period before e. It also keeps the last usable automatic backup
+// before the period, at which the archive then starts. A backup must be old by both clocks, so the seconds of the
+// writer's clock decide. Most cases have a period of 0, with which the archive would normally start at d.
 func TestPruneArchive(t *testing.T) {
 	t.Parallel()
 	const all = "a b c d e"
-	// refuse makes the object store deny the deletion of objects with the given prefix.
-	refuse := func(prefix string) func(*fixture) {
+	denyDeletionOf := func(prefix string) func(*fixture) {
 		return func(f *fixture) { f.Store = faultyStore{Store: f.Store, prefix: prefix, delErr: errCold} }
+	}
+	denyReadsOf := func(prefix string) func(*fixture) {
+		return func(f *fixture) { *f = f.withColdObjects(prefix) }
 	}
 
 	for name, test := range map[string]struct {
-		period time.Duration
-		change func(*fixture)
-		want   string // the remaining backups
-		// from is the start revision of the first remaining delta.
-		from  int64
-		fails bool
+		period           time.Duration
+		change           func(*fixture)
+		wantBackups      string
+		wantArchiveStart int64 // the start revision of the first remaining delta
+		wantError        bool
 	}{
-		"never the last two":            {want: "b d e", from: 40},
-		"the backup before the period":  {period: 15 * time.Second, want: "b c d e", from: 30},
-		"a manual backup is no base":    {period: 25 * time.Second, want: all, from: 10},
-		"old only by the store's clock": {period: time.Hour, want: all, from: 10},
-		"old only by the writer's clock": {
-			// Storing e again with an age of 9 days makes all other backups newer than e by the store's clock.
-			change: func(f *fixture) { f.addBackup("e", format.AnySchedule, 50, 9*day) },
-			want:   all,
-			from:   10,
+		"the last two automatic backups and the manual backup are always kept": {
+			wantBackups:      "b d e",
+			wantArchiveStart: 40,
 		},
-		"a schedule": {
-			change: func(f *fixture) { f.addBackup("b", "monthly", 20, 3*day) },
-			want:   all,
-			from:   10,
+		"the archive starts at the last backup before the period": {
+			period:           15 * time.Second,
+			wantBackups:      "b c d e",
+			wantArchiveStart: 30,
 		},
-		"an unreadable manifest": {
-			change: func(f *fixture) { *f = f.withColdObjects(format.ManifestPath(testCluster, "b")) },
-			want:   all,
-			from:   10,
-			fails:  true,
+		"the archive does not start at the manual backup b": {
+			period:           25 * time.Second,
+			wantBackups:      all,
+			wantArchiveStart: 10,
 		},
-		"an unreadable snapshot": {
-			change: func(f *fixture) { *f = f.withColdObjects(path.Join(testCluster, format.DataDir, "d")) },
-			want:   "b c d e",
-			from:   30,
+		"backups that are old only by the object store's clock are kept": {
+			period:           time.Hour,
+			wantBackups:      all,
+			wantArchiveStart: 10,
 		},
-		"a damaged snapshot": {
-			change: func(f *fixture) { f.damageSnapshot("d") },
-			want:   "b c d e",
-			from:   30,
+		// Storing e again with an age of 9 days makes all other backups newer than e by the object store's clock.
+		"backups that are old only by the writer's clock are kept": {
+			change:           func(f *fixture) { f.addBackup("e", format.AnySchedule, 50, 9*day) },
+			wantBackups:      all,
+			wantArchiveStart: 10,
 		},
-		"Object Lock": {
-			change: func(f *fixture) { f.Store = lockedStore{f.Store} },
-			want:   all,
-			from:   10,
+		"a scheduled backup leaves the pruning to its schedule": {
+			change:           func(f *fixture) { f.addBackup("b", "monthly", 20, 3*day) },
+			wantBackups:      all,
+			wantArchiveStart: 10,
 		},
-		"an abandoned branch": {
-			change: func(f *fixture) { f.rolledBackTo(45).addBackup("f", format.AnySchedule, 70, 0) },
-			want:   all + " f",
-			from:   10,
+		"an unreadable manifest prevents pruning, because it may belong to a schedule": {
+			change:           denyReadsOf(format.ManifestPath(testCluster, "b")),
+			wantBackups:      all,
+			wantArchiveStart: 10,
+			wantError:        true,
 		},
-		"no backup may be deleted": {
-			change: refuse(path.Join(testCluster, format.ManifestDir)),
-			want:   all,
-			from:   10,
-			fails:  true,
+		"the archive does not start at an unreadable snapshot": {
+			change:           denyReadsOf(path.Join(testCluster, format.DataDir, "d")),
+			wantBackups:      "b c d e",
+			wantArchiveStart: 30,
 		},
-		"one backup may not be deleted": {
-			change: refuse(format.ManifestPath(testCluster, "c")),
-			want:   "b c d e",
-			from:   40,
-			fails:  true,
+		"the archive does not start at a damaged snapshot": {
+			change:           func(f *fixture) { f.damageSnapshot("d") },
+			wantBackups:      "b c d e",
+			wantArchiveStart: 30,
+		},
+		"Object Lock extends the period to two days": {
+			change:           func(f *fixture) { f.Store = lockedStore{f.Store} },
+			wantBackups:      all,
+			wantArchiveStart: 10,
+		},
+		"a branch that was rolled back is not pruned": {
+			change:           func(f *fixture) { f.rolledBackTo(45).addBackup("f", format.AnySchedule, 70, 0) },
+			wantBackups:      all + " f",
+			wantArchiveStart: 10,
+		},
+		"the deltas are kept if no backup can be deleted": {
+			change:           denyDeletionOf(path.Join(testCluster, format.ManifestDir)),
+			wantBackups:      all,
+			wantArchiveStart: 10,
+			wantError:        true,
+		},
+		"pruning continues if only one backup cannot be deleted": {
+			change:           denyDeletionOf(format.ManifestPath(testCluster, "c")),
+			wantBackups:      "b c d e",
+			wantArchiveStart: 40,
+			wantError:        true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -113,12 +129,12 @@ func TestPruneArchive(t *testing.T) {
 				test.change(&f)
 			}
 
-			if _, err := f.PruneArchive(t.Context(), testCluster, test.period); (err != nil) != test.fails {
-				t.Errorf("PruneArchive: error = %v, want an error: %t", err, test.fails)
+			if _, err := f.PruneArchive(t.Context(), testCluster, test.period); (err != nil) != test.wantError {
+				t.Errorf("PruneArchive: error = %v, want an error: %t", err, test.wantError)
 			}
-			f.wantBackups(test.want)
-			if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
-				t.Errorf("the archive begins after revision %d, want %d", from, test.from)
+			f.wantBackups(test.wantBackups)
+			if got := f.catalog().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
+				t.Errorf("the archive starts after revision %d, want %d", got, test.wantArchiveStart)
 			}
 		})
 	}

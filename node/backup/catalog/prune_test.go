@@ -30,75 +30,102 @@ type lockedStore struct{ objectstore.Store }
 
 func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
 
-// Each case stores four backups, a to d, and then prunes the schedule of d.
+// Each case stores the backups a to d with increasing revisions, and then prunes the schedule of d.
 func TestPruneAppliesTheRetentionPolicy(t *testing.T) {
+	const (
+		own       = "own"
+		other     = "other"
+		manual    = ""
+		automatic = format.AnySchedule
+	)
+	allOwn := [4]string{own, own, own, own}
 	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
+	dailyLongAgo := [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day}
+
 	for name, test := range map[string]struct {
-		schedules [4]string // of the backups a to d; here "" is "own", and "manual" is a manual backup
+		schedules [4]string
 		ages      [4]time.Duration
 		keep      Keep
 		locked    bool
 		want      string // the remaining backups
 	}{
-		"no limit": {ages: daily, want: "a b c d"},
-		"count":    {ages: daily, keep: Keep{Count: 2}, want: "c d"},
-		"age":      {ages: daily, keep: Keep{Count: 9, MaxAge: 2 * day}, want: "b c d"},
-		"never the last": {
-			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
-			keep: Keep{MaxAge: time.Second},
-			want: "d",
+		"without a limit, all backups are kept": {
+			schedules: allOwn,
+			ages:      daily,
+			want:      "a b c d",
 		},
-		"age from the newest": {
-			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
-			keep: Keep{MaxAge: day},
-			want: "c d",
+		"Count keeps the newest backups": {
+			schedules: allOwn,
+			ages:      daily,
+			keep:      Keep{Count: 2},
+			want:      "c d",
 		},
-		"another schedule": {
-			schedules: [4]string{"other", "", "other"},
+		"MaxAge applies even if Count is not reached": {
+			schedules: allOwn,
+			ages:      daily,
+			keep:      Keep{Count: 9, MaxAge: 2 * day},
+			want:      "b c d",
+		},
+		"the last backup is kept however old it is": {
+			schedules: allOwn,
+			ages:      dailyLongAgo,
+			keep:      Keep{MaxAge: time.Second},
+			want:      "d",
+		},
+		"MaxAge is measured from the newest backup": {
+			schedules: allOwn,
+			ages:      dailyLongAgo,
+			keep:      Keep{MaxAge: day},
+			want:      "c d",
+		},
+		"another schedule's backups are kept": {
+			schedules: [4]string{other, own, other, own},
 			ages:      daily,
 			keep:      Keep{Count: 1},
 			want:      "a c d",
 		},
-		"manual backups": {
-			schedules: [4]string{"manual", "", "manual"},
+		"manual backups are kept, and do not count": {
+			schedules: [4]string{manual, own, manual, own},
 			ages:      daily,
 			keep:      Keep{Count: 2},
 			want:      "a b c d",
 		},
-		// Automatic backups do not count toward the limit, and expire once two scheduled backups are newer.
-		"any schedule": {
-			schedules: [4]string{format.AnySchedule, "", format.AnySchedule},
+		"automatic backups do not count, and expire once Count scheduled backups are newer": {
+			schedules: [4]string{automatic, own, automatic, own},
 			ages:      daily,
 			keep:      Keep{Count: 2},
 			want:      "b c d",
 		},
-		// The automatic backup c is kept, because the other schedule retains the archive from b on.
-		"the archive of another schedule": {
-			schedules: [4]string{format.AnySchedule, "other", format.AnySchedule},
+		"an automatic backup is kept while another schedule retains the archive around it": {
+			schedules: [4]string{automatic, other, automatic, own},
 			ages:      daily,
 			keep:      Keep{Count: 1},
 			want:      "b c d",
 		},
-		// Only a is older than the lock period.
-		"Object Lock": {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
-		// In the last two cases, the ages are out of order. The revisions decide which backups are the newest.
-		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
-		"copied in some order": {
-			ages: [4]time.Duration{time.Second, time.Minute, time.Hour, 0},
-			keep: Keep{Count: 2},
-			want: "c d",
+		"Object Lock keeps the backups of the last two days": {
+			schedules: allOwn,
+			ages:      daily,
+			keep:      Keep{Count: 1},
+			locked:    true,
+			want:      "b c d",
+		},
+		"the revisions determine the order after the clock was set back": {
+			schedules: allOwn,
+			ages:      [4]time.Duration{-3 * day, -4 * day, day, 0},
+			keep:      Keep{Count: 2},
+			want:      "c d",
+		},
+		"the revisions determine the order after the objects were copied in another order": {
+			schedules: allOwn,
+			ages:      [4]time.Duration{time.Second, time.Minute, time.Hour, 0},
+			keep:      Keep{Count: 2},
+			want:      "c d",
 		},
 	} {
 		f := newFixture(t)
 		var newest format.Manifest
-		for i, schedule := range test.schedules {
-			switch schedule {
-			case "":
-				schedule = "own"
-			case "manual":
-				schedule = ""
-			}
-			newest = f.addBackup(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
+		for i, backup := range []string{"a", "b", "c", "d"} {
+			newest = f.addBackup(backup, test.schedules[i], int64(10+i), test.ages[i])
 		}
 
 		if test.locked {

@@ -43,39 +43,72 @@ func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manif
 // policy keeps is damaged, pruning therefore keeps the nearest intact backup in its place.
 func TestPruneKeepsSubstitutesForDamagedBackups(t *testing.T) {
 	t.Parallel()
-	for _, test := range []struct {
-		scheduleOfA string
-		keep        Keep
-		damaged     string // one letter for each damaged backup
-		want        string // the remaining backups
-		// from is the start revision of the first remaining delta.
-		from int64
-	}{
-		// A count includes only intact backups, so c takes the place of d.
-		{"own", Keep{Count: 2}, "d", "c d e", 30},
-		// If the newest backup is damaged, nothing is deleted.
-		{"own", Keep{Count: 2}, "e", "a b c d e", 10},
-		// The age limit keeps d and e. d is damaged, so b stays too: it is the nearest intact backup before d.
-		{"own", Keep{MaxAge: day}, "cd", "b d e", 20},
-		// No earlier backup is intact, so none is kept.
-		{"own", Keep{MaxAge: day}, "abcd", "d e", 40},
-		// The schedule "" makes a a manual backup, which is never pruned. It serves as the substitute for d, so the
-		// archive is kept from a on.
-		{"", Keep{MaxAge: day}, "bcd", "a d e", 10},
-		// Backup a is kept because it belongs to another schedule. It is damaged, so the next backup, b, is kept too.
-		{"other", Keep{Count: 1}, "a", "a b e", 10},
-	} {
-		f, newest := newScheduled(t, test.scheduleOfA)
-		for _, name := range test.damaged {
-			f.damageSnapshot(string(name))
-		}
+	const manual = "" // a backup without a schedule, which is never pruned
+	keepDAndE := Keep{MaxAge: day}
 
-		pruned, err := f.Prune(t.Context(), newest, test.keep)
-		wantContains(t, pruned.Describe(f.Repository, err), "damaged")
-		f.wantBackups(test.want)
-		if from := f.catalog().Branches[0].Deltas[0].Start.Revision; from != test.from {
-			t.Errorf("%+v: the archive starts after revision %d, want %d", test, from, test.from)
-		}
+	for name, test := range map[string]struct {
+		scheduleOfA      string
+		keep             Keep
+		damaged          string
+		wantBackups      string
+		wantArchiveStart int64 // the start revision of the first remaining delta
+	}{
+		"a count includes only intact backups": {
+			scheduleOfA:      "own",
+			keep:             Keep{Count: 2},
+			damaged:          "d",
+			wantBackups:      "c d e",
+			wantArchiveStart: 30,
+		},
+		"nothing is deleted if the newest backup is damaged": {
+			scheduleOfA:      "own",
+			keep:             Keep{Count: 2},
+			damaged:          "e",
+			wantBackups:      "a b c d e",
+			wantArchiveStart: 10,
+		},
+		"the nearest earlier intact backup is the substitute": {
+			scheduleOfA:      "own",
+			keep:             keepDAndE,
+			damaged:          "c d",
+			wantBackups:      "b d e",
+			wantArchiveStart: 20,
+		},
+		"there is no substitute if all earlier backups are damaged": {
+			scheduleOfA:      "own",
+			keep:             keepDAndE,
+			damaged:          "a b c d",
+			wantBackups:      "d e",
+			wantArchiveStart: 40,
+		},
+		"a manual backup can be the substitute": {
+			scheduleOfA:      manual,
+			keep:             keepDAndE,
+			damaged:          "b c d",
+			wantBackups:      "a d e",
+			wantArchiveStart: 10,
+		},
+		"the next backup is the substitute for another schedule's backup": {
+			scheduleOfA:      "other",
+			keep:             Keep{Count: 1},
+			damaged:          "a",
+			wantBackups:      "a b e",
+			wantArchiveStart: 10,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, newest := newScheduled(t, test.scheduleOfA)
+			for backup := range strings.FieldsSeq(test.damaged) {
+				f.damageSnapshot(backup)
+			}
+
+			pruned, err := f.Prune(t.Context(), newest, test.keep)
+			wantContains(t, pruned.Describe(f.Repository, err), "damaged")
+			f.wantBackups(test.wantBackups)
+			if got := f.catalog().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
+				t.Errorf("the archive starts after revision %d, want %d", got, test.wantArchiveStart)
+			}
+		})
 	}
 }
 

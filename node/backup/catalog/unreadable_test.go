@@ -213,31 +213,39 @@ func TestUnreadableSnapshotIsNotAUsableBackup(t *testing.T) {
 	wantContains(t, err, "no other intact backup")
 }
 
-// Backups with unreadable snapshots never displace a readable backup, but they do expire. The table maps the backups in
-// cold storage to the backups that remain with a count of 3. A readable backup expires after three newer readable
-// backups, and a cold backup expires after three newer backups of any kind. If the newest backup is cold, pruning
-// fails.
+// Each case has the backups a to e, some of whose snapshots are in cold storage, and prunes with a count of 3. A
+// readable backup expires after three newer readable backups, and a cold backup after three newer backups of any kind.
 func TestPruneDoesNotCountUnreadableSnapshots(t *testing.T) {
-	for cold, want := range map[string]string{
-		"":    "c d e",
-		"cd":  "a b c d e",
-		"bcd": "a c d e",
-		"abc": "c d e",
-		"e":   "a b c d e",
+	for name, test := range map[string]struct {
+		cold        string
+		wantBackups string
+		wantError   bool
+	}{
+		"all snapshots are readable":                            {wantBackups: "c d e"},
+		"cold backups do not displace readable backups":         {cold: "c d", wantBackups: "a b c d e"},
+		"a cold backup expires before an older readable backup": {cold: "b c d", wantBackups: "a c d e"},
+		"the oldest backups expire even if they are cold":       {cold: "a b c", wantBackups: "c d e"},
+		"pruning fails if the newest backup is cold": {
+			cold:        "e",
+			wantBackups: "a b c d e",
+			wantError:   true,
+		},
 	} {
-		f := newFixture(t)
-		var newest format.Manifest
-		for i, name := range strings.Split("abcde", "") {
-			newest = f.addBackup(name, "own", int64(10+i), 0)
-			if strings.Contains(cold, name) {
-				f = f.withColdObjects(newest.DataPath())
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			var newest format.Manifest
+			for i, backup := range []string{"a", "b", "c", "d", "e"} {
+				newest = f.addBackup(backup, "own", int64(10+i), 0)
+				if strings.Contains(test.cold, backup) {
+					f = f.withColdObjects(newest.DataPath())
+				}
 			}
-		}
 
-		if _, err := f.Prune(t.Context(), newest, Keep{Count: 3}); (err != nil) != (cold == "e") {
-			t.Errorf("Prune with %q in cold storage: error = %v, want an error only for the newest backup", cold, err)
-		}
-		f.wantBackups(want)
+			if _, err := f.Prune(t.Context(), newest, Keep{Count: 3}); (err != nil) != test.wantError {
+				t.Errorf("Prune: error = %v, want an error: %t", err, test.wantError)
+			}
+			f.wantBackups(test.wantBackups)
+		})
 	}
 }
 
