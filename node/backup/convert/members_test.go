@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+// recordOf returns etcd's JSON record of a member.
 func recordOf(id int) string {
 	return fmt.Sprintf(`{"id":%d,"peerURLs":["http://host-%d:2380"]}`, id, id)
 }
@@ -28,7 +29,6 @@ func snapshotOf(index uint64, ids ...int) v2Snapshot {
 // snapshotOf takes the snapshot's index, followed by the member IDs. change(index, kind, id) appends a committed
 // membership change to the log.
 func TestListMembers(t *testing.T) {
-	const add, remove = 0, 1
 	for name, test := range map[string]struct {
 		inDatabase []int
 		snapshot   v2Snapshot
@@ -37,35 +37,35 @@ func TestListMembers(t *testing.T) {
 	}{
 		"a young cluster": {
 			inDatabase: []int{1, 2},
-			log:        newLogWriter().change(1, add, 1).change(2, add, 2),
+			log:        newLogWriter().change(1, addNode, 1).change(2, addNode, 2),
 			want:       []uint64{1, 2},
 		},
 		// This restore does not update the members in the database.
 		"a restore by etcdctl 3.4": {
 			inDatabase: []int{1, 2, 3},
 			snapshot:   snapshotOf(2, 1, 4),
-			log:        newLogWriter().change(1, add, 1).change(2, add, 4),
+			log:        newLogWriter().change(1, addNode, 1).change(2, addNode, 4),
 			want:       []uint64{1, 4},
 		},
 		// The addition of member 4 is in the log, but not in the database, which shows that etcd has rejected it.
 		"changes after the snapshot, of which etcd has rejected one": {
 			inDatabase: []int{1, 2, 3},
 			snapshot:   snapshotOf(2, 1, 2),
-			log:        newLogWriter().change(3, add, 3).change(4, remove, 2).change(5, add, 4),
+			log:        newLogWriter().change(3, addNode, 3).change(4, removeNode, 2).change(5, addNode, 4),
 			want:       []uint64{1, 3},
 		},
-		// The last record is a hard state with term 2 and commit index 2, which precedes the removal.
+		// The last hard state has the commit index 2, which precedes the removal.
 		"a removal that is not committed": {
 			inDatabase: []int{1, 2},
 			snapshot:   snapshotOf(2, 1, 2),
-			log:        newLogWriter().change(3, remove, 2).record(recordState, encode(2, 0, 2)),
+			log:        newLogWriter().change(3, removeNode, 2).commit(2),
 			want:       []uint64{1, 2},
 		},
 		// The log records a snapshot at index 90, so the v2 snapshot at index 1 is outdated, and the database decides.
 		"a snapshot from before etcd stopped writing them": {
 			inDatabase: []int{1, 2},
 			snapshot:   snapshotOf(1, 1),
-			log:        newLogWriter().record(recordSnapshot, encode(90, 2)),
+			log:        newLogWriter().snapshot(90),
 			want:       []uint64{1, 2},
 		},
 	} {
@@ -105,7 +105,7 @@ func TestV2KeysAreDetected(t *testing.T) {
 		"a key that is deleted":     {snapshotOf(3), "/1/k", false},
 		"only etcd's internal data": {snapshotOf(2), "/0/version", false},
 	} {
-		log, err := newLogWriter().entry(3, encode(1, "PUT", test.path)).read(t, 0, 3)
+		log, err := newLogWriter().entry(3, v2Put(test.path)).read(t, 0, 3)
 		if err != nil {
 			t.Fatalf("%s: read the log: %v", name, err)
 		}

@@ -27,19 +27,44 @@ func TestDamagedSnapshotIsIgnoredUnlessTheLogRecordsIt(t *testing.T) {
 		wantIndex uint64
 		wantError string
 	}{
-		{"an empty file", map[int][]byte{10: intact, 20: nil}, 10, 10, ""},
-		{"half of a file", map[int][]byte{10: intact, 20: half}, 10, 10, ""},
-		{"the first snapshot", map[int][]byte{10: nil}, 0, 0, ""},
-		{"an older snapshot", map[int][]byte{10: half, 20: intact}, 20, 20, ""},
-		{"a recorded snapshot", map[int][]byte{10: intact, 20: half}, 20, 0, "14.snap is damaged"}, // 0x14 is 20
+		{
+			name:      "an empty file that the log does not record is ignored",
+			snapshots: map[int][]byte{10: intact, 20: nil},
+			recorded:  10,
+			wantIndex: 10,
+		},
+		{
+			name:      "a truncated file that the log does not record is ignored",
+			snapshots: map[int][]byte{10: intact, 20: half},
+			recorded:  10,
+			wantIndex: 10,
+		},
+		{
+			name:      "an incomplete first snapshot means that there is no snapshot",
+			snapshots: map[int][]byte{10: nil},
+			recorded:  0,
+			wantIndex: 0,
+		},
+		{
+			name:      "damage before the newest intact snapshot is ignored",
+			snapshots: map[int][]byte{10: half, 20: intact},
+			recorded:  20,
+			wantIndex: 20,
+		},
+		{
+			name:      "a truncated file that the log records is an error",
+			snapshots: map[int][]byte{10: intact, 20: half},
+			recorded:  20,
+			wantError: "14.snap is damaged", // 0x14 is 20
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			files := datadir.EtcdFiles{
 				Snapshots: t.TempDir(),
-				Log:       newLogWriter().record(recordSnapshot, encode(test.recorded, 2)).write(t),
+				Log:       newLogWriter().snapshot(test.recorded).write(t),
 			}
 			for index, content := range test.snapshots {
-				path := filepath.Join(files.Snapshots, fmt.Sprintf("%016x-%016x.snap", 2, index))
+				path := filepath.Join(files.Snapshots, fmt.Sprintf("%016x-%016x.snap", logTerm, index))
 				if err := os.WriteFile(path, content, 0o600); err != nil {
 					t.Fatal(err)
 				}

@@ -19,6 +19,22 @@ import (
 // These tests build etcd log files by hand, to reach states that a real etcd rarely produces. `make test-drop-in`
 // converts the files of real members of every supported version.
 
+// The log's owner, and the term of all entries and snapshots. No test depends on these values.
+const (
+	logMember  = 11
+	logCluster = 22
+	logTerm    = 2
+)
+
+// These are the values of raftpb.EntryType and raftpb.ConfChangeType.
+const (
+	entryNormal     = 0
+	entryConfChange = 1
+
+	addNode    = 0
+	removeNode = 1
+)
+
 // encode returns a protobuf message whose fields, numbered from 1, have the given values. It skips nil values.
 func encode(values ...any) (b []byte) {
 	for i, value := range values {
@@ -35,6 +51,12 @@ func encode(values ...any) (b []byte) {
 	return b
 }
 
+// v2Put returns an encoded PUT request of etcd's v2 API.
+func v2Put(path string) []byte {
+	const requestID = 1
+	return encode(requestID, "PUT", path)
+}
+
 // logWriter builds the files of an etcd write-ahead log in memory.
 type logWriter struct {
 	names    []string
@@ -44,11 +66,11 @@ type logWriter struct {
 
 func newLogWriter() *logWriter { return new(logWriter).cut(0) }
 
-// cut starts a new log file, with the metadata of member 11 in cluster 22.
+// cut starts a new log file whose first entry will have the given index.
 func (w *logWriter) cut(firstIndex int) *logWriter {
 	w.names = append(w.names, fmt.Sprintf("%016x-%016x.wal", len(w.files), firstIndex))
 	w.files = append(w.files, nil)
-	return w.record(recordChecksum, nil).record(recordMetadata, encode(11, 22))
+	return w.record(recordChecksum, nil).record(recordMetadata, encode(logMember, logCluster))
 }
 
 // record appends a record in the frame format that wal.go describes, padded to a multiple of 8 bytes.
@@ -67,15 +89,26 @@ func (w *logWriter) record(kind int, data []byte) *logWriter {
 	return w
 }
 
-// entry appends a normal entry (type 0) in term 2.
+// entry appends a normal entry.
 func (w *logWriter) entry(index int, data []byte) *logWriter {
-	return w.record(recordEntry, encode(0, 2, index, data))
+	return w.record(recordEntry, encode(entryNormal, logTerm, index, data))
 }
 
-// change appends a membership change (entry type 1), and a hard state that commits it. kind is 0 to add the member, and
-// 1 to remove it.
+// change appends a membership change, and commits it. kind is addNode or removeNode.
 func (w *logWriter) change(index, kind, member int) *logWriter {
-	return w.record(recordEntry, encode(1, 2, index, encode(1, kind, member))).record(recordState, encode(2, 0, index))
+	const changeID = 1
+	return w.record(recordEntry, encode(entryConfChange, logTerm, index, encode(changeID, kind, member))).commit(index)
+}
+
+// commit appends a hard state with the given commit index.
+func (w *logWriter) commit(index int) *logWriter {
+	const noVote = 0
+	return w.record(recordState, encode(logTerm, noVote, index))
+}
+
+// snapshot appends the record of a snapshot at the given index.
+func (w *logWriter) snapshot(index int) *logWriter {
+	return w.record(recordSnapshot, encode(index, logTerm))
 }
 
 // write writes the files to a new directory, and returns its path.
@@ -89,7 +122,7 @@ func (w *logWriter) write(t *testing.T) string {
 	return dir
 }
 
-// read writes the files, and passes them to readLog.
+// read writes the files, and reads them from the index from on. applied is the database's applied index.
 func (w *logWriter) read(t *testing.T, from, applied uint64) (*logSummary, error) {
 	return readLog(w.write(t), from, applied)
 }
@@ -110,30 +143,55 @@ func put(t *testing.T, valueBytes int) []byte {
 }
 
 // lastRequest returns the index of the last entry whose loss a client could notice, but at least the applied index.
-// Entries without data, logins and etcd's own announcements do not count. The second entry 7 in "overwritten entries"
-// replaces the earlier entries 7 and 8.
 func TestLastRequest(t *testing.T) {
 	write := put(t, 1)
 	grant := encodeRequest(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1}})
 	addUser := encodeRequest(t, &pb.InternalRaftRequest{AuthUserAdd: &pb.AuthUserAddRequest{Name: "u"}})
 	login := encodeRequest(t, &pb.InternalRaftRequest{Authenticate: &pb.InternalAuthenticateRequest{Name: "u"}})
 	// etcd publishes a member's attributes with a v2 request to its own directory, /0.
-	publish := encode(1, "PUT", "/0/members/b/attributes")
+	publish := v2Put("/0/members/b/attributes")
 
 	const applied = 5
 	for name, test := range map[string]struct {
 		log  *logWriter
 		want uint64
 	}{
-		"applied writes":         {newLogWriter().entry(4, write).entry(5, write), applied},
-		"a write":                {newLogWriter().entry(6, write).entry(7, nil), 6},
-		"a lease":                {newLogWriter().entry(6, grant), 6},
-		"a user":                 {newLogWriter().entry(6, addUser), 6},
-		"a member":               {newLogWriter().change(6, 0, 33), 6},
-		"requests without data":  {newLogWriter().entry(6, login).entry(7, publish), applied},
-		"overwritten entries":    {newLogWriter().entry(6, write).entry(7, write).entry(8, write).entry(7, nil), 6},
-		"a write in an old file": {newLogWriter().entry(6, write).cut(7).cut(7).entry(7, nil), 6},
-		"a received snapshot":    {newLogWriter().record(recordSnapshot, encode(90, 2)), 90},
+		"all writes are applied": {
+			log:  newLogWriter().entry(4, write).entry(5, write),
+			want: applied,
+		},
+		"a write counts, but an entry without data does not": {
+			log:  newLogWriter().entry(6, write).entry(7, nil),
+			want: 6,
+		},
+		"a lease grant counts": {
+			log:  newLogWriter().entry(6, grant),
+			want: 6,
+		},
+		"a new user counts": {
+			log:  newLogWriter().entry(6, addUser),
+			want: 6,
+		},
+		"a membership change counts": {
+			log:  newLogWriter().change(6, addNode, 33),
+			want: 6,
+		},
+		"logins and member attributes do not count": {
+			log:  newLogWriter().entry(6, login).entry(7, publish),
+			want: applied,
+		},
+		"a second entry 7 overwrites the writes 7 and 8": {
+			log:  newLogWriter().entry(6, write).entry(7, write).entry(8, write).entry(7, nil),
+			want: 6,
+		},
+		"a write two files before the last file counts": {
+			log:  newLogWriter().entry(6, write).cut(7).cut(7).entry(7, nil),
+			want: 6,
+		},
+		"a snapshot from the leader counts": {
+			log:  newLogWriter().snapshot(90),
+			want: 90,
+		},
 	} {
 		log, err := test.log.read(t, 0, applied)
 		if err != nil {
@@ -176,7 +234,10 @@ func TestDamagedLogIsRejected(t *testing.T) {
 			w.names = slices.Delete(w.names, 1, 2)
 			w.files = slices.Delete(w.files, 1, 2)
 		},
-		"a zeroed end of a file": func(w *logWriter) { clear(w.files[1][len(newLogWriter().files[0]):]) },
+		"a zeroed end of a file": func(w *logWriter) {
+			headerBytes := len(newLogWriter().files[0]) // the records that precede a file's first entry
+			clear(w.files[1][headerBytes:])
+		},
 	} {
 		// The log has three files, with the entries 1, 2, and 3 to 4.
 		w := newLogWriter().entry(1, nil).cut(2).entry(2, nil).cut(3).entry(3, put(t, 10)).entry(4, put(t, 1))
@@ -189,7 +250,7 @@ func TestDamagedLogIsRejected(t *testing.T) {
 
 // FuzzReadLog checks that readLog either accepts a file or reports it as damaged, and never panics.
 func FuzzReadLog(f *testing.F) {
-	f.Add(newLogWriter().entry(1, encode(1, "PUT", "/1/k")).change(2, 1, 33).files[0])
+	f.Add(newLogWriter().entry(1, v2Put("/1/k")).change(2, removeNode, 33).files[0])
 	f.Fuzz(func(t *testing.T, file []byte) {
 		w := newLogWriter()
 		w.files[0] = file
