@@ -20,13 +20,15 @@ import (
 )
 
 // These tests use small fake servers to simulate faults and features that the Azurite emulator lacks. The download
-// tests are shared with S3 (see forS3AndAzure).
+// tests are shared with S3 (see forS3AndAzure). wantAllToFail (contract_test.go) calls every method of a store, and
+// checks that each error contains the given text.
 
 const (
+	// These are the names of the credential files, and also of the corresponding environment variables.
 	keyFile = "AZURE_STORAGE_KEY"
 	sasFile = "AZURE_STORAGE_SAS_TOKEN"
 
-	// fakeSAS must never appear in an error.
+	// fakeSAS is a SAS token. "hunter2" stands for a secret in all tests, and must never appear in an error.
 	fakeSAS = "sv=2026-06-06&sig=hunter2"
 )
 
@@ -72,7 +74,6 @@ func wantOneLineWithoutSecret(t *testing.T, errs ...error) {
 }
 
 // Errors end up in logs and in the cluster's status, so they must not reveal the SAS token, however the server fails.
-// The map keys are parts of the expected errors.
 func TestAzureErrorsHideTheSASToken(t *testing.T) {
 	t.Parallel()
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -80,42 +81,86 @@ func TestAzureErrorsHideTheSASToken(t *testing.T) {
 	}))
 	defer elsewhere.Close()
 
-	for remedy, handler := range map[string]http.HandlerFunc{
-		"and reachable": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
-		"Failed (AuthenticationFailed); correct the credentials": func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(http.StatusForbidden)
-			fmt.Fprint(w, "\uFEFF"+xml.Header) // Azure sends a byte order mark
-			fmt.Fprint(w, "<Error><Code>AuthenticationFailed</Code><Message>Failed.\nRequestId:1</Message>"+
-				"<AuthenticationErrorDetail>The signature hunter2 is wrong</AuthenticationErrorDetail></Error>")
+	for name, test := range map[string]struct {
+		handler   http.HandlerFunc
+		wantError string
+	}{
+		"the server closes the connection": {
+			handler:   func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+			wantError: "and reachable",
 		},
-		"(status 404); check the endpoint": func(w http.ResponseWriter, r *http.Request) {
-			http.Error(w, "a proxy cannot find "+r.URL.String(), http.StatusNotFound)
+		"Azure quotes the signature in its rejection": {
+			handler: func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusForbidden)
+				fmt.Fprint(w, "\uFEFF"+xml.Header) // Azure sends a byte order mark
+				fmt.Fprint(w, "<Error><Code>AuthenticationFailed</Code><Message>Failed.\nRequestId:1</Message>"+
+					"<AuthenticationErrorDetail>The signature hunter2 is wrong</AuthenticationErrorDetail></Error>")
+			},
+			wantError: "Failed (AuthenticationFailed); correct the credentials",
 		},
-		"(status 302); check the endpoint": func(w http.ResponseWriter, r *http.Request) {
-			http.Redirect(w, r, elsewhere.URL, http.StatusFound)
+		"a proxy quotes the URL in its error page": {
+			handler: func(w http.ResponseWriter, r *http.Request) {
+				http.Error(w, "a proxy cannot find "+r.URL.String(), http.StatusNotFound)
+			},
+			wantError: "(status 404); check the endpoint",
+		},
+		"the server redirects to another server": {
+			handler: func(w http.ResponseWriter, r *http.Request) {
+				http.Redirect(w, r, elsewhere.URL, http.StatusFound)
+			},
+			wantError: "(status 302); check the endpoint",
 		},
 	} {
-		wantOneLineWithoutSecret(t, wantAllToFail(t, openFakeAzure(t, handler), remedy)...)
+		t.Run(name, func(t *testing.T) {
+			wantOneLineWithoutSecret(t, wantAllToFail(t, openFakeAzure(t, test.handler), test.wantError)...)
+		})
 	}
 }
 
-// Each kind of wrong credentials produces specific advice, which is the map key. "a2V5" is a well-formed account key.
+// Each kind of wrong credentials produces specific advice.
 func TestUnusableAzureCredentials(t *testing.T) {
+	const wellFormedKey = "a2V5"
 	t.Setenv(keyFile, "")
 	t.Setenv(sasFile, "")
-	with := func(name, value string) string { return writeSecret(t, t.TempDir(), name, value) }
+	dirWith := func(file, value string) string { return writeSecret(t, t.TempDir(), file, value) }
 
-	for remedy, credentials := range map[string]string{
-		"with AZURE_STORAGE_KEY or": writeCredentials(t, t.TempDir(), accessKey, secretKey),
-		"not a connection string":   with(keyFile, "AccountName=example;AccountKey=hunter2"),
-		"follows the question mark": with(sasFile, "https://example/backups?sp=r&"+fakeSAS),
-		"SAS_TOKEN is not valid":    with(sasFile, "hunter2"),
-		"remove one of them":        writeSecret(t, with(keyFile, "a2V5"), sasFile, fakeSAS),
-		"specify the directory":     filepath.Join(with(keyFile, "a2V5"), keyFile),
-		"needs TLS":                 "",
+	for name, test := range map[string]struct {
+		credentials string // the location's parameter, which should be a directory
+		wantAdvice  string
+	}{
+		"the directory has only S3 credentials": {
+			credentials: writeCredentials(t, t.TempDir(), accessKey, secretKey),
+			wantAdvice:  "with AZURE_STORAGE_KEY or",
+		},
+		"the key is a connection string": {
+			credentials: dirWith(keyFile, "AccountName=example;AccountKey=hunter2"),
+			wantAdvice:  "not a connection string",
+		},
+		"the SAS token is a whole URL": {
+			credentials: dirWith(sasFile, "https://example/backups?sp=r&"+fakeSAS),
+			wantAdvice:  "follows the question mark",
+		},
+		"the SAS token is malformed": {
+			credentials: dirWith(sasFile, "hunter2"),
+			wantAdvice:  "SAS_TOKEN is not valid",
+		},
+		"the directory has both a key and a SAS token": {
+			credentials: writeSecret(t, dirWith(keyFile, wellFormedKey), sasFile, fakeSAS),
+			wantAdvice:  "remove one of them",
+		},
+		"the parameter is the key file instead of its directory": {
+			credentials: filepath.Join(dirWith(keyFile, wellFormedKey), keyFile),
+			wantAdvice:  "specify the directory",
+		},
+		"the fallback to Microsoft Entra ID is used without TLS": {
+			credentials: "",
+			wantAdvice:  "needs TLS",
+		},
 	} {
-		store := openAzureAt(t, "http://127.0.0.1:1", credentials)
-		wantOneLineWithoutSecret(t, wantAllToFail(t, store, remedy)...)
+		t.Run(name, func(t *testing.T) {
+			store := openAzureAt(t, "http://127.0.0.1:1", test.credentials)
+			wantOneLineWithoutSecret(t, wantAllToFail(t, store, test.wantAdvice)...)
+		})
 	}
 }
 
