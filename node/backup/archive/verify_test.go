@@ -106,56 +106,89 @@ func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, er
 	}{io.MultiReader(io.LimitReader(object, 1), count, rest), object}, nil
 }
 
-// The leader verifies a backup by downloading it. This test follows one backup through damaged, failed and slow
-// downloads.
-func TestVerificationHandlesBadDownloads(t *testing.T) {
+// startWithDownloadStore starts a follower whose snapshot downloads the test can count and disturb.
+func startWithDownloadStore(t *testing.T) (*soloMember, *downloadStore) {
+	repository := nodetest.NewRepository(t)
+	store := &downloadStore{Store: repository.Store}
+	repository.Store = store
+	return startSolo(t, repository), store
+}
+
+// awaitVerification gives the leader time to verify its backup by downloading it, and to take another backup. The
+// status must then report a problem that contains wantProblem, or no problem for "".
+func (m *soloMember) awaitVerification(wantProblem string, wantBackups int) {
+	m.t.Helper()
+	advance(2 * untilVerified)
+
+	got := m.archiver.Status().Problem
+	if wantProblem == "" && got != "" {
+		m.t.Fatalf("Problem = %q, want none", got)
+	}
+	wantContains(m.t, "Problem", got, wantProblem)
+	if got := len(m.repository.Files("data")); got != wantBackups {
+		m.t.Fatalf("got %d backups, want %d", got, wantBackups)
+	}
+}
+
+// startWithVerifiedBackup starts a leader, and waits until it has taken and verified its first backup.
+func startWithVerifiedBackup(t *testing.T) (*soloMember, *downloadStore) {
+	m, store := startWithDownloadStore(t)
+	m.term.Store(1)
+	m.awaitVerification("", 1)
+	return m, store
+}
+
+func TestBackupIsKeptOnlyIfItCanBeReadBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		repository := nodetest.NewRepository(t)
-		store := &downloadStore{Store: repository.Store}
-		repository.Store = store
-		m := startSolo(t, repository)
-		// waitAndRequire gives the leader time to verify and to back up. The status must then report a problem that
-		// contains the given text, or no problem for "", and the location must have the given number of backups.
-		waitAndRequire := func(problem string, backups int) {
-			t.Helper()
-			advance(2 * untilVerified)
-			got := m.archiver.Status().Problem
-			files := repository.Files("data")
-			if !strings.Contains(got, problem) || (got == "") != (problem == "") {
-				t.Fatalf("Problem = %q, want %q", got, problem)
-			}
-			if len(files) != backups {
-				t.Fatalf("got %d backups, want %d", len(files), backups)
-			}
-		}
-
-		// A backup only counts if it can be read back.
+		m, store := startWithDownloadStore(t)
 		store.damages.Store(true)
 		m.term.Store(1)
-		waitAndRequire("cannot be read back", 0)
-		store.damages.Store(false)
-		waitAndRequire("", 1)
+		m.awaitVerification("cannot be read back", 0)
 
-		// A verified backup is not downloaded again, even in a new term.
+		store.damages.Store(false)
+		m.awaitVerification("", 1)
+	})
+}
+
+func TestVerifiedBackupIsNotDownloadedAgainInANewTerm(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, store := startWithVerifiedBackup(t)
+
 		store.downloads.Store(0)
 		m.term.Store(2)
-		waitAndRequire("", 1)
+		m.awaitVerification("", 1)
 		if n := store.downloads.Load(); n != 0 {
 			t.Errorf("a verified backup was downloaded %d more times, want 0", n)
 		}
+	})
+}
 
-		// A failed download is reported and retried, but does not cause a new backup.
+// A failed download is reported and retried, but does not cause a new backup.
+func TestFailedVerificationDownloadIsRetried(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, store := startWithVerifiedBackup(t)
+
 		store.breaks.Store(true)
-		touch(t, repository.Files("data")[0])
-		waitAndRequire("unreachable", 1)
-		store.breaks.Store(false)
-		waitAndRequire("", 1)
+		touch(t, m.repository.Files("data")[0])
+		m.awaitVerification(errUnreachable.Error(), 1)
 
-		// A slow download does not delay the uploads.
+		store.breaks.Store(false)
+		m.awaitVerification("", 1)
+	})
+}
+
+func TestSlowVerificationDoesNotDelayUploads(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, store := startWithVerifiedBackup(t)
+
 		store.slow.Store(true)
-		touch(t, repository.Files("data")[0])
-		waitAndRequire("", 1)
+		touch(t, m.repository.Files("data")[0])
+		m.awaitVerification("", 1)
+
 		m.writeSlowlyFor(2 * uploadInterval)
 		if got, want := m.archiver.Status().Revision, int64(m.store.Revision()); got != want {
 			t.Errorf("during a slow download: archived revision = %d, want %d", got, want)
