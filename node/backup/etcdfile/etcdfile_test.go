@@ -56,7 +56,8 @@ func sample(t testing.TB, keys, maxValue int) state {
 		},
 	}
 
-	permissions, err := auth.Restore(7, "secret token key", users, roles)
+	const authRevision = 7
+	permissions, err := auth.Restore(authRevision, "secret token key", users, roles)
 	must(t, err)
 
 	s := state{
@@ -173,72 +174,91 @@ func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	return f, all
 }
 
-// A state survives being exported and read again. The file is a B+tree, and the three sizes produce a single leaf, one
-// branch node, and two levels of branch nodes. For the last, the values are so large that there are more leaves than
-// the fanOut children of one branch node.
-//
-// bbolt must also accept the file, and must be able to delete its keys, as a compaction in etcd does.
+// A state survives being exported and read again, for each height of the file's B+tree. bbolt must also accept the
+// file, and must be able to modify it.
 func TestRoundTrip(t *testing.T) {
-	for _, size := range []struct{ keys, maxValue int }{{0, 1}, {5000, 100}, {(fanOut + 20) * 2, leafBytes + 50_000}} {
-		want := sample(t, size.keys, size.maxValue)
-		file := export(t, want)
-		f, versions := read(t, file)
-		got := f.Contents
-		if got.Revision != want.Revision {
-			t.Errorf("%v: Revision = %d, want %d", size, got.Revision, want.Revision)
-		}
-		if f.Keys != size.keys+1 { // including the leased key
-			t.Errorf("%v: Keys = %d, want %d", size, f.Keys, size.keys+1)
-		}
-		if !reflect.DeepEqual(versions, want.versions) {
-			t.Errorf("%v: got %d versions that differ from the %d exported", size, len(versions), len(want.versions))
-		}
-		if !slices.Equal(got.Leases, want.Leases) {
-			t.Errorf("%v: Leases = %v, want %v", size, got.Leases, want.Leases)
-		}
-
-		users := slices.Clone(got.Auth.Users())
-		for i := range users {
-			users[i].Number-- // the import increments it to invalidate old tokens
-		}
-
-		if !got.Auth.Enabled() {
-			t.Errorf("%v: authentication is disabled, want it to be enabled", size)
-		}
-		if !reflect.DeepEqual(users, want.Auth.Users()) {
-			t.Errorf("%v: users = %v, want %v", size, users, want.Auth.Users())
-		}
-		if !reflect.DeepEqual(got.Auth.Roles(), want.Auth.Roles()) {
-			t.Errorf("%v: roles = %v, want %v", size, got.Auth.Roles(), want.Auth.Roles())
-		}
-		if key := want.Auth.TokenKey(); bytes.Contains(file, []byte(key)) || got.Auth.TokenKey() == key {
-			t.Errorf("%v: the file contains the secret key for tokens, want it to stay in the store", size)
-		}
-
-		// Delete all records from revision 4 on, which makes bbolt rebalance the tree. edit checks the result.
-		edit(t, file, func(tx *bbolt.Tx) error {
-			c := tx.Bucket([]byte(bucketKeys)).Cursor()
-			for key, _ := c.Seek(encodeRevision(4, 0)); key != nil; key, _ = c.Seek(encodeRevision(4, 0)) {
-				must(t, c.Delete())
+	for name, size := range map[string]struct{ keys, maxValue int }{
+		"a single leaf":   {keys: 0, maxValue: 1},
+		"one branch node": {keys: 5000, maxValue: 100},
+		// The values are so large that there are more leaves than the fanOut children of one branch node.
+		"two levels of branch nodes": {keys: (fanOut + 20) * 2, maxValue: leafBytes + 50_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			want := sample(t, size.keys, size.maxValue)
+			file := export(t, want)
+			f, versions := read(t, file)
+			got := f.Contents
+			if got.Revision != want.Revision {
+				t.Errorf("Revision = %d, want %d", got.Revision, want.Revision)
 			}
-			return nil
+			if f.Keys != size.keys+1 { // including the leased key
+				t.Errorf("Keys = %d, want %d", f.Keys, size.keys+1)
+			}
+			if !reflect.DeepEqual(versions, want.versions) {
+				t.Errorf("got %d versions that differ from the %d exported", len(versions), len(want.versions))
+			}
+			if !slices.Equal(got.Leases, want.Leases) {
+				t.Errorf("Leases = %v, want %v", got.Leases, want.Leases)
+			}
+
+			wantSameUsersAndRoles(t, got.Auth, want.Auth)
+			if key := want.Auth.TokenKey(); bytes.Contains(file, []byte(key)) || got.Auth.TokenKey() == key {
+				t.Error("the file contains the secret key for tokens, want it to stay in the store")
+			}
+			wantBboltToDeleteKeys(t, file)
 		})
 	}
+}
+
+// wantSameUsersAndRoles checks that the import has kept the users and roles, and that authentication is still enabled.
+func wantSameUsersAndRoles(t *testing.T, imported, original *auth.State) {
+	t.Helper()
+	users := slices.Clone(imported.Users())
+	for i := range users {
+		users[i].Number-- // the import increments it to invalidate old tokens
+	}
+
+	if !imported.Enabled() {
+		t.Error("authentication is disabled, want it to be enabled")
+	}
+	if !reflect.DeepEqual(users, original.Users()) {
+		t.Errorf("users = %v, want %v", users, original.Users())
+	}
+	if !reflect.DeepEqual(imported.Roles(), original.Roles()) {
+		t.Errorf("roles = %v, want %v", imported.Roles(), original.Roles())
+	}
+}
+
+// wantBboltToDeleteKeys deletes all but the first few key records, which makes bbolt rebalance the tree, as a
+// compaction in etcd does. The tree must then pass bbolt's consistency check.
+func wantBboltToDeleteKeys(t *testing.T, file []byte) {
+	t.Helper()
+	from := encodeRevision(4, 0)
+	edit(t, file, func(tx *bbolt.Tx) error {
+		c := tx.Bucket([]byte(bucketKeys)).Cursor()
+		for key, _ := c.Seek(from); key != nil; key, _ = c.Seek(from) {
+			must(t, c.Delete())
+		}
+		return nil
+	})
 }
 
 // A tree never takes more pages than maxPages predicts, even if each leaf wastes most of a page. The value sizes are
 // chosen around the size at which a leaf is full, and the counts around the size of a branch node.
 func TestPlannedPagesSuffice(t *testing.T) {
 	for _, value := range []int{
-		0, leafBytes - 2*headerBytes - revisionBytes + 1, leafBytes - elementBytes - revisionBytes,
+		0,
+		leafBytes - 2*headerBytes - revisionBytes + 1,
+		leafBytes - elementBytes - revisionBytes,
 		leafBytes + pageBytes,
 	} {
 		for _, n := range []int{0, 1, 2, fanOut, fanOut + 1} {
 			b := bucketOf("b", slices.Repeat([]record{{encodeRevision(1, 0), make([]byte, value)}}, n)...)
 			w := &pageWriter{out: sha256.New()}
-			if _, err := w.writeTree(b.each); err != nil || w.next > b.size.maxPages() {
-				t.Errorf("%d values of %d bytes take %d pages, want at most %d (error %v)",
-					n, value, w.next, b.size.maxPages(), err)
+			_, err := w.writeTree(b.each)
+			must(t, err)
+			if pages := w.next; pages > b.size.maxPages() {
+				t.Errorf("%d values of %d bytes take %d pages, want at most %d", n, value, pages, b.size.maxPages())
 			}
 		}
 	}
@@ -247,7 +267,8 @@ func TestPlannedPagesSuffice(t *testing.T) {
 // The bytes of a leaf are a stored format that must not change.
 func TestGoldenLeaf(t *testing.T) {
 	var out bytes.Buffer
-	w := &pageWriter{out: &out, next: 2}
+	const pageNumber = 2 // the first field of the header
+	w := &pageWriter{out: &out, next: pageNumber}
 
 	r, err := encodeVersion(nil, kv.KeyValue{
 		Key:            []byte("k"),
@@ -278,7 +299,8 @@ func TestGoldenLeaf(t *testing.T) {
 func TestLastRecordHasTheFileRevision(t *testing.T) {
 	s := sample(t, 3, 10)
 	// Drop the deleted and the leased key, so that no key has the file's revision.
-	s.versions, s.Revision = s.versions[:3], 1000
+	s.versions = s.versions[:3]
+	s.Revision = 1000
 	file := edit(t, export(t, s), func(tx *bbolt.Tx) error {
 		if key, _ := tx.Bucket([]byte(bucketKeys)).Cursor().Last(); !bytes.Equal(key, encodeRevision(1000, 0)) {
 			t.Errorf("key of the last record = %x, want revision 1000", key)
