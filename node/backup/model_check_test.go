@@ -157,10 +157,11 @@ func (s *state) hasKeysOf(other *state) bool {
 }
 
 // hasValidLeases reports whether every lease that a key refers to exists, and every lease has its original TTL. A lease
-// that ended before it was archived gets a TTL of 60 seconds instead.
+// that ended before it was archived gets unknownTTL instead.
 func (s *state) hasValidLeases() bool {
+	const unknownTTL = 60 // as in package restore
 	for id, ttl := range s.leases {
-		if ttl != ttlOf(id) && ttl != 60 {
+		if ttl != ttlOf(id) && ttl != unknownTTL {
 			return false
 		}
 	}

@@ -13,6 +13,13 @@ import (
 // The methods in this file generate the command logs that are recorded for a new release (see script in
 // script_test.go). They contain no expectations, because the recorder stores whatever results the release produces.
 // Each call to add has a title, followed by the commands to apply. Many of the commands are meant to be rejected.
+//
+// script_test.go has the helpers that build commands. get and remove take a key and a range end, keep(key) is a put
+// with IgnoreValue, attach(key, lease) is a put with a lease, and grant takes a lease ID and a TTL. The command logs
+// record the results, so see testdata/VERSION/commands for what each command does.
+
+// afterAllGrants is a log index that is later than every lease grant in the scripts that use it.
+const afterAllGrants = 99
 
 // keys covers puts, deletes, nested transactions and compaction.
 func (s *script) keys() {
@@ -40,8 +47,10 @@ func (s *script) keys() {
 	s.add("delete", txn(remove("missing", "")), txn(removeWithPrev("a", "")),
 		txn(removeWithPrev("b", "e"), removeWithPrev("d", "g")))
 	s.add("create a key again", txn(put("a", "again"), remove("h", "\x00")))
-	s.add("compact", compact(0), compact(4), compact(4), compact(99))
-	for _, revision := range []command.Revision{-1, 3, 4, 99} {
+
+	const compacted, future = 4, 99
+	s.add("compact", compact(0), compact(compacted), compact(compacted), compact(future))
+	for _, revision := range []command.Revision{-1, compacted - 1, compacted, future} {
 		s.add("read at a revision", txn(getWith("a", "z", command.RangeRequest{Revision: revision})))
 	}
 
@@ -102,8 +111,7 @@ func (s *script) compares(c command.Compare) {
 // leases covers granting, attaching, checkpointing and revoking leases.
 //
 // Checkpoints and expiries carry the term and the applied index at which the leader decided on them, and are ignored if
-// that decision is stale. The calls are checkpoint(term, index, lease) and expire(term, index, leases...), and the
-// index 99 is later than all grants.
+// that decision is stale. The calls are checkpoint(term, index, lease) and expire(term, index, leases...).
 func (s *script) leases() {
 	s.add("grant", grant(1, 1), grant(2, 60), grant(3, 9_000_000_000), grant(-4, 0), grant(5, 10), grant(1, 5))
 	s.add("attach", txn(attach("a", 1), attach("b", 1), attach("c", 2), attach("d", 3)), txn(attach("e", 9)))
@@ -111,9 +119,10 @@ func (s *script) leases() {
 
 	keepLease := command.PutRequest{Value: []byte("1"), IgnoreLease: true}
 	s.add("keep the lease", txn(putWith("a", keepLease)), txn(putWith("missing", keepLease)))
-	s.add("checkpoint", checkpoint(logTerm, 99, 5), checkpoint(0, 0, 2), checkpoint(logTerm, 99, 9))
-	s.add("decided in another term", checkpoint(logTerm-1, 99, 3), expire(logTerm-1, 99, 3))
-	s.add("revoke", revoke(1), revoke(1), expire(logTerm, 99, 3, 9, 2))
+	s.add("checkpoint",
+		checkpoint(logTerm, afterAllGrants, 5), checkpoint(0, 0, 2), checkpoint(logTerm, afterAllGrants, 9))
+	s.add("decided in another term", checkpoint(logTerm-1, afterAllGrants, 3), expire(logTerm-1, afterAllGrants, 3))
+	s.add("revoke", revoke(1), revoke(1), expire(logTerm, afterAllGrants, 3, 9, 2))
 
 	granted := s.nextIndex()
 	s.add("reuse an ID", grant(1, 30), txn(attach("a", 1)))
@@ -128,9 +137,9 @@ func (s *script) alarms() {
 	for _, kind := range []command.AlarmType{command.AlarmNoSpace, command.AlarmCorrupt} {
 		s.add("activate", grant(1, 100), grant(2, 100), txn(put("a", "")), alarm(1, kind, true), alarm(1, kind, true))
 		s.add("commands during the alarm",
-			txn(put("b", "")), txn(remove("a", "")), grant(3, 100), revoke(1), checkpoint(logTerm, 99, 2),
-			expire(logTerm, 99, 2), compact(2), change(auth.AddRole, "", kind.String()),
-			versions(version.Highest, false))
+			txn(put("b", "")), txn(remove("a", "")), grant(3, 100), revoke(1),
+			checkpoint(logTerm, afterAllGrants, 2), expire(logTerm, afterAllGrants, 2),
+			compact(2), change(auth.AddRole, "", kind.String()), versions(version.Highest, false))
 		s.add("deactivate", alarm(1, kind, false), alarm(1, kind, false))
 	}
 

@@ -23,18 +23,23 @@ import (
 
 // work covers the limits on a transaction's work (the cost of its scans) and on its response size.
 func (s *script) work() {
+	const compacted = 4 // the revision that deletes "d"
+
+	// Besides the keys in fill, the scans meet two deleted keys: "d" before the compaction, and "e" after it.
 	fill := txn(put("a", "1"), put("b", filler(100_000)), put("c", "3"), put(filler(1000), ""))
-	s.add("keys with a history", fill, txn(put("d", ""), put("e", "")), txn(remove("d", "")), compact(4),
+	s.add("keys with a history", fill, txn(put("d", ""), put("e", "")), txn(remove("d", "")), compact(compacted),
 		txn(remove("e", "")), fill)
 
 	work := &s.limits.Work
 	all := getWith("a", "z", command.RangeRequest{KeysOnly: true})
 	count := getWith("a", "z", command.RangeRequest{CountOnly: true})
 	page := getWith("a", "z", command.RangeRequest{Limit: 1})
-	past := command.RangeRequest{Revision: 4, KeysOnly: true}
+	past := command.RangeRequest{Revision: compacted, KeysOnly: true}
 	byValue := command.RangeRequest{Target: command.SortByValue, Order: command.SortAscend, Limit: 1}
-	// Record each case without and with FreePass, which changes how scans are charged.
-	for _, s.limits.FreePass = range []bool{false, true} {
+	// A pass is one scan of a key range. FreePass exempts the first two passes and all deleted ranges from the work
+	// limit, so several cases scan four times.
+	for _, freePass := range []bool{false, true} {
+		s.limits.FreePass = freePass
 		s.addAtLimit("work of a scan", work, txn(all))
 		s.addAtLimit("work of four passes", work, txn(all, all, all, all))
 		s.addAtLimit("work of four counts", work, txn(count, count, count, count))
@@ -69,7 +74,7 @@ func (s *script) sizes() {
 	)
 
 	s.add("values to keep", txn(put("a", "1"), put("b0", ""), put("b1", "1"), put("c", filler(limit.KeptBytes))))
-	// beyond is 0 in the first iteration and 1 in the second.
+	// The index beyond is added to each limit, so the first iteration reaches the limit and the second exceeds it by 1.
 	for beyond, where := range []string{" at the limit", " beyond the limit"} {
 		bound := filler(limit.BoundBytes + beyond)
 		s.add("a key"+where, txn(put(filler(limit.KeyBytes+beyond), "")))

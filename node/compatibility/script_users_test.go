@@ -90,7 +90,7 @@ func (s *script) permissions() {
 		change(auth.GrantRole, "u", "r"), change(auth.GrantRole, "v", "r"), change(auth.GrantRole, "w", "s"),
 		permit("r", auth.Read, "a", "b"), permit("r", auth.Read|auth.Write, "b", "c"), permit("r", auth.Write, "c", ""),
 		permit("s", auth.Write, "b", "\x00"), grant(9, 100), txn(attach("z", 9)), manage(auth.Managed{Enabled: true}))
-	s.add("commands that need no caller", command.Command{Open: true}, checkpoint(logTerm, 99, 9),
+	s.add("commands that need no caller", command.Command{Open: true}, checkpoint(logTerm, afterAllGrants, 9),
 		expire(logTerm, 1, 9), versions(version.Highest, false))
 
 	// Try four callers: none, an unknown user, and u with two token numbers. A token is valid only if it has the user's
