@@ -10,7 +10,7 @@ import (
 	"math"
 	"net"
 	"os"
-	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +23,8 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
@@ -35,7 +37,11 @@ import (
 
 // Without TLS, any program can connect to a member's peer port and pretend to be another member. These tests check that
 // the member survives such input. A peer connection begins with a handshake, and then carries frames with one Raft
-// message each. A message consists of msgpack arrays, whose fields are identified only by their position.
+// message each.
+//
+// An incarnation is the number of one run of a member. It is the start time in milliseconds, so it increases with every
+// start. A report is a statement that a peer makes about a member, such as "you were removed". Before the member acts
+// on a report, it asks the other members whether the report is true.
 
 // forger impersonates a member towards the member to. It encodes the peer protocol by hand, following the documentation
 // of package transport.
@@ -44,6 +50,14 @@ type forger struct {
 	as transport.Identity
 	to *nodetest.Member
 }
+
+// newForger returns a forger that impersonates the member from.
+func newForger(t *testing.T, from, to *nodetest.Member) forger {
+	return forger{t: t, as: from.PeerIdentity(), to: to}
+}
+
+// term returns the current term of the receiver.
+func (f forger) term() raft.Term { return f.to.Runner.Status().Term }
 
 func withChecksum(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
@@ -62,8 +76,9 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 //	            and four zero bytes for no refusal, no name, no address and no client URLs
 //	last-seen   the sender's run ID, seenIncarnation, and zeros for the sender's other records of the receiver
 //
-// An incarnation is the number of one run of a member, and seenIncarnation is the newest run of the receiver that the
-// sender has seen. A number that the receiver has not reached yet accuses it of running on a rolled back volume.
+// The run ID is a random number that a process generates at startup. seenIncarnation is the newest incarnation of the
+// receiver that the sender claims to have seen, or 0 for none. An incarnation that the receiver has not reached yet is
+// a report that the receiver's volume was rolled back.
 func (f forger) handshake(kind byte, seenIncarnation uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
 		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Incarnation))
@@ -76,7 +91,7 @@ const (
 	connMessages = 1
 	connSnapshot = 2
 	connIdentity = 3 // only asks which member answers at the address
-	connQuestion = 5 // asks whether a report about the dialer is true
+	connQuestion = 5 // asks whether a report that the dialer has received is true
 )
 
 // The values for the mustClose argument of send.
@@ -85,77 +100,115 @@ const (
 	mayStayOpen = false
 )
 
-// The frame kinds that the tests refer to by name.
+// The kinds of frame. Each kind except the ping carries the raft.Body of the same name.
 const (
-	frameAppend         = 3
-	frameAppendReply    = 4
-	frameHeartbeat      = 5
-	frameHeartbeatReply = 6
-	frameForward        = 8
-	frameForwardRefused = 9
-	frameNotMember      = 12
-	frameRepairReply    = 14
-	framePing           = 16 // the last kind that a dialer sends
+	frameVoteRequest     = 1
+	frameVoteReply       = 2
+	frameAppend          = 3
+	frameAppendReply     = 4
+	frameHeartbeat       = 5
+	frameHeartbeatReply  = 6
+	frameTimeoutNow      = 7
+	frameForward         = 8
+	frameForwardRefused  = 9
+	frameReadRequest     = 10
+	frameReadReply       = 11
+	frameNotMember       = 12
+	frameRepairRequest   = 13
+	frameRepairReply     = 14
+	frameSnapshotRequest = 15
+	framePing            = 16 // the last kind that a dialer sends
 )
 
-// forgedFrame holds the parts of a frame. The receiver treats trailing fields that are omitted as zero.
+// forgedFrame holds the parts of a frame.
 type forgedFrame struct {
-	kind    byte
-	term    uint64
-	fields  array
+	kind byte
+	term raft.Term
+	// message may be nil. The frame then has no fields, and the receiver treats all of them as zero.
+	message raft.Body
+	// entries are the encoded log entries that follow an Append or a RepairReply.
 	entries []byte
 }
 
-// array is a msgpack array of up to 15 elements: uint64, bool, short []byte, or array. The hexadecimal constants in
-// appendTo are msgpack's type codes.
-type array []any
+// appendMsgpack encodes v in the subset of msgpack that the peer protocol uses. A struct becomes an array of its fields
+// in declaration order. Arrays may have up to 15 elements, and byte slices up to 255 bytes.
+func appendMsgpack(b []byte, v reflect.Value) []byte {
+	const (
+		codeArray  = 0x90 // plus the number of elements
+		codeFalse  = 0xc2
+		codeTrue   = 0xc3
+		codeBytes  = 0xc4
+		codeUint64 = 0xcf
+	)
 
-func (a array) appendTo(b []byte) []byte {
-	b = append(b, 0x90|byte(len(a)))
-	for _, element := range a {
-		switch v := element.(type) {
-		case uint64:
-			b = binary.BigEndian.AppendUint64(append(b, 0xcf), v)
-		case bool:
-			b = append(b, map[bool]byte{false: 0xc2, true: 0xc3}[v])
-		case []byte:
-			b = append(append(b, 0xc4, byte(len(v))), v...)
-		default:
-			b = v.(array).appendTo(b)
+	var elements []reflect.Value
+	switch {
+	case v.CanUint():
+		return binary.BigEndian.AppendUint64(append(b, codeUint64), v.Uint())
+	case v.CanInt():
+		return binary.BigEndian.AppendUint64(append(b, codeUint64), uint64(v.Int()))
+	case v.Kind() == reflect.Bool && v.Bool():
+		return append(b, codeTrue)
+	case v.Kind() == reflect.Bool:
+		return append(b, codeFalse)
+	case v.Type() == reflect.TypeFor[[]byte]():
+		return append(append(b, codeBytes, byte(v.Len())), v.Bytes()...)
+	case v.Kind() == reflect.Slice:
+		for i := range v.Len() {
+			elements = append(elements, v.Index(i))
 		}
+	default:
+		for i := range v.NumField() {
+			if v.Field(i).Type() != reflect.TypeFor[[]raft.Entry]() { // see forgedFrame.entries
+				elements = append(elements, v.Field(i))
+			}
+		}
+	}
+
+	b = append(b, codeArray|byte(len(elements)))
+	for _, element := range elements {
+		b = appendMsgpack(b, element)
 	}
 	return b
 }
 
-// fieldsOfEveryKind returns the fields of the messages by kind, with n for the indexes, terms, refs and counters.
-func fieldsOfEveryKind(n uint64) map[byte]array {
-	const reason, sum = uint64(raft.RefusedNoLeader), uint64(1)
-	position := array{n, n}
-	space := array{false, false}
-	return map[byte]array{
-		1:  {false, false, n, position},                   // VoteRequest
-		2:  {false, false, n},                             // VoteReply
-		3:  {position, n},                                 // Append
-		4:  {n, false, position},                          // AppendReply
-		5:  {n, n, space, array{n, sum}, false, false, n}, // Heartbeat
-		6:  {n, space, array{n, sum}, n},                  // HeartbeatReply
-		7:  {},                                            // TimeoutNow
-		8:  {array{array{n, false, false, []byte{}}}},     // Forward
-		9:  {array{n}, reason},                            // ForwardRefused
-		10: {n},                                           // ReadRequest
-		11: {n, n, reason},                                // ReadReply
-		12: {n},                                           // NotMember
-		13: {n, n},                                        // RepairRequest
-		14: {n},                                           // RepairReply
-		15: {n, position},                                 // SnapshotRequest
+// messagesOfEveryKind returns one Raft message for each frame kind, with n for its indexes, terms, request IDs (refs)
+// and counters.
+func messagesOfEveryKind(n uint64) map[byte]raft.Body {
+	index := raft.Index(n)
+	position := raft.Position{Index: index, Term: raft.Term(n)}
+	hash := raft.StateHash{Index: index, Sum: 1}
+	return map[byte]raft.Body{
+		frameVoteRequest:     raft.VoteRequest{Campaign: n, Last: position},
+		frameVoteReply:       raft.VoteReply{Campaign: n},
+		frameAppend:          raft.Append{Prev: position, Commit: index},
+		frameAppendReply:     raft.AppendReply{Match: index, Hint: position},
+		frameHeartbeat:       raft.Heartbeat{Commit: index, Read: n, StateHash: hash, Replicated: index},
+		frameHeartbeatReply:  raft.HeartbeatReply{Read: n, StateHash: hash, Delay: int(n)},
+		frameTimeoutNow:      raft.TimeoutNow{},
+		frameForward:         raft.Forward{Proposals: []raft.Proposal{{Ref: n}}},
+		frameForwardRefused:  raft.ForwardRefused{Refs: []uint64{n}, Reason: raft.RefusedNoLeader},
+		frameReadRequest:     raft.ReadRequest{Ref: n},
+		frameReadReply:       raft.ReadReply{Ref: n, Index: index, Reason: raft.RefusedNoLeader},
+		frameNotMember:       raft.NotMember{Config: index},
+		frameRepairRequest:   raft.RepairRequest{From: index, To: index},
+		frameRepairReply:     raft.RepairReply{First: index},
+		frameSnapshotRequest: raft.SnapshotRequest{Min: index, Committed: position},
 	}
 }
 
 // frame returns the handshake of a message connection, followed by one frame: its header, the checksum of header and
 // body, and its body.
 func (f forger) frame(x forgedFrame) []byte {
-	envelope := array{x.term, uint64(f.as.Incarnation)}
-	body := slices.Concat(envelope.appendTo(nil), x.fields.appendTo(nil), x.entries)
+	envelope := []uint64{uint64(x.term), uint64(f.as.Incarnation)}
+	var fields any = x.message
+	if x.message == nil {
+		fields = struct{}{}
+	}
+	body := appendMsgpack(nil, reflect.ValueOf(envelope))
+	body = appendMsgpack(body, reflect.ValueOf(fields))
+	body = append(body, x.entries...)
+
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), x.kind, 0, 0, 0)
 	checksum := withChecksum(slices.Concat(head, body))[len(head)+len(body):]
 	return slices.Concat(f.handshake(connMessages, 0), head, checksum, body)
@@ -183,55 +236,61 @@ func (f forger) send(what string, data []byte, mustClose bool) string {
 	return string(answer)
 }
 
-func encodedEntry(index, term uint64, kind raft.EntryKind, payload []byte) []byte {
-	e := raft.Entry{Index: raft.Index(index), Term: raft.Term(term), Kind: kind, Payload: payload}
+func encodedEntry(index raft.Index, term raft.Term, kind raft.EntryKind, payload []byte) []byte {
+	e := raft.Entry{Index: index, Term: term, Kind: kind, Payload: payload}
 	e.Seal()
 	return e.AppendTo(nil)
 }
 
-// sendInvalidInputs sends inputs that no correct member could send. The member must close each connection.
-func (f forger) sendInvalidInputs() {
+// sendInvalidMessages sends well-formed frames with messages that no correct member could send. The member must close
+// each connection.
+func (f forger) sendInvalidMessages() {
 	s := f.to.Runner.Status()
-	term := uint64(s.Term)
-	last := uint64(s.Last)
+	term := s.Term
+	last := s.Last
+	endOfLog := raft.Position{Index: last, Term: term}
 	garbage := []byte("garbage")
 	futureID := command.ID{Origin: uint64(f.as.Member), Incarnation: math.MaxUint64, Seq: 1}
 	future := command.Command{ID: futureID, Open: true}
-	ref := uint64(1)          // the number that matches a refusal to its proposal
-	const changeRef = 1 << 63 // the first ref of a membership change, which is never forwarded
+
+	// A ref is the request ID that matches a refusal to its request. Proposals have small refs. Membership changes have
+	// refs from 1<<63 on. They are never sent in a Forward message, so a peer cannot refuse one.
+	const proposalRef = 1
+	const membershipChangeRef = 1 << 63
+	const unknownReason = 200
 
 	frames := map[string]forgedFrame{
 		"an appended command that does not decode": {
 			kind:    frameAppend,
 			term:    term,
-			fields:  array{array{last, term}, last + 1},
+			message: raft.Append{Prev: endOfLog, Commit: last + 1},
 			entries: encodedEntry(last+1, term, raft.EntryCommand, garbage),
 		},
 		"a membership without voters": {
 			kind:    frameAppend,
 			term:    term,
-			fields:  array{array{last, term}},
+			message: raft.Append{Prev: endOfLog},
 			entries: encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil)),
 		},
 		"a forwarded command that does not decode": {
-			kind:   frameForward,
-			term:   term,
-			fields: array{array{array{ref, false, false, garbage}}},
+			kind:    frameForward,
+			term:    term,
+			message: raft.Forward{Proposals: []raft.Proposal{{Ref: proposalRef, Payload: garbage}}},
 		},
-		"a forwarded command of a later incarnation": {
-			kind:   frameForward,
-			term:   term,
-			fields: array{array{array{ref, false, false, future.AppendTo(nil)}}},
+		"a forwarded command from a future incarnation of the sender": {
+			kind:    frameForward,
+			term:    term,
+			message: raft.Forward{Proposals: []raft.Proposal{{Ref: proposalRef, Payload: future.AppendTo(nil)}}},
 		},
 		"a refusal for an unknown reason": {
-			kind:   frameForwardRefused,
-			term:   term,
-			fields: array{array{ref}, uint64(200)},
+			kind:    frameForwardRefused,
+			term:    term,
+			message: raft.ForwardRefused{Refs: []uint64{proposalRef}, Reason: unknownReason},
 		},
 		"a refusal of a membership change": {
-			kind:   frameForwardRefused,
-			term:   term,
-			fields: array{array{uint64(changeRef)}, uint64(raft.RefusedNoLeader)},
+			kind:    frameForwardRefused,
+			term:    term,
+			message: raft.ForwardRefused{Refs: []uint64{membershipChangeRef}, Reason: raft.RefusedNoLeader},
 		},
 		"a repaired command that does not decode": {
 			kind:    frameRepairReply,
@@ -241,22 +300,36 @@ func (f forger) sendInvalidInputs() {
 	}
 
 	// Every kind of message is invalid if its term is far ahead of the member's term.
-	for kind, fields := range fieldsOfEveryKind(1) {
-		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, fields: fields}
+	for kind, message := range messagesOfEveryKind(1) {
+		frames[fmt.Sprintf("a %T with a huge term", message)] = forgedFrame{kind: kind, term: 1 << 50, message: message}
 	}
 
 	for what, x := range frames {
 		f.send(what, f.frame(x), expectClose)
 	}
+}
 
-	// Send garbage after a valid handshake, and handshakes with impossible incarnations.
-	f.send("no frame", append(f.handshake(connMessages, 0), bytes.Repeat(garbage, 9)...), expectClose)
-	f.send("no snapshot", append(f.handshake(connSnapshot, 0), bytes.Repeat(garbage, 9)...), expectClose)
-	f.send("no question", append(f.handshake(connQuestion, 0), bytes.Repeat(garbage, 9)...), expectClose)
-	f.send("a rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
-	f.sendSnapshotOfAnotherMembership()
-	f.as.Incarnation = math.MaxUint64
-	f.send("a far incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), expectClose)
+// sendInvalidConnections sends garbage after valid handshakes, and handshakes with impossible incarnations. The member
+// must close each connection.
+func (f forger) sendInvalidConnections() {
+	garbage := bytes.Repeat([]byte("garbage"), 9)
+	f.send("garbage instead of a frame", append(f.handshake(connMessages, 0), garbage...), expectClose)
+	f.send("garbage instead of a snapshot", append(f.handshake(connSnapshot, 0), garbage...), expectClose)
+	f.send("garbage instead of a question", append(f.handshake(connQuestion, 0), garbage...), expectClose)
+	f.send("a false report of a volume rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
+
+	f.as.Incarnation = math.MaxUint64 // f is a copy, so the caller's forger keeps its incarnation
+	f.send("a sender with a huge incarnation", f.frame(forgedFrame{kind: frameHeartbeatReply}), expectClose)
+}
+
+// sendHugeValues sends a frame of every kind in the current term, with huge indexes and counters. The member may accept
+// these frames or close the connection.
+func (f forger) sendHugeValues() {
+	messages := messagesOfEveryKind(1 << 40)
+	for kind := byte(1); kind <= framePing; kind++ {
+		x := forgedFrame{kind: kind, term: f.term(), message: messages[kind]}
+		f.send(fmt.Sprint("huge values in frame kind ", kind), f.frame(x), mayStayOpen)
+	}
 }
 
 // sendSnapshotOfAnotherMembership sends a snapshot whose header lists only one member, while its state lists all of
@@ -293,79 +366,93 @@ func TestForgedFramesDoNoLastingHarm(t *testing.T) {
 	nodetest.PutMany(t, cluster.KV("a"), 20)
 	cluster.AwaitEqual()
 
-	as := func(from, to string) forger {
-		return forger{t, cluster.Member(from).PeerIdentity(), cluster.Member(to)}
-	}
-
-	// Send invalid input, and frames with huge indexes and counters, to every member.
 	for i, name := range names {
-		f := as(names[(i+1)%3], name)
-		f.sendInvalidInputs()
-		for kind := byte(1); kind <= framePing; kind++ {
-			f.send("large values", f.frame(forgedFrame{
-				kind:   kind,
-				term:   uint64(f.to.Runner.Status().Term),
-				fields: fieldsOfEveryKind(1 << 40)[kind],
-			}), mayStayOpen)
-		}
+		sender := names[(i+1)%len(names)]
+		f := newForger(t, cluster.Member(sender), cluster.Member(name))
+		f.sendInvalidMessages()
+		f.sendInvalidConnections()
+		f.sendSnapshotOfAnotherMembership()
+		f.sendHugeValues()
 	}
+	checkFalseReportsAreRefuted(t, cluster, &logged)
 
-	// Send false reports that would stop a follower: that it was removed, that its first entry conflicts with the
-	// leader's, and that its state has diverged. The follower must check each report with its peers, and log the
-	// refutation. The test repeats the frame until that line appears.
-	const commit, read = uint64(0), uint64(0)
-	const diverged = true
-	space := array{false, false}
-	stateHash := array{uint64(20), uint64(1)}
-	for want, x := range map[string]forgedFrame{
-		`"report"="removed"`:  {kind: frameNotMember, fields: array{uint64(math.MaxUint64)}},
-		`"report"="conflict"`: {kind: frameAppend, entries: encodedEntry(1, 1, raft.EntryNoop, nil)},
-		`"report"="diverged"`: {kind: frameHeartbeat, fields: array{commit, read, space, stateHash, diverged}},
+	cluster.AwaitReady(names...)
+	for _, name := range names {
+		m := cluster.Member(name)
+		stopAndCheckUnharmed(t, cluster, m)
+		checkRestartAfterImpersonation(t, cluster, m)
+	}
+	cluster.CheckWrites("afterwards")
+}
+
+// checkFalseReportsAreRefuted impersonates the leader, and sends a follower reports that would stop it if they were
+// true. The follower must ask its peers about each report, and log that they refute it. The keys of logged are the log
+// lines of all members.
+func checkFalseReportsAreRefuted(t *testing.T, cluster *nodetest.Cluster, logged *sync.Map) {
+	for report, x := range map[string]forgedFrame{
+		// The follower was removed from the cluster.
+		"removed": {kind: frameNotMember, message: raft.NotMember{Config: math.MaxUint64}},
+		// The follower's first entry, which is committed, differs from the leader's entry.
+		"conflict": {kind: frameAppend, entries: encodedEntry(1, 1, raft.EntryNoop, nil)},
+		// The checksum of the follower's store differs from the majority's checksum.
+		"diverged": {
+			kind:    frameHeartbeat,
+			message: raft.Heartbeat{StateHash: raft.StateHash{Index: 20, Sum: 1}, Diverged: true},
+		},
 	} {
+		want := fmt.Sprintf(`"report"=%q`, report)
 		nodetest.Eventually(t, "the refutation of "+want, func() error {
 			for line := range logged.Range {
 				if line := line.(string); strings.Contains(line, "refutes") && strings.Contains(line, want) {
 					return nil
 				}
 			}
-			f := as(cluster.Leader(), cluster.Follower())
-			x.term = uint64(f.to.Runner.Status().Term)
+
+			// Send the report in every attempt, because the leader and the term may have changed.
+			f := newForger(t, cluster.Member(cluster.Leader()), cluster.Member(cluster.Follower()))
+			x.term = f.term()
 			f.send(want, f.frame(x), mayStayOpen)
-			return errors.New("not logged")
+			return errors.New("no member has logged the refutation")
 		})
 	}
+}
 
-	// No member has been harmed, and each can restart with its ID.
-	cluster.AwaitReady(names...)
-	for _, name := range names {
-		m := cluster.Member(name)
-		_, err := os.Stat(filepath.Join(m.Config.DataDir, "member", "store-damaged"))
-		if err == nil {
-			t.Fatalf("%s has marked its store as damaged, want no marker file", name)
-		}
-		if len(m.Failed()) > 0 {
-			t.Fatalf("%s has failed with %v, want it to keep running", name, <-m.Failed())
-		}
-		if term := m.Runner.Status().Term; term > 1000 {
-			t.Fatalf("term of %s = %d, want at most 1000", name, term)
-		}
-
-		cluster.Stop(name)
-		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later incarnation
-			f := forger{t, m.PeerIdentity(), other}
-			// Incarnations are start times in milliseconds, so this one lies 30 minutes in the future.
-			f.as.Incarnation += raft.Incarnation(30 * time.Minute.Milliseconds())
-			f.send("a later incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), mayStayOpen)
-		}
-
-		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
-			t.Fatalf("ID of %s after a restart = %v, want %v", name, again.Identity.Member, m.Identity.Member)
-		}
-
-		cluster.AwaitReady(name)
+// stopAndCheckUnharmed checks that the member is still running and has not adopted a forged term. It then stops the
+// member, and checks that its store is not marked as damaged.
+func stopAndCheckUnharmed(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member) {
+	name := m.Config.Name
+	if len(m.Failed()) > 0 {
+		t.Fatalf("%s has failed with %v, want it to keep running", name, <-m.Failed())
+	}
+	if term := m.Runner.Status().Term; term > 1000 {
+		t.Fatalf("term of %s = %d, want at most 1000", name, term)
 	}
 
-	cluster.CheckWrites("afterwards")
+	cluster.Stop(name)
+	dir, err := datadir.OpenStopped(vfs.OS(), m.Config.DataDir)
+	nodetest.NoError(t, err)
+	damage, err := dir.StoreDamage()
+	nodetest.NoError(t, errors.Join(err, dir.Close()))
+	if damage != "" {
+		t.Fatalf("%s has marked its store as damaged (%s), want no damage", name, damage)
+	}
+}
+
+// checkRestartAfterImpersonation impersonates a stopped member with an incarnation from the future, and then restarts
+// that member. If its peers had recorded the forged incarnation, they would reject the real one as outdated.
+func checkRestartAfterImpersonation(t *testing.T, cluster *nodetest.Cluster, stopped *nodetest.Member) {
+	for _, peer := range cluster.Members() {
+		// While the real member is down, a peer accepts an incarnation that is up to an hour ahead of its clock.
+		f := newForger(t, stopped, peer)
+		f.as.Incarnation += raft.Incarnation(30 * time.Minute.Milliseconds())
+		f.send("a future incarnation", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), mayStayOpen)
+	}
+
+	name := stopped.Config.Name
+	if got, want := cluster.Restart(name).Identity.Member, stopped.Identity.Member; got != want {
+		t.Fatalf("ID of %s after a restart = %v, want %v", name, got, want)
+	}
+	cluster.AwaitReady(name)
 }
 
 // Without TLS, anyone can send invalid frames, so they must not be able to flood the log.
@@ -380,13 +467,14 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Log = log }, "a", "b")
 
 	began := time.Now()
-	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Member("b")}
+	f := newForger(t, cluster.Member("a"), cluster.Member("b"))
 	damaged := f.frame(forgedFrame{kind: frameAppendReply})
 	damaged[len(damaged)-1]++
 	for range 5 * logging.BurstLines {
 		f.send("a wrong checksum", damaged, expectClose)
 	}
 
+	// The limit allows a burst, and then one line per second.
 	allowed := logging.BurstLines + int64(time.Since(began).Seconds())
 	if n := lines.Load(); n == 0 || n > allowed {
 		t.Errorf("logged %d lines, want 1 to %d", n, allowed)
@@ -394,50 +482,27 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 }
 
 // A new member does not join a cluster just because an incoming connection claims to come from that cluster. It joins
-// once the cluster has added it. Likewise, a member gives up its ID once the cluster has really removed it.
-func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
+// once the cluster has really added it.
+func TestForgedHandshakeDoesNotMakeNewMemberJoin(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
+
+	// The new member knows the address of a, so it can ask whether the cluster has added it.
 	cfg := cluster.NewConfig("c")
 	cfg.InitialCluster = membership.InitialCluster{
 		{Name: "a", Address: cluster.Config("a").ListenPeer},
 		{Name: "c", Address: cfg.ListenPeer},
 	}
 
-	// Forged handshakes leave the new member unjoined.
-	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
-	f.send("a cluster that has not added it", f.handshake(connMessages, 0), expectClose)
-	f.send("a rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
-	f.as.Cluster++
-	f.send("another cluster", f.handshake(connMessages, 0), expectClose)
+	f := newForger(t, cluster.Member("a"), cluster.Start(cfg))
+	f.send("a cluster that has not added the member", f.handshake(connMessages, 0), expectClose)
+	f.send("a false report of a volume rollback", f.handshake(connMessages, math.MaxUint64), expectClose)
+	f.as.Cluster++ // any other cluster ID
+	f.send("a cluster that does not exist", f.handshake(connMessages, 0), expectClose)
 	if s := cluster.Status("c"); s.State != admin.StateUnjoined {
 		t.Fatalf("State of the new member = %s, want %s", s.State, admin.StateUnjoined)
 	}
 
-	// A real addition works, and so does the real removal of a follower and of the leader.
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "c")
 	cluster.AwaitReady("c")
-	for _, choose := range []func() string{cluster.Follower, cluster.Leader} {
-		name := choose()
-		id := cluster.Member(name).Identity.Member
-
-		nodetest.Eventually(t, "the removal of "+name, func() error {
-			if cluster.Status(name).State == admin.StateRemoved {
-				return nil
-			}
-			_, err := cluster.Member(cluster.Leader()).Membership.Change(t.Context(),
-				raft.Change{Remove: []raft.MemberID{id}})
-			return errors.Join(errors.New("not reported"), err)
-		})
-
-		cluster.Stop(name)
-		managed := cluster.Config(name) // without an operator, it would refuse to start
-		managed.Managed = true
-		managed.InitialCluster = nil
-		if cluster.Start(managed).Identity.Member == id {
-			t.Errorf("%s kept the removed ID %v, want a new ID", name, id)
-		}
-
-		cluster.Stop(name)
-	}
 }

@@ -23,6 +23,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
 )
 
 // A member without a cluster logs how to create or join one.
@@ -260,6 +261,38 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 				return nil
 			})
 		})
+	}
+}
+
+// A removed member gives up its ID, whether it was a follower or the leader. Under an operator, it restarts as an empty
+// member with a new ID.
+func TestRemovedMemberRestartsWithNewID(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	for _, choose := range []func() string{cluster.Follower, cluster.Leader} {
+		name := choose()
+		id := cluster.Member(name).Identity.Member
+
+		nodetest.Eventually(t, "the removal of "+name, func() error {
+			state := cluster.Status(name).State
+			if state == admin.StateRemoved {
+				return nil
+			}
+			_, err := cluster.Member(cluster.Leader()).Membership.Change(t.Context(),
+				raft.Change{Remove: []raft.MemberID{id}})
+			return errors.Join(fmt.Errorf("State = %s, want %s", state, admin.StateRemoved), err)
+		})
+
+		// Without an operator, a removed member refuses to start until the user has moved its data directory away.
+		cluster.Stop(name)
+		cfg := cluster.Config(name)
+		cfg.Managed = true
+		cfg.InitialCluster = nil // it cannot be combined with Managed
+		if cluster.Start(cfg).Identity.Member == id {
+			t.Errorf("%s kept the removed ID %v, want a new ID", name, id)
+		}
+
+		cluster.Stop(name)
 	}
 }
 
