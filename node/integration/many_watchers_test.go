@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -62,13 +63,26 @@ type watcherGroup struct {
 	number      int  // the number of the group, which also selects its first member
 	slow        bool // whether the group pauses between responses
 	rng         *rand.Rand
-	keys        [][2]int           // the range of keys of each watcher
-	next        []int64            // the next revision that each watcher expects
-	seen        []map[int64]string // the events of each watcher, in the format of writeHistory
-	moved       int                // how often the group has opened a new stream
-	skipped     int                // how often a watcher missed events because of a compaction
-	lastWritten *atomic.Int64      // the last written revision, 0 until all writes are done
-	skippedTo   []int64            // for each watcher, events before this revision may have been compacted
+	watchers    []*groupWatcher
+	reconnects  int           // how often the group has opened a new stream
+	skipped     int           // how often a watcher missed events because of a compaction
+	lastWritten *atomic.Int64 // the last written revision, 0 until all writes are done
+}
+
+// groupWatcher is one watcher of a watcherGroup.
+type groupWatcher struct {
+	key       string           // the first key of the watcher's range
+	end       string           // the first key after that range
+	isRange   bool             // false for a single key, which is requested without a RangeEnd
+	next      int64            // the next revision that the watcher expects
+	seen      map[int64]string // the received events, in the format of writeHistory
+	skippedTo int64            // events before this revision may have been compacted
+}
+
+// matches reports whether a write, in the format of writeHistory, is in the watcher's key range.
+func (w *groupWatcher) matches(write string) bool {
+	key := strings.TrimPrefix(write, "-")
+	return key >= w.key && key < w.end
 }
 
 // watchEndpoints holds the client addresses of the members, which do not change at a restart, and a connection to each
@@ -95,13 +109,13 @@ func watchedKey(i int) string { return fmt.Sprintf("watched/%04d", i) }
 // watchAll watches until every watcher has received all events up to the last write.
 func (g *watcherGroup) watchAll(ctx context.Context) error {
 	for !g.done() {
-		err := g.session(ctx, g.endpoints.names[(g.number+g.moved)%len(g.endpoints.names)])
+		err := g.session(ctx, g.endpoints.names[(g.number+g.reconnects)%len(g.endpoints.names)])
 		if ctx.Err() != nil {
-			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w",
-				len(g.next), g.next[:3], g.lastWritten.Load(), ctx.Err())
+			return fmt.Errorf("stream %d is unfinished, with its first watcher at revision %d of %d: %w",
+				g.number, g.watchers[0].next, g.lastWritten.Load(), ctx.Err())
 		}
 		if err != nil {
-			g.moved++
+			g.reconnects++
 		}
 	}
 	return nil
@@ -110,8 +124,8 @@ func (g *watcherGroup) watchAll(ctx context.Context) error {
 // done reports whether the writer has finished, and every watcher has passed the last write.
 func (g *watcherGroup) done() bool {
 	last := g.lastWritten.Load()
-	for _, next := range g.next {
-		if last == 0 || next <= last {
+	for _, w := range g.watchers {
+		if last == 0 || w.next <= last {
 			return false
 		}
 	}
@@ -136,15 +150,15 @@ func (g *watcherGroup) session(ctx context.Context, member string) error {
 	}
 
 	go func() { // requests must not wait for responses
-		for i := range g.keys {
+		for i, w := range g.watchers {
 			r := &pb.WatchCreateRequest{
-				Key:            []byte(watchedKey(g.keys[i][0])),
+				Key:            []byte(w.key),
 				WatchId:        int64(i + 1),
-				StartRevision:  g.next[i],
+				StartRevision:  w.next,
 				ProgressNotify: true,
 			}
-			if g.keys[i][1] > g.keys[i][0]+1 {
-				r.RangeEnd = []byte(watchedKey(g.keys[i][1]))
+			if w.isRange {
+				r.RangeEnd = []byte(w.end)
 			}
 			if s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}) != nil {
 				return
@@ -191,11 +205,11 @@ func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 		case r.Created:
 			created++
 		case r.WatchId == -1:
-			if created < len(g.keys) {
-				return fmt.Errorf("progress after %d of %d watchers were created", created, len(g.keys))
+			if created < len(g.watchers) {
+				return fmt.Errorf("progress after %d of %d watchers were created", created, len(g.watchers))
 			}
-			for i := range g.next { // all earlier events were sent
-				g.next[i] = max(g.next[i], r.Header.Revision+1)
+			for _, w := range g.watchers { // all earlier events were sent
+				w.next = max(w.next, r.Header.Revision+1)
 			}
 		default:
 			g.recordEvents(i, r)
@@ -212,57 +226,48 @@ func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 // skipCompacted advances all watchers that are behind the compacted revision to that revision. Otherwise each of them
 // would be canceled in turn, and each cancellation would cost a new stream.
 func (g *watcherGroup) skipCompacted(compacted int64) {
-	for i := range g.next {
-		if g.next[i] < compacted {
+	for _, w := range g.watchers {
+		if w.next < compacted {
 			g.skipped++
-			g.next[i] = compacted
-			g.skippedTo[i] = compacted
+			w.next = compacted
+			w.skippedTo = compacted
 		}
 	}
 }
 
 func (g *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
+	w := g.watchers[i]
 	for _, e := range r.Events {
-		at := e.Kv.ModRevision
+		revision := e.Kv.ModRevision
 		what := string(e.Kv.Key)
 		if e.Type == mvccpb.Event_DELETE {
 			what = "-" + what
 		}
-		if at < g.next[i] {
+		if revision < w.next {
 			g.t.Errorf("watcher %d of stream %d: event has revision %d, want %d or later",
-				i, g.number, at, g.next[i])
+				i, g.number, revision, w.next)
 		}
-		g.seen[i][at] = what
-		g.next[i] = at + 1
+		w.seen[revision] = what
+		w.next = revision + 1
 	}
 }
 
 // check compares the events of every watcher with the writes.
 func (g *watcherGroup) check(history *writeHistory) {
-	for i := range g.keys {
-		lo := watchedKey(g.keys[i][0])
-		hi := watchedKey(g.keys[i][1])
-		in := func(what string) bool {
-			key := what
-			if key[0] == '-' {
-				key = key[1:]
-			}
-			return key >= lo && key < hi
-		}
-
+	for i, w := range g.watchers {
 		// Every write in the range must have arrived, unless it was compacted.
-		for at, what := range history.writes {
-			if in(what) && g.seen[i][at] != what && at >= g.skippedTo[i] {
-				g.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
-					i, g.number, g.moved, g.seen[i][at], at, what)
+		for revision, what := range history.writes {
+			if w.matches(what) && w.seen[revision] != what && revision >= w.skippedTo {
+				g.t.Fatalf("watcher %d of stream %d (%d reconnects): received %q at revision %d, but %q was written",
+					i, g.number, g.reconnects, w.seen[revision], revision, what)
 			}
 		}
 
 		// Every event must be a write.
-		for at, what := range g.seen[i] {
-			if history.writes[at] != what {
+		for revision, what := range w.seen {
+			if history.writes[revision] != what {
 				g.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
-					i, g.number, what, at, history.writes[at])
+					i, g.number, what, revision, history.writes[revision])
 			}
 		}
 	}
@@ -278,60 +283,65 @@ func TestManyWatchersMissNoEvents(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout)
 	defer cancel()
 
-	at := newWatchEndpoints(cluster, names)
+	endpoints := newWatchEndpoints(cluster, names)
 	history := &writeHistory{writes: map[int64]string{}}
 	lastWritten := &atomic.Int64{}
 	streamCount := scaledForRace(50)
 	var groups []*watcherGroup
-	var followers sync.WaitGroup
+	var watching sync.WaitGroup
 
 	for n := range streamCount {
-		g := newWatcherGroup(t, at, n, lastWritten)
+		g := newWatcherGroup(t, endpoints, n, lastWritten)
 		groups = append(groups, g)
-		followers.Go(func() {
+		watching.Go(func() {
 			if err := g.watchAll(ctx); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 
-	disruptions := writeAndDisrupt(ctx, t, cluster, history, at)
+	disruptions := writeAndDisrupt(ctx, t, cluster, history, endpoints)
 	lastWritten.Store(history.last)
-	followers.Wait()
-	moved := 0
+	watching.Wait()
+	reconnects := 0
 	skipped := 0
 	for _, g := range groups {
-		moved += g.moved
+		reconnects += g.reconnects
 		skipped += g.skipped
 		g.check(history)
 	}
 
 	t.Logf("%d watchers on %d streams received %d writes during %s; "+
-		"streams moved %d times, %d watchers missed compacted events",
-		streamCount*watchersPerStream, streamCount, len(history.writes), disruptions, moved, skipped)
-	if moved < streamCount/2 {
-		t.Errorf("streams moved %d times, want at least %d: the test has too few disruptions", moved, streamCount/2)
+		"streams reconnected %d times, %d watchers missed compacted events",
+		streamCount*watchersPerStream, streamCount, len(history.writes), disruptions, reconnects, skipped)
+	if reconnects < streamCount/2 {
+		t.Errorf("streams reconnected %d times, want at least %d: the test has too few disruptions",
+			reconnects, streamCount/2)
 	}
 }
 
-func newWatcherGroup(t *testing.T, at *watchEndpoints, n int, lastWritten *atomic.Int64) *watcherGroup {
+func newWatcherGroup(t *testing.T, endpoints *watchEndpoints, n int, lastWritten *atomic.Int64) *watcherGroup {
 	rng := rand.New(rand.NewPCG(uint64(n), 1))
 	g := &watcherGroup{
 		t:           t,
-		endpoints:   at,
+		endpoints:   endpoints,
 		number:      n,
 		slow:        n%5 == 0,
 		rng:         rng,
 		lastWritten: lastWritten,
-		skippedTo:   make([]int64, watchersPerStream),
 	}
 
 	for range watchersPerStream {
 		// A watcher has one key, or a range of up to five. It starts at revision 2, the first write.
-		from := rng.IntN(watchedKeyCount)
-		g.keys = append(g.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
-		g.next = append(g.next, 2)
-		g.seen = append(g.seen, map[int64]string{})
+		first := rng.IntN(watchedKeyCount)
+		keys := 1 + rng.IntN(2)*rng.IntN(5)
+		g.watchers = append(g.watchers, &groupWatcher{
+			key:     watchedKey(first),
+			end:     watchedKey(first + keys),
+			isRange: keys > 1,
+			next:    2,
+			seen:    map[int64]string{},
+		})
 	}
 
 	return g
@@ -345,12 +355,12 @@ func writeAndDisrupt(
 	cluster *nodetest.Cluster,
 	history *writeHistory,
 	s *watchEndpoints,
-) (did string) {
+) (summary string) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	restarts := 0
 	transfers := 0
 	compactions := 0
-	member := 0
+	member := 0 // the index of the member that receives the writes
 
 	for i := range scaledForRace(3000) {
 		s.writeOne(ctx, t, history, rng, &member, i)
@@ -414,11 +424,11 @@ func (s *watchEndpoints) writeOne(
 			continue
 		}
 
-		at := r.Header.Revision
+		revision := r.Header.Revision
 		deleted := int64(0)
 		if r.Succeeded { // an earlier try was applied
-			at = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
-			deleted = s.deletedAt(ctx, t, key, at)
+			revision = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
+			deleted = s.countBefore(ctx, t, key, revision)
 		} else if deletes {
 			deleted = r.Responses[1].GetResponseDeleteRange().Deleted
 		}
@@ -426,24 +436,24 @@ func (s *watchEndpoints) writeOne(
 		// A deletion of a missing key has no event.
 		switch {
 		case !deletes:
-			history.record(at, key)
+			history.record(revision, key)
 		case deleted > 0:
-			history.record(at, "-"+key)
+			history.record(revision, "-"+key)
 		}
 
 		return
 	}
 }
 
-// deletedAt returns 1 if a key existed just before a revision, otherwise 0.
-func (s *watchEndpoints) deletedAt(ctx context.Context, t *testing.T, key string, at int64) int64 {
+// countBefore returns 1 if the key existed just before the revision, otherwise 0.
+func (s *watchEndpoints) countBefore(ctx context.Context, t *testing.T, key string, revision int64) int64 {
 	for _, m := range s.names {
-		r, err := s.kv(m).Range(ctx, &pb.RangeRequest{Key: []byte(key), Revision: at - 1})
+		r, err := s.kv(m).Range(ctx, &pb.RangeRequest{Key: []byte(key), Revision: revision - 1})
 		if err == nil {
 			return r.Count
 		}
 		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
-			t.Fatalf("revision %d is already compacted, want it readable", at)
+			t.Fatalf("revision %d is already compacted, want it readable", revision)
 		}
 	}
 	return 0
