@@ -161,26 +161,27 @@ func TestEnablingAuthGeneratesNewTokenKey(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	cluster.Manage("a")
 	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
-	ok := nodetest.Expect(t, nil)
 	seen := map[string]bool{"": true}
 
-	// checkKey checks that the call which enabled authentication generated a new key. It then disables authentication.
-	checkKey := func(response any, err error) {
+	checkNewKeyAndDisableAuth := func(enabledBy string) {
 		t.Helper()
-		ok(response, err)
 		key := cluster.Member("a").Disk.Store.Auth().TokenKey()
 		if seen[key] {
-			t.Errorf("token key = %q, want a new, non-empty key", key)
+			t.Errorf("token key after %s = %q, want a new, non-empty key", enabledBy, key)
 		}
 		seen[key] = true
 		nodetest.NoError(t, cluster.SetAccess("a", authDisabled))
 	}
 
-	// checkKey takes the two results of a call. Where a call returns no response, a label takes its place.
-	checkKey("the AuthEnable of StartAuthCluster", nil)
-	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
-	checkKey("operator", cluster.SetAccess("a", authEnabled))
-	checkKey("operator again", cluster.SetAccess("a", authEnabled))
+	checkNewKeyAndDisableAuth("the AuthEnable of StartAuthCluster")
+
+	nodetest.Expect(t, nil)(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
+	checkNewKeyAndDisableAuth("a second AuthEnable")
+
+	for _, request := range []string{"the operator's first SetAccess", "the operator's second SetAccess"} {
+		nodetest.NoError(t, cluster.SetAccess("a", authEnabled))
+		checkNewKeyAndDisableAuth(request)
+	}
 }
 
 // This test enables and disables authentication, and changes unrelated permissions, while clients with certificates

@@ -413,18 +413,18 @@ func TestAuditLogsCallsWithoutSecrets(t *testing.T) {
 	cluster.Stop("a")
 	sent, _ := metadata.FromOutgoingContext(cluster.User)
 
-	for text, want := range map[string]bool{
-		`"msg"="audit" "caller"="u" "remote"="127.0.0.1:`:                                                         true,
-		`"call"="/etcdserverpb.Auth/UserChangePassword" "result"="etcdserver: permission denied" "target"="root"`: true,
-		`"call"="/etcdserverpb.Auth/Authenticate" "result"="ok" "target"="u"`:                                     true,
-		`"call"="/etcdserverpb.KV/Put" "result"="etcdserver: permission denied"`:                                  true,
-		`"call"="/etcdserverpb.Watch/Watch" "result"="etcdserver: permission denied"`:                             true,
-		string(forbidden): false,
-		nodetest.Password: false,
-		sent["token"][0]:  false,
-	} {
-		if strings.Contains(log, text) != want {
-			t.Errorf("log contains %s = %t, want %t; log:\n%s", text, !want, want, log)
+	checkContains(t, "log", log,
+		`"msg"="audit" "caller"="u" "remote"="127.0.0.1:`,
+		`"call"="/etcdserverpb.Auth/UserChangePassword" "result"="etcdserver: permission denied" "target"="root"`,
+		`"call"="/etcdserverpb.Auth/Authenticate" "result"="ok" "target"="u"`,
+		`"call"="/etcdserverpb.KV/Put" "result"="etcdserver: permission denied"`,
+		`"call"="/etcdserverpb.Watch/Watch" "result"="etcdserver: permission denied"`,
+	)
+
+	secrets := map[string]string{"key": string(forbidden), "password": nodetest.Password, "token": sent["token"][0]}
+	for what, secret := range secrets {
+		if strings.Contains(log, secret) {
+			t.Errorf("the log contains the %s %q, want no secrets; log:\n%s", what, secret, log)
 		}
 	}
 }
@@ -451,11 +451,12 @@ func TestPasswordGuessesDoNotDelayOtherLogins(t *testing.T) {
 	t.Parallel()
 	const guesses = 200
 	for name, c := range map[string]struct {
-		connections   int
-		guessed, user string
+		connections int    // over which the guesses are spread
+		guessed     string // the user whose password is guessed
+		user        string // the user who logs in correctly, on a separate connection
 	}{
-		"one connection":   {1, "u", "u"},
-		"many connections": {guesses, "u", "root"},
+		"guesses for the same user on one connection":  {connections: 1, guessed: "u", user: "u"},
+		"guesses for another user on many connections": {connections: guesses, guessed: "u", user: "root"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			realCost := func(cfg *node.Config) { cfg.Login.BcryptCost = bcrypt.DefaultCost }

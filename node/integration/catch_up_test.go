@@ -21,16 +21,17 @@ import (
 func TestCatchUp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name      string
-		keep      uint64
-		writes    int
-		snapshots uint64
+		name          string
+		keepEntries   uint64
+		writes        int
+		wantSnapshots uint64
 	}{
-		{"from the log", 10_000, 300, 0},
-		{"by a snapshot", 20, 700, 1},
+		{name: "from the log", keepEntries: 10_000, writes: 300, wantSnapshots: 0},
+		{name: "by a snapshot", keepEntries: 20, writes: 700, wantSnapshots: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = c.keep }, "a", "b", "c")
+			limitLog := func(cfg *node.Config) { cfg.KeepEntries = c.keepEntries }
+			cluster := nodetest.StartCluster(t, limitLog, "a", "b", "c")
 			stopped := cluster.Follower()
 			last := cluster.Status(stopped).Last
 			cluster.Stop(stopped)
@@ -44,20 +45,21 @@ func TestCatchUp(t *testing.T) {
 			// The log is compacted in the background. The stopped member needs a snapshot if there is a gap between the
 			// end of its log and the start of the leader's log. Write until there is a gap in the snapshot case, and
 			// make sure that there is none in the other case.
+			wantGap := c.wantSnapshots > 0
 			nodetest.Eventually(t, "a log start that fits the test case", func() error {
 				first := cluster.Status(cluster.Leader()).First
-				if (first > last+1) == (c.snapshots > 0) {
+				if hasGap := first > last+1; hasGap == wantGap {
 					return nil
 				}
 				n++
 				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
 				return fmt.Errorf("the leader's log begins at %d and the log of %s ends at %d, want a gap: %t",
-					first, stopped, last, c.snapshots > 0)
+					first, stopped, last, wantGap)
 			})
 
 			cluster.Restart(stopped)
 			cluster.AwaitEqual()
-			cluster.AwaitSnapshots(stopped, c.snapshots)
+			cluster.AwaitSnapshots(stopped, c.wantSnapshots)
 
 			// The member accepts writes again.
 			nodetest.Put(t, cluster.KV(stopped), "after", "wards")
@@ -65,6 +67,9 @@ func TestCatchUp(t *testing.T) {
 		})
 	}
 }
+
+// rejectUntilOpen is an element of cutAfter that rejects all further snapshot connections, until open is called.
+const rejectUntilOpen = -1
 
 // peerProxy forwards connections to a member's peer port. It can interrupt connections that carry snapshots.
 type peerProxy struct {
@@ -74,7 +79,6 @@ type peerProxy struct {
 		sync.Mutex
 		target string
 		// cutAfter holds, for each of the next snapshot connections, the number of bytes after which it is interrupted.
-		// The value -1 rejects all further snapshot connections.
 		cutAfter []int
 		cutCount int // interrupted connections
 		conns    []net.Conn
@@ -151,11 +155,12 @@ func (p *peerProxy) limit(kind byte) (limit int, limited bool) {
 		return 0, false
 	}
 	limit = p.mu.cutAfter[0]
-	if limit >= 0 {
-		p.mu.cutAfter = p.mu.cutAfter[1:]
-		p.mu.cutCount++
+	if limit == rejectUntilOpen {
+		return 0, true
 	}
-	return max(0, limit), true
+	p.mu.cutAfter = p.mu.cutAfter[1:]
+	p.mu.cutCount++
+	return limit, true
 }
 
 func (p *peerProxy) serve(c net.Conn) {
@@ -264,21 +269,36 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 	const mebibytes = 6
 	for _, c := range []struct {
 		name string
-		// cutAfter is as in peerProxy. With -1, the transfer stays interrupted until between has run.
+		// cutAfter holds the number of bytes after which the proxy interrupts each connection of the transfer.
 		cutAfter []int
-		between  func(t *testing.T, cluster *nodetest.Cluster) // runs during the interruption
-		resumed  uint64                                        // how often the transfer must resume
+		// whileInterrupted runs while the proxy rejects the transfer from the sender a to the receiver c.
+		whileInterrupted func(t *testing.T, cluster *nodetest.Cluster)
+		wantResumes      uint64
 	}{
-		{"both hold it", []int{2 << 20, 5000, 3 << 20}, nil, 3},
-		{"the sender drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
-			nodetest.NoError(t, cluster.Member("a").Runner.DropInterrupted())
-		}, 0},
-		{"the receiver drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
-			nodetest.NoError(t, cluster.Member("c").Runner.DropInterrupted())
-		}, 0},
-		{"the receiver restarts", []int{3 << 20, -1}, func(_ *testing.T, cluster *nodetest.Cluster) {
-			cluster.Restart("c")
-		}, 0},
+		{
+			name:        "resumes if both members hold the snapshot",
+			cutAfter:    []int{2 << 20, 5000, 3 << 20},
+			wantResumes: 3,
+		},
+		{
+			name:     "starts again if the sender drops the snapshot",
+			cutAfter: []int{3 << 20, rejectUntilOpen},
+			whileInterrupted: func(t *testing.T, cluster *nodetest.Cluster) {
+				nodetest.NoError(t, cluster.Member("a").Runner.DropInterrupted())
+			},
+		},
+		{
+			name:     "starts again if the receiver drops the snapshot",
+			cutAfter: []int{3 << 20, rejectUntilOpen},
+			whileInterrupted: func(t *testing.T, cluster *nodetest.Cluster) {
+				nodetest.NoError(t, cluster.Member("c").Runner.DropInterrupted())
+			},
+		},
+		{
+			name:             "starts again if the receiver restarts",
+			cutAfter:         []int{3 << 20, rejectUntilOpen},
+			whileInterrupted: func(_ *testing.T, cluster *nodetest.Cluster) { cluster.Restart("c") },
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -303,15 +323,15 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 			})
 			nodetest.NoError(t, err)
 
-			if c.between != nil {
+			if c.whileInterrupted != nil {
 				awaitInterrupted(t, cluster, "a")
 				awaitInterrupted(t, cluster, "c")
-				c.between(t, cluster)
+				c.whileInterrupted(t, cluster)
 				p.open()
 			}
 
 			cluster.AwaitEqual()
-			checkTransfer(t, cluster, p, c.resumed)
+			checkTransfer(t, cluster, p, c.wantResumes)
 		})
 	}
 }

@@ -219,10 +219,30 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 		resumes bool       // whether the client announces that it reopens streams
 		want    codes.Code // Unavailable if the member ends the stream, DeadlineExceeded if it keeps it open
 	}{
-		"a short lease":   {cutOff, 10, true, codes.Unavailable},
-		"another client":  {cutOff, 10, false, codes.DeadlineExceeded},
-		"a long lease":    {cutOff, 30, true, codes.DeadlineExceeded},
-		"no other member": {stopOthers, 10, true, codes.DeadlineExceeded},
+		"a short lease is saved by ending the stream": {
+			fault:   cutOff,
+			ttl:     10,
+			resumes: true,
+			want:    codes.Unavailable,
+		},
+		"the client might not reopen the stream": {
+			fault:   cutOff,
+			ttl:     10,
+			resumes: false,
+			want:    codes.DeadlineExceeded,
+		},
+		"a long lease is not in danger yet": {
+			fault:   cutOff,
+			ttl:     30,
+			resumes: true,
+			want:    codes.DeadlineExceeded,
+		},
+		"no other member could renew the lease": {
+			fault:   stopOthers,
+			ttl:     10,
+			resumes: true,
+			want:    codes.DeadlineExceeded,
+		},
 	} {
 		nodetest.InVirtualTime(t, func(t *testing.T) {
 			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

@@ -88,17 +88,21 @@ func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
 	authority := nodetest.NewAuthority(t, "clients")
 	cert, key := authority.Sign(nodetest.ClientLeaf())
 	_, otherKey := authority.Sign(nodetest.ClientLeaf())
-	for _, test := range []struct {
+	const badKeyPair = "certificate and its key cannot be used"
+	for name, test := range map[string]struct {
 		config etcdclient.Config
 		want   string
 	}{
-		{etcdclient.Config{CA: []byte("/path/to/ca.crt")}, "the CA contains no PEM certificate"},
-		{etcdclient.Config{Cert: cert}, "certificate and its key cannot be used"},
-		{etcdclient.Config{Key: key}, "certificate and its key cannot be used"},
-		{etcdclient.Config{Cert: cert, Key: otherKey}, "certificate and its key cannot be used"},
+		"a path instead of the CA's PEM data": {
+			config: etcdclient.Config{CA: []byte("/path/to/ca.crt")},
+			want:   "the CA contains no PEM certificate",
+		},
+		"a certificate without a key":    {etcdclient.Config{Cert: cert}, badKeyPair},
+		"a key without a certificate":    {etcdclient.Config{Key: key}, badKeyPair},
+		"the key of another certificate": {etcdclient.Config{Cert: cert, Key: otherKey}, badKeyPair},
 	} {
 		_, err := test.config.Dial("https://localhost:1")
-		checkErrorContains(t, "Dial with invalid TLS settings", err, test.want)
+		checkErrorContains(t, "Dial with "+name, err, test.want)
 	}
 }
 

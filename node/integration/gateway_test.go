@@ -163,26 +163,53 @@ func TestGatewayIdentifiesCallerByTokenOrCertificate(t *testing.T) {
 	})
 	nodetest.NoError(t, err)
 	as := cluster.RequireCertificates()
-	const own, foreign = `{"key":"YQ=="}`, `{"key":"eg=="}`
+	const keyOfU = `{"key":"YQ=="}`
+	const keyOnlyForRoot = `{"key":"eg=="}`
 
 	for _, c := range []struct {
-		certificate, body string
-		header            []string
-		want              int
+		name       string
+		commonName string // of the client certificate
+		header     []string
+		body       string
+		want       int
 	}{
-		{"root", foreign, nil, http.StatusOK},
-		{"u", own, nil, http.StatusOK},
-		// This header, which encodes root, is how members pass on the caller of a forwarded request.
-		{"u", foreign, []string{"Grpc-Metadata-Raftsman-Caller-Bin", "AAAAAAAAAAByb290"}, http.StatusForbidden},
-		{"unknown", own, nil, http.StatusForbidden},
-		{"unknown", own, []string{"Authorization", "Bearer " + login.Token}, http.StatusOK},
-		{"root", foreign, []string{"Authorization", login.Token}, http.StatusForbidden},
-		{"root", own, []string{"Authorization", "invalid"}, http.StatusUnauthorized},
+		{name: "root's certificate allows any key", commonName: "root", body: keyOnlyForRoot, want: http.StatusOK},
+		{name: "u's certificate allows u's key", commonName: "u", body: keyOfU, want: http.StatusOK},
+		{
+			// Members use this header to pass on the caller of a forwarded request. The value encodes root.
+			name:       "a client cannot set the caller header",
+			commonName: "u",
+			header:     []string{"Grpc-Metadata-Raftsman-Caller-Bin", "AAAAAAAAAAByb290"},
+			body:       keyOnlyForRoot,
+			want:       http.StatusForbidden,
+		},
+		{name: "an unknown user has no access", commonName: "unknown", body: keyOfU, want: http.StatusForbidden},
+		{
+			name:       "u's token overrides the certificate of an unknown user",
+			commonName: "unknown",
+			header:     []string{"Authorization", "Bearer " + login.Token},
+			body:       keyOfU,
+			want:       http.StatusOK,
+		},
+		{
+			name:       "u's token overrides root's certificate",
+			commonName: "root",
+			header:     []string{"Authorization", login.Token},
+			body:       keyOnlyForRoot,
+			want:       http.StatusForbidden,
+		},
+		{
+			name:       "an invalid token does not fall back to the certificate",
+			commonName: "root",
+			header:     []string{"Authorization", "invalid"},
+			body:       keyOfU,
+			want:       http.StatusUnauthorized,
+		},
 	} {
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: as(c.certificate), DisableKeepAlives: true}}
+		client := &http.Client{Transport: &http.Transport{TLSClientConfig: as(c.commonName), DisableKeepAlives: true}}
 		p := nodetest.Fetch(t, client, "https://"+cluster.Member("a").ClientAddress()+"/v3/kv/put", c.body, c.header...)
 		if p.Code != c.want {
-			t.Errorf("put as %+v: got %+v, want status %d", c, p, c.want)
+			t.Errorf("%s: status of the put = %d (%s), want %d", c.name, p.Code, p.Text, c.want)
 		}
 	}
 }
