@@ -107,7 +107,7 @@ func TestRepeatedRestoreIsRecognized(t *testing.T) {
 	t.Parallel()
 	r := startBackedUpCluster(t).repository
 	req := restore.Request{Target: nodetest.RestoreTarget(nodetest.NewCluster(t).NewConfig("a"))}
-	req.Target.Cluster = 9
+	req.Target.Cluster = 9 // a repetition is recognized by its cluster ID, which would otherwise be random
 	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
 
 	empty := nodetest.NewRepository(t)

@@ -367,8 +367,9 @@ func TestLocksAndElectionsOverHTTP(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	grantLeases(nodetest.Context(t), t, cluster.Dial("a"), 1)
 
+	// The requests run in order. In base64, "YQ==" is the name a, "YS8x" is the key a/1, and "dg==" is the value v.
 	for _, c := range []struct{ path, body, want string }{
-		{"lock/lock", `{"name":"YQ==","lease":1}`, `"YS8x"`}, // a/1
+		{"lock/lock", `{"name":"YQ==","lease":1}`, `"YS8x"`},
 		{"lock/unlock", `{"key":"YS8x"}`, `"revision"`},
 		{"election/leader", `{"name":"YQ=="}`, "election: no leader"},
 		{"election/campaign", `{"name":"YQ==","lease":1,"value":"dg=="}`, `"YS8x"`},
