@@ -20,62 +20,124 @@ func utc(t *testing.T, text string) time.Time {
 	return at
 }
 
-// runs must return the latest missed run, and the next run. All times are in UTC, and an empty due means that no run is
-// due. Berlin is at UTC+1 in winter and UTC+2 in summer, and its clocks change on 2026-03-29 and 2026-10-25.
-//
-// Two rules explain the last cases. After a long pause, runs restarts its search from a point shortly before now, which
-// shifts an "@every" schedule. If last is more than a minute in the future, the clock was wrong, and a run is due now.
+// runs must return the latest missed run, and the next run. All times are in UTC. Berlin is at UTC+1 in winter and
+// UTC+2 in summer, and its clocks change on 2026-03-29 and 2026-10-25.
 func TestDueAndNextRun(t *testing.T) {
 	for _, c := range []struct {
-		name, schedule, zone string
-		last, now            string // the input: the previous run and the current time
-		due, next            string // the expected results
+		name     string
+		schedule string
+		zone     string
+		last     string // the time of the previous run
+		now      string
+		wantDue  string // empty if no run is due
+		wantNext string
 	}{
-		{"not due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 02:59", "", "2026-06-02 03:00"},
-		{"due", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-02 03:00", "2026-06-02 03:00", "2026-06-03 03:00"},
 		{
-			"time zone", "0 3 * * *", "Europe/Berlin", "2026-06-01 01:00", "2026-06-02 02:00", "2026-06-02 01:00",
-			"2026-06-03 01:00",
+			name:     "not due",
+			schedule: "0 3 * * *",
+			last:     "2026-06-01 03:00",
+			now:      "2026-06-02 02:59",
+			wantNext: "2026-06-02 03:00",
 		},
 		{
-			"an hour skipped by daylight saving", "30 2 * * *", "Europe/Berlin", "2026-03-28 01:30", "2026-03-29 12:00",
-			"2026-03-29 01:30", "2026-03-30 00:30",
+			name:     "due",
+			schedule: "0 3 * * *",
+			last:     "2026-06-01 03:00",
+			now:      "2026-06-02 03:00",
+			wantDue:  "2026-06-02 03:00",
+			wantNext: "2026-06-03 03:00",
 		},
 		{
-			"a day with 25 hours", "0 12 * * *", "Europe/Berlin", "2026-10-24 10:00", "2026-10-25 10:30",
-			"", "2026-10-25 11:00",
+			name:     "time zone",
+			schedule: "0 3 * * *",
+			zone:     "Europe/Berlin",
+			last:     "2026-06-01 01:00",
+			now:      "2026-06-02 02:00",
+			wantDue:  "2026-06-02 01:00",
+			wantNext: "2026-06-03 01:00",
 		},
 		{
-			"two weeks of minutes missed", "* * * * *", "", "2026-06-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00",
-			"2026-06-15 12:01",
+			// 02:30 does not exist on this day, so the run is at 03:30 local time.
+			name:     "an hour skipped by daylight saving",
+			schedule: "30 2 * * *",
+			zone:     "Europe/Berlin",
+			last:     "2026-03-28 01:30",
+			now:      "2026-03-29 12:00",
+			wantDue:  "2026-03-29 01:30",
+			wantNext: "2026-03-30 00:30",
 		},
 		{
-			"two weeks of days missed", "0 3 * * *", "", "2026-06-01 03:00", "2026-06-15 12:00", "2026-06-15 03:00",
-			"2026-06-16 03:00",
+			name:     "a day with 25 hours",
+			schedule: "0 12 * * *",
+			zone:     "Europe/Berlin",
+			last:     "2026-10-24 10:00",
+			now:      "2026-10-25 10:30",
+			wantNext: "2026-10-25 11:00",
 		},
 		{
-			"two weekly runs missed", "0 3 * * 1", "", "2026-06-01 03:00", "2026-06-18 12:00", "2026-06-15 03:00",
-			"2026-06-22 03:00",
+			name:     "two weeks of minutes missed",
+			schedule: "* * * * *",
+			last:     "2026-06-01 00:00",
+			now:      "2026-06-15 12:00",
+			wantDue:  "2026-06-15 12:00",
+			wantNext: "2026-06-15 12:01",
 		},
 		{
-			"an interval shifts after a long pause", "@every 72h", "", "2026-06-01 03:00", "2026-06-09 12:00",
-			"2026-06-08 12:00", "2026-06-11 12:00",
+			name:     "two weeks of days missed",
+			schedule: "0 3 * * *",
+			last:     "2026-06-01 03:00",
+			now:      "2026-06-15 12:00",
+			wantDue:  "2026-06-15 03:00",
+			wantNext: "2026-06-16 03:00",
 		},
 		{
-			"a clock that was in 1970", "* * * * *", "", "1970-01-01 00:00", "2026-06-15 12:00", "2026-06-15 12:00",
-			"2026-06-15 12:01",
+			name:     "two weekly runs missed",
+			schedule: "0 3 * * 1",
+			last:     "2026-06-01 03:00",
+			now:      "2026-06-18 12:00",
+			wantDue:  "2026-06-15 03:00",
+			wantNext: "2026-06-22 03:00",
 		},
 		{
-			"a clock that was years ahead", "0 3 * * *", "", "2036-01-01 03:00", "2026-06-15 12:00", "2026-06-15 12:00",
-			"2026-06-16 03:00",
+			// After a long pause, runs restarts its search from a point shortly before now.
+			name:     "an interval shifts after a long pause",
+			schedule: "@every 72h",
+			last:     "2026-06-01 03:00",
+			now:      "2026-06-09 12:00",
+			wantDue:  "2026-06-08 12:00",
+			wantNext: "2026-06-11 12:00",
 		},
 		{
-			"an interval after a clock that was ahead", "@every 72h", "", "2036-01-01 03:00", "2026-06-15 12:00",
-			"2026-06-15 12:00", "2026-06-18 12:00",
+			name:     "a clock that was in 1970",
+			schedule: "* * * * *",
+			last:     "1970-01-01 00:00",
+			now:      "2026-06-15 12:00",
+			wantDue:  "2026-06-15 12:00",
+			wantNext: "2026-06-15 12:01",
 		},
 		{
-			"a clock that was a minute ahead", "0 3 * * *", "", "2026-06-15 03:00", "2026-06-15 02:59",
-			"", "2026-06-16 03:00",
+			// If the last run is more than a minute in the future, the clock was wrong, and a run is due now.
+			name:     "a clock that was years ahead",
+			schedule: "0 3 * * *",
+			last:     "2036-01-01 03:00",
+			now:      "2026-06-15 12:00",
+			wantDue:  "2026-06-15 12:00",
+			wantNext: "2026-06-16 03:00",
+		},
+		{
+			name:     "an interval after a clock that was ahead",
+			schedule: "@every 72h",
+			last:     "2036-01-01 03:00",
+			now:      "2026-06-15 12:00",
+			wantDue:  "2026-06-15 12:00",
+			wantNext: "2026-06-18 12:00",
+		},
+		{
+			name:     "a clock that was a minute ahead",
+			schedule: "0 3 * * *",
+			last:     "2026-06-15 03:00",
+			now:      "2026-06-15 02:59",
+			wantNext: "2026-06-16 03:00",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -84,11 +146,11 @@ func TestDueAndNextRun(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !due.Equal(utc(t, c.due)) {
-				t.Errorf("due = %v, want %q", due.UTC(), c.due)
+			if !due.Equal(utc(t, c.wantDue)) {
+				t.Errorf("due = %v, want %q", due.UTC(), c.wantDue)
 			}
-			if !next.Equal(utc(t, c.next)) {
-				t.Errorf("next = %v, want %q", next.UTC(), c.next)
+			if !next.Equal(utc(t, c.wantNext)) {
+				t.Errorf("next = %v, want %q", next.UTC(), c.wantNext)
 			}
 			if due.IsZero() {
 				return

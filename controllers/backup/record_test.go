@@ -24,14 +24,17 @@ import (
 
 // These tests cover RaftBackups that are recreated without their status, as Velero does when it restores a namespace.
 // The record, an annotation with the backup's identity and final status, must keep them from running again.
+//
+// The Job of a scheduled backup also prunes, that is, it deletes the stored backups beyond the schedule's retention.
+// A RaftBackup that merely looks scheduled must not prune, because its Job would push real backups out of the bucket.
 
 // fixture is a Controller with a fake API server. The namespaces "n" and "copy" each have an available RaftCluster, and
-// "n" also has a daily schedule.
+// "n" also has the schedule "daily", which keeps two backups.
 type fixture struct {
 	*Controller
 	t        *testing.T
 	schedule *api.RaftBackupSchedule
-	created  int
+	created  int // counts the created RaftBackups, to give each a new UID and a later creation time
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -114,7 +117,7 @@ func (f *fixture) job(b *api.RaftBackup) *batchv1.Job {
 	return job
 }
 
-// finishJob finishes b's Job with the given condition, and reconciles b.
+// finishJob finishes b's Job with the given condition and the message "denied", and reconciles b.
 func (f *fixture) finishJob(b *api.RaftBackup, outcome batchv1.JobConditionType) {
 	f.t.Helper()
 	job := f.job(b)
@@ -132,25 +135,47 @@ func (f *fixture) delete(b *api.RaftBackup) {
 	f.must(f.Objects.Delete(f.t.Context(), b))
 }
 
-// The backup's Job ends with the outcome, and the RaftBackup is then recreated in the namespace. It must get the
-// expected state and message from its record, without a new Job.
+// A RaftBackup that is deleted and recreated gets its state and message from its record, without a new Job.
 func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 	for _, c := range []struct {
-		name, namespace string
-		outcome         batchv1.JobConditionType
-		state, message  string
+		name        string
+		outcome     batchv1.JobConditionType // how the original's Job ends; empty if it is still running
+		namespace   string                   // where the RaftBackup is recreated; the original is in "n"
+		wantState   string
+		wantMessage string
 	}{
-		{"complete", "n", batchv1.JobComplete, "complete", "the backup is complete"},
-		{"failed", "n", batchv1.JobFailed, "failed", "denied"},
-		{"running", "n", "", "failed", "had not finished"},
-		{"in another namespace", "copy", batchv1.JobComplete, "failed", "in namespace n"},
+		{
+			name:        "a complete backup stays complete",
+			outcome:     batchv1.JobComplete,
+			namespace:   "n",
+			wantState:   "complete",
+			wantMessage: "the backup is complete",
+		},
+		{
+			name:        "a failed backup stays failed",
+			outcome:     batchv1.JobFailed,
+			namespace:   "n",
+			wantState:   "failed",
+			wantMessage: "denied",
+		},
+		{
+			name:        "an unfinished backup fails",
+			namespace:   "n",
+			wantState:   "failed",
+			wantMessage: "had not finished",
+		},
+		{
+			name:        "a copy in another namespace fails",
+			outcome:     batchv1.JobComplete,
+			namespace:   "copy",
+			wantState:   "failed",
+			wantMessage: "in namespace n",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t)
 			b := f.scheduled(1)
 			f.create(b)
-
-			// An empty outcome leaves the Job running.
 			f.finishJob(b, c.outcome)
 
 			for range 2 { // the restored copy may itself be restored later
@@ -161,11 +186,11 @@ func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
 				if f.job(b) != nil {
 					t.Error("the recreated backup has a Job, want none")
 				}
-				if got := state(b); got != c.state {
-					t.Errorf("state = %s, want %s", got, c.state)
+				if got := state(b); got != c.wantState {
+					t.Errorf("state = %s, want %s", got, c.wantState)
 				}
-				if got := message(b); !strings.Contains(got, c.message) {
-					t.Errorf("message = %q, want it to contain %q", got, c.message)
+				if got := message(b); !strings.Contains(got, c.wantMessage) {
+					t.Errorf("message = %q, want it to contain %q", got, c.wantMessage)
 				}
 			}
 		})
@@ -199,19 +224,36 @@ func TestRecordAndStatusRestoreEachOther(t *testing.T) {
 	}
 }
 
+// Anyone can copy a schedule's label, so the label alone must not make a Job prune. Each case starts with a RaftBackup
+// as the schedule would create it, which has the label, and changes that RaftBackup before creating it.
 func TestOnlyScheduledBackupsPrune(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		change func(b *api.RaftBackup)
-		prunes bool
+		name      string
+		change    func(b *api.RaftBackup)
+		wantPrune bool
 	}{
-		{"created by the schedule", func(*api.RaftBackup) {}, true},
-		{"only the label", func(b *api.RaftBackup) { b.OwnerReferences = nil }, false},
-		{"of an earlier schedule of that name", func(b *api.RaftBackup) { b.OwnerReferences[0].UID = "old" }, false},
-		{"copied under another name", func(b *api.RaftBackup) {
-			b.Annotations = map[string]string{api.AnnotationRecord: fmt.Sprintf(`{"name":%q}`, b.Name)}
-			b.Name = "daily-again"
-		}, false},
+		{
+			name:      "the schedule has created the backup",
+			change:    func(*api.RaftBackup) {},
+			wantPrune: true,
+		},
+		{
+			name:   "the backup has no owner",
+			change: func(b *api.RaftBackup) { b.OwnerReferences = nil },
+		},
+		{
+			name:   "the owner is a deleted schedule of the same name",
+			change: func(b *api.RaftBackup) { b.OwnerReferences[0].UID = "old" },
+		},
+		{
+			// The user has copied a RaftBackup to request a new backup. The copy has the original's owner and record,
+			// but its name is not one that the schedule generates.
+			name: "the backup is a copy with another name",
+			change: func(b *api.RaftBackup) {
+				b.Annotations = map[string]string{api.AnnotationRecord: fmt.Sprintf(`{"name":%q}`, b.Name)}
+				b.Name = "daily-again"
+			},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t)
@@ -223,10 +265,12 @@ func TestOnlyScheduledBackupsPrune(t *testing.T) {
 			if job == nil {
 				t.Fatalf("the backup has no Job, want one: %s", message(b))
 			}
+
+			// These flags tell the Job which stored backups to prune, and how many to keep.
 			args := job.Spec.Template.Spec.Containers[0].Args
 			for _, flag := range []string{"--schedule=daily", "--keep=2"} {
-				if got := slices.Contains(args, flag); got != c.prunes {
-					t.Errorf("the Job has %s = %t, want %t; arguments: %q", flag, got, c.prunes, args)
+				if got := slices.Contains(args, flag); got != c.wantPrune {
+					t.Errorf("the Job has %s = %t, want %t; arguments: %q", flag, got, c.wantPrune, args)
 				}
 			}
 		})
@@ -258,35 +302,48 @@ func TestRestoredHistory(t *testing.T) {
 	}
 }
 
-// RaftBackups without a record are applied after the schedule has completed the backup of day 2. Their Jobs fail, as
-// they do if the backup name is already in use. Only the schedule's own next backup, on day 3, may prune and count as a
-// failure of the schedule.
+// Without a record, a recreated RaftBackup looks like a new request, and gets a Job. That Job fails if a backup with
+// its name is already stored. It must neither prune nor make the schedule report a failure, unless the RaftBackup
+// really is the schedule's next run: the schedule owns it, and it is newer than the last successful backup.
 func TestBackupWithoutRecord(t *testing.T) {
-	for day := 1; day <= 3; day++ {
-		for _, hasOwner := range []bool{true, false} {
+	const lastSuccessDay = 2
+
+	for _, c := range []struct {
+		name          string
+		day           int
+		hasOwner      bool
+		wantScheduled bool // whether the backup counts as a run of the schedule
+	}{
+		{name: "an older backup", day: lastSuccessDay - 1, hasOwner: true},
+		{name: "an older backup without an owner", day: lastSuccessDay - 1},
+		{name: "the last successful backup", day: lastSuccessDay, hasOwner: true},
+		{name: "the last successful backup without an owner", day: lastSuccessDay},
+		{name: "the next backup", day: lastSuccessDay + 1, hasOwner: true, wantScheduled: true},
+		{name: "the next backup without an owner", day: lastSuccessDay + 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			f := newFixture(t)
-			f.schedule.Status.LastSuccessfulBackup = f.scheduled(2).Name
-			f.schedule.Status.LastScheduleTime = new(metav1.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC))
+			f.schedule.Status.LastSuccessfulBackup = f.scheduled(lastSuccessDay).Name
+			f.schedule.Status.LastScheduleTime = new(metav1.Date(2026, 1, lastSuccessDay, 0, 0, 0, 0, time.UTC))
 			f.must(f.Objects.Update(t.Context(), f.schedule))
 
-			b := f.scheduled(day)
-			if !hasOwner {
+			b := f.scheduled(c.day)
+			if !c.hasOwner {
 				b.OwnerReferences = nil
 			}
 			f.create(b)
-			prunes := slices.Contains(f.job(b).Spec.Template.Spec.Containers[0].Args, "--keep=2")
-			f.finishJob(b, batchv1.JobFailed)
 
+			args := f.job(b).Spec.Template.Spec.Containers[0].Args
+			if prunes := slices.Contains(args, "--keep=2"); prunes != c.wantScheduled {
+				t.Errorf("the Job prunes = %t, want %t; arguments: %q", prunes, c.wantScheduled, args)
+			}
+
+			f.finishJob(b, batchv1.JobFailed)
 			kept, err := f.history(t.Context(), f.schedule)
 			f.must(err)
-			fails := outcome(kept).Reason == api.BackupReasonFailed
-			want := hasOwner && day == 3
-			if fails != want {
-				t.Errorf("day %d, owner %t: the schedule reports a failure = %t, want %t", day, hasOwner, fails, want)
+			if fails := outcome(kept).Reason == api.BackupReasonFailed; fails != c.wantScheduled {
+				t.Errorf("the schedule reports a failure = %t, want %t", fails, c.wantScheduled)
 			}
-			if prunes != want {
-				t.Errorf("day %d, owner %t: the Job prunes = %t, want %t", day, hasOwner, prunes, want)
-			}
-		}
+		})
 	}
 }
