@@ -5,75 +5,173 @@ import (
 	"testing"
 )
 
-// These are regression tests. Each one repeats runs of TestRandomWorlds (see random_test.go) that once revealed a bug
-// in the planner or in the simulated world. The numbers are the seeds of those runs, and each description says what
-// went wrong before the fix. PDB stands for PodDisruptionBudget. A test fails if a run violates a safety invariant, or
-// if its cluster does not reach the spec after the faults have ended.
+// These are regression tests. Each case repeats a run of TestRandomWorlds (see random_test.go) that once revealed a
+// bug, either in the planner or in the simulation. The case states the rule that was broken, and its comment describes
+// the bug. All cases have the same checks: the run must violate no safety invariant, and its cluster must reach the
+// spec after the faults have ended.
+//
+// A run draws its faults from a list, so a seed reproduces its run only with exactly the list with which it was found.
+// The list has grown over time, and there is one test for each version of it. Add new seeds to the last test, as long
+// as its list equals faults().
 
-// checkSeeds runs the worlds with the given seeds, which are keyed by a description. A seed reproduces its world only
-// with the same list of faults with which it was found.
-func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
+// regression is a run of a random world that once failed.
+type regression struct {
+	rule string // the behavior that the bug violated
+	seed uint64
+}
+
+// checkSeeds repeats each run with the faults in all.
+func checkSeeds(t *testing.T, all []fault, runs []regression) {
 	t.Helper()
-	for name, seed := range named {
-		if w, err := runWorld(seed, all, newTally(), true); err != nil {
-			t.Errorf("world %q fails: %v\n%s", name, err, w.recentLog())
+	for _, r := range runs {
+		if w, err := runWorld(r.seed, all, newTally(), true); err != nil {
+			t.Errorf("seed %d (%s): %v\n%s", r.seed, r.rule, err, w.recentLog())
 		}
 	}
 }
 
-// TestEarlierFailures repeats the worlds that once revealed a bug.
+// TestEarlierFailures has the seeds that were found with only the basic faults.
 func TestEarlierFailures(t *testing.T) {
-	checkSeeds(t, basicFaults(), map[string]uint64{
-		"the simulated API server refuses to evict an unready learner while the PDB is used up":       167779554,
-		"the StatefulSet is recreated too small forever, as only leaving members have grown volumes":  652799613,
-		"the StatefulSet is recreated forever, as larger claims without volumes count inconsistently": 114623013,
+	all := basicFaults()
+	checkSeeds(t, all, []regression{
+		{
+			// The simulated API server rejected every eviction once the PodDisruptionBudget was used up, even for a
+			// learner that was not ready. Kubernetes allows that eviction.
+			rule: "an unready Pod can be evicted while the ready Pods satisfy the budget",
+			seed: 167779554,
+		},
+		{
+			// The planner recreates the StatefulSet to change the volume size in its claim template. If only members
+			// that were about to be removed had expanded volumes, each new StatefulSet was too small again.
+			rule: "the StatefulSet is not recreated forever if only departing members have larger volumes",
+			seed: 652799613,
+		},
+		{
+			// The planner chose the volume size for a new StatefulSet from one set of claims, and then checked that
+			// size against another set. The two disagreed about claims that had no volume.
+			rule: "the StatefulSet is not recreated forever if larger claims have no volumes",
+			seed: 114623013,
+		},
 	})
 }
 
-// TestEarlierFailuresOfHealth is like TestEarlierFailures, for worlds that also need healthFaults.
+// TestEarlierFailuresOfHealth has the seeds that were found after healthFaults were added.
 func TestEarlierFailuresOfHealth(t *testing.T) {
-	checkSeeds(t, append(basicFaults(), healthFaults()...), map[string]uint64{
-		"a learner is promoted although its node has lost power":                               510653996,
-		"the PDB is lowered before the leader can be evicted, and raised again, forever":       73576854,
-		"a scale-in waits for an unhealthy member, and blocks the update that would heal it":   696855879,
-		"the PDB of a larger cluster is not lowered, and blocks the update before a scale-in":  895985710,
-		"the status is lost, and Pods of silent members are deleted as if no cluster existed":  896386195,
-		"the status is lost before the claims are annotated, and the cluster is taken for new": 895773046,
+	all := slices.Concat(basicFaults(), healthFaults())
+	checkSeeds(t, all, []regression{
+		{
+			// A learner was promoted although its node had lost power.
+			rule: "a learner that has stopped is not promoted",
+			seed: 510653996,
+		},
+		{
+			// The leader's claim was deleted during a scale-out, and no voter could take over. One rule lowered the
+			// PodDisruptionBudget to evict the leader, and the next rule raised it again, forever.
+			rule: "the budget is lowered only when the eviction can follow",
+			seed: 73576854,
+		},
+		{
+			// A scale-in waited for a member to become healthy, and thus blocked the rolling update that would have
+			// fixed that member.
+			rule: "a scale-in lets an unhealthy member be updated first",
+			seed: 696855879,
+		},
+		{
+			// The PodDisruptionBudget still had the value for a larger cluster, and blocked the eviction.
+			rule: "the budget is lowered for an update that precedes a scale-in",
+			seed: 895985710,
+		},
+		{
+			// The status was lost while the members did not respond. The planner assumed that no cluster existed yet,
+			// and deleted their outdated Pods.
+			rule: "annotated claims prove that a cluster exists",
+			seed: 896386195,
+		},
+		{
+			// The status was lost before the operator had annotated the claims with their member IDs. The planner again
+			// assumed that no cluster existed yet.
+			rule: "a ready Pod proves that a cluster exists",
+			seed: 895773046,
+		},
 	})
 }
 
-// TestEarlierFailuresOfUpgrades is like TestEarlierFailures, for worlds that need faultsWithoutRestores, which consists
-// of basicFaults, healthFaults and upgradeFaults.
+// TestEarlierFailuresOfUpgrades has the seeds that were found after upgradeFaults were added.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
-	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
-		"new members cannot join, and the simulated user's repeated image fix keeps the rollout queued": 166413732,
-		"after a hibernation, the simulated user's repeated image fix keeps the rollout queued":         166582537,
-		"a completed finalization is not forgotten, and hides the next upgrade":                         166812199,
+	all := faultsWithoutRestores() // basicFaults, healthFaults and upgradeFaults
+	checkSeeds(t, all, []regression{
+		{
+			// The simulated user corrected the image in the spec again in every iteration (see revertVersion). The
+			// rollout of that image therefore stayed in the queue, and never started.
+			rule: "a corrected image is rolled out while new members cannot join",
+			seed: 166413732,
+		},
+		{
+			// This is the same bug in the simulated user, in a cluster that had been scaled to zero.
+			rule: "a corrected image is rolled out after a hibernation",
+			seed: 166582537,
+		},
+		{
+			// The status kept the decision to finalize an upgrade after it had taken effect. For one reconcile, the
+			// planner then overlooked the next upgrade, and reported that nothing was left to do.
+			rule: "a finalized upgrade does not hide the next upgrade",
+			seed: 166812199,
+		},
 	})
 }
 
-// TestEarlierFailuresOfRestores is like TestEarlierFailures, for worlds that also need restoreFaults.
+// TestEarlierFailuresOfRestores has the seeds that were found after restoreFaults were added.
 func TestEarlierFailuresOfRestores(t *testing.T) {
-	checkSeeds(t, append(faultsWithoutRestores(), restoreFaults()...), map[string]uint64{
-		"a member switches to an unfinished restore after the RaftCluster was deleted and reapplied": 37353717,
-		"a reapplied RaftCluster opens an unfinished restore beside members of the old cluster":      37383698,
-		"the restored member is restarted although its new Pod will be refused":                      37437685,
+	all := slices.Concat(faultsWithoutRestores(), restoreFaults())
+	checkSeeds(t, all, []regression{
+		{
+			// The RaftCluster was deleted during an in-place restore, and was then applied again. A member switched to
+			// the restored data, although the restore had never finished.
+			rule: "a member uses restored data only after the operator has abandoned the old cluster",
+			seed: 37353717,
+		},
+		{
+			// After the same events, the restored cluster was opened while members of the old cluster still existed.
+			rule: "an unfinished restore is not opened to clients next to the old cluster",
+			seed: 37383698,
+		},
+		{
+			// The planner deleted the restored member's Pod, although the API server would reject the new Pod.
+			rule: "the restored member is not restarted while new Pods are rejected",
+			seed: 37437685,
+		},
 	})
 }
 
-// TestEarlierFailuresWithRecoveries is like TestEarlierFailures, for worlds that also need recoveryFaults.
+// TestEarlierFailuresWithRecoveries has the seeds that were found after incidentFaults and recoveryFaults were added.
 func TestEarlierFailuresWithRecoveries(t *testing.T) {
-	checkSeeds(t, slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults()),
-		map[string]uint64{
-			"a deleted claim's Pod is evicted before the restored cluster opens, which the PDB never allows": 647482073,
-			"the simulated leader accepts a removal that loses the quorum after a node has lost power":       647582336,
-		})
+	all := slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
+	checkSeeds(t, all, []regression{
+		{
+			// A claim was deleted after a restore, and the planner tried to evict its Pod. No Pod is ready until the
+			// cluster is opened, so the PodDisruptionBudget rejected the eviction forever.
+			rule: "no Pod is evicted before a restored cluster is opened to clients",
+			seed: 647482073,
+		},
+		{
+			// A node lost power after the planner had decided to remove a member. Unlike a real leader, the simulated
+			// leader accepted the removal.
+			rule: "the simulated leader rejects a removal that would lose the quorum",
+			seed: 647582336,
+		},
+	})
 }
 
-// TestEarlierFailuresWithAttributesClasses is like TestEarlierFailures, for worlds that also need attributeFaults.
+// TestEarlierFailuresWithAttributesClasses has the seeds that were found after attributeFaults were added.
 func TestEarlierFailuresWithAttributesClasses(t *testing.T) {
 	earlier := slices.Concat(faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults())
-	checkSeeds(t, append(earlier, attributeFaults()...), map[string]uint64{
-		"a restore in place waits for a claim whose VolumeAttributesClass was corrected": 579839951,
+	all := slices.Concat(earlier, attributeFaults())
+	checkSeeds(t, all, []regression{
+		{
+			// The restore kept waiting for a claim that had been created with an unusable class, although the user had
+			// corrected the class in the spec.
+			rule: "an in-place restore continues after the VolumeAttributesClass is corrected",
+			seed: 579839951,
+		},
 	})
 }
