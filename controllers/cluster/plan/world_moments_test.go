@@ -51,35 +51,53 @@ func (w *world) moment(seed uint64, rng *rand.Rand) exported.Moment {
 		Seed:         seed,
 		Iteration:    w.tally.iterations,
 		Deleting:     w.want.Deleting,
-		HasPasswords: seed%2 == 0,
+		HasPasswords: seed%2 == 0, // the worlds do not simulate users, so give passwords to every other world
 	}
 	w.addTruth(&m)
 
-	// Collect the reports from a copy of the world in which every member is reachable.
-	reachable := *w
-	clear(reachable.snapshots[:])
-	clear(reachable.unreachable[:])
-	s := reachable.observe()
-	s.seen.TLS.Status.Clients = api.TLSAllow
-
-	// The operator misses each report with a probability of 0, 1/3, 2/3 or 1.
-	missedThirds := rng.IntN(4)
-	for i, p := range s.seen.Pods {
+	// m.Pods must have the report of every running member, including those that the operator cannot reach.
+	s := w.observeAllMembers()
+	for _, p := range s.seen.Pods {
 		if p.Report != nil {
-			p.Report.Name = p.Name
-			p.Report.Disk = cmp.Or(p.Report.Disk, &admin.Disk{})
-			p.Report.Access = &admin.AccessStatus{Enabled: m.HasPasswords, UsersDigest: admin.UsersDigest(nil)}
+			completeReport(p.Report, p.Name, m.HasPasswords)
 		}
 		m.Pods = append(m.Pods, exported.Pod{Name: p.Name, Ready: p.Ready, NodeLost: p.NodeNotReady, Report: p.Report})
+	}
 
+	// m.Status is computed from fewer reports: the operator misses each with a probability of 0, 1/3, 2/3 or 1.
+	missedThirds := rng.IntN(4)
+	for i := range s.seen.Pods {
 		if rng.IntN(3) < missedThirds {
 			s.seen.Pods[i].Report = nil
 		}
 	}
 
+	// All worlds accept clients without TLS. Describe copies this field to the status, but observe leaves it empty.
+	s.seen.TLS.Status.Clients = api.TLSAllow
 	m.Status.ClusterID = w.persisted.ClusterID
 	Describe(&m.Status, 0, s.want, s.seen, s.plan(w.now), w.now)
 	return m
+}
+
+// observeAllMembers returns the observation of an operator that can reach every Pod. It observes a copy of the world,
+// so that the world's own operator still cannot reach the unreachable Pods.
+func (w *world) observeAllMembers() *snapshot {
+	reachable := *w
+	clear(reachable.unreachable[:])
+
+	// Make observe allocate a new snapshot. It would otherwise overwrite one on which the world's operator may act.
+	clear(reachable.snapshots[:])
+	return reachable.observe()
+}
+
+// completeReport adds the fields that a real member reports and the other tests rely on, but that the simulation omits.
+func completeReport(r *admin.Status, name string, hasPasswords bool) {
+	r.Name = name
+	r.Disk = cmp.Or(r.Disk, &admin.Disk{}) // the simulation reports a disk only after a fault has filled it
+
+	// Passwords enable authentication. The digest matches the simulated spec, which has no users, so that the status
+	// shows no pending access change.
+	r.Access = &admin.AccessStatus{Enabled: hasPasswords, UsersDigest: admin.UsersDigest(nil)}
 }
 
 // addTruth adds the true state of the cluster to m, without using the planner's functions.
