@@ -295,13 +295,21 @@ func TestCopiedSecretsAreReplaced(t *testing.T) {
 // if the spec asks for Disable, which may be reached only step by step.
 func TestLostStateKeepsRequiringTLS(t *testing.T) {
 	for name, lose := range map[string]func(*world){
-		"Secrets and status": func(w *world) { w.Directory, w.Cluster.Status = nil, api.RaftClusterStatus{} },
-		"Secrets":            func(w *world) { w.Directory, w.Cluster.Spec.TLS.Clients = nil, api.TLSDisable },
-		"status": func(w *world) {
+		"the members' Secret and the status are lost": func(w *world) {
+			w.Directory = nil
+			w.Cluster.Status = api.RaftClusterStatus{}
+		},
+		"the members' Secret is lost, and the spec asks for Disable": func(w *world) {
+			w.Directory = nil
+			w.Cluster.Spec.TLS.Clients = api.TLSDisable
+		},
+		"the status is lost, and the spec asks for Disable": func(w *world) {
 			w.Cluster.Status = api.RaftClusterStatus{}
 			w.Cluster.Spec.TLS.Clients = api.TLSDisable
 		},
-		"edited mode": func(w *world) { w.Directory = Data{pki.FileClientMode: []byte("Allow")} },
+		"the members' Secret is edited to Allow": func(w *world) {
+			w.Directory = Data{pki.FileClientMode: []byte("Allow")}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newRunningWorld(t)
@@ -458,28 +466,58 @@ func TestUserSecretsAreUsedRotatedAndRemoved(t *testing.T) {
 	w.wantOnlyNewCAs(nil)
 }
 
-// Each case is an invalid member Secret, keyed by a part of the expected message. It must not change the state.
+// An invalid user-provided member Secret is rejected with the reason, and does not change the stored state.
 func TestUnusableUserSecretsAreRejected(t *testing.T) {
 	w := newRunningWorld(t)
 	member := pki.Leaf{URI: w.memberIdentity().URI(), Server: true}
-	good, other := w.newUserSecret(member, day), w.newUserSecret(pki.Leaf{Server: true}, day)
-	for want, data := range map[string]Data{
-		"ca.crt: no certificate": {keyCert: good[keyCert], keyKey: good[keyKey]},
-		"does not match":         {keyCA: good[keyCA], keyCert: good[keyCert], keyKey: other[keyKey]},
-		"unknown authority":      {keyCA: other[keyCA], keyCert: good[keyCert], keyKey: good[keyKey]},
-		"larger than":            {keyCA: bytes.Repeat(good[keyCA], 200)},
-		"shop.demo/member":       other,
-		"valid only from":        w.newUserSecret(member, time.Second),
-		// This certificate expires in a second, so the message states its period of validity.
+	good := w.newUserSecret(member, day)
+	other := w.newUserSecret(pki.Leaf{Server: true}, day) // from another CA, and without the member identity
+
+	for _, c := range []struct {
+		name   string
+		secret Data
+		want   string // a part of the rejection
+	}{
+		{
+			name:   "the CA is missing",
+			secret: Data{keyCert: good[keyCert], keyKey: good[keyKey]},
+			want:   "ca.crt: no certificate",
+		},
+		{
+			name:   "the key belongs to another certificate",
+			secret: Data{keyCA: good[keyCA], keyCert: good[keyCert], keyKey: other[keyKey]},
+			want:   "does not match",
+		},
+		{
+			name:   "the CA has not signed the certificate",
+			secret: Data{keyCA: other[keyCA], keyCert: good[keyCert], keyKey: good[keyKey]},
+			want:   "unknown authority",
+		},
+		{
+			name:   "the Secret is too large",
+			secret: Data{keyCA: bytes.Repeat(good[keyCA], 200)},
+			want:   "larger than",
+		},
+		{
+			name:   "the certificate lacks the member identity",
+			secret: other,
+			want:   "shop.demo/member",
+		},
+		{
+			name:   "the certificate is about to expire",
+			secret: w.newUserSecret(member, time.Second),
+			want:   "valid only from",
+		},
 	} {
 		before := w.stored
-		w.Cluster.Spec.TLS.MemberSecretName, w.UserSecrets["m"] = "m", data
+		w.Cluster.Spec.TLS.MemberSecretName = "m"
+		w.UserSecrets["m"] = c.secret
 		w.settle()
-		if !strings.Contains(w.tls.Refusal, want) {
-			t.Errorf("Refusal = %q, want it to contain %q", w.tls.Refusal, want)
+		if !strings.Contains(w.tls.Refusal, c.want) {
+			t.Errorf("%s: Refusal = %q, want it to contain %q", c.name, w.tls.Refusal, c.want)
 		}
 		if !equal(before, w.stored) {
-			t.Errorf("%s: the unusable Secret changed the stored state", want)
+			t.Errorf("%s: the unusable Secret changed the stored state", c.name)
 		}
 	}
 }

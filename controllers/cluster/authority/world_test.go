@@ -222,7 +222,7 @@ func (w *world) verifyClient(member, client Data) error {
 	return certificate{Cert: client[keyCert], Key: client[keyKey]}.verify(member[pki.FileClientCA], w.Now)
 }
 
-// requestRotation requests a CA rotation.
+// requestRotation requests a CA rotation, by giving the annotation a value that it has not had before.
 func (w *world) requestRotation() { w.Cluster.Annotations[api.AnnotationRotateCAs] += "x" }
 
 func (w *world) wantRotation(want api.RotationStep) {
@@ -244,12 +244,16 @@ func (w *world) wantMode(want pki.Mode) {
 func (w *world) wantOnlyNewCAs(old Data) {
 	w.t.Helper()
 	w.wantRotation("")
-	for i, cas := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
+	for bundle, cas := range map[string][]byte{
+		"the members' bundle of member CAs": w.Directory[pki.FileMemberCA],
+		"the members' bundle of client CAs": w.Directory[pki.FileClientCA],
+		"the client's bundle":               w.client[keyCA],
+	} {
 		if got := len(parse(cas)); got != 1 {
-			w.t.Fatalf("bundle %d has %d CAs, want 1", i, got)
+			w.t.Fatalf("%s has %d CAs, want 1", bundle, got)
 		}
 		if bytes.Equal(cas, old[pki.FileMemberCA]) || bytes.Equal(cas, old[pki.FileClientCA]) {
-			w.t.Fatalf("bundle %d has an old CA, want a new CA", i)
+			w.t.Fatalf("%s has an old CA, want a new CA", bundle)
 		}
 	}
 }

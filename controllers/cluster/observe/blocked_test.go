@@ -86,7 +86,7 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 		events map[string][]corev1.Event // keyed by the UID of the StatefulSet ("set"), the claim or the Pod
 		want   string                    // the reason; empty if the Pod must not count as blocked
 	}{
-		"quota": {
+		"an event reports a full quota": {
 			want: `pods "demo-0" is forbidden: exceeded quota: q`,
 			events: map[string][]corev1.Event{"set": {
 				event(1, "Normal", "SuccessfulCreate",
@@ -94,48 +94,48 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 				event(1, "Warning", "FailedCreate", failed+`pods "demo-0" is forbidden: exceeded quota: q`),
 			}},
 		},
-		"quota, without an event": {
+		"only the dry run reports a full quota": {
 			want:   `pods "demo-0" is forbidden: exceeded quota: q`,
 			dryRun: apierrors.NewForbidden(corev1.Resource("pods"), "demo-0", errors.New("exceeded quota: q")),
 		},
-		"created since": {
+		"the creation has succeeded after a failure": {
 			want: "",
 			events: map[string][]corev1.Event{"set": {
 				event(1, "Warning", "FailedCreate", failed+"exceeded quota"),
 				event(2, "Normal", "SuccessfulCreate", "create Pod demo-0 in StatefulSet demo successful"),
 			}},
 		},
-		"warning about another Pod": {
+		"the warning is about a Pod with a similar name": {
 			want: "",
 			events: map[string][]corev1.Event{
 				"set": {event(1, "Warning", "FailedCreate", "create Pod demo-00 in StatefulSet demo failed error: x")},
 			},
 		},
-		"no node": {
+		"no node fits": {
 			bound: true,
 			pods:  []corev1.Pod{podWith("demo-0", unscheduled)},
 			want:  "Unschedulable: 0/3 nodes are available",
 		},
-		"no volume": {
+		"the claim's StorageClass does not exist": {
 			pods: []corev1.Pod{podWith("demo-0", unscheduled)},
 			want: `no volume for claim data-demo-0: storageclass "x" not found`,
 			events: map[string][]corev1.Event{
 				"claim": {event(1, "Warning", "ProvisioningFailed", `storageclass "x" not found`)},
 			},
 		},
-		"no volume, without a class": {
+		"no existing volume fits the claim": {
 			pods: []corev1.Pod{podWith("demo-0", unscheduled)},
 			want: "no volume for claim data-demo-0: no persistent volumes available",
 			events: map[string][]corev1.Event{
 				"claim": {event(1, "Normal", "FailedBinding", "no persistent volumes available")},
 			},
 		},
-		"registry": {
+		"the image cannot be pulled": {
 			bound: true,
 			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ErrImagePull", "dial tcp: i/o timeout"))},
 			want:  "ErrImagePull: dial tcp: i/o timeout",
 		},
-		"refused uid": {
+		"the kubelet rejects the container's user": {
 			bound: true,
 			pods: []corev1.Pod{
 				podWith("demo-0",
@@ -143,7 +143,7 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 			},
 			want: "CreateContainerConfigError: container has runAsNonRoot and image will run as root",
 		},
-		"starting": {
+		"the start has continued after a warning": {
 			bound: true,
 			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
 			want:  "",
@@ -154,26 +154,30 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 				},
 			},
 		},
-		"first probe": {
+		"only the startup probe has failed so far": {
 			bound:  true,
 			pods:   []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
 			want:   "",
 			events: map[string][]corev1.Event{"uid-demo-0": {event(1, "Warning", "Unhealthy", "Startup probe failed")}},
 		},
-		"ending": {bound: true, pods: []corev1.Pod{terminatingPod(-time.Minute, "example.org/hold")}, want: ""},
-		"held": {
+		"the grace period of the deletion has a minute left": {
+			bound: true,
+			pods:  []corev1.Pod{terminatingPod(-time.Minute, "example.org/hold")},
+			want:  "",
+		},
+		"a finalizer blocks the deletion": {
 			bound: true,
 			pods:  []corev1.Pod{terminatingPod(time.Minute, "example.org/hold")},
 			want:  "it is being deleted and waits for the removal of its finalizers: example.org/hold",
 		},
-		"unreachable": {
+		"the node does not confirm the deletion": {
 			bound: true,
 			pods:  []corev1.Pod{terminatingPod(time.Minute)},
 			want: "it is being deleted, but node node-1 does not confirm that it has stopped; if that node is " +
 				"permanently down, run: kubectl taint node node-1 " +
 				"node.kubernetes.io/out-of-service=nodeshutdown:NoExecute",
 		},
-		"no mount": {
+		"the volume cannot be mounted": {
 			bound: true,
 			pods:  []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
 			want:  "MountVolume failed",

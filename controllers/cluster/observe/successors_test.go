@@ -51,18 +51,18 @@ func TestCheckTemplateAcceptsOnlySafeTemplates(t *testing.T) {
 		first         bool  // no StatefulSet exists yet
 		accepted      bool
 	}{
-		// In the names, "the first" is the template of the first StatefulSet.
-		{name: "accepted", next: exists, current: exists, accepted: true},
-		{name: "a correction", next: exists, current: denied, accepted: true},
-		{name: "denied", next: denied, current: exists},
-		{name: "both are denied", next: denied, current: denied, accepted: true},
+		{name: "both templates are admitted", next: exists, current: exists, accepted: true},
+		{name: "the new template corrects a denied one", next: exists, current: denied, accepted: true},
+		{name: "only the new template is denied", next: denied, current: exists},
+		{name: "both are denied, and a member is down", next: denied, current: denied, accepted: true},
 		// With a full quota, every dry run is denied although all Pods are ready, so the current denial proves nothing.
-		{name: "a full quota", next: denied, current: denied, ready: 1},
-		{name: "the first is denied", next: denied, first: true, accepted: true},
-		{name: "the first is invalid", next: invalid, first: true},
-		{name: "invalid instead of denied", next: invalid, current: denied},
-		{name: "no answer", next: io.ErrUnexpectedEOF, current: exists},
+		{name: "both are denied, but all members are ready", next: denied, current: denied, ready: 1},
+		{name: "a new cluster's template is denied", next: denied, first: true, accepted: true},
+		{name: "a new cluster's template is invalid", next: invalid, first: true},
+		{name: "an invalid template would replace a denied one", next: invalid, current: denied},
+		{name: "the API server does not respond", next: io.ErrUnexpectedEOF, current: exists},
 	} {
+		// The annotation tells the fake API server which template a Pod comes from.
 		server := dryRunServer(t, func(o client.Object) error {
 			if o.GetAnnotations()["current"] != "" {
 				return c.current

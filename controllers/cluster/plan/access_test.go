@@ -49,34 +49,97 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
-		wanted, published api.TLSMode // the client mode in the spec, and in the members' Secret
-		before, after     bool        // whether authentication is enabled
-		reason            string      // of the AccessControlled condition, before the step
+		name        string
+		wanted      api.TLSMode // the client mode in the spec
+		published   api.TLSMode // the client mode in the members' Secret
+		enabled     bool        // whether the members report that authentication is enabled
+		wantEnabled bool
+		wantReason  string // the reason of the AccessControlled condition, before the step
 	}{
-		{api.TLSRequire, api.TLSRequire, false, true, api.ReasonUpdatingAccess},
-		{api.TLSRequire, api.TLSRequire, true, true, api.ReasonPodCertificates},
-		{api.TLSRequire, api.TLSAllow, false, false, api.ReasonNotEnforced},
-		{api.TLSAllow, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
-		{api.TLSDisable, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
-		{api.TLSAllow, api.TLSAllow, false, false, api.ReasonNotEnforced},
-		// The user has enabled authentication manually.
-		{api.TLSAllow, api.TLSAllow, true, true, api.ReasonPodCertificates},
-		{api.TLSDisable, api.TLSDisable, true, true, api.ReasonUpdatingAccess},
-		{"", "", true, true, api.ReasonPodCertificates}, // the Secrets cannot be read
+		{
+			name:        "Require enables authentication",
+			wanted:      api.TLSRequire,
+			published:   api.TLSRequire,
+			enabled:     false,
+			wantEnabled: true,
+			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "Require keeps authentication enabled",
+			wanted:      api.TLSRequire,
+			published:   api.TLSRequire,
+			enabled:     true,
+			wantEnabled: true,
+			wantReason:  api.ReasonPodCertificates,
+		},
+		{
+			name:        "authentication waits until Require is published",
+			wanted:      api.TLSRequire,
+			published:   api.TLSAllow,
+			enabled:     false,
+			wantEnabled: false,
+			wantReason:  api.ReasonNotEnforced,
+		},
+		{
+			name:        "a change to Allow first disables authentication",
+			wanted:      api.TLSAllow,
+			published:   api.TLSRequire,
+			enabled:     true,
+			wantEnabled: false,
+			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "a change to Disable first disables authentication",
+			wanted:      api.TLSDisable,
+			published:   api.TLSRequire,
+			enabled:     true,
+			wantEnabled: false,
+			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "Allow leaves authentication disabled",
+			wanted:      api.TLSAllow,
+			published:   api.TLSAllow,
+			enabled:     false,
+			wantEnabled: false,
+			wantReason:  api.ReasonNotEnforced,
+		},
+		{
+			name:        "Allow keeps manually enabled authentication",
+			wanted:      api.TLSAllow,
+			published:   api.TLSAllow,
+			enabled:     true,
+			wantEnabled: true,
+			wantReason:  api.ReasonPodCertificates,
+		},
+		{
+			name:        "Disable keeps manually enabled authentication",
+			wanted:      api.TLSDisable,
+			published:   api.TLSDisable,
+			enabled:     true,
+			wantEnabled: true,
+			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "unreadable Secrets change nothing",
+			enabled:     true,
+			wantEnabled: true,
+			wantReason:  api.ReasonPodCertificates,
+		},
 	} {
 		for _, users := range [][]admin.User{nil, {{Name: "removed"}}} {
-			seen := w.observeAccess(c.before, users...)
+			seen := w.observeAccess(c.enabled, users...)
 			seen.TLS.WantedClients, seen.TLS.PublishedClients = c.wanted, c.published
 			step := Next(w.want, seen, w.now)
 			a, sent := step.Action.(SetAccess)
-			if wantSent := c.before != c.after || users != nil; sent != wantSent {
-				t.Errorf("%+v with users %v: step = %s, want SetAccess = %t", c, users, step, wantSent)
+			if wantSent := c.enabled != c.wantEnabled || users != nil; sent != wantSent {
+				t.Errorf("%s, users %v: step = %s, want SetAccess = %t", c.name, users, step, wantSent)
 			}
-			if sent && a.Access.Enabled != c.after {
-				t.Errorf("%+v with users %v: Enabled = %t, want %t", c, users, a.Access.Enabled, c.after)
+			if sent && a.Access.Enabled != c.wantEnabled {
+				t.Errorf("%s, users %v: Enabled = %t, want %t", c.name, users, a.Access.Enabled, c.wantEnabled)
 			}
-			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.reason {
-				t.Errorf("%+v: AccessControlled reason = %s, want %s", c, reason, c.reason)
+			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.wantReason {
+				t.Errorf("%s: AccessControlled reason = %s, want %s", c.name, reason, c.wantReason)
 			}
 		}
 	}
@@ -170,27 +233,32 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	w := readyWorld(t)
 	w.currentGroup().openToClients = false
 
-	check := func(state string, seen Observation, opens bool) {
-		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != opens {
-			t.Errorf("%s: step = %s, want OpenToClients = %t", state, step, opens)
+	const opens, staysClosed = true, false
+	check := func(state string, seen Observation, wantOpen bool) {
+		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != wantOpen {
+			t.Errorf("%s: step = %s, want OpenToClients = %t", state, step, wantOpen)
 		}
 	}
 
-	check("authentication is enabled", w.observeAccess(true), true)
-	check("enabling it has failed", w.requireAccessStepAndFailIt(t, w.observeAccess(false)), false)
+	check("authentication is enabled", w.observeAccess(true), opens)
+	check("enabling it has failed", w.requireAccessStepAndFailIt(t, w.observeAccess(false)), staysClosed)
 
+	// A restore brings back the users that were in the backup, which may differ from those in the spec.
 	restored := w.observeAccess(true)
 	for _, p := range restored.Pods {
 		p.Report.Access = &admin.AccessStatus{Enabled: true, UsersDigest: "of an earlier spec"}
 	}
-	check("replacing the restored users has failed", w.requireAccessStepAndFailIt(t, restored), false)
+	check("replacing the restored users has failed", w.requireAccessStepAndFailIt(t, restored), staysClosed)
 
+	// The mode Allow needs no authentication, unless the spec has passwords.
 	seen := w.observeAccess(false)
 	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow
-	check("the mode is Allow", seen, true)
+	check("the mode is Allow", seen, opens)
 	w.want.HasPasswords = true
-	check("the mode is Allow, with passwords", seen, false)
+	check("the mode is Allow, with passwords", seen, staysClosed)
+
+	// An unknown mode is treated as Require.
 	w.want.HasPasswords = false
 	seen.TLS = TLS{}
-	check("the mode is unknown", seen, false)
+	check("the mode is unknown", seen, staysClosed)
 }

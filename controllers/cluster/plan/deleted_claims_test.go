@@ -6,7 +6,12 @@ import (
 	"testing"
 )
 
-// A claim that is being deleted keeps its data while the kubelet restarts the container, but not if the Pod is deleted.
+// Kubernetes keeps a deleted PersistentVolumeClaim, and its data, for as long as a Pod uses it. Deleting that Pod thus
+// destroys the data. These tests check that the planner stops no Pod if the quorum needs the data on its deleted claim.
+// They run in a simulated cluster (see world_test.go).
+
+// The planner normally deletes a crashed Pod that has an outdated template. If the quorum needs the Pod's deleted
+// claim, the planner must instead let the kubelet restart the container, which keeps the data.
 func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 	for name, x := range map[string]struct {
 		replicas    int32
@@ -26,7 +31,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 				w.claims[n].terminating = true
 			}
 			seen := w.observe().seen
-			seen.StatefulSet.Revision = "new"
+			seen.StatefulSet.Revision = "new" // makes all Pods outdated
 
 			step := Next(w.want, seen, w.now)
 			if _, deleted := step.Action.(DeletePod); deleted != x.wantDeleted {
@@ -36,7 +41,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 	}
 }
 
-// Deleting a crashed Pod is the first thing that many users try.
+// The status must warn against deleting the crashed Pod, because that is the first thing that many users try.
 func TestQuorumLossWarnsOfADeletedClaim(t *testing.T) {
 	w := newWorldWithMembers(1)
 	w.pods[0].running = false
@@ -70,10 +75,11 @@ var deletedClaimCases = map[string]struct {
 	"the last claim with data": {
 		replicas: 3,
 		change: func(w *world) {
+			// db-0 and db-1 restart with empty volumes, so only the deleted claim of db-2 still has data.
 			w.deleteClaims(0, 1, 2)
 			w.pods[0].terminating = true
 			w.pods[1].terminating = true
-			w.runUntil(30, func() bool { return false })
+			w.runFor(30)
 		},
 	},
 }
@@ -85,6 +91,7 @@ func (w *world) deleteClaims(ordinals ...int) {
 	}
 }
 
+// newWorldWithMembers returns a healthy simulated cluster of the given size.
 func newWorldWithMembers(replicas int32) *world {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: replicas})
 	w.startCluster()
@@ -92,6 +99,7 @@ func newWorldWithMembers(replicas int32) *world {
 	return w
 }
 
+// Hibernation, which is a scale-in to zero replicas, stops all Pods.
 func TestHibernationWaitsIfItWouldLoseTheQuorumsData(t *testing.T) {
 	for name, x := range deletedClaimCases {
 		t.Run(name, func(t *testing.T) {
@@ -100,13 +108,18 @@ func TestHibernationWaitsIfItWouldLoseTheQuorumsData(t *testing.T) {
 			w.want.Replicas = 0
 
 			step := w.next(w.observe())
-			if waits := strings.Contains(step.Message, "is being deleted"); waits == x.mayStop || waits == step.Acts() {
-				t.Errorf("step = %s, want a wait for the deleted claim: %t", step, !x.mayStop)
+			waits := strings.Contains(step.Message, "is being deleted")
+			if wantWait := !x.mayStop; waits != wantWait {
+				t.Errorf("step = %s, want a wait for the deleted claim = %t", step, wantWait)
+			}
+			if step.Acts() != x.mayStop {
+				t.Errorf("step = %s, want hibernation to start = %t", step, x.mayStop)
 			}
 		})
 	}
 }
 
+// An in-place restore also stops all Pods, and needs the old data for a rollback.
 func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 	for name, x := range deletedClaimCases {
 		t.Run(name, func(t *testing.T) {

@@ -31,14 +31,38 @@ func TestRestoreOfLatestStateProtectsSilentMembers(t *testing.T) {
 		change func(*api.RestoreInPlaceSpec, *recoveryCase)
 		want   api.Phase
 	}{
-		{"the latest state", func(*api.RestoreInPlaceSpec, *recoveryCase) {}, api.PhaseRefused},
-		{"no member answers", func(_ *api.RestoreInPlaceSpec, c *recoveryCase) { c.seen.Pods = nil }, api.PhaseRefused},
-		{"accepted", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.AcceptDataLoss = true }, api.PhasePlanned},
-		{"a revision", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Revision = 7 }, api.PhasePlanned},
-		{"an undo", func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Branch = "older-1" }, api.PhasePlanned},
-		{"out of service", func(_ *api.RestoreInPlaceSpec, c *recoveryCase) {
-			c.seen.VolumeNodes.Stranded["db-3"] = UnusableNode{Problem: NodeOutOfService}
-		}, api.PhasePlanned},
+		{
+			name:   "the latest state is rejected",
+			change: func(*api.RestoreInPlaceSpec, *recoveryCase) {},
+			want:   api.PhaseRefused,
+		},
+		{
+			name:   "the latest state is rejected if no member responds",
+			change: func(_ *api.RestoreInPlaceSpec, c *recoveryCase) { c.seen.Pods = nil },
+			want:   api.PhaseRefused,
+		},
+		{
+			name:   "the user accepts the data loss",
+			change: func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.AcceptDataLoss = true },
+			want:   api.PhasePlanned,
+		},
+		{
+			name:   "the user requests a specific revision",
+			change: func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Revision = 7 },
+			want:   api.PhasePlanned,
+		},
+		{
+			name:   "the user undoes a restore by requesting the branch of an earlier cluster",
+			change: func(r *api.RestoreInPlaceSpec, _ *recoveryCase) { r.Branch = "older-1" },
+			want:   api.PhasePlanned,
+		},
+		{
+			name: "the node of db-3 is out of service",
+			change: func(_ *api.RestoreInPlaceSpec, c *recoveryCase) {
+				c.seen.VolumeNodes.Stranded["db-3"] = UnusableNode{Problem: NodeOutOfService}
+			},
+			want: api.PhasePlanned,
+		},
 	} {
 		// Start with five members, of which db-2 to db-4 do not respond because their nodes are out of service. Take
 		// that explanation away for db-3, so that it may still return with newer writes. Then request the latest state

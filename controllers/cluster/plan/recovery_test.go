@@ -137,13 +137,16 @@ func (c *recoveryCase) stopPods(j *Job) {
 }
 
 // Each case makes a confirmed recovery unsafe. The planner must drop the plan, and then reject the request with a
-// message that explains why.
+// message that explains why. Each case has a name, a part of that message, and the change to newRecoveryCase, in which
+// member 1 is the survivor.
 func TestRecoveryRefusals(t *testing.T) {
 	for _, r := range []struct {
 		name, message string
 		change        func(*recoveryCase)
 	}{
-		{"another cluster", "specifies cluster other", func(c *recoveryCase) { c.want.Recovery.ClusterID = "other" }},
+		{"the request is for another cluster", "specifies cluster other", func(c *recoveryCase) {
+			c.want.Recovery.ClusterID = "other"
+		}},
 		{"unknown survivor", "db-9 does not report", func(c *recoveryCase) { c.want.Recovery.Survivor = "db-9" }},
 		{"unreachable survivor", "db-1 does not report", func(c *recoveryCase) { c.seen.Pods[1].Report = nil }},
 		{"corrupt survivor", "db-1 does not report", func(c *recoveryCase) { c.report(1).State = admin.StateCorrupt }},
@@ -156,11 +159,13 @@ func TestRecoveryRefusals(t *testing.T) {
 				c.seen.Pods[2+n].Node = node
 				c.seen.Pods[2+n].NodeNotReady = true
 			}
-			c.want.Recovery.AcceptDataLoss = true
+			c.want.Recovery.AcceptDataLoss = true // not even this overrides the rejection
 		}},
-		{"a silent volume", "do not answer (db-3)", func(c *recoveryCase) {
+		{"an unresponsive member may return", "do not answer (db-3)", func(c *recoveryCase) {
 			delete(c.seen.VolumeNodes.Stranded, "db-3")
 		}},
+
+		// The archive has, or may have, writes that the survivor lacks. The survivor is at revision 0.
 		{"a newer archive", "archive is newer", func(c *recoveryCase) {
 			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
 		}},
@@ -173,19 +178,27 @@ func TestRecoveryRefusals(t *testing.T) {
 		}},
 		{"an archive within the unapplied entries", "it is unknown whether", func(c *recoveryCase) {
 			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
-			c.report(1).Applied--
+			c.report(1).Applied-- // the unapplied entry may or may not be the write of revision 1
 		}},
-		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
-		{"damaged store", "its store is damaged", func(c *recoveryCase) { c.report(1).Damage = "a table" }},
-		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
-		{"diverged", "its state differs", func(c *recoveryCase) { c.report(1).Diverged = &admin.Divergence{} }},
-		{"empty log", "its log is empty", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},
+
+		// The survivor's data or volume is unusable.
+		{"survivor has lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
+		{"damaged survivor", "its store is damaged", func(c *recoveryCase) { c.report(1).Damage = "a table" }},
+		{"survivor without a store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
+		{"diverged survivor", "its state differs", func(c *recoveryCase) {
+			c.report(1).Diverged = &admin.Divergence{}
+		}},
+		{"survivor with an empty log", "its log is empty", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},
 		{"terminating Pod", "is being deleted", func(c *recoveryCase) { c.seen.Pods[1].Terminating = true }},
 		{"terminating claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims[1].Terminating = true }},
 		{"no claim", "is being deleted", func(c *recoveryCase) { c.seen.Claims = c.seen.Claims[:1] }},
-		{"full disk", "too full", func(c *recoveryCase) { c.report(1).Disk = &admin.Disk{Low: true} }},
+		{"survivor with a full disk", "too full", func(c *recoveryCase) { c.report(1).Disk = &admin.Disk{Low: true} }},
+
+		// Another member would be a better survivor. The survivor's log ends at index 11 in term 4.
 		{"a longer log", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).Last = 12 }},
 		{"a shorter log of a later term", "db-0 has a newer log", func(c *recoveryCase) { c.report(0).LastTerm = 5 }},
+
+		// The request must list exactly the members other than the survivor.
 		{
 			"a member not abandoned",
 			"set abandon to [db-0, db-2, db-3, db-4]",
@@ -219,44 +232,52 @@ func TestRecoveryRefusals(t *testing.T) {
 
 // A change to the facts on which the plan is based invalidates the confirmation. Other changes do not.
 func TestRecoveryHashCoversRelevantChanges(t *testing.T) {
+	const newPlan, samePlan = true, false
 	for _, r := range []struct {
-		name    string
-		changes bool
-		change  func(*recoveryCase)
+		name        string
+		wantNewPlan bool
+		change      func(*recoveryCase)
 	}{
-		{"the survivor's last index", true, func(c *recoveryCase) { c.report(1).Last++ }},
-		{"the survivor's last term", true, func(c *recoveryCase) { c.report(1).LastTerm++ }},
-		{"another log", true, func(c *recoveryCase) { c.report(0).Last++ }},
-		{"a member stops answering", true, func(c *recoveryCase) {
+		{"the survivor's last index", newPlan, func(c *recoveryCase) { c.report(1).Last++ }},
+		{"the survivor's last term", newPlan, func(c *recoveryCase) { c.report(1).LastTerm++ }},
+		{"another log", newPlan, func(c *recoveryCase) { c.report(0).Last++ }},
+		{"a member stops answering", newPlan, func(c *recoveryCase) {
 			c.seen.Pods[0].Report = nil
-			c.want.Recovery.AcceptDataLoss = true
+			c.want.Recovery.AcceptDataLoss = true // otherwise the request would be rejected
 		}},
-		{"an accepted archive that is newer", true, func(c *recoveryCase) {
+		{"an accepted archive that is newer", newPlan, func(c *recoveryCase) {
 			c.setArchiveEnd(&admin.ArchiveEnd{Revision: 1})
 			c.want.Recovery.AcceptDataLoss = true
 		}},
-		{"an archive that is not newer", false, func(c *recoveryCase) { c.setArchiveEnd(&admin.ArchiveEnd{}) }},
-		{"a newer log that is unusable", true, func(c *recoveryCase) { c.report(0).Last, c.report(0).Lost = 20, 1 }},
-		{"a majority of only the new voters", true, func(c *recoveryCase) {
+		{"an archive that is not newer", samePlan, func(c *recoveryCase) { c.setArchiveEnd(&admin.ArchiveEnd{}) }},
+		{"a newer log that is unusable", newPlan, func(c *recoveryCase) {
+			c.report(0).Last = 20
+			c.report(0).Lost = 1 // db-0 has lost entries, so db-1 remains the best survivor
+		}},
+		{"a majority of only the new voters", newPlan, func(c *recoveryCase) {
+			// In this joint configuration, db-0 and db-1 are all of the new voters, but only two of the five old
+			// voters. The cluster therefore still needs the recovery. The longer log changes the plan.
 			m := c.report(0).Membership.Members
 			for _, i := range []int{2, 3, 4} {
 				m[i].Suffrage = admin.SuffrageOutgoing
 			}
 			c.report(1).Last++
 		}},
-		{"an election", false, func(c *recoveryCase) { c.report(0).Term = 9 }},
-		{"a restart", false, func(c *recoveryCase) { c.report(1).Incarnation++ }},
-		{"a member with an empty volume", true, func(c *recoveryCase) {
+		{"an election", samePlan, func(c *recoveryCase) { c.report(0).Term = 9 }},
+		{"a restart", samePlan, func(c *recoveryCase) { c.report(1).Incarnation++ }},
+		{"a member with an empty volume", newPlan, func(c *recoveryCase) {
 			c.seen.Pods[2].Report = &admin.Status{MemberID: "fresh", State: admin.StateUnjoined}
 		}},
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
 			r.change(c)
-			if !r.changes {
+			if !r.wantNewPlan {
 				c.requirePhase(t, api.PhaseStopping)
 				return
 			}
+
+			// The operator publishes a new plan, and the old confirmation never starts it.
 			c.requirePhase(t, api.PhasePlanned)
 			c.now = c.now.Add(time.Hour)
 			s := c.next()

@@ -61,20 +61,52 @@ func TestRestoreOnFullVolume(t *testing.T) {
 	full := &Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
 
 	for _, r := range []struct {
-		want    string
-		maxSize resource.Quantity
-		claim   Claim
+		name    string
+		maxSize resource.Quantity // storage.maxSize
+		claim   Claim             // Size is the requested size; the volume itself still has 1Gi in every case
 		job     *Job
+		want    string // a part of the step's String
 	}{
-		// The normal sequence: expand the claim, delete the failed Job, wait for the volume, and run a new Job.
-		{"ExpandClaim", large, Claim{Size: small}, full},
-		{"DeleteJob", large, Claim{Size: large}, full},
-		{"waiting for the expansion", large, Claim{Size: large}, nil},
-		{"RunJob", large, Claim{Size: large, FileSystemResizePending: true}, nil},
-
-		// The volume cannot grow, because the API server rejects that or storage.maxSize is reached.
-		{"cannot be expanded (forbidden)", large, Claim{Size: small, Refusal: "forbidden"}, full},
-		{"stalled=RestoreFailed", small, Claim{Size: small}, full},
+		{
+			name:    "first the claim is expanded",
+			maxSize: large,
+			claim:   Claim{Size: small},
+			job:     full,
+			want:    "ExpandClaim",
+		},
+		{
+			name:    "then the failed Job is deleted",
+			maxSize: large,
+			claim:   Claim{Size: large},
+			job:     full,
+			want:    "DeleteJob",
+		},
+		{
+			name:    "then the planner waits for the volume",
+			maxSize: large,
+			claim:   Claim{Size: large},
+			want:    "waiting for the expansion",
+		},
+		{
+			name:    "a new Job runs once only the file system is left to resize",
+			maxSize: large,
+			claim:   Claim{Size: large, FileSystemResizePending: true},
+			want:    "RunJob",
+		},
+		{
+			name:    "the API server rejects the expansion",
+			maxSize: large,
+			claim:   Claim{Size: small, Refusal: "forbidden"},
+			job:     full,
+			want:    "cannot be expanded (forbidden)",
+		},
+		{
+			name:    "the volume has reached storage.maxSize",
+			maxSize: small,
+			claim:   Claim{Size: small},
+			job:     full,
+			want:    "stalled=RestoreFailed",
+		},
 	} {
 		r.claim.Pod = "db-0"
 		r.claim.Bound = true
@@ -95,7 +127,7 @@ func TestRestoreOnFullVolume(t *testing.T) {
 		}
 		want.Storage = seen.NeededStorage(want)
 		if s := Next(want, seen, time.Time{}).String(); !strings.Contains(s, r.want) {
-			t.Errorf("step = %q, want it to contain %q", s, r.want)
+			t.Errorf("%s: step = %q, want it to contain %q", r.name, s, r.want)
 		}
 	}
 }
@@ -147,26 +179,32 @@ func TestBlockedRestoreStalls(t *testing.T) {
 // The phase of a restore or a recovery is Failed from the failure of its Job until the next attempt, even during a
 // pause. The rows are consecutive reconciles.
 func TestPhaseFollowsTheJob(t *testing.T) {
+	// A recovery's Job has the new cluster ID as its key. With the ID "c-", the same Jobs serve both operations.
 	restore := &api.RestoreStatus{Phase: api.PhaseRunning}
 	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "db-0", NewClusterID: "c-"}
 	failed := &Job{Key: "c-", Failed: true}
 
-	// Run the same rows for a restore and for a recovery. phase points to the field in status that Describe updates.
-	for phase, status := range map[*api.Phase]*api.RaftClusterStatus{
-		&restore.Phase:  {Restore: restore},
-		&recovery.Phase: {Recovery: recovery},
+	for _, operation := range []struct {
+		name   string
+		status *api.RaftClusterStatus
+		phase  *api.Phase // the field in status that Describe updates
+	}{
+		{"restore", &api.RaftClusterStatus{Restore: restore}, &restore.Phase},
+		{"recovery", &api.RaftClusterStatus{Recovery: recovery}, &recovery.Phase},
 	} {
-		for i, r := range []struct {
-			job    *Job
-			paused bool
-			step   string
-			phase  api.Phase
+		status := operation.status
+		for _, r := range []struct {
+			name      string
+			job       *Job
+			paused    bool
+			wantStep  string
+			wantPhase api.Phase
 		}{
-			{&Job{Key: "c-"}, false, "Wait", api.PhaseRunning},
-			{failed, false, "None", api.PhaseFailed},
-			{failed, false, "None", api.PhaseFailed},
-			{failed, true, "None", api.PhaseFailed},
-			{nil, false, "RunJob", api.PhaseRunning},
+			{name: "the Job runs", job: &Job{Key: "c-"}, wantStep: "Wait", wantPhase: api.PhaseRunning},
+			{name: "the Job fails", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
+			{name: "the failed Job remains", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
+			{name: "the user pauses", job: failed, paused: true, wantStep: "None", wantPhase: api.PhaseFailed},
+			{name: "the user deletes the Job", wantStep: "RunJob", wantPhase: api.PhaseRunning},
 		} {
 			want := Spec{Name: "db", Replicas: 3, Restore: &Restore{}, Paused: r.paused}
 			seen := Observation{
@@ -178,11 +216,11 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 
 			step := Next(want, seen, time.Time{})
 			Describe(status, 1, want, seen, step, time.Time{})
-			if step.Kind() != r.step {
-				t.Errorf("row %d: step = %s, want %s", i, step, r.step)
+			if step.Kind() != r.wantStep {
+				t.Errorf("%s, %s: step = %s, want %s", operation.name, r.name, step, r.wantStep)
 			}
-			if *phase != r.phase {
-				t.Errorf("row %d: phase = %s, want %s", i, *phase, r.phase)
+			if got := *operation.phase; got != r.wantPhase {
+				t.Errorf("%s, %s: phase = %s, want %s", operation.name, r.name, got, r.wantPhase)
 			}
 		}
 	}

@@ -13,41 +13,56 @@ import (
 // versions that they run. The cluster version is the oldest release that can still read the data, and is raised only
 // when an upgrade is finalized. Members may run that version or the next minor or major version.
 func TestUnsupportedUpgrade(t *testing.T) {
+	const (
+		upgradeToNext = "upgrade to the minor version after "
+		finalizeFirst = "kubectl raft finalize-upgrade -n shop db"
+	)
+
 	for _, c := range []struct {
-		to      string
-		cluster string
-		running string
+		cluster string // the cluster version
+		running string // the versions that the members report, separated by spaces
+		to      string // the version in the spec
 		want    string // a part of the rejection message; empty if the version is allowed
 	}{
-		{"1.2.9", "1.2", "1.2.0", ""},
-		{"v1.2.0", "1.2", "1.2.9", ""},
-		{"1.3.0", "1.2", "1.2.0 1.2.4", ""},
-		{"v1.3.0-rc.1+build", "1.2", "1.2.0", ""},
-		{"1.10.0", "1.9", "1.9.0", ""},
-		{"1.4.0", "1.2", "1.2.0", "upgrade to the minor version after 1.2"},
-		{"1.20.0", "1.2", "dev", "upgrade to the minor version after 1.2"},
-		{"1.1.0", "1.2", "1.2.0", "1.2 is final"},
-		{"1.1.0", "1.2", "1.1.0 1.2.0", "1.2 is final"},
-		{"1.1.0", "1.2", "", "1.2 is final"},
-		{"2.0.0", "1.9", "1.9.3", ""},
-		{"2.1.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
-		{"3.0.0", "1.9", "1.9.3", "upgrade to the minor version after 1.9"},
-		{"1.9.0", "2.0", "2.0.0", "2.0 is final"},
+		// Patch releases and the next minor version are allowed.
+		{cluster: "1.2", running: "1.2.0", to: "1.2.9"},
+		{cluster: "1.2", running: "1.2.9", to: "v1.2.0"},
+		{cluster: "1.2", running: "1.2.0 1.2.4", to: "1.3.0"},
+		{cluster: "1.2", running: "1.2.0", to: "v1.3.0-rc.1+build"},
+		{cluster: "1.9", running: "1.9.0", to: "1.10.0"},
+
+		// A minor version cannot be skipped.
+		{cluster: "1.2", running: "1.2.0", to: "1.4.0", want: upgradeToNext + "1.2"},
+		{cluster: "1.2", running: "dev", to: "1.20.0", want: upgradeToNext + "1.2"},
+
+		// The members cannot go back below the cluster version.
+		{cluster: "1.2", running: "1.2.0", to: "1.1.0", want: "1.2 is final"},
+		{cluster: "1.2", running: "1.1.0 1.2.0", to: "1.1.0", want: "1.2 is final"},
+		{cluster: "1.2", running: "", to: "1.1.0", want: "1.2 is final"},
+
+		// The same rules apply across major versions.
+		{cluster: "1.9", running: "1.9.3", to: "2.0.0"},
+		{cluster: "1.9", running: "1.9.3", to: "2.1.0", want: upgradeToNext + "1.9"},
+		{cluster: "1.9", running: "1.9.3", to: "3.0.0", want: upgradeToNext + "1.9"},
+		{cluster: "2.0", running: "2.0.0", to: "1.9.0", want: "2.0 is final"},
+
 		// An upgrade that is not finalized can only be completed or rolled back.
-		{"1.3.0", "1.2", "1.2.0 1.3.0", ""},
-		{"1.2.0", "1.2", "1.3.0 1.3.0", ""},
-		{"v1.2.0", "1.2", "1.3.0 1.3.0", ""},
-		{"1.4.0", "1.2", "1.3.0 1.3.0", "kubectl raft finalize-upgrade -n shop db"},
-		{"2.0.0", "1.2", "1.2.0 1.3.0", "kubectl raft finalize-upgrade -n shop db"},
-		{"1.4.0", "1.2", "1.2.0 1.4.0", ""},
-		// The cluster version is unknown.
-		{"1.2.0", "", "1.3.0 1.2.0", ""},
-		{"1.2.0", "", "1.3.0", "whether it can be rolled back"},
-		{"1.9.0", "", "", ""},
+		{cluster: "1.2", running: "1.2.0 1.3.0", to: "1.3.0"},
+		{cluster: "1.2", running: "1.3.0 1.3.0", to: "1.2.0"},
+		{cluster: "1.2", running: "1.3.0 1.3.0", to: "v1.2.0"},
+		{cluster: "1.2", running: "1.3.0 1.3.0", to: "1.4.0", want: finalizeFirst},
+		{cluster: "1.2", running: "1.2.0 1.3.0", to: "2.0.0", want: finalizeFirst},
+		{cluster: "1.2", running: "1.2.0 1.4.0", to: "1.4.0"}, // a started rollout may finish
+
+		// If the cluster version is unknown, the oldest running version stands in for it.
+		{cluster: "", running: "1.3.0 1.2.0", to: "1.2.0"},
+		{cluster: "", running: "1.3.0", to: "1.2.0", want: "whether it can be rolled back"},
+		{cluster: "", running: "", to: "1.9.0"},
+
 		// A version that cannot be parsed is not checked.
-		{"", "1.2", "1.2.0", ""},
-		{"latest", "1.2", "1.2.0", ""},
-		{"1.2", "1.9", "1.9.0", ""},
+		{cluster: "1.2", running: "1.2.0", to: ""},
+		{cluster: "1.2", running: "1.2.0", to: "latest"},
+		{cluster: "1.9", running: "1.9.0", to: "1.2"},
 	} {
 		seen := Observation{Persisted: PersistedState{ClusterVersion: c.cluster}}
 		for n, v := range strings.Fields(c.running) {
@@ -58,7 +73,8 @@ func TestUnsupportedUpgrade(t *testing.T) {
 		}
 		got := UnsupportedUpgrade(Spec{Namespace: "shop", Name: "db"}, c.to, seen)
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
-			t.Errorf("from %q to %q: UnsupportedUpgrade = %q, want %q", c.running, c.to, got, c.want)
+			t.Errorf("cluster version %q, from %q to %q: UnsupportedUpgrade = %q, want %q",
+				c.cluster, c.running, c.to, got, c.want)
 		}
 	}
 }
