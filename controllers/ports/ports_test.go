@@ -44,6 +44,8 @@ func (r *reviewer) Create(_ context.Context, o client.Object, _ ...client.Create
 	return r.err
 }
 
+// The authorizer serves the metrics only if the API server accepts the bearer token and allows its user. It limits the
+// rate of token reviews, but a flood of invalid tokens must not lock out a known token, which has passed a review.
 func TestAuthorizer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time is frozen, so the rate limiters allow only their bursts
 		apiServer, served := &reviewer{}, false

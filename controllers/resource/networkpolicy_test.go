@@ -10,6 +10,11 @@ import (
 )
 
 // Each case checks whether the cluster gets a NetworkPolicy, and which ports that policy opens to all sources.
+//
+// A port is open to all only if clients need a certificate, and the spec lists no sources for that port. Clients need a
+// certificate if the TLS mode is Require in both the spec and the status. An empty specMode means Require, and a new
+// cluster has no statusMode yet. If clients may use plain text, the cluster gets a policy only if the spec lists
+// clients or another policy already isolates the members.
 func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
 	for name, x := range map[string]struct {

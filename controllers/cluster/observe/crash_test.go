@@ -17,7 +17,7 @@ func TestCrashedAtIgnoresRebootsAndSidecars(t *testing.T) {
 		want              time.Time
 	}{
 		{api.MemberContainer, "OOMKilled", at},
-		{api.MemberContainer, "Completed", at},
+		{api.MemberContainer, "Completed", at},        // a failed liveness probe can end in a clean exit
 		{api.MemberContainer, "Unknown", time.Time{}}, // the node has rebooted
 		{"sidecar", "Error", time.Time{}},
 	} {
@@ -34,6 +34,8 @@ func TestCrashedAtIgnoresRebootsAndSidecars(t *testing.T) {
 	}
 }
 
+// failingFor returns how long the member's container has failed to run. In every case, the Pod was created two hours
+// ago. It has either been unready for an hour, or has never been scheduled. A node reboot is not a failure.
 func TestOnlyAPodThatShowsAFailureIsFailing(t *testing.T) {
 	now := time.Unix(100_000, 0)
 	unready := corev1.PodCondition{
@@ -111,6 +113,8 @@ func TestSidecarIsFailingOnlyAfterACrashOrAnError(t *testing.T) {
 	}
 }
 
+// Kubernetes may report a Pod as ready whenever its crashing sidecar runs for a moment. The operator counts the Pod as
+// ready only once the sidecar has kept running. The exit reason Unknown means a node reboot, which is not a crash.
 func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
 	for name, test := range map[string]struct {
 		exitReason string
@@ -146,6 +150,8 @@ func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
 	}
 }
 
+// The kubelet sets the Ready condition to False when it starts a Pod. If the condition is False with a later
+// transition time, it must have been True in between.
 func TestPodHasBeenReadyIfItsConditionChangedAfterItsStart(t *testing.T) {
 	started := metav1.NewTime(time.Unix(1000, 0))
 

@@ -9,10 +9,14 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// While a rolling update is stuck at db-1, db-0 and db-2 are the quorum. If they go down, they must get the chance to
-// restart with their old template.
+// The rule deleteDeadPods replaces a Pod that has an outdated template and no running member. However, a Pod whose
+// template has worked is kept until the new template has passed on another Pod, the canary (see canary.go).
+//
+// In every case, a rolling update from the template r1 to r2 is stuck at the canary db-1, which does not start. db-0
+// and db-2 still have r1 and are the quorum. Then db-0 crashes. Unless wantDeleted names a Pod, the planner must
+// delete nothing, so that db-0 can restart with its old template.
 func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
-	const stuck = 1
+	const stuck = 1 // the ordinal of the canary
 
 	for name, x := range map[string]struct {
 		change      func(seen *Observation) // is called after db-0 has crashed
@@ -27,6 +31,7 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 		"the updated member runs, but cannot join": {
 			change: func(seen *Observation) { startWithoutQuorum(&seen.Pods[stuck]) },
 		},
+		// The stuck Pod has never worked, so nothing is lost by trying the next template on it.
 		"the spec is edited again": {
 			change:      func(seen *Observation) { seen.StatefulSet.Revision = "r3" },
 			wantDeleted: "db-1",
@@ -61,6 +66,7 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 				seen.Pods[stuck].SidecarFailing = true
 			},
 		},
+		// The canary has been ready, so the new template has passed.
 		"the updated member was ready until it lost the quorum": {
 			change: func(seen *Observation) {
 				startWithoutQuorum(&seen.Pods[stuck])
@@ -74,6 +80,7 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 				seen.Pods[stuck].CreatedAt = seen.Pods[0].UnreadySince.Add(time.Second)
 			},
 		},
+		// The canary has never been ready, but it has had no other member with which to form a quorum.
 		"a corrected template runs the only member": {
 			change: func(seen *Observation) {
 				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
@@ -82,6 +89,7 @@ func TestDeadPodsDuringAStuckUpdate(t *testing.T) {
 			},
 			wantDeleted: "db-0",
 		},
+		// No Pod has the new template, so db-0 becomes the canary.
 		"all members have failed before the update": {
 			change: func(seen *Observation) {
 				crash(&seen.Pods[2], seen.Pods[0].UnreadySince)
@@ -142,6 +150,7 @@ func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			// The quorum is lost. db-1 and db-2 have never been ready, and have a template that is no longer wanted.
 			w := newStartedWorld(1)
 			w.currentGroup().leader = ""
 			seen := w.observe().seen
@@ -160,19 +169,21 @@ func TestRevertReplacesMembersThatNeverJoined(t *testing.T) {
 }
 
 // Five members keep their quorum if one crashes during a stuck update, so the rolling update could replace its Pod too.
+// It must not, because the only Pod with the new template, the canary, has not shown that the template works.
 func TestUpdateOfFiveMembersWaitsForACanaryThatCannotJoin(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 5})
 	w.startCluster()
-	w.template("r2", true)
+	w.template("r2", true) // its Pods never start, so the update gets stuck at db-4
 	for range 20 {
 		w.tick()
 		w.reconcile()
 	}
 
-	w.pods[2].running = false
+	w.pods[2].running = false // db-2 crashes
 	at := w.observe()
 	leader, _ := at.seen.Leader()
 
+	// The canary now runs as a member of this cluster, but cannot reach the other members.
 	canary := &at.seen.Pods[4]
 	startWithoutQuorum(canary)
 	canary.Report.MemberID = w.claims[4].member

@@ -14,6 +14,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// A member that the operator has just created or restarted looks like a failed member. These tests check that the
+// condition Degraded distinguishes the two (see starting.go): it stays False while such a starting member behaves
+// normally, and becomes True for any real failure. The tests use a simulated cluster (see world_test.go), in which
+// w.template(name, true) starts a rolling update to a template whose Pods never start.
+
 // newStartedWorld returns a simulated cluster of three healthy members, in which membership changes take time.
 func newStartedWorld(seed uint64) *world {
 	w := newWorld(rand.New(rand.NewPCG(seed, seed)), Spec{Name: "db", Namespace: "shop", Replicas: 3})
@@ -65,7 +70,7 @@ func TestRoutineOperationsReportNoFailure(t *testing.T) {
 }
 
 func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
-	const restarted, other = 4, 2 // both are followers
+	const restarted, other = 4, 2 // the ordinals of the Pod that is updated first, and of another follower
 
 	for name, fail := range map[string]func(*world){
 		"another member stops":               func(w *world) { w.pods[other].running = false },
@@ -100,6 +105,7 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 	}
 }
 
+// db-2 is already unhealthy when the rolling update replaces its Pod, so it must not count as merely starting.
 func TestRollingUpdateDoesNotHideAnEarlierFailure(t *testing.T) {
 	w := newStartedWorld(1)
 	w.toggleFreeze(2)
@@ -117,6 +123,7 @@ func TestRollingUpdateDoesNotHideAnEarlierFailure(t *testing.T) {
 	}
 }
 
+// A member that has just restarted reports itself as unhealthy. Only the causes that concern its storage are failures.
 func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
 	for cause, wantFailed := range map[admin.Cause]bool{
 		admin.CauseStarting: false,
@@ -138,6 +145,7 @@ func TestRestartedMemberMayLookForItsLeaderAndCatchUp(t *testing.T) {
 	}
 }
 
+// Once the member has run for longer than contactPatience, having no contact with the leader is a failure too.
 func TestRestartedMemberMustFindItsLeaderSoonButMayCatchUpSlowly(t *testing.T) {
 	for cause, wantFailed := range map[admin.Cause]bool{
 		admin.CauseStarting: false,
@@ -179,6 +187,8 @@ func checkDegraded(t *testing.T, at *snapshot, w *world, want metav1.ConditionSt
 	return status
 }
 
+// db-1 has not started within the progress deadline of a rolling update. It must still count as failed when a
+// scale-out begins, although that operation has a new deadline.
 func TestNextOperationDoesNotHideAMemberThatMissedTheDeadline(t *testing.T) {
 	w := newWorldWithStuckUpdate()
 	w.now = w.now.Add(DefaultDeadline + time.Second)
@@ -192,6 +202,7 @@ func TestNextOperationDoesNotHideAMemberThatMissedTheDeadline(t *testing.T) {
 	}
 }
 
+// A member is listed as starting before its Pod is evicted. If the old Pod fails first, the update is not the cause.
 func TestFailureBeforeTheEvictionShows(t *testing.T) {
 	// The operator announces the eviction of db-1, but does not get to perform it.
 	w := newStartedWorld(1)
@@ -240,6 +251,8 @@ func TestFailingSidecarsShow(t *testing.T) {
 	}
 }
 
+// The operator may observe a new leader before all followers have replied to it. In the reconcile right after a
+// leadership transfer, an inactive follower therefore does not make the cluster Degraded.
 func TestFollowerMayReplyLateOnlyAfterALeadershipTransfer(t *testing.T) {
 	for previousStep, want := range map[string]metav1.ConditionStatus{
 		"TransferLeadership": metav1.ConditionFalse,
@@ -259,6 +272,7 @@ func TestFollowerMayReplyLateOnlyAfterALeadershipTransfer(t *testing.T) {
 }
 
 func TestRestartedMemberIsNotCalledUnhealthyWhileItLooksForItsLeader(t *testing.T) {
+	// isLast is true if db-1 is the last Pod of the rolling update. Otherwise db-0 is still outdated.
 	for _, isLast := range []bool{false, true} {
 		w := newStartedWorld(1)
 		at := w.observe()
