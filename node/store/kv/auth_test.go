@@ -33,6 +33,7 @@ func authSteps() []authStep {
 	nested := func(t Txn) Command { return txn(put("w", 0), Op{Txn: &Txn{Failure: []Op{{Txn: &t}}}}) }
 	inner := func(op Op) Command { return nested(txn(op).Txn) }
 	// A revocation with a term is the leader's expiry, which needs no caller. With the term 0 it is a client's request.
+	// An expiry affects only the leases that were granted up to AppliedIndex, which is therefore beyond the last step.
 	revoke := func(term uint64, id int64) Command {
 		return Command{Revoke: &Revocation{Term: term, AppliedIndex: 99, Leases: []int64{id}}}
 	}

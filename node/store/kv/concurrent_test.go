@@ -149,7 +149,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		mustClose(t, v)
 		rounds++
 		if s.Work() <= before || s.Applied().Index != before {
-			// S.Work() counts the commits that have started, one per entry here. Start counting again unless a commit
+			// Store.Work counts the commits that have started, one per entry here. Start counting again unless a commit
 			// is in progress and the applied index has not moved.
 			rounds = 0
 		}
