@@ -164,7 +164,8 @@ func wantNoOpenViews(t *testing.T, s *store) {
 	}
 }
 
-// Watch IDs are assigned, and invalid requests are rejected, as in etcd.
+// As in etcd, automatic watch IDs count up from 0 and skip the IDs that are in use. Requesting an ID that is in use
+// fails, and so does canceling a watcher twice. Neither failure queues a response.
 func TestWatchIDsMatchEtcd(t *testing.T) {
 	f := newFixture(t, Options{})
 	for _, want := range []int64{0, 1} {
@@ -183,6 +184,20 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 		t.Errorf("Watch with an ID in use: error = %v, want ErrDuplicate", err)
 	}
 
+	if ok, err := f.stream.Cancel(context.Background(), 2); !ok || err != nil {
+		t.Errorf("Cancel = %v, %v; want true, nil", ok, err)
+	}
+	if ok, err := f.stream.Cancel(context.Background(), 2); ok || err != nil {
+		t.Errorf("second Cancel = %v, %v; want false, nil", ok, err)
+	}
+
+	f.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled")
+}
+
+// Watch returns an error for an invalid request, and queues no response. The caller reports the error with Reject,
+// whose response has etcd's form: it has the ID -1, and is both created and canceled.
+func TestInvalidRequestsAreRejected(t *testing.T) {
+	f := newFixture(t, Options{})
 	for _, r := range []Request{{Key: key(2), End: key(1)}, {Key: key(2), End: key(2)}} {
 		if _, err := f.stream.Watch(context.Background(), r); !errors.Is(err, ErrEmptyRange) {
 			t.Errorf("Watch of [%q, %q): error = %v, want ErrEmptyRange", r.Key, r.End, err)
@@ -193,19 +208,11 @@ func TestWatchIDsMatchEtcd(t *testing.T) {
 	if !errors.Is(err, kv.ErrCompacted) {
 		t.Errorf("Watch with a negative Start: error = %v, want ErrCompacted", err)
 	}
-	if ok, err := f.stream.Cancel(context.Background(), 2); !ok || err != nil {
-		t.Errorf("Cancel = %v, %v; want true, nil", ok, err)
-	}
-	if ok, err := f.stream.Cancel(context.Background(), 2); ok || err != nil {
-		t.Errorf("second Cancel = %v, %v; want false, nil", ok, err)
-	}
 
 	if err := f.stream.Reject(context.Background(), ErrEmptyRange); err != nil {
 		t.Errorf("Reject: error = %v, want nil", err)
 	}
-
-	f.wantResponses("0@1 created", "1@1 created", "2@1 created", "3@1 created", "2@1 canceled",
-		"-1@1 created canceled watcher range is empty")
+	f.wantResponses("-1@1 created canceled watcher range is empty")
 }
 
 // Each watcher receives the events of a revision that pass its filters in one response. A deletion is written with an

@@ -153,8 +153,9 @@ func deleteManyKeys(t *testing.T, watchers ...Request) *fixture {
 	return f
 }
 
-// Large previous versions make a revision large only for the watchers that receive them.
-func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
+// The previous versions of the deleted keys are twice as large as limits.revisionBytes. Only the watcher that requests
+// them gets a placeholder, and the other watcher gets the events themselves.
+func TestRevisionIsLargeOnlyWithPrevKV(t *testing.T) {
 	f := newFixture(t, Options{})
 	f.hub.limits.revisionBytes = 5 * previousSize
 	var puts, deletions []kv.KeyValue
