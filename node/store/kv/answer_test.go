@@ -144,65 +144,77 @@ func TestLongReadsTakeSteps(t *testing.T) {
 	}
 }
 
+// largeValueEntry returns an entry that puts a value of 1 MiB.
+func largeValueEntry(w *entryBuilder) Entry {
+	return w.put("large", string(bytes.Repeat([]byte("v"), 1<<20)))
+}
+
+// rewriteEntry returns a small entry that makes the store write the value of largeValueEntry again.
+func rewriteEntry(w *entryBuilder, prevKV bool) Entry {
+	return w.entry(Op{Put: &PutRequest{Key: []byte("large"), IgnoreValue: true, PrevKV: prevKV}})
+}
+
 // Small entries that each rewrite an existing value of 1 MiB (IgnoreValue) are split into several batches. The final
 // state is the same as when they are applied one by one.
 func TestMaxBatchBytes(t *testing.T) {
-	const n = 100
-	log := puts(1, 1, letter, string(bytes.Repeat([]byte("v"), 1<<20)))
-	for i := uint64(2); i <= n; i++ {
-		op := Op{Put: &PutRequest{Key: []byte(letter(1)), IgnoreValue: true, PrevKV: i%2 == 0}}
-		c := Command{ID: CommandID{Origin: 1, Incarnation: 1, Seq: i}, Floor: i, Txn: Txn{Success: []Op{op}}}
-		log = append(log, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
+	const (
+		entries = 100
+		// Each entry takes at least 1 MiB, and a batch may have up to twice maxBatchBytes.
+		maxPerBatch = 2 * maxBatchBytes >> 20
+	)
+
+	w := &entryBuilder{}
+	log := []Entry{largeValueEntry(w)}
+	for index := 2; index <= entries; index++ {
+		log = append(log, rewriteEntry(w, index%2 == 0))
 	}
 
-	a, b := mustOpen(t, "a", smallOptions(vfs.NewMem())), mustOpen(t, "b", smallOptions(vfs.NewMem()))
-	defer mustClose(t, a)
-	defer mustClose(t, b)
-
-	// Apply returns the results of one batch, which may cover only some of the entries. Each entry takes at least 1
-	// MiB, and a batch may have up to twice maxBatchBytes.
+	// Apply returns the results of one batch, which may cover only some of the entries.
+	batched := mustOpen(t, "s", smallOptions(vfs.NewMem()))
+	defer mustClose(t, batched)
 	for rest := log; len(rest) > 0; {
-		got := mustApply(t, a, rest)
-		if len(got) == 0 || len(got) > 2*maxBatchBytes>>20 {
-			t.Fatalf("applied %d of %d entries in one batch, want 1 to %d", len(got), len(rest), 2*maxBatchBytes>>20)
+		got := mustApply(t, batched, rest)
+		if len(got) == 0 || len(got) > maxPerBatch {
+			t.Fatalf("applied %d of %d entries in one batch, want 1 to %d", len(got), len(rest), maxPerBatch)
 		}
 		rest = rest[len(got):]
 	}
 
+	oneByOne := mustOpen(t, "s", smallOptions(vfs.NewMem()))
+	defer mustClose(t, oneByOne)
 	for i := range log {
-		mustApply(t, b, log[i:i+1])
+		mustApply(t, oneByOne, log[i:i+1])
 	}
 
-	if x, y := hashOf(t, a), hashOf(t, b); x != y {
-		t.Errorf("hash after full batches = %s, want %s as after single entries", x, y)
+	if got, want := hashOf(t, batched), hashOf(t, oneByOne); got != want {
+		t.Errorf("hash after full batches = %s, want %s as after single entries", got, want)
 	}
+}
 
-	// A batch must not end early before it has applied the membership change. Pass 100 more such entries, with a
-	// membership change at the 40th, far beyond the size limit.
-	c := Command{
-		ID:    CommandID{Origin: 1, Incarnation: 1, Seq: n + 1},
-		Floor: n + 1,
-		Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte(letter(1)), IgnoreValue: true}}}},
+// A batch saves the membership that is passed to Apply. Even a full batch must therefore continue until it has applied
+// the entry that changed the membership.
+func TestFullBatchIncludesMembershipChange(t *testing.T) {
+	w, s := &entryBuilder{}, mustOpen(t, "s", smallOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	mustApply(t, s, []Entry{largeValueEntry(w)})
+
+	var log []Entry
+	for range 100 {
+		log = append(log, rewriteEntry(w, false))
 	}
+	configIndex := log[39].Index // after 40 MiB, far beyond maxBatchBytes
 
-	rest := []Entry{{Index: n + 1, Term: 1, Command: c.AppendTo(nil)}}
-	for i := uint64(n + 2); i <= 2*n; i++ {
-		c.ID.Seq, c.Floor = i, i
-		rest = append(rest, Entry{Index: i, Term: 1, Command: c.AppendTo(nil)})
-	}
-
-	const config = n + 40
-	got, err := a.Apply(rest, config, []byte("members"))
+	got, err := s.Apply(log, configIndex, []byte("members"))
 	must(t, err)
-	if len(got) == len(rest) {
-		t.Errorf("applied all %d entries in one batch, want the batch to end early", len(rest))
+	if len(got) == len(log) {
+		t.Errorf("applied all %d entries in one batch, want the batch to end early", len(log))
 	}
 
-	at := a.Applied()
-	if at.Index < config {
-		t.Errorf("Index = %d, want at least %d", at.Index, config)
+	at := s.Applied()
+	if at.Index < configIndex {
+		t.Errorf("Index = %d, want at least %d", at.Index, configIndex)
 	}
-	if at.ConfigIndex != config || string(at.Membership) != "members" {
-		t.Errorf("membership = %q at index %d, want \"members\" at %d", at.Membership, at.ConfigIndex, config)
+	if at.ConfigIndex != configIndex || string(at.Membership) != "members" {
+		t.Errorf("membership = %q at index %d, want \"members\" at %d", at.Membership, at.ConfigIndex, configIndex)
 	}
 }

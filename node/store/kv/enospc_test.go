@@ -50,30 +50,23 @@ func TestFullDisk(t *testing.T) {
 	table := func(path string) bool { return strings.HasSuffix(path, ".sst") }
 	manifest := func(path string) bool { return strings.Contains(path, "MANIFEST-") }
 	dir := func(path string) bool { return !strings.Contains(path, ".") && !manifest(path) }
-	full := func(d *fullDisk) { d.full.Store(true) }
 
-	// In each case, the operation op fails with err on the given files, once the function full has run. The last case
-	// injects no error: it reports less free space than DiskFullPolicy.ReserveBytes, which the store must treat as a
-	// full disk.
+	// In each case, the operation op fails with err on the given files.
 	for _, c := range []struct {
 		name  string
 		op    errorfs.OpKind
 		files func(string) bool
 		err   error
-		full  func(*fullDisk)
+		// With lowSpace, no operation fails. Instead, the disk reports less free space than
+		// DiskFullPolicy.ReserveBytes, which the store must itself turn into err.
+		lowSpace bool
 	}{
-		{"no space for a table", errorfs.OpFileWrite, table, syscall.ENOSPC, full},
-		{"no space to create a table", errorfs.OpCreate, table, syscall.ENOSPC, full},
-		{"no file descriptor to create a table", errorfs.OpCreate, table, syscall.EMFILE, full},
-		{"no space when the directory is synced", errorfs.OpFileSync, dir, syscall.ENOSPC, full},
-		{"no space for the manifest", errorfs.OpFileWrite, manifest, syscall.ENOSPC, full},
-		{
-			"only the reserve is left",
-			errorfs.OpFileWrite,
-			manifest,
-			syscall.ENOSPC,
-			func(d *fullDisk) { d.left.Store(100) },
-		},
+		{name: "no space for a table", op: errorfs.OpFileWrite, files: table, err: syscall.ENOSPC},
+		{name: "no space to create a table", op: errorfs.OpCreate, files: table, err: syscall.ENOSPC},
+		{name: "no file descriptor to create a table", op: errorfs.OpCreate, files: table, err: syscall.EMFILE},
+		{name: "no space when the directory is synced", op: errorfs.OpFileSync, files: dir, err: syscall.ENOSPC},
+		{name: "no space for the manifest", op: errorfs.OpFileWrite, files: manifest, err: syscall.ENOSPC},
+		{name: "only the reserve is left", lowSpace: true, err: syscall.ENOSPC},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			disk, under := &fullDisk{op: c.op, files: c.files, err: c.err}, vfs.NewMem()
@@ -87,7 +80,11 @@ func TestFullDisk(t *testing.T) {
 			}
 			s := mustOpen(t, "s", opts)
 			applyAndRead(t, s, 1, 50)
-			c.full(disk)
+			if c.lowSpace {
+				disk.left.Store(100)
+			} else {
+				disk.full.Store(true)
+			}
 			flushed := make(chan error, 1)
 			go func() { flushed <- s.Flush() }()
 

@@ -41,7 +41,8 @@ func filledStore(t testing.TB, o Options, n, size int) *Store {
 // An export that resumes at any chunk produces the same chunks as the complete export, despite concurrent writes,
 // flushes and compactions.
 func TestExportFromEveryChunk(t *testing.T) {
-	s := filledStore(t, smallOptions(vfs.NewMem()), 900, 3000)
+	const keys = 900
+	s := filledStore(t, smallOptions(vfs.NewMem()), keys, 3000)
 	defer mustClose(t, s)
 
 	v := s.View()
@@ -53,11 +54,10 @@ func TestExportFromEveryChunk(t *testing.T) {
 	}
 
 	for i := range complete {
-		// Overwrite a key and flush. The view must not notice. The store has applied 900 entries, so the next index is
-		// 901.
-		mustApply(t, s, puts(uint64(901+i), uint64(901+i), func(i uint64) string {
-			return fmt.Sprintf("%08d", i%900)
-		}, "other"))
+		// Overwrite a key and flush, which must not affect the view.
+		index := s.Applied().Index + 1
+		existingKey := func(index uint64) string { return fmt.Sprintf("%08d", index%keys) }
+		mustApply(t, s, puts(index, index, existingKey, "other"))
 		if err := s.Flush(); err != nil {
 			t.Fatal(err)
 		}

@@ -99,22 +99,126 @@ func comparesOn(prefix string, n int) Txn {
 	return Txn{Compares: slices.Repeat([]Compare{c}, n)}
 }
 
-// A transaction that exceeds a limit is rejected when it is applied, and changes nothing.
+// A transaction that exceeds a limit is rejected when it is applied, and changes nothing. The cases share one store,
+// whose keys have these prefixes:
 //
-// The counts in the cases are chosen around the default work limit of 1,000,000, where a visited key costs about 1 (see
-// work.go). After the first two, each repeated scan of a range costs another 30,000. That allows 32 scans of a few
-// keys, but neither 40 such scans nor 32 scans of 5,000 keys. A repeated page (a range with a limit) costs 5,000 to
-// 7,300, which allows 127 pages but not 150.
+//	large  10 values of 1 MiB
+//	gone   5,000 keys that were created at revision 3, and deleted at revision 4
+//	many   5,000 keys that were created at revision 5
 func TestLimitsAtApply(t *testing.T) {
 	s := newTestStore(t)
 	s.wantLastError(nil,
-		commandOf(numberedPuts("large", 10, make([]byte, 1<<20))...), // revision 2
+		commandOf(numberedPuts("large", 10, make([]byte, 1<<20))...),
 		commandOf(numberedPuts("gone", 5000, nil)...),
 		commandOf(deletePrefix("gone")),
-		commandOf(numberedPuts("many", 5000, nil)...)) // revision 5
+		commandOf(numberedPuts("many", 5000, nil)...))
 
-	times := func(n int, op Op) Txn { return Txn{Success: slices.Repeat([]Op{op}, n)} }
+	s.checkLimits(requestSizeCases())
+	s.checkLimits(compareWorkCases())
+	s.checkLimits(rangeWorkCases())
+	s.checkLimits(valueSizeCases())
+	// This case comes last, because it deletes keys that the other cases need.
+	s.checkLimits([]limitCase{
+		{"repeated deletes are not charged as repeated scans", times(128, deletePrefix("many")), nil},
+	})
+
+	if _, err := s.Read(t.Context(), comparesOn("many", 200)); err != nil {
+		t.Errorf("Read, which has no work limit: error = %v, want nil", err)
+	}
+}
+
+// limitCase is a transaction, and the error with which it must be rejected, if any.
+type limitCase struct {
+	name string
+	txn  Txn
+	want error
+}
+
+// checkLimits applies each transaction together with a put, which must take effect only if the transaction is accepted.
+// The response is limited to 10 MiB, and the other limits have their default values.
+func (s *testStore) checkLimits(cases []limitCase) {
+	t := s.t
+	for _, test := range cases {
+		c := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
+		c.Limits.ResponseBytes = 10 << 20
+
+		before := s.Applied().StateHash
+		err := s.apply(c)[0]
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: error = %v, want %v", test.name, err, test.want)
+		}
+
+		outcome := Result{Err: err, Succeeded: err == nil, Revision: s.Revision()}
+		if changed := hasWritten(before, s.Applied().StateHash, outcome); changed != (err == nil) {
+			t.Errorf("%s: state changed = %v with the error %v, want a change only on success", test.name, changed, err)
+		}
+	}
+}
+
+// times returns a transaction that repeats op n times.
+func times(n int, op Op) Txn { return Txn{Success: slices.Repeat([]Op{op}, n)} }
+
+func requestSizeCases() []limitCase {
 	key := func(n int) []byte { return bytes.Repeat([]byte("k"), n) }
+	tooLong := key(2 * limit.KeyBytes)
+	nextPage := Op{Range: &RangeRequest{Key: append(key(limit.KeyBytes), 0)}}
+	halfOfTheLimit := times(limit.Operations/2, get("x").Success[0])
+
+	return []limitCase{
+		{"a put of a key that is one byte too long", times(1, putOf(key(limit.KeyBytes+1))), limit.ErrKeyBytes},
+		{"a put of the longest key", times(1, putOf(key(limit.KeyBytes))), nil},
+		{"a page that starts right after the longest key", times(1, nextPage), nil},
+		{"too long a range end", times(1, Op{Range: &RangeRequest{Key: key(1), End: tooLong}}), limit.ErrKeyBytes},
+		{"a delete of too long a key", times(1, deleteOf(tooLong)), limit.ErrKeyBytes},
+		{"a compare of too long a key", Txn{Compares: []Compare{{Key: tooLong}}}, limit.ErrKeyBytes},
+		{"the operations of nested transactions add up", times(2, Op{Txn: &halfOfTheLimit}), limit.ErrOperations},
+	}
+}
+
+// The default work limit is 1,000,000, and a visited key costs about 1 (see work.go). After the first two, each
+// repeated scan of a range costs another 30,000. That leaves room for 32 scans of a few keys, but neither for 40 scans
+// nor for 32 scans of 5,000 keys.
+const affordableScans = 32
+
+func compareWorkCases() []limitCase {
+	// Reading a value of 1 MiB costs 4,096, so the limit allows fewer than 250 of these compares.
+	largeValue := Compare{Key: []byte("large0"), Target: CompareValue, Result: CompareNotEqual}
+
+	return []limitCase{
+		{"scans of ten keys are within the limit", comparesOn("large", affordableScans), nil},
+		{"scans count even if the range is empty", comparesOn("empty", 40), limit.ErrWork},
+		{"live keys count", comparesOn("many", affordableScans), limit.ErrWork},
+		{"deleted keys do not count", comparesOn("gone", affordableScans), nil},
+		{"a value counts in each compare", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
+	}
+}
+
+func rangeWorkCases() []limitCase {
+	const pastRevision = 3 // the keys of gone exist, and the keys of many do not exist yet
+	deletedSince := rangeOn("gone", pastRevision)
+	createdSince := rangeOn("many", pastRevision)
+	ownPuts := Txn{Success: slices.Concat(
+		numberedPuts("own", 5000, nil),
+		times(affordableScans, rangeOn("own", 0)).Success,
+	)}
+
+	return []limitCase{
+		{"a sorted range visits all its keys", times(affordableScans, oldestOn("many")), limit.ErrWork},
+		{"the transaction's own puts count", ownPuts, limit.ErrWork},
+
+		// A page is a range with a limit. Repeating it costs about 7,300, or 5,200 if the range is empty.
+		{"127 pages are within the limit", times(127, rangeOn("many", 0)), nil},
+		{"150 pages exceed the limit", times(150, rangeOn("many", 0)), limit.ErrWork},
+		{"pages count even if the range is empty", times(200, rangeOn("empty", 0)), limit.ErrWork},
+
+		{"keys that were deleted after the read revision count", times(affordableScans, deletedSince), limit.ErrWork},
+		{"one scan of these deleted keys is within the limit", times(1, deletedSince), nil},
+		{"keys that were created after the read revision count", times(affordableScans, createdSince), limit.ErrWork},
+		{"one scan of these created keys is within the limit", times(1, createdSince), nil},
+	}
+}
+
+func valueSizeCases() []limitCase {
 	// keep rewrites n values of 1 MiB with IgnoreValue. The first is free, and the limit for the others is 8 MiB.
 	keep := func(n int) Txn {
 		ops := numberedPuts("large", n, nil)
@@ -123,59 +227,11 @@ func TestLimitsAtApply(t *testing.T) {
 		}
 		return Txn{Success: ops}
 	}
-	largeValue := Compare{Key: []byte("large0"), Target: CompareValue, Result: CompareNotEqual}
-	halfOfAll := times(limit.Operations/2, get("x").Success[0])
-	ownPuts := Txn{Success: slices.Concat(numberedPuts("own", 5000, nil), times(32, rangeOn("own", 0)).Success)}
 
-	for _, test := range []struct {
-		name string
-		txn  Txn
-		want error
-	}{
-		{"a long key", times(1, putOf(key(limit.KeyBytes+1))), limit.ErrKeyBytes},
-		{"the longest key", times(1, putOf(key(limit.KeyBytes))), nil},
-		{"the page after it", times(1, Op{Range: &RangeRequest{Key: append(key(limit.KeyBytes), 0)}}), nil},
-		{"a long end", times(1, Op{Range: &RangeRequest{Key: key(1), End: key(1 << 14)}}), limit.ErrKeyBytes},
-		{"a long deleted key", times(1, Op{Delete: &DeleteRequest{Key: key(1 << 14)}}), limit.ErrKeyBytes},
-		{"a long compared key", Txn{Compares: []Compare{{Key: key(1 << 14)}}}, limit.ErrKeyBytes},
-		{"nested operations", times(2, Op{Txn: &halfOfAll}), limit.ErrOperations},
-
-		{"32 compares of a small range", comparesOn("large", 32), nil},
-		{"many compares of an empty range", comparesOn("empty", 40), limit.ErrWork},
-		{"compares of many keys", comparesOn("many", 32), limit.ErrWork},
-		{"compares of deleted keys", comparesOn("gone", 32), nil},
-		{"compares of one value", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
-		{"ranges of many keys", times(32, oldestOn("many")), limit.ErrWork},
-		{"127 pages of them", times(127, rangeOn("many", 0)), nil},
-		{"more pages of them", times(150, rangeOn("many", 0)), limit.ErrWork},
-		{"many pages of an empty range", times(200, rangeOn("empty", 0)), limit.ErrWork},
-		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrResponseBytes},
-		{"ranges of its own puts", ownPuts, limit.ErrWork},
-		{"ranges of keys that were deleted since", times(32, rangeOn("gone", 3)), limit.ErrWork},
-		{"one range of them", times(1, rangeOn("gone", 3)), nil},
-		{"ranges of keys that were created since", times(32, rangeOn("many", 3)), limit.ErrWork},
-		{"one range before their creation", times(1, rangeOn("many", 3)), nil},
-		{"ten kept values", keep(10), limit.ErrKeptBytes},
-		{"nine kept values", keep(9), nil},
-		{"deletes of the same keys", times(128, deletePrefix("many")), nil},
-	} {
-		before := s.Applied().StateHash
-		// Run the case after a put, which a rejection must not leave behind.
-		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
-		nested.Limits.ResponseBytes = 10 << 20
-		err := s.apply(nested)[0]
-		outcome := Result{Err: err, Succeeded: err == nil, Revision: s.Revision()}
-		changed := hasWritten(before, s.Applied().StateHash, outcome)
-		if !errors.Is(err, test.want) {
-			t.Errorf("%s: error = %v, want %v", test.name, err, test.want)
-		}
-		if changed != (err == nil) {
-			t.Errorf("%s: state changed = %v with the error %v, want a change only on success", test.name, changed, err)
-		}
-	}
-
-	if _, err := s.Read(t.Context(), comparesOn("many", 200)); err != nil {
-		t.Errorf("Read, which has no work limit: error = %v, want nil", err)
+	return []limitCase{
+		{"a response of 20 MiB", times(20, rangeOn("large", 0)), limit.ErrResponseBytes},
+		{"ten puts with IgnoreValue", keep(10), limit.ErrKeptBytes},
+		{"nine puts with IgnoreValue", keep(9), nil},
 	}
 }
 
@@ -312,10 +368,10 @@ func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
 	deleteOwner := change(auth.Change{Op: auth.DeleteUser, User: "old"})
 
 	for name, changes := range map[string][]Command{
-		"the owner exists":     {add("other")},
-		"it is deleted":        {deleteOwner},
-		"it is added again":    {deleteOwner, add("old")},
-		"it has lost its role": {change(auth.Change{Op: auth.RevokeRole, User: "old", Role: "app"})},
+		"the owner exists":            {add("other")},
+		"the owner is deleted":        {deleteOwner},
+		"the owner is added again":    {deleteOwner, add("old")},
+		"the owner has lost its role": {change(auth.Change{Op: auth.RevokeRole, User: "old", Role: "app"})},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTestStore(t)

@@ -102,43 +102,48 @@ func (p *modelTest) comparePast(s *Store) {
 	}
 }
 
-// Replay rejects events that do not follow from the loaded state, in which the key a has version 1 at revision 2.
+// Replay rejects events that do not follow from the loaded state, in which the key a was created at revision 2.
 func TestReplayChecksEvents(t *testing.T) {
-	// event returns an event with the given create revision, mod revision and version. Version 0 is a deletion.
-	event := func(key string, create, mod Revision, version int64) KeyValue {
-		return KeyValue{Key: []byte(key), CreateRevision: create, ModRevision: mod, Version: version}
+	created := func(key string, at Revision) KeyValue {
+		return KeyValue{Key: []byte(key), CreateRevision: at, ModRevision: at, Version: 1}
 	}
+	deleted := func(key string, at Revision) KeyValue { return KeyValue{Key: []byte(key), ModRevision: at} }
+	skipsVersion2 := KeyValue{Key: []byte("a"), CreateRevision: 2, ModRevision: 3, Version: 3}
+
 	for name, test := range map[string]struct {
 		events []KeyValue
 		want   error
 	}{
-		"a deletion and a put": {
-			[]KeyValue{event("a", 0, 3, 0), event("a", 3, 3, 1), event("a", 3, 4, 2)},
-			nil,
+		"a key is deleted and created in one revision, and then updated": {
+			events: []KeyValue{
+				deleted("a", 3),
+				created("a", 3),
+				{Key: []byte("a"), CreateRevision: 3, ModRevision: 4, Version: 2},
+			},
 		},
-		// Revision 3 is missing.
-		"a gap": {[]KeyValue{event("a", 2, 4, 2)}, ErrMalformed},
-		// The version jumps from 1 to 3.
-		"a missing put": {[]KeyValue{event("a", 2, 3, 3)}, ErrMalformed},
-		// The deleted key b does not exist.
-		"a missing creation": {[]KeyValue{event("b", 0, 3, 0)}, ErrMalformed},
-		// The key a is created although it exists.
-		"a missing deletion": {[]KeyValue{event("a", 3, 3, 1)}, ErrMalformed},
-		// Creating and deleting b in the same revision must not hide the version jump of a.
-		"a missing put, beside a rewrite": {
-			[]KeyValue{event("b", 3, 3, 1), event("b", 0, 3, 0), event("a", 2, 3, 3)},
-			ErrMalformed,
+		"revision 3 is skipped": {
+			events: []KeyValue{{Key: []byte("a"), CreateRevision: 2, ModRevision: 4, Version: 2}},
+			want:   ErrMalformed,
+		},
+		"a version is skipped":       {events: []KeyValue{skipsVersion2}, want: ErrMalformed},
+		"a missing key is deleted":   {events: []KeyValue{deleted("b", 3)}, want: ErrMalformed},
+		"an existing key is created": {events: []KeyValue{created("a", 3)}, want: ErrMalformed},
+		"a version is skipped in a revision that also creates and deletes another key": {
+			events: []KeyValue{created("b", 3), deleted("b", 3), skipsVersion2},
+			want:   ErrMalformed,
 		},
 	} {
 		s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
-		l, err := s.Load(Contents{Revision: 2, Versions: versions(event("a", 2, 2, 1))}, Applied{Index: 1, Term: 1})
+		l, err := s.Load(Contents{Revision: 2, Versions: versions(created("a", 2))}, Applied{Index: 1, Term: 1})
 		must(t, err)
+
 		for _, e := range test.events {
 			err = errors.Join(err, l.Replay(e))
 		}
 		if err = errors.Join(err, l.Commit()); !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
+
 		l.Close()
 		mustClose(t, s)
 	}

@@ -37,11 +37,18 @@ func testClosedStore(t *testing.T, g testEngine) {
 	v := s.View()
 	exportErr := v.Export(func([]byte) error { return nil })
 
-	for i, err := range []error{
-		applyErr, oneErr, allErr, durableErr, hashErr, exportErr, s.Flush(), s.Switch(&Import{applied: 9}),
+	for call, err := range map[string]error{
+		"Apply":            applyErr,
+		"Read of one key":  oneErr,
+		"Read of all keys": allErr,
+		"DurableIndex":     durableErr,
+		"Hash":             hashErr,
+		"Export":           exportErr,
+		"Flush":            s.Flush(),
+		"Switch":           s.Switch(&Import{applied: 9}), // an import that is ahead of the store
 	} {
 		if !errors.Is(err, ErrClosed) {
-			t.Errorf("call %d on a closed store: error = %v, want ErrClosed", i, err)
+			t.Errorf("%s on a closed store: error = %v, want ErrClosed", call, err)
 		}
 	}
 
@@ -256,40 +263,51 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 	block := func(revision uint64) string {
 		return string(binary.BigEndian.AppendUint64([]byte("h"), revision)) + "\x00\x00\x00\x00"
 	}
-	// version is the row key of the key "a" at revision 2. Its valid contents are added after the loop.
-	version := string(mvcc.VersionRow(nil, []byte("a"), 2))
+	// An event in a block consists of its revision, the length and bytes of its key, the revision and size of the
+	// version that it replaced, and the length and bytes of the new version.
+	const replacesLaterRevision = "\x02" + "\x01a" + "\x03\x00" + "\x00" // at revision 2, replaces revision 3
+	eventAt2 := string(mvcc.AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))
+
+	// A version consists of its create revision, mod revision, version number, lease and value. After a leading zero
+	// byte, it has a reference to a large value instead of the value.
+	const validVersion = "\x02\x02\x01\x00v"
+	const versionAt3 = "\x03\x03\x01\x00v"
+	version := string(mvcc.VersionRow(nil, []byte("a"), 2)) // the row key for validVersion
+
 	for name, chunk := range map[string][]byte{
-		"no version":          row("V", "\x00"),
-		"a later version":     row("V", "\xff\x7f"),
-		"an unknown row":      row("zz", ""),
-		"a row of the future": row("i\x00", ""),
-		"a broken block":      row(block(2), "\x02"),
-		"a block's wrong end": row(block(3),
-			string(mvcc.AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))),
-		"half a block":                     row(block(2), "\x02\x01"),
-		"a later version replaced":         row(block(2), "\x02\x01a\x03\x00\x00"),
-		"two values":                       row(version, "\x00\x02\x02\x01\x00v"),
-		"a version of another revision":    row(version, "\x03\x03\x01\x00v"),
-		"a key without a revision":         row("ka", ""),
-		"a zero byte that is not escaped":  row(strings.Replace(version, "a", "a\x00a", 1), ""),
-		"a value of no key":                row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
-		"a broken region":                  row("s", "\x01"),
-		"a broken lease":                   row("l", "\x00\x00\x00"),
-		"a lease attachment without a key": row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
-		"an empty key":                     row("", ""),
-		"a broken applied row":             row("ma", "\x01"),
-		"a broken key":                     row(version, "\x01"),
-		"a broken window":                  row("n\x00\x00\x00\x00\x00\x00\x00\x01", "\x01\x01\x01"),
-		"a window of no origin":            row("n", "\x01\x01"),
-		"half a row":                       row("ka", "123456")[:5],
+		"a truncated chunk":      row("ka", "123456")[:5],
+		"an empty row key":       row("", ""),
+		"the unknown row kind z": row("zz", ""),
+		"the unknown row kind i": row("i\x00", ""),
+
+		"the cluster version 0":          row("V", "\x00"),
+		"an unsupported cluster version": row("V", "\xff\x7f"),
+
+		"an event that ends before its key":           row(block(2), "\x02"),
+		"an event that ends within its key":           row(block(2), "\x02\x01"),
+		"an event that replaces a later revision":     row(block(2), replacesLaterRevision),
+		"a block that ends before its row's revision": row(block(3), eventAt2),
+
+		"a truncated version":                       row(version, "\x01"),
+		"a value in place of a reference":           row(version, "\x00"+validVersion),
+		"a version in the row of another revision":  row(version, versionAt3),
+		"a version row without a revision":          row("ka", ""),
+		"a version row with an unescaped zero byte": row(strings.Replace(version, "a", "a\x00a", 1), ""),
+
+		"a large value with a revision but no key": row(string(mvcc.ValueRow(nil, 2, nil)), "v"),
+		"a truncated region":                       row("s", "\x01"),
+		"a lease without an ID":                    row("l", "\x00\x00\x00"),
+		"a lease attachment without a key":         row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
+		"a truncated applied row":                  row("ma", "\x01"),
+		"a window with a truncated bitmap":         row(string(rowWindow(1)), "\x01\x01\x01"),
+		"a window without an origin":               row("n", "\x01\x01"),
 	} {
 		if err := in.Add(chunk); err == nil {
 			t.Errorf("Add of %s succeeded, want an error", name)
 		}
 	}
 
-	// This row is valid: created and modified at revision 2, version 1, no lease, and the value "v".
-	err = in.Add(row(version, "\x02\x02\x01\x00v"))
+	err = in.Add(row(version, validVersion))
 	if err != nil {
 		t.Fatal(err)
 	}
