@@ -46,6 +46,7 @@ func formatMap(model map[string]string, lo, hi []byte) string {
 	return b.String()
 }
 
+// open opens the generation with the given number. Unless exists is set, it creates the generation.
 func open(t *testing.T, d *Disk, number uint64, exists bool) engine.DB {
 	t.Helper()
 	b, err := d.Open(number, exists, func(error) {})
@@ -209,16 +210,16 @@ func TestStatesAreBounded(t *testing.T) {
 	}
 }
 
-// A fault rule fails only the selected operations, with its error, and the first matching rule wins. With TakesEffect,
-// the operation is performed despite the error.
-func TestRules(t *testing.T) {
+// A fault rule counts and fails only the selected operations: the first After of them succeed, and the next Times fail.
+func TestRulesFailSelectedOperations(t *testing.T) {
 	full, broken := errors.New("no space"), errors.New("input or output error")
 	rng := rand.New(rand.NewPCG(1, 2))
 	d, model := New(), map[string]string{}
 	b := open(t, d, 1, false)
-	// The second and third flush fail (OpSpace), and so does the fourth read.
-	// After is the number of matching operations that succeed first, and Times is the number that then fail.
-	d.Set(Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, Rule{Ops: OpRead, After: 3, Times: 1, Err: broken})
+	d.Set(
+		Rule{Ops: OpSpace, After: 1, Times: 2, Err: full}, // OpSpace includes flushes, but not commits
+		Rule{Ops: OpRead, After: 3, Times: 1, Err: broken},
+	)
 
 	// Reads of a clone do not count towards the rule for reads.
 	openClone := func() engine.DB { return open(t, d.Clone(), 1, true) }
@@ -249,8 +250,14 @@ func TestRules(t *testing.T) {
 			t.Fatalf("read %d: %v, want %v", i, err, want)
 		}
 	}
+}
 
-	// Of two matching rules, the first applies.
+// Of two matching rules, the first determines the error. The failed operation has no effect.
+func TestFirstMatchingRuleApplies(t *testing.T) {
+	full, broken := errors.New("no space"), errors.New("input or output error")
+	d := New()
+	open(t, d, 1, false)
+
 	d.Set(Rule{Ops: OpSwitch, Err: broken}, Rule{Ops: OpSwitch, Err: full})
 	if err := d.SetCurrent(1); !errors.Is(err, broken) {
 		t.Fatalf("SetCurrent with two rules: error = %v, want %v", err, broken)
@@ -258,6 +265,13 @@ func TestRules(t *testing.T) {
 	if d.mu.current != 0 {
 		t.Fatalf("current generation after a failed SetCurrent = %d, want 0", d.mu.current)
 	}
+}
+
+// With Rule.TakesEffect, the operation is performed although it returns an error.
+func TestFailedOperationTakesEffect(t *testing.T) {
+	broken := errors.New("input or output error")
+	d := New()
+	open(t, d, 1, false)
 
 	d.Set(Rule{Ops: OpSwitch, Err: broken, TakesEffect: true})
 	if err := d.SetCurrent(1); !errors.Is(err, broken) {
@@ -355,55 +369,77 @@ func TestCorrupt(t *testing.T) {
 }
 
 // A generation is one numbered database on the disk, and a separate record says which generation is current. Only a
-// disk without any data may lack that record. Any other missing record or generation is corruption.
-func TestGenerations(t *testing.T) {
+// disk without any data may lack that record.
+func TestMissingRecordOfCurrentGeneration(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 5))
 	d := New()
 	if _, ok, err := d.Current(); ok || err != nil {
 		t.Fatalf("Current on a new disk: ok = %v, error = %v; want false, nil", ok, err)
 	}
-	if _, err := d.Open(1, true, nil); !errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("Open of a missing generation: error = %v, want ErrCorrupt", err)
-	}
 
-	// An open generation can be neither opened again nor removed.
+	// The first start is interrupted after it has created an empty generation.
 	b := open(t, d, 1, false)
-	if _, err := d.Open(1, true, nil); err == nil || errors.Is(err, engine.ErrCorrupt) {
-		t.Fatalf("Open of an open generation: error = %v, want an error other than ErrCorrupt", err)
-	}
-	if err := d.Remove(1); err == nil {
-		t.Fatal("Remove of an open generation succeeded, want an error")
-	}
-
-	begun := d.Crash(rng) // an interrupted first start
-	if _, ok, err := begun.Current(); ok || err != nil {
+	interrupted := d.Crash(rng)
+	if _, ok, err := interrupted.Current(); ok || err != nil {
 		t.Fatalf("Current after an interrupted first start: ok = %v, error = %v; want false, nil", ok, err)
 	}
-	if got := begun.Generations(); len(got) != 0 {
+	if got := interrupted.Generations(); len(got) != 0 {
 		t.Fatalf("generations after an interrupted first start = %v, want none", got)
 	}
+
 	if err := errors.Join(commit(t, rng, b, map[string]string{}), b.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := d.Crash(rng).Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("Current with data but no current generation: error = %v, want ErrCorrupt", err)
 	}
+}
 
-	// Switch to a second generation, and then lose it.
-	second := open(t, d, 2, false)
-	if err := errors.Join(d.SetCurrent(2), b.Close(), d.RemoveOthers(2)); err != nil {
+// An open generation can be neither opened again nor removed.
+func TestOpenGenerationIsLocked(t *testing.T) {
+	d := New()
+	open(t, d, 1, false)
+
+	if _, err := d.Open(1, true, nil); err == nil || errors.Is(err, engine.ErrCorrupt) {
+		t.Fatalf("Open of an open generation: error = %v, want an error other than ErrCorrupt", err)
+	}
+	if err := d.Remove(1); err == nil {
+		t.Fatal("Remove of an open generation succeeded, want an error")
+	}
+}
+
+func TestSwitchToAnotherGeneration(t *testing.T) {
+	d := New()
+	first := open(t, d, 1, false)
+	rng := rand.New(rand.NewPCG(1, 5))
+	if err := errors.Join(commit(t, rng, first, map[string]string{}), first.Flush()); err != nil {
 		t.Fatal(err)
 	}
+
+	open(t, d, 2, false)
+	if err := errors.Join(d.SetCurrent(2), first.Close(), d.RemoveOthers(2)); err != nil {
+		t.Fatal(err)
+	}
+
 	if n, ok, err := d.Current(); n != 2 || !ok || err != nil {
 		t.Fatalf("Current = %d, %v, %v; want 2, true, nil", n, ok, err)
 	}
 	if got := d.Generations(); !slices.Equal(got, []uint64{2}) {
 		t.Fatalf("generations after RemoveOthers = %v, want [2]", got)
 	}
-	if err := errors.Join(second.Close(), d.Remove(2)); err != nil {
-		t.Fatal(err)
+}
+
+// A generation must exist if the caller of Open expects it, or if it is recorded as current.
+func TestMissingGenerationIsCorruption(t *testing.T) {
+	d := New()
+	if _, err := d.Open(1, true, nil); !errors.Is(err, engine.ErrCorrupt) {
+		t.Fatalf("Open of a missing generation: error = %v, want ErrCorrupt", err)
 	}
 
+	b := open(t, d, 2, false)
+	if err := errors.Join(d.SetCurrent(2), b.Close(), d.Remove(2)); err != nil {
+		t.Fatal(err)
+	}
 	if _, _, err := d.Current(); !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("Current after the current generation was removed: error = %v, want ErrCorrupt", err)
 	}
