@@ -110,26 +110,55 @@ func TestEvenRate(t *testing.T) {
 	le.opt.Batch = batchSize
 	le.opt.InFlight = 10 * batchSize
 	le.opt.BatchInterval = 5 * time.Millisecond
-	var handed []time.Duration // the time of each batch
-	var inFlight []Work
-	now := time.Duration(0)
 
-	for len(le.leases) > 0 && now < 3*time.Second {
+	times := expireWithStallingLog(le)
+	if len(times) != batches || len(le.leases) != 0 {
+		t.Fatalf("%d batches, %d leases left; want %d and 0", len(times), len(le.leases), batches)
+	}
+
+	// No period has more batches than its length allows, plus one burst of maxCatchUpBatches.
+	for last := range times {
+		for first := range last {
+			period := times[last] - times[first]
+			if most := int(period/le.opt.BatchInterval) + 1 + maxCatchUpBatches; last-first+1 > most {
+				t.Fatalf("batches %d to %d came within %v, want at most %d in that time; all times: %v",
+					first, last, period, most, times)
+			}
+		}
+	}
+
+	// The first batch and the burst take no time, and each further batch takes one interval. The stall adds no time,
+	// because the lessor catches up afterwards.
+	took := times[batches-1] - times[0]
+	want := time.Duration(batches-1-maxCatchUpBatches) * le.opt.BatchInterval
+	if took < want || took > want+le.opt.BatchInterval {
+		t.Fatalf("the batches took %v, want %v; all times: %v", took, want, times)
+	}
+}
+
+// expireWithStallingLog calls Work until all leases are revoked, for at most 3 s, and returns the time of each batch.
+// The simulated log applies each batch at once, except that it stalls at the 20th batch. The stall lasts until
+// Options.InFlight is reached, and then for three more batch intervals.
+func expireWithStallingLog(le *Lessor) (times []time.Duration) {
+	const firstStalled = 20
+	stalledBatches := le.opt.InFlight / le.opt.Batch
+
+	var inFlight []Work
+	for now := time.Duration(0); len(le.leases) > 0 && now < 3*time.Second; {
 		w, next := le.Work(now)
 		if len(w.Expired) > 0 {
-			handed = append(handed, now)
+			times = append(times, now)
 			inFlight = append(inFlight, w)
 		}
 
-		// The log normally applies each batch at once. From the 20th batch on, it stalls until InFlight is reached, and
-		// then for three more intervals.
-		slow := len(handed) >= 20 && len(handed) < 30
-		if le.expiriesInFlight == le.opt.InFlight || !slow {
-			if slow {
-				now += 3 * le.opt.BatchInterval
-			}
-			for _, w := range inFlight {
-				le.ApplyChanges(revoke(w.Expired...), now)
+		stalled := len(times) >= firstStalled && len(times) < firstStalled+stalledBatches
+		if stalled && le.expiriesInFlight == le.opt.InFlight {
+			now += 3 * le.opt.BatchInterval
+			stalled = false
+		}
+		if !stalled {
+			for _, batch := range inFlight {
+				le.ApplyChanges(revoke(batch.Expired...), now)
 			}
 			inFlight = nil
 		}
@@ -137,30 +166,10 @@ func TestEvenRate(t *testing.T) {
 		// Call Work at least every millisecond, which is more often than it asks for.
 		now = max(now, min(next, now+time.Millisecond))
 		if len(w.Expired) == 0 {
-			now++
+			now += time.Nanosecond // the loop must end even if Work keeps asking to be called at once
 		}
 	}
-
-	if len(handed) != batches || len(le.leases) != 0 {
-		t.Fatalf("%d batches, %d leases left; want %d and 0", len(handed), len(le.leases), batches)
-	}
-
-	// No period has more batches than its length allows, plus one burst.
-	for i := range handed {
-		for j := range handed[:i] {
-			if most := int((handed[i]-handed[j])/le.opt.BatchInterval) + 1 + maxCatchUpBatches; i-j+1 > most {
-				t.Fatalf("batches %d to %d came within %v, want at most %d in that time; all times: %v",
-					j, i, handed[i]-handed[j], most, handed)
-			}
-		}
-	}
-
-	// The first batch and the burst take no time, and each further batch takes one interval. The stall is made up for.
-	took := handed[batches-1] - handed[0]
-	even := time.Duration(batches-1-maxCatchUpBatches) * le.opt.BatchInterval
-	if took < even || took > even+le.opt.BatchInterval {
-		t.Fatalf("the batches took %v, want %v; all times: %v", took, even, handed)
-	}
+	return times
 }
 
 // While due checkpoints wait because too many are in flight, Work does not ask to be called again immediately.

@@ -84,12 +84,18 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		w.members = append(w.members, &member{
 			le:   le,
 			now:  time.Duration(w.rng.IntN(1e9)),
-			rate: time.Duration(80 + w.rng.IntN(21)),
+			rate: w.randomClockRate(),
 		})
 	}
 	w.elect(0)
 	return w
 }
+
+// randomLeaseID returns one of only a few IDs, so that IDs are often reused.
+func (w *simulation) randomLeaseID() int64 { return int64(w.rng.IntN(8)) }
+
+// randomClockRate returns a clock speed of 80 to 100 percent of real time.
+func (w *simulation) randomClockRate() time.Duration { return time.Duration(80 + w.rng.IntN(21)) }
 
 // elect makes m the leader of a new term, with a random part of the uncommitted entries.
 func (w *simulation) elect(m int) {
@@ -105,6 +111,7 @@ func (w *simulation) elect(m int) {
 	}
 }
 
+// commitSome commits up to n entries, and applies them to the store. The members apply them later.
 func (w *simulation) commitSome(n int) {
 	for ; n > 0 && w.commit < len(w.log); n-- {
 		e := w.log[w.commit]
@@ -172,9 +179,9 @@ func (w *simulation) apply(m, n int) {
 // request delivers a keep-alive to the leader, which confirms its leadership immediately. The renewal may be delayed.
 func (w *simulation) request() {
 	c := w.members[w.leader]
-	id := int64(w.rng.IntN(8))
+	id := w.randomLeaseID()
 	if l := w.store[id]; l != nil && c.leads && c.applied >= l.at && len(c.waiting) < 20 {
-		c.waiting = append(c.waiting, request{id, l.at, w.real})
+		c.waiting = append(c.waiting, request{id: id, grant: l.at, at: w.real})
 	}
 }
 
@@ -205,7 +212,7 @@ func (w *simulation) work(m int) {
 	c := w.members[m]
 	work, _ := c.le.Work(c.now)
 	if w.rng.IntN(8) == 0 {
-		w.stats["refused"]++
+		w.stats["rejected"]++
 		c.le.Failed(work, c.now)
 		return
 	}
@@ -255,13 +262,13 @@ func (w *simulation) step() {
 		c.le.EndTerm() // it has learned that it was deposed
 		c.leads = false
 	case r == 3:
-		c.rate = time.Duration(80 + w.rng.IntN(21))
+		c.rate = w.randomClockRate()
 	case r < 12:
 		w.propose(w.leader, entry{
-			change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8)), TTL: int64(1 + w.rng.IntN(9))}},
+			change: kv.LeaseChange{Lease: kv.Lease{ID: w.randomLeaseID(), TTL: int64(1 + w.rng.IntN(9))}},
 		})
 	case r < 15:
-		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: int64(w.rng.IntN(8))}, Revoked: true}})
+		w.propose(w.leader, entry{change: kv.LeaseChange{Lease: kv.Lease{ID: w.randomLeaseID()}, Revoked: true}})
 	case r < 50:
 		w.request()
 	case r < 80:
@@ -326,7 +333,7 @@ func TestNoLeaseExpiresEarly(t *testing.T) {
 
 	t.Log(fmt.Sprint(total))
 	for _, what := range []string{
-		"fenced", "expired", "checkpoints", "renewed", "refused", ErrExpiring.Error(), ErrPending.Error(),
+		"fenced", "expired", "checkpoints", "renewed", "rejected", ErrExpiring.Error(), ErrPending.Error(),
 	} {
 		if total[what] < 100 {
 			t.Errorf("coverage: %q occurred %d times, want at least 100", what, total[what])
