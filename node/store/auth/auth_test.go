@@ -72,59 +72,68 @@ func managed(enabled bool, names ...string) Change {
 // revision grows by 1 with each successful change, except for Enable and for changes that have no effect.
 func TestErrorsAndRevisions(t *testing.T) {
 	s := New()
-	for i, step := range []struct {
+	longName := strings.Repeat("n", limit.NameBytes+1)
+	longKey := strings.Repeat("k", limit.BoundBytes+1)
+	revokePermission := func(key, end string) Change {
+		return Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: key, End: end}}
+	}
+
+	for _, step := range []struct {
+		name string
 		Change
 		err      error
 		revision uint64
 	}{
-		{Change{Op: Disable}, nil, 1},
-		{Change{Op: Enable}, ErrNoRootUser, 1},
-		{Change{Op: AddUser}, ErrEmptyUser, 1},
-		{Change{Op: AddUser, User: Root}, nil, 2},
-		{Change{Op: AddUser, User: Root}, ErrUserExists, 2},
-		{Change{Op: Enable}, ErrNoRootRole, 2},
-		{Change{Op: GrantRole, User: "u", Role: "r"}, ErrUserNotFound, 2},
-		{Change{Op: GrantRole, User: Root, Role: "r"}, ErrRoleNotFound, 2},
-		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
-		{Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
-		{Change{Op: Enable}, nil, 3},
-		// While authentication is enabled, root cannot be removed.
-		{Change{Op: DeleteUser, User: Root}, ErrInvalidChange, 3},
-		{Change{Op: DeleteRole, Role: Root}, ErrInvalidChange, 3},
-		{Change{Op: RevokeRole, User: Root, Role: Root}, ErrInvalidChange, 3},
-		{Change{Op: AddRole}, ErrEmptyRole, 3},
-		{Change{Op: AddRole, Role: "r"}, nil, 4},
-		{Change{Op: AddRole, Role: "r"}, ErrRoleExists, 4},
-		// A permission needs a key, a range that is not empty, and some access.
-		{grant("r", Read, "", "b"), ErrInvalidChange, 4},
-		{grant("r", Read, "b", "b"), ErrInvalidChange, 4},
-		{grant("r", 0, "a", "b"), ErrInvalidChange, 4},
-		{grant("r", Read, strings.Repeat("k", limit.BoundBytes+1), ""), limit.ErrKeyBytes, 4},
-		{Change{Op: AddRole, Role: strings.Repeat("r", limit.NameBytes+1)}, limit.ErrNameBytes, 4},
-		{Change{Op: AddUser, User: strings.Repeat("u", limit.NameBytes+1)}, limit.ErrNameBytes, 4},
-		{grant("r", Read, "a", "c"), nil, 5},
-		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a"}}, ErrPermissionNotGranted, 5},
-		{Change{Op: RevokePermission, Role: "r", Permission: Permission{Key: "a", End: "c"}}, nil, 6},
-		{Change{Op: GrantRole, User: Root, Role: "r"}, nil, 7},
-		{Change{Op: DeleteRole, Role: "r"}, nil, 8},
-		{Change{Op: RevokeRole, User: Root, Role: "r"}, ErrRoleNotGranted, 8},
-		{Change{Op: Disable}, nil, 9},
-		{Change{Op: DeleteUser, User: Root}, nil, 10},
-		// Managed roles must have the prefix, and must be sorted.
-		{managed(true, "other"), ErrInvalidChange, 10},
-		{managed(true, "s:b", "s:a"), ErrInvalidChange, 10},
-		{managed(true, "s:a", "s:b"), nil, 11},
-		{managed(true, "s:a", "s:b"), nil, 11},
+		{"disable while disabled", Change{Op: Disable}, nil, 1},
+		{"enable without the root user", Change{Op: Enable}, ErrNoRootUser, 1},
+		{"add a user without a name", Change{Op: AddUser}, ErrEmptyUser, 1},
+		{"add root", Change{Op: AddUser, User: Root}, nil, 2},
+		{"add root again", Change{Op: AddUser, User: Root}, ErrUserExists, 2},
+		{"enable without the root role", Change{Op: Enable}, ErrNoRootRole, 2},
+		{"grant a role to a missing user", Change{Op: GrantRole, User: "u", Role: "r"}, ErrUserNotFound, 2},
+		{"grant a missing role", Change{Op: GrantRole, User: Root, Role: "r"}, ErrRoleNotFound, 2},
+		{"grant the root role", Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
+		{"grant the root role again", Change{Op: GrantRole, User: Root, Role: Root}, nil, 3},
+		{"enable", Change{Op: Enable}, nil, 3},
+
+		{"delete root while enabled", Change{Op: DeleteUser, User: Root}, ErrInvalidChange, 3},
+		{"delete the root role while enabled", Change{Op: DeleteRole, Role: Root}, ErrInvalidChange, 3},
+		{"revoke root's role while enabled", Change{Op: RevokeRole, User: Root, Role: Root}, ErrInvalidChange, 3},
+
+		{"add a role without a name", Change{Op: AddRole}, ErrEmptyRole, 3},
+		{"add a role", Change{Op: AddRole, Role: "r"}, nil, 4},
+		{"add the role again", Change{Op: AddRole, Role: "r"}, ErrRoleExists, 4},
+		{"add a role with too long a name", Change{Op: AddRole, Role: longName}, limit.ErrNameBytes, 4},
+		{"add a user with too long a name", Change{Op: AddUser, User: longName}, limit.ErrNameBytes, 4},
+
+		{"permit an empty key", grant("r", Read, "", "b"), ErrInvalidChange, 4},
+		{"permit an empty range", grant("r", Read, "b", "b"), ErrInvalidChange, 4},
+		{"permit neither reading nor writing", grant("r", 0, "a", "b"), ErrInvalidChange, 4},
+		{"permit too long a key", grant("r", Read, longKey, ""), limit.ErrKeyBytes, 4},
+		{"permit a range", grant("r", Read, "a", "c"), nil, 5},
+		{"revoke only the first key of the range", revokePermission("a", ""), ErrPermissionNotGranted, 5},
+		{"revoke the range", revokePermission("a", "c"), nil, 6},
+
+		{"grant the role", Change{Op: GrantRole, User: Root, Role: "r"}, nil, 7},
+		{"delete the granted role", Change{Op: DeleteRole, Role: "r"}, nil, 8},
+		{"revoke the deleted role", Change{Op: RevokeRole, User: Root, Role: "r"}, ErrRoleNotGranted, 8},
+		{"disable", Change{Op: Disable}, nil, 9},
+		{"delete root while disabled", Change{Op: DeleteUser, User: Root}, nil, 10},
+
+		{"set a managed role without the prefix", managed(true, "other"), ErrInvalidChange, 10},
+		{"set unsorted managed roles", managed(true, "s:b", "s:a"), ErrInvalidChange, 10},
+		{"set managed roles", managed(true, "s:a", "s:b"), nil, 11},
+		{"set the same managed roles again", managed(true, "s:a", "s:b"), nil, 11},
 	} {
 		next, err := apply(t, s, step.Change)
 		if err == nil {
 			s = next
 		}
 		if !errors.Is(err, step.err) {
-			t.Fatalf("step %d: error = %v, want %v", i, err, step.err)
+			t.Fatalf("%s: error = %v, want %v", step.name, err, step.err)
 		}
 		if s.Revision() != step.revision {
-			t.Fatalf("step %d: Revision = %d, want %d", i, s.Revision(), step.revision)
+			t.Fatalf("%s: Revision = %d, want %d", step.name, s.Revision(), step.revision)
 		}
 	}
 }

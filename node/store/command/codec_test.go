@@ -75,21 +75,15 @@ func TestGoldenForms(t *testing.T) {
 	open.Limits = Limits{Work: 5, FreePass: true, ResponseBytes: 6, Leases: 7}
 	all := sample()
 
-	rest := []Command{
-		{ID: ID{Origin: 1, Incarnation: 2, Seq: 3}, Floor: 4, Compact: &Compaction{Revision: 300}},
-		{ID: ID{Origin: 1, Incarnation: 2, Seq: 3}, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}},
-		{
-			ID:     ID{Origin: 1, Incarnation: 2, Seq: 3},
-			Floor:  4,
-			Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}},
-		},
-		{
-			ID:         ID{Origin: 1, Incarnation: 2, Seq: 3},
-			Floor:      4,
-			Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}},
-		},
+	id := ID{Origin: 1, Incarnation: 2, Seq: 3}
+	compact := Command{ID: id, Floor: 4, Compact: &Compaction{Revision: 300}}
+	grant := Command{ID: id, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}}
+	revoke := Command{ID: id, Floor: 4, Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}}}
+	checkpoint := Command{
+		ID:         id,
+		Floor:      4,
+		Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}},
 	}
-
 	compressed := commandOf(Op{Put: &PutRequest{Key: []byte("k"), compressed: []byte("\x01\x00v")}})
 
 	for name, form := range map[string]struct {
@@ -106,10 +100,10 @@ func TestGoldenForms(t *testing.T) {
 			"02ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"compact command":    {rest[0].AppendTo(nil), "020102030400000000000002d804"},
-		"grant command":      {rest[1].AppendTo(nil), "0201020304000000000000030378"},
-		"revoke command":     {rest[2].AppendTo(nil), "0201020304000000000000040708020a0b"},
-		"checkpoint command": {rest[3].AppendTo(nil), "0201020304000000000000050708010a3c"},
+		"compact command":    {compact.AppendTo(nil), "020102030400000000000002d804"},
+		"grant command":      {grant.AppendTo(nil), "0201020304000000000000030378"},
+		"revoke command":     {revoke.AppendTo(nil), "0201020304000000000000040708020a0b"},
+		"checkpoint command": {checkpoint.AppendTo(nil), "0201020304000000000000050708010a3c"},
 		"compressed put":     {compressed.AppendTo(nil), "02000000000000000000000000010208016b030100760000"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
@@ -131,6 +125,12 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 	if _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
 		t.Fatalf("Decode with a trailing byte: error = %v, want ErrMalformed", err)
 	}
+}
+
+// IDOf returns the ID of an encoded command, or the zero ID if the command ends before its ID does.
+func TestIDOf(t *testing.T) {
+	c := sample()
+	b := c.AppendTo(nil)
 	if got := IDOf(b); got != c.ID {
 		t.Errorf("IDOf = %+v, want %+v", got, c.ID)
 	}

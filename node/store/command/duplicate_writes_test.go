@@ -21,71 +21,93 @@ func cpuTime(t *testing.T) int64 {
 	return usage.Utime.Nano() + usage.Stime.Nano()
 }
 
-// inner returns a nested transaction with the given branches.
-func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }
+// onSuccess, onFailure and branches return a nested transaction with an operation in one branch, or in both.
+func onSuccess(op Op) Op { return Op{Txn: &Txn{Success: []Op{op}}} }
+
+func onFailure(op Op) Op { return Op{Txn: &Txn{Failure: []Op{op}}} }
+
+func branches(success, failure Op) Op {
+	return Op{Txn: &Txn{Success: []Op{success}, Failure: []Op{failure}}}
+}
 
 // TestDuplicateWriteRules checks each of etcd's rules against writing a key twice in one transaction. A key may be put
 // only once, and not be both put and deleted, unless the writes are in opposite branches. As a quirk, a nested put may
-// be followed by a delete in a later nested transaction.
+// be followed by a delete in a later nested transaction. CheckDuplicateWrites then reports that a put is deleted.
 func TestDuplicateWriteRules(t *testing.T) {
-	// p puts the key k, d deletes it, and all deletes a range that includes it. q puts another key.
-	p, q := putOf([]byte("k")), putOf([]byte("q"))
-	d := deleteOf([]byte("k"))
-	all := Op{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}
-	for name, x := range map[string]struct {
-		ops      []Op
-		ok, both bool // ok: the transaction is accepted; both: it puts a key and then deletes it
+	put := putOf([]byte("k"))
+	del := deleteOf([]byte("k"))
+	putOther := putOf([]byte("q"))
+	deleteRange := Op{Delete: &DeleteRequest{Key: []byte("a"), End: []byte("z")}}
+	deleteEmptyRange := Op{Delete: &DeleteRequest{Key: []byte("k"), End: []byte("a")}}
+
+	for name, test := range map[string]struct {
+		ops             []Op
+		wantErr         error
+		wantDeletesPuts bool
 	}{
-		"two puts":                  {ops: []Op{p, p}},
-		"a put, its delete":         {ops: []Op{p, d}},
-		"other keys":                {ops: []Op{p, q, deleteOf([]byte("x"))}, ok: true},
-		"a put, a nested delete":    {ops: []Op{p, inner([]Op{d}, nil)}},
-		"a nested put, a delete":    {ops: []Op{inner([]Op{p}, nil), d}},
-		"nested put, nested delete": {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil)}, ok: true, both: true},
-		"nested put, nested range":  {ops: []Op{inner(nil, []Op{p}), inner(nil, []Op{all})}, ok: true, both: true},
-		"nested delete, nested put": {ops: []Op{inner([]Op{d}, nil), inner([]Op{p}, nil)}},
-		"either branch":             {ops: []Op{inner([]Op{p}, []Op{d}), inner([]Op{q}, []Op{q})}, ok: true},
-		"either branch, then again": {ops: []Op{inner([]Op{q}, []Op{p}), inner([]Op{p}, nil)}},
-		"put, delete, put":          {ops: []Op{inner([]Op{p}, nil), inner([]Op{d}, nil), inner([]Op{p}, nil)}},
-		"deeper put, nested delete": {
-			ops:  []Op{inner([]Op{inner([]Op{p}, nil)}, nil), inner([]Op{d}, nil)},
-			ok:   true,
-			both: true,
+		"two puts":                       {ops: []Op{put, put}, wantErr: ErrDuplicateKey},
+		"put, then delete":               {ops: []Op{put, del}, wantErr: ErrDuplicateKey},
+		"put, then nested delete":        {ops: []Op{put, onSuccess(del)}, wantErr: ErrDuplicateKey},
+		"nested put, then delete":        {ops: []Op{onSuccess(put), del}, wantErr: ErrDuplicateKey},
+		"nested delete, then nested put": {ops: []Op{onSuccess(del), onSuccess(put)}, wantErr: ErrDuplicateKey},
+		"a nested delete between two nested puts": {
+			ops:     []Op{onSuccess(put), onSuccess(del), onSuccess(put)},
+			wantErr: ErrDuplicateKey,
 		},
-		"an empty range before itself": {
-			ops: []Op{p, {Delete: &DeleteRequest{Key: []byte("k"), End: []byte("a")}}},
-			ok:  true,
+		"puts in opposite branches of different transactions": {
+			ops:     []Op{branches(putOther, put), onSuccess(put)},
+			wantErr: ErrDuplicateKey,
+		},
+
+		"different keys":                       {ops: []Op{put, putOther, deleteOf([]byte("x"))}},
+		"opposite branches of one transaction": {ops: []Op{branches(put, del), branches(putOther, putOther)}},
+		"a range that ends before it starts":   {ops: []Op{put, deleteEmptyRange}},
+
+		"nested put, then nested delete": {
+			ops:             []Op{onSuccess(put), onSuccess(del)},
+			wantDeletesPuts: true,
+		},
+		"nested put, then nested range delete": {
+			ops:             []Op{onFailure(put), onFailure(deleteRange)},
+			wantDeletesPuts: true,
+		},
+		"doubly nested put, then nested delete": {
+			ops:             []Op{onSuccess(onSuccess(put)), onSuccess(del)},
+			wantDeletesPuts: true,
 		},
 	} {
-		both, err := (&Txn{Success: x.ops}).CheckDuplicateWrites(t.Context())
-		switch {
-		case !x.ok && !errors.Is(err, ErrDuplicateKey):
-			t.Errorf("%s: error = %v, want ErrDuplicateKey", name, err)
-		case x.ok && err != nil:
-			t.Errorf("%s: error = %v, want nil", name, err)
-		case x.ok && both != x.both:
-			t.Errorf("%s: deletesPuts = %v, want %v", name, both, x.both)
+		deletesPuts, err := (&Txn{Success: test.ops}).CheckDuplicateWrites(t.Context())
+		if !errors.Is(err, test.wantErr) {
+			t.Errorf("%s: error = %v, want %v", name, err, test.wantErr)
+		}
+		if err == nil && deletesPuts != test.wantDeletesPuts {
+			t.Errorf("%s: deletesPuts = %v, want %v", name, deletesPuts, test.wantDeletesPuts)
 		}
 	}
 }
 
-// wide returns a valid transaction of n writes that is expensive to check. Its first nested transaction puts distinct
-// keys in a scattered order, and the second deletes ranges that overlap those keys and each other.
+// wide returns a valid transaction of about n writes that is expensive to check. Its first nested transaction puts
+// distinct keys in a scattered order, and the second deletes ranges that overlap those keys and each other. Both are
+// divided into further nested transactions.
 func wide(n int) Txn {
-	const each = 64
-	var t Txn
-	for i := 0; i < n; i += 2 * each {
+	const (
+		perTxn  = 64
+		scatter = 7919 // a prime, so multiplying by it permutes the numbers below n
+	)
+
+	var allPuts, allDeletes Txn
+	for i := 0; i < n; i += 2 * perTxn {
 		puts, deletes := &Txn{}, &Txn{}
-		for j := range each {
-			key := fmt.Appendf(nil, "%08d", (i+j)*7919%n*each+j)
-			puts.Success = append(puts.Success, Op{Put: &PutRequest{Key: key}})
+		for j := range perTxn {
+			key := fmt.Appendf(nil, "%08d", (i+j)*scatter%n*perTxn+j)
+			puts.Success = append(puts.Success, putOf(key))
 			deletes.Failure = append(deletes.Failure, Op{Delete: &DeleteRequest{Key: []byte("0"), End: key}})
 		}
-		t.Success = append(t.Success, Op{Txn: puts})
-		t.Failure = append(t.Failure, Op{Txn: deletes})
-	}
 
-	return Txn{Success: []Op{{Txn: &Txn{Success: t.Success}}, {Txn: &Txn{Success: t.Failure}}}}
+		allPuts.Success = append(allPuts.Success, Op{Txn: puts})
+		allDeletes.Success = append(allDeletes.Success, Op{Txn: deletes})
+	}
+	return Txn{Success: []Op{{Txn: &allPuts}, {Txn: &allDeletes}}}
 }
 
 // The check stops when the client's request is canceled.

@@ -18,23 +18,30 @@ func TestParseRetention(t *testing.T) {
 	for _, c := range []struct {
 		mode, retention string
 		want            Retention
-		bad             bool
 	}{
-		{"periodic", "", Retention{}, false},
-		{"nonsense", "0", Retention{}, true},
-		{"periodic", "5m", Retention{Period: 5 * time.Minute}, false},
-		{"periodic", "2", Retention{Period: 2 * time.Hour}, false},
-		{"revision", "1000", Retention{Revisions: 1000}, false},
-		{"periodic", "10ms", Retention{}, true},
-		{"periodic", "-1", Retention{}, true},
-		{"periodic", "9999999999", Retention{}, true},
-		{"revision", "5m", Retention{}, true},
-		{"revision", "-5", Retention{}, true},
-		{"nonsense", "5m", Retention{}, true},
+		{"periodic", "", Retention{}}, // keeps all history
+		{"periodic", "5m", Retention{Period: 5 * time.Minute}},
+		{"periodic", "2", Retention{Period: 2 * time.Hour}},
+		{"revision", "1000", Retention{Revisions: 1000}},
 	} {
-		got, err := ParseRetention(c.mode, c.retention)
-		if got != c.want || (err != nil) != c.bad {
-			t.Errorf("%s %q: got %+v, error %v; want %+v, an error: %v", c.mode, c.retention, got, err, c.want, c.bad)
+		if got, err := ParseRetention(c.mode, c.retention); got != c.want || err != nil {
+			t.Errorf("ParseRetention(%q, %q) = %+v, %v; want %+v, nil", c.mode, c.retention, got, err, c.want)
+		}
+	}
+}
+
+func TestInvalidRetention(t *testing.T) {
+	for name, c := range map[string]struct{ mode, retention string }{
+		"an unknown mode":                     {"nonsense", "5m"},
+		"an unknown mode without compaction":  {"nonsense", "0"},
+		"a period below one second":           {"periodic", "10ms"},
+		"a negative number of hours":          {"periodic", "-1"},
+		"hours that overflow a time.Duration": {"periodic", "9999999999"},
+		"a duration instead of revisions":     {"revision", "5m"},
+		"a negative number of revisions":      {"revision", "-5"},
+	} {
+		if got, err := ParseRetention(c.mode, c.retention); got != (Retention{}) || err == nil {
+			t.Errorf("%s: ParseRetention = %+v, %v; want the zero value and an error", name, got, err)
 		}
 	}
 }

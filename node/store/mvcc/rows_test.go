@@ -30,7 +30,10 @@ func sampleEvents() (small, large Event) {
 // TestGoldenForms pins the on-disk encoding of all rows, which must not change.
 func TestGoldenForms(t *testing.T) {
 	small, large := sampleEvents()
-	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionLocation{300, 200, true}}
+	deletion := Event{
+		KV:       KeyValue{Key: []byte("k"), ModRevision: 301},
+		replaced: versionLocation{revision: 300, valueBytes: 200, separated: true},
+	}
 	state := State{
 		Revision:   77,
 		Compacted:  9,

@@ -168,11 +168,11 @@ func TestExampleOfGC(t *testing.T) {
 
 // CheckInvariants detects a missing version row, value row, history block or region row.
 func TestInvariantsFindMissingRows(t *testing.T) {
-	for _, row := range [][]byte{
-		VersionRow(nil, numbered(1), 2),
-		ValueRow(nil, 2, numbered(1)),
-		rowHistory(eventPosition{revision: 3}),
-		append([]byte{KindRegion}, numbered(4)...),
+	for name, row := range map[string][]byte{
+		"the version of a live key":       VersionRow(nil, numbered(1), 2),
+		"the large value of a live key":   ValueRow(nil, 2, numbered(1)),
+		"the history block of a deletion": rowHistory(eventPosition{revision: 3}),
+		"the key counts of a region":      append([]byte{KindRegion}, numbered(4)...),
 	} {
 		s := newTestStore(t, 4)
 		// Revision 2 puts 20 keys, and revision 3 deletes one. With 4 keys per region, a region begins at key 4.
@@ -183,7 +183,7 @@ func TestInvariantsFindMissingRows(t *testing.T) {
 		_, err := s.Begin(&s.state).Commit(func(rows *engine.Writer) { rows.Delete(row) })
 		must(t, err)
 		if err := s.view().CheckInvariants(); !errors.Is(err, ErrInvariant) {
-			t.Errorf("without row %q CheckInvariants returns %v, want %v", row, err, ErrInvariant)
+			t.Errorf("without %s: CheckInvariants() = %v, want %v", name, err, ErrInvariant)
 		}
 	}
 }

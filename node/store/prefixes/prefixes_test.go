@@ -43,21 +43,46 @@ func describe(n usage.Node) string {
 // Every key has the size 1, and the root has an empty name unless there is a prefix.
 func TestTreeSplitsKeysIntoLevels(t *testing.T) {
 	long := strings.Repeat("x", usage.MaxPrefixBytes)
-	tests := []struct {
+	tests := map[string]struct {
 		prefix string
 		depth  int
 		keys   []string
 		want   string
 	}{
-		{"", 2, []string{"/r/a/1", "/r/b/1", "/r/b/2"}, "=3[/r/=3[/r/b/=2 /r/a/=1]]"},
-		{"", 2, []string{"a", "a/", "a/b"}, "=3[a/=2[a/b=1] a=1]"},
-		{"", 1, []string{"a", "b", "c", "c"}, "=4[c=2 a=1]"},
-		{"a/b", 1, []string{"a/b", "a/b/c", "a/bc/d"}, "a/b=3[a/b/=1 a/bc/=1]"},
-		{"", 1, []string{"\x1b[2J\xff"}, `=1[\x1b[2J\xff=1]`},
-		{"", 3, []string{long + "1", long + "2"}, "=2[" + long + "=2]"},
+		"a leading separator is not a level": {
+			depth: 2,
+			keys:  []string{"/r/a/1", "/r/b/1", "/r/b/2"},
+			want:  "=3[/r/=3[/r/b/=2 /r/a/=1]]",
+		},
+		"a key is separate from the directory of the same name": {
+			depth: 2,
+			keys:  []string{"a", "a/", "a/b"},
+			want:  "=3[a/=2[a/b=1] a=1]",
+		},
+		"children that are not listed still count in their parent": {
+			depth: 1,
+			keys:  []string{"a", "b", "c", "c"},
+			want:  "=4[c=2 a=1]",
+		},
+		"the levels start after the prefix": {
+			prefix: "a/b",
+			depth:  1,
+			keys:   []string{"a/b", "a/b/c", "a/bc/d"},
+			want:   "a/b=3[a/b/=1 a/bc/=1]",
+		},
+		"terminal control codes and invalid UTF-8 are escaped": {
+			depth: 1,
+			keys:  []string{"\x1b[2J\xff"},
+			want:  `=1[\x1b[2J\xff=1]`,
+		},
+		"long keys are truncated and counted together": {
+			depth: 3,
+			keys:  []string{long + "1", long + "2"},
+			want:  "=2[" + long + "=2]",
+		},
 	}
 
-	for _, test := range tests {
+	for name, test := range tests {
 		var versions []version
 		for _, key := range test.keys {
 			versions = append(versions, version{key, usage.Size{Keys: 1, Bytes: 1}})
@@ -66,10 +91,10 @@ func TestTreeSplitsKeysIntoLevels(t *testing.T) {
 		request := usage.Request{Prefix: []byte(test.prefix), Separator: "/", Depth: test.depth, Top: 2}
 		root, passes := treeOf(t, request, versions)
 		if got := describe(root); got != test.want {
-			t.Errorf("tree of %q = %s, want %s", test.keys, got, test.want)
+			t.Errorf("%s: tree = %s, want %s", name, got, test.want)
 		}
 		if passes != 1 {
-			t.Errorf("tree of %q took %d passes, want 1", test.keys, passes)
+			t.Errorf("%s: Tree took %d passes, want 1", name, passes)
 		}
 	}
 }
