@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -32,7 +33,7 @@ func TestMissingPriorityClassIsReported(t *testing.T) {
 	class := &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: "comes-later"}, Value: 1}
 	c.create(t, class)
 	t.Cleanup(func() {
-		if err := c.suite.api.Delete(t.Context(), class); err != nil && t.Context().Err() == nil {
+		if err := c.suite.api.Delete(context.WithoutCancel(t.Context()), class); err != nil {
 			t.Error(err)
 		}
 	})
