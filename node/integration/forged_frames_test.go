@@ -178,12 +178,20 @@ func messagesOfEveryKind(n uint64) map[byte]raft.Body {
 	index := raft.Index(n)
 	position := raft.Position{Index: index, Term: raft.Term(n)}
 	hash := raft.StateHash{Index: index, Sum: 1}
+	heartbeat := raft.Heartbeat{
+		Commit:     index,
+		Read:       n,
+		StateHash:  hash,
+		Replicated: index,
+		Compacted:  index,
+	}
+
 	return map[byte]raft.Body{
 		frameVoteRequest:     raft.VoteRequest{Campaign: n, Last: position},
 		frameVoteReply:       raft.VoteReply{Campaign: n},
 		frameAppend:          raft.Append{Prev: position, Commit: index},
 		frameAppendReply:     raft.AppendReply{Match: index, Hint: position},
-		frameHeartbeat:       raft.Heartbeat{Commit: index, Read: n, StateHash: hash, Replicated: index},
+		frameHeartbeat:       heartbeat,
 		frameHeartbeatReply:  raft.HeartbeatReply{Read: n, StateHash: hash, Delay: int(n)},
 		frameTimeoutNow:      raft.TimeoutNow{},
 		frameForward:         raft.Forward{Proposals: []raft.Proposal{{Ref: n}}},

@@ -206,7 +206,8 @@ func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
 			created++
 		case r.WatchId == -1:
 			if created < len(g.watchers) {
-				return fmt.Errorf("progress after %d of %d watchers were created", created, len(g.watchers))
+				g.t.Errorf("progress after %d of %d watchers were created, want all", created, len(g.watchers))
+				return errors.New("early progress notification")
 			}
 			for _, w := range g.watchers { // all earlier events were sent
 				w.next = max(w.next, r.Header.Revision+1)

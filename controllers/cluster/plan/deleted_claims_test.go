@@ -25,7 +25,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 		"three of five members": {replicas: 5, crashed: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorldWithMembers(x.replicas)
+			w := newWorldWithMembers(t, x.replicas)
 			for n := range x.crashed {
 				w.pods[n].running = false
 				w.claims[n].terminating = true
@@ -43,7 +43,7 @@ func TestDeadPodKeepsADeletedClaimThatTheQuorumNeeds(t *testing.T) {
 
 // The status must warn against deleting the crashed Pod, because that is the first thing that many users try.
 func TestQuorumLossWarnsOfADeletedClaim(t *testing.T) {
-	w := newWorldWithMembers(1)
+	w := newWorldWithMembers(t, 1)
 	w.pods[0].running = false
 	w.claims[0].terminating = true
 
@@ -92,10 +92,13 @@ func (w *world) deleteClaims(ordinals ...int) {
 }
 
 // newWorldWithMembers returns a healthy simulated cluster of the given size.
-func newWorldWithMembers(replicas int32) *world {
+func newWorldWithMembers(t *testing.T, replicas int32) *world {
+	t.Helper()
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: replicas})
 	w.startCluster()
-	w.runUntilDone()
+	if err := w.runUntilDone(); err != nil {
+		t.Fatal(err)
+	}
 	return w
 }
 
@@ -103,7 +106,7 @@ func newWorldWithMembers(replicas int32) *world {
 func TestHibernationWaitsIfItWouldLoseTheQuorumsData(t *testing.T) {
 	for name, x := range deletedClaimCases {
 		t.Run(name, func(t *testing.T) {
-			w := newWorldWithMembers(x.replicas)
+			w := newWorldWithMembers(t, x.replicas)
 			x.change(w)
 			w.want.Replicas = 0
 
@@ -123,7 +126,7 @@ func TestHibernationWaitsIfItWouldLoseTheQuorumsData(t *testing.T) {
 func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 	for name, x := range deletedClaimCases {
 		t.Run(name, func(t *testing.T) {
-			w := newWorldWithMembers(x.replicas)
+			w := newWorldWithMembers(t, x.replicas)
 			x.change(w)
 			w.confirmRestore()
 
@@ -137,7 +140,7 @@ func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 }
 
 func TestHibernationCountsTheClaimsIfNoMemberAnswers(t *testing.T) {
-	w := newWorldWithMembers(5)
+	w := newWorldWithMembers(t, 5)
 	w.deleteClaims(4)
 	for n := range 5 {
 		w.unreachable[n] = true

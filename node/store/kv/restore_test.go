@@ -193,7 +193,7 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	}
 }
 
-// Load writes each small value only once, not a second time in the history, so a restored store is no larger than its
+// Load writes each value only once, not a second time in the history, so a restored store is no larger than its
 // compacted source.
 func TestLoadWritesValuesOnce(t *testing.T) {
 	const keys, valueBytes = 100, 400
@@ -208,11 +208,18 @@ func TestLoadWritesValuesOnce(t *testing.T) {
 		})
 	}
 
-	s := mustOpen(t, "s", smallOptions(vfs.NewMem()))
-	defer mustClose(t, s)
-	must(t, restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)}))
-	if used, want := s.UsedBytes(), int64(keys*valueBytes*5/4); used > want {
-		t.Errorf("UsedBytes = %d, want at most %d", used, want)
+	for name, threshold := range map[string]int{"inline values": valueBytes + 1, "separate values": valueBytes} {
+		t.Run(name, func(t *testing.T) {
+			options := smallOptions(vfs.NewMem())
+			options.ValueSeparationThreshold = threshold
+			s := mustOpen(t, "s", options)
+			defer mustClose(t, s)
+
+			must(t, restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)}))
+			if used, want := s.UsedBytes(), int64(keys*valueBytes*5/4); used > want {
+				t.Errorf("UsedBytes = %d, want at most %d", used, want)
+			}
+		})
 	}
 }
 

@@ -69,7 +69,8 @@ func commit(t *testing.T, rng *rand.Rand, b engine.DB, model map[string]string) 
 	t.Helper()
 	rows := b.NewBatch(0)
 	for range 1 + rng.IntN(6) {
-		key, value := randomKey(rng), make([]byte, rng.IntN(4))
+		key := randomKey(rng)
+		value := bytes.Repeat([]byte("v"), rng.IntN(4))
 		var err error
 		if rng.IntN(3) == 0 {
 			delete(model, string(key))
