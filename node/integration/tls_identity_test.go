@@ -56,7 +56,12 @@ func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(to.Identity.Member))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Identity.Incarnation))
 
-	const refusal, nameLength, addressLength, clientURLsLength = 0, 0, 0, 0
+	const (
+		refusal          = 0
+		nameLength       = 0
+		addressLength    = 0
+		clientURLsLength = 0
+	)
 	b = append(b, refusal, nameLength, addressLength, clientURLsLength)
 	return append(b, peerChecksum(b)...)
 }
@@ -72,7 +77,11 @@ func peerRecordOf(m *nodetest.Member) []byte {
 // heartbeatFrameOf returns a heartbeat from m whose fields are all zero. The term must be below 128, which msgpack
 // encodes as a single byte.
 func heartbeatFrameOf(m *nodetest.Member, term byte) []byte {
-	const arrayOfThree, emptyArray, uint64Follows = 0x93, 0x90, 0xcf // msgpack type bytes
+	const ( // msgpack's type bytes
+		arrayOfThree  = 0x93
+		emptyArray    = 0x90
+		uint64Follows = 0xcf
+	)
 	const anyIncarnation = 0
 
 	// The body is [term, sender's incarnation, receiver's incarnation], followed by the heartbeat's fields.

@@ -203,7 +203,13 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 			{name: "the Job runs", job: &Job{Key: "c-"}, wantStep: "Wait", wantPhase: api.PhaseRunning},
 			{name: "the Job fails", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
 			{name: "the failed Job remains", job: failed, wantStep: "None", wantPhase: api.PhaseFailed},
-			{name: "the user pauses", job: failed, paused: true, wantStep: "None", wantPhase: api.PhaseFailed},
+			{
+				name:      "the user pauses",
+				job:       failed,
+				paused:    true,
+				wantStep:  "None",
+				wantPhase: api.PhaseFailed,
+			},
 			{name: "the user deletes the Job", wantStep: "RunJob", wantPhase: api.PhaseRunning},
 		} {
 			want := Spec{Name: "db", Replicas: 3, Restore: &Restore{}, Paused: r.paused}

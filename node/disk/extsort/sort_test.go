@@ -114,17 +114,59 @@ func TestNumberOfScansDependsOnRoom(t *testing.T) {
 	}{
 		{name: "no records", maxScans: 1},
 		{name: "in memory", records: 1000, memory: 256 << 10, maxScans: 1},
-		{name: "one merge", records: 10_000, memory: 256 << 10, room: plenty, maxScans: 1},
-		{name: "several levels of merges", records: 5000, memory: 8 << 10, room: plenty, maxScans: 1},
-		{name: "records larger than the memory", records: 50, memory: 1, room: plenty, maxScans: 1},
+		{
+			name:     "one merge",
+			records:  10_000,
+			memory:   256 << 10,
+			room:     plenty,
+			maxScans: 1,
+		},
+		{
+			name:     "several levels of merges",
+			records:  5000,
+			memory:   8 << 10,
+			room:     plenty,
+			maxScans: 1,
+		},
+		{
+			name:     "records larger than the memory",
+			records:  50,
+			memory:   1,
+			room:     plenty,
+			maxScans: 1,
+		},
 		// 2.2 MB in 1.1 MB of room: the first scan, and up to four parts.
-		{name: "room for half", records: 20_000, memory: 256 << 10, room: 1100 << 10, maxScans: 5},
+		{
+			name:     "room for half",
+			records:  20_000,
+			memory:   256 << 10,
+			room:     1100 << 10,
+			maxScans: 5,
+		},
 		// 550 KB of runs fit, but merging them into longer runs does not: the first scan, and two parts.
-		{name: "no room to merge the runs", records: 5000, memory: 64 << 10, room: 600 << 10, maxScans: 3},
+		{
+			name:     "no room to merge the runs",
+			records:  5000,
+			memory:   64 << 10,
+			room:     600 << 10,
+			maxScans: 3,
+		},
 		// 1.1 MB in a buffer of 192 KiB: about nine parts, some of which may have to be divided again.
-		{name: "a full volume", records: 10_000, memory: 256 << 10, room: 0, maxScans: 14},
+		{
+			name:     "a full volume",
+			records:  10_000,
+			memory:   256 << 10,
+			room:     0,
+			maxScans: 14,
+		},
 		// Each part is divided until it has one record. A binary tree with 50 leaves has 99 nodes.
-		{name: "no room and no memory", records: 50, memory: 1, room: 0, maxScans: 99},
+		{
+			name:     "no room and no memory",
+			records:  50,
+			memory:   1,
+			room:     0,
+			maxScans: 99,
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			random := shuffled(test.records)

@@ -155,12 +155,30 @@ func TestClientModes(t *testing.T) {
 	}{
 		{port: Client, mode: "Disable", plain: true},
 		// A trailing newline in the file is ignored.
-		{port: Client, mode: "Allow\n", plain: true, anonymous: true, certified: true},
+		{
+			port:      Client,
+			mode:      "Allow\n",
+			plain:     true,
+			anonymous: true,
+			certified: true,
+		},
 		{port: Client, mode: "Require", certified: true},
 
 		// The kubelet's probes use TLS without a certificate, in every mode.
-		{port: Metrics, mode: "Disable", plain: true, anonymous: true, certified: true},
-		{port: Metrics, mode: "Allow", plain: true, anonymous: true, certified: true},
+		{
+			port:      Metrics,
+			mode:      "Disable",
+			plain:     true,
+			anonymous: true,
+			certified: true,
+		},
+		{
+			port:      Metrics,
+			mode:      "Allow",
+			plain:     true,
+			anonymous: true,
+			certified: true,
+		},
 		{port: Metrics, mode: "Require", anonymous: true, certified: true},
 
 		{port: Peer, mode: "Disable", certified: true},
