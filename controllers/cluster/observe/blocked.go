@@ -83,8 +83,30 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		if exists && isFirstBlocked {
 			s.Seen.Pods[i].UnreachableReason = ""
 		}
-		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: advice + why})
+		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{
+			Name:      name,
+			Reason:    advice + why,
+			SettingUp: exists && isSettingUp(&s.pods[i], time.Now()),
+		})
 	}
+}
+
+// setupPatience is how long Kubernetes may take to give a new Pod a node, its volumes and its network. These messages
+// are part of many normal starts, and usually end within seconds:
+//
+//	FailedScheduling     pod has unbound immediate PersistentVolumeClaims   the volume is being provisioned
+//	FailedAttachVolume   Multi-Attach error for volume ...                  the previous node is detaching it
+//	FailedMount          failed to sync secret cache                        the kubelet waits for only one second
+const setupPatience = time.Minute
+
+// isSettingUp reports whether p is younger than setupPatience, and has not got as far as a failing container. A wrong
+// image or a crash is thus reported at once.
+func isSettingUp(p *corev1.Pod, now time.Time) bool {
+	hasEnded := p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed
+	hasFailingContainer := slices.ContainsFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
+		return containerFailure(p, c) != ""
+	})
+	return now.Sub(p.CreationTimestamp.Time) < setupPatience && !hasEnded && !hasFailingContainer
 }
 
 // foreignClaimAdvice returns a prefix for the blocked Pod's reason if the Pod's claim may belong to another program,

@@ -216,6 +216,45 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 	}
 }
 
+func TestOnlyANewPodWithoutAFailingContainerIsSettingUp(t *testing.T) {
+	const young, old = setupPatience / 2, setupPatience + time.Second
+	creating := waitingFor("ContainerCreating", "")
+	evicted := func(s *corev1.PodStatus) {
+		s.Phase = corev1.PodFailed
+		s.Reason = "Evicted"
+	}
+
+	for name, c := range map[string]struct {
+		status func(*corev1.PodStatus)
+		age    time.Duration
+		want   bool
+	}{
+		"a new Pod waits for a mount":        {status: creating, age: young, want: true},
+		"a new Pod waits for a node":         {status: unscheduled, age: young, want: true},
+		"the mount still fails later":        {status: creating, age: old},
+		"there is still no node later":       {status: unscheduled, age: old},
+		"the image of a new Pod is missing":  {status: waitingFor("ErrImagePull", "not found"), age: young},
+		"the kubelet has rejected a new Pod": {status: evicted, age: young},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := podWith("demo-0", c.status)
+			p.CreationTimestamp = metav1.NewTime(time.Now().Add(-c.age))
+			reader := &eventReader{byUID: map[string][]corev1.Event{
+				"uid-demo-0": {event(1, "Warning", "FailedMount", "failed to sync secret cache")},
+			}}
+
+			s := observationOf([]corev1.Pod{p}, true)
+			Observer{Live: reader}.blockedPods(t.Context(), s)
+			if len(s.Seen.Blocked) != 1 {
+				t.Fatalf("Blocked = %+v, want one Pod", s.Seen.Blocked)
+			}
+			if got := s.Seen.Blocked[0].SettingUp; got != c.want {
+				t.Errorf("SettingUp = %t, want %t", got, c.want)
+			}
+		})
+	}
+}
+
 // observationOf returns the observation of a StatefulSet with one replica, the given Pods (none or one), and a claim.
 func observationOf(pods []corev1.Pod, bound bool) *Observation {
 	s := &Observation{Cluster: &api.RaftCluster{}, Want: plan.Spec{Name: "demo", Replicas: 1}, pods: pods}

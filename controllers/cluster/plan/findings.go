@@ -230,7 +230,15 @@ func checkBlockedPod(s *situation) finding {
 		return finding{}
 	}
 
-	first := s.seen.Blocked[0]
+	// An error is no failure yet if Kubernetes is still setting up a Pod that the operation has started. Quote it all
+	// the same, because it may turn out to be permanent.
+	expected := expectedAbsences(s.want, s.seen, s.step)
+	first, hasFailed := find(s.seen.Blocked, func(b BlockedPod) bool { return !slices.Contains(expected, b.Name) })
+	if !hasFailed {
+		first = s.seen.Blocked[0]
+		return finding{detail: fmt.Sprintf("Kubernetes is setting up Pod %s: %s", first.Name, first.Reason)}
+	}
+
 	blocked := fmt.Sprintf("Pod %s cannot run: %s", first.Name, first.Reason)
 	if s.step.Reason == api.ReasonQuorumLost {
 		return finding{detail: blocked} // the lost quorum is more important

@@ -150,8 +150,15 @@ type LastReport struct {
 	At time.Time
 }
 
-// BlockedPod is a Pod that should be running but is not. Reason quotes Kubernetes.
-type BlockedPod struct{ Name, Reason string }
+// BlockedPod is a Pod that should be running but is not.
+type BlockedPod struct {
+	Name string
+	// Reason quotes Kubernetes.
+	Reason string
+	// SettingUp is true if the Pod is new and still waits for its node, its volumes or its network. Kubernetes often
+	// reports errors in that phase, and solves them by retrying.
+	SettingUp bool
+}
 
 // PersistedState is the planner's memory: the state that is kept in the status from one reconcile to the next.
 type PersistedState struct {

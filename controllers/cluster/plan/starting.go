@@ -110,7 +110,7 @@ const contactPatience = time.Minute
 // hasFailedToStart reports whether a starting member has a problem that is not part of a normal start.
 func (o Observation) hasFailedToStart(name string) bool {
 	p, _ := o.pod(name)
-	isBlocked := slices.ContainsFunc(o.Blocked, func(b BlockedPod) bool { return b.Name == name })
+	isBlocked := slices.ContainsFunc(o.Blocked, func(b BlockedPod) bool { return b.Name == name && !b.SettingUp })
 	if isBlocked || p.NodeNotReady || p.TerminatingReason != "" || o.claimDeletion(name) != "" {
 		return true
 	}

@@ -105,6 +105,77 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 	}
 }
 
+// Kubernetes reports a mount error for db-1. That is routine only while it sets up a Pod that the operator has started.
+func TestErrorsWhileKubernetesSetsUpAPod(t *testing.T) {
+	const mountError = "failed to sync secret cache"
+
+	for name, c := range map[string]struct {
+		isStarting   bool // the rolling update has restarted db-1
+		settingUp    bool
+		wantDegraded metav1.ConditionStatus
+		wantReason   string
+	}{
+		"a restarted Pod is being set up": {
+			isStarting:   true,
+			settingUp:    true,
+			wantDegraded: metav1.ConditionFalse,
+			wantReason:   api.ReasonRollingUpdate,
+		},
+		"the setup takes too long": {
+			isStarting:   true,
+			wantDegraded: metav1.ConditionTrue,
+			wantReason:   api.ReasonPodBlocked,
+		},
+		"the operator has not restarted the Pod": {
+			settingUp:    true,
+			wantDegraded: metav1.ConditionTrue,
+			wantReason:   api.ReasonPodBlocked,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithStuckUpdate()
+			at := w.observe()
+			at.seen.Blocked = []BlockedPod{{Name: "db-1", Reason: mountError, SettingUp: c.settingUp}}
+			if !c.isStarting {
+				at.seen.Persisted.Operation.StartingMembers = nil
+			}
+
+			status := checkDegraded(t, at, w, c.wantDegraded)
+			got := meta.FindStatusCondition(status.Conditions, api.ConditionProgressing)
+			if got.Reason != c.wantReason {
+				t.Errorf("Progressing has the reason %s, want %s", got.Reason, c.wantReason)
+			}
+			if !strings.Contains(got.Message, mountError) {
+				t.Errorf("Progressing says %q, want it to contain %q", got.Message, mountError)
+			}
+		})
+	}
+}
+
+// During a scale-out, the Pod that is being set up must not hide the other Pod, whose image is missing.
+func TestPodThatIsBeingSetUpHidesNoBlockedPod(t *testing.T) {
+	w := newStartedWorld(1)
+	w.template("r2", true)
+	w.want.Replicas = 5
+	for range 20 {
+		w.tick()
+		w.reconcile()
+	}
+
+	at := w.observe()
+	at.seen.Blocked = []BlockedPod{
+		{Name: "db-3", Reason: "Unschedulable", SettingUp: true},
+		{Name: "db-4", Reason: "ErrImagePull"},
+	}
+	step := w.next(at)
+	if step.Reason != api.ReasonPodBlocked {
+		t.Errorf("Reason = %s, want PodBlocked", step.Reason)
+	}
+	if want := "Pod db-4 cannot run: ErrImagePull"; !strings.Contains(step.Message, want) {
+		t.Errorf("Message = %q, want it to contain %q", step.Message, want)
+	}
+}
+
 // db-2 is already unhealthy when the rolling update replaces its Pod, so it must not count as merely starting.
 func TestRollingUpdateDoesNotHideAnEarlierFailure(t *testing.T) {
 	w := newStartedWorld(1)

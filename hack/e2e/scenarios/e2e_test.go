@@ -52,6 +52,7 @@ func (s *suite) scenarios() []scenario {
 		{"quorum lost: reported within seconds with the state of every disk, and not repaired", s.quorumLost, false},
 		{"hibernate: to zero replicas and back, with all data", s.hibernate, false},
 		{"all claims deleted: hibernation waits, and the members are replaced one by one", s.claimsDeleted, false},
+		{"mount error: a briefly delayed rolling update still looks routine", s.rollWithMountError, false},
 		{"operator killed repeatedly: roll", s.rollWithoutOperator, false},
 		{"leader killed repeatedly: scale", s.scaleKillingLeaders, false},
 		{"leader killed repeatedly: roll", s.rollKillingLeaders, false},

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"raftsman.dev/api/admin"
@@ -55,6 +56,28 @@ func (s *suite) roll(t *testing.T) {
 
 	c.oneCluster(t, 3, id)
 	c.requireSameIDs(t, before)
+}
+
+// rollWithMountError adds a volume whose Secret is created only after the kubelet has failed to mount it. That stands
+// for the errors that Kubernetes solves by retrying, which must not make a rolling update look like a failure.
+func (s *suite) rollWithMountError(t *testing.T) {
+	c := s.newCluster(t, "mount-error", "late", "{replicas: 3}")
+	c.awaitReady(t, 3)
+	from := len(s.seen.Of(c.namespace, c.name, 0))
+
+	c.patch(t, `{"spec":{"podTemplate":{"spec":{
+		"volumes":[{"name":"late","secret":{"secretName":"comes-later"}}],
+		"containers":[{"name":"member","volumeMounts":[{"name":"late","mountPath":"/late"}]}]}}}}`)
+	c.awaitState(t, "the status quotes the mount error", func(live *api.RaftCluster) error {
+		if is := condition(live, api.ConditionProgressing); !strings.Contains(is.Message, `"comes-later" not found`) {
+			return fmt.Errorf("%s: %s", is.Reason, is.Message)
+		}
+		return nil
+	})
+
+	c.kubectl(t, "create", "secret", "generic", "-n", c.namespace, "comes-later")
+	c.awaitReady(t, 3)
+	checkLooksRoutine(t, s.seen.Of(c.namespace, c.name, from))
 }
 
 // rollPods changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
