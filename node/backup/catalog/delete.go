@@ -32,60 +32,35 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	}
 	c := owners[0]
 
-	// Check twice. The first check uses only the listing, so it protects the only backup even if that backup is in cold
-	// storage and cannot be read. probeSnapshots and verifyAnother then flag unusable backups as Suspect in c, which is
-	// an element of all. The second check no longer counts those as intact, so it protects the only backup that can
-	// actually be restored.
-	if err := checkNotLast(all, c.Cluster, name); err != nil {
+	if err := r.checkNotLast(ctx, all, c, name); err != nil {
 		return "", err
 	}
-	if err := r.probeSnapshots(ctx, c); err != nil {
-		return "", err
-	}
-	if err := r.verifyAnother(ctx, c, name); err != nil {
-		return "", err
-	}
-	if err := checkNotLast(all, c.Cluster, name); err != nil {
-		return "", err
-	}
-
 	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
 }
 
-// verifyAnother verifies the other backups in the named backup's branch, newest first, until it finds a usable backup.
-// Unusable backups are flagged as Suspect. It returns an error if the object store fails.
-func (r Repository) verifyAnother(ctx context.Context, c *Catalog, name string) error {
+// checkNotLast returns an error if the named backup of c belongs to a branch that is not replaced, and no other backup
+// of that branch passes verification. It also returns an error if the object store fails.
+//
+// The named backup itself is not read. It thus stays protected while it is in cold storage, from which it may return.
+// Only a backup whose damage already shows in the listing can be deleted without a substitute.
+func (r Repository) checkNotLast(ctx context.Context, all []*Catalog, c *Catalog, name string) error {
 	isNamed := func(m format.Manifest) bool { return m.Name == name }
-	for _, b := range unreplaced(c.Branches) {
-		intact := b.intactBackups()
-		if !slices.ContainsFunc(intact, isNamed) {
-			continue
-		}
+	current := unreplaced(branchesOf(all))
+	i := slices.IndexFunc(current, func(b *Branch) bool {
+		return b.Cluster == c.Cluster && slices.ContainsFunc(b.intactBackups(), isNamed)
+	})
+	if i < 0 {
+		return nil
+	}
 
-		for _, m := range slices.Backward(slices.DeleteFunc(intact, isNamed)) {
-			usable, err := r.verifyBackup(ctx, c, m)
-			if err != nil {
-				return err
-			}
-			if usable {
-				break
-			}
+	others := slices.DeleteFunc(current[i].intactBackups(), isNamed)
+	for _, m := range slices.Backward(others) { // newest first
+		if usable, err := r.verifyBackup(ctx, c, m); usable || err != nil {
+			return err
 		}
 	}
-	return nil
-}
-
-// checkNotLast returns an error if the named backup is the last intact backup of a branch that is not replaced.
-func checkNotLast(all []*Catalog, cluster, name string) error {
-	for _, b := range unreplaced(branchesOf(all)) {
-		intact := b.intactBackups()
-		if b.Cluster == cluster && len(intact) == 1 && intact[0].Name == name {
-			// The backup itself may not have been verified, so the message must not call it intact.
-			return fmt.Errorf("cannot delete backup %s, because branch %s has no other intact backup: "+
-				"take another backup first", name, b.ID)
-		}
-	}
-	return nil
+	return fmt.Errorf("cannot delete backup %s, because branch %s has no other intact backup: "+
+		"take another backup first", name, current[i].ID)
 }
 
 // hasBackup reports whether the catalog contains a manifest or a snapshot of the named backup, whether usable or not.

@@ -213,6 +213,17 @@ func TestUnreadableSnapshotIsNotAUsableBackup(t *testing.T) {
 	wantContains(t, err, "no other intact backup")
 }
 
+// Backup a can be brought back from cold storage, whereas backup b is damaged for good.
+func TestColdBackupIsNotDeletedInFavorOfADamagedBackup(t *testing.T) {
+	f := newFixture(t)
+	f = f.withColdObjects(f.addBackup("a", "", 10, 2*day).DataPath())
+	f.addBackup("b", "", 20, day)
+	f.damageSnapshot("b")
+
+	_, err := f.Delete(t.Context(), "", "a")
+	wantContains(t, err, "no other intact backup")
+}
+
 // Each case has the backups a to e, some of whose snapshots are in cold storage, and prunes with a count of 3. A
 // readable backup expires after three newer readable backups, and a cold backup after three newer backups of any kind.
 func TestPruneDoesNotCountUnreadableSnapshots(t *testing.T) {
