@@ -78,8 +78,9 @@ func (r *Reconciler) otherBudgets(ctx context.Context, c *api.RaftCluster, name 
 
 	var names []string
 	for _, b := range budgets.Items {
+		// In policy/v1, an empty selector matches all Pods, and a missing selector matches none.
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
-		selectsPod := err == nil && !selector.Empty() && selector.Matches(labels.Set(pod.Labels))
+		selectsPod := err == nil && selector.Matches(labels.Set(pod.Labels))
 		if selectsPod && !metav1.IsControlledBy(&b, c) {
 			names = append(names, b.Name)
 		}

@@ -89,25 +89,25 @@ func (c *cluster) budget(name string) *policyv1.PodDisruptionBudget {
 	}
 }
 
-// Kubernetes refuses to evict a Pod that two disruption budgets select, so the status identifies the second budget.
+// Kubernetes refuses to evict a Pod that two disruption budgets select, so the status identifies the other budgets.
 func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 	c := newCluster(t, "{replicas: 3}")
 	c.runOperator(t)
 	c.waitReady(t)
 
-	// Add the second budget, and start a rolling update, which needs evictions.
+	// Add two more budgets, and start a rolling update, which needs evictions.
 	other := c.budget("everything")
+	other.Spec.Selector = &metav1.LabelSelector{} // selects all Pods in the namespace
 	c.create(t, other)
+	c.create(t, c.budget("members"))
 	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	r := c.waitNotReady(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
 	checkContains(t, "Ready message", condition(r, api.ConditionReady).Message,
-		"delete everything, change its selector, or set spec.disruptionBudget.enabled to false")
+		"delete everything, members, change its selector, or set spec.disruptionBudget.enabled to false")
 
 	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
-	if err := c.suite.api.Delete(t.Context(), other); err != nil {
-		t.Fatal(err)
-	}
+	c.kubectl(t, "delete", "poddisruptionbudget", "everything", "members")
 
 	c.waitFor(t, "all rolled", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionReady).Status == metav1.ConditionTrue && r.Status.UpdatedReplicas == 3 &&
