@@ -163,12 +163,12 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 			return Truncate(err.Error(), maxQuote)
 		}
-		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")
+		return lastWarning(o.creationEvents(ctx, s, name))
 	}
 
 	c := slices.IndexFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == name })
 	if c >= 0 && !s.Seen.Claims[c].Bound {
-		if why := lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Claims[c].UID, ""); why != "" {
+		if why := lastWarning(listEvents(ctx, o.Live, s.Cluster.Namespace, s.Seen.Claims[c].UID)); why != "" {
 			return fmt.Sprintf("no volume for claim %s: %s", resource.ClaimName(name), why)
 		}
 		return notRunningReason(&s.pods[i])
@@ -176,23 +176,43 @@ func (o Observer) notStartedReason(ctx context.Context, s *Observation, name str
 	if why := notRunningReason(&s.pods[i]); why != "" {
 		return why
 	}
-	return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.Pods[i].UID, "")
+	return lastWarning(listEvents(ctx, o.Live, s.Cluster.Namespace, s.Seen.Pods[i].UID))
 }
 
-// lastWarning finds the newest event that is about the object with the given UID and whose message contains mentions.
-// It returns the message if that event is a warning. Otherwise the problem is solved, and it returns "".
-func lastWarning(ctx context.Context, live client.Reader, namespace, uid, mentions string) string {
+// creationEvents returns the StatefulSet's events about the named Pod.
+//
+// A Pod that the current operation starts is missing for a moment, although nothing is wrong. Earlier events are left
+// out for such a Pod. The newest of them may be a warning whose cause is long gone, because Kubernetes has dropped the
+// event about the success that followed.
+func (o Observer) creationEvents(ctx context.Context, s *Observation, pod string) []corev1.Event {
+	var since time.Time
+	if op := s.Seen.Persisted.Operation; op != nil && slices.Contains(op.StartingMembers, pod) {
+		since = op.StartTime.Time
+	}
+
+	events := listEvents(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID)
+	return slices.DeleteFunc(events, func(e corev1.Event) bool {
+		return !strings.Contains(e.Message, " Pod "+pod+" ") || eventTime(&e).Before(since)
+	})
+}
+
+// listEvents returns the events about the object with the given UID, or nil if they cannot be read.
+func listEvents(ctx context.Context, live client.Reader, namespace, uid string) []corev1.Event {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.uid": uid})
 	if err != nil {
-		return ""
+		return nil
 	}
+	return list.Items
+}
 
-	about := slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !strings.Contains(e.Message, mentions) })
-	if len(about) == 0 {
+// lastWarning returns the message of the newest event if that event is a warning. Otherwise the problem is solved, and
+// it returns "".
+func lastWarning(events []corev1.Event) string {
+	if len(events) == 0 {
 		return ""
 	}
-	last := slices.MaxFunc(about, func(a, b corev1.Event) int {
+	last := slices.MaxFunc(events, func(a, b corev1.Event) int {
 		// If a warning and a normal event have the same time, the warning counts as newer.
 		return cmp.Or(eventTime(&a).Compare(eventTime(&b)), cmp.Compare(isWarning(&a), isWarning(&b)))
 	})

@@ -216,6 +216,48 @@ func TestBlockedPodsReportKubernetesReason(t *testing.T) {
 	}
 }
 
+// Kubernetes drops events once an object has many, so the StatefulSet's newest event about a Pod can be a warning whose
+// cause is long gone. A rolling update, which makes the Pod disappear for a moment, must not bring that warning back.
+func TestWarningFromBeforeTheOperationIsIgnored(t *testing.T) {
+	warning := event(10, "Warning", "FailedCreate", "create Pod demo-0 in StatefulSet demo failed error: no claim")
+	warnedAt := warning.LastTimestamp.Time
+
+	for name, c := range map[string]struct {
+		operationStart time.Time
+		starting       []string
+		wantBlocked    int
+	}{
+		"the operation has restarted the Pod after the warning": {
+			operationStart: warnedAt.Add(time.Second),
+			starting:       []string{"demo-0"},
+		},
+		"the warning belongs to the operation": {
+			operationStart: warnedAt,
+			starting:       []string{"demo-0"},
+			wantBlocked:    1,
+		},
+		"the Pod was already missing before the operation": {
+			operationStart: warnedAt.Add(time.Second),
+			wantBlocked:    1,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := observationOf(nil, true)
+			s.Seen.Persisted.Operation = &api.Operation{
+				StartTime:       metav1.NewTime(c.operationStart),
+				StartingMembers: c.starting,
+			}
+			reader := &eventReader{byUID: map[string][]corev1.Event{"set": {warning}}}
+			dryRun := dryRunServer(t, func(client.Object) error { return nil })
+
+			Observer{Live: reader, DryRun: dryRun}.blockedPods(t.Context(), s)
+			if len(s.Seen.Blocked) != c.wantBlocked {
+				t.Errorf("Blocked = %+v, want %d Pods", s.Seen.Blocked, c.wantBlocked)
+			}
+		})
+	}
+}
+
 func TestOnlyANewPodWithoutAFailingContainerIsSettingUp(t *testing.T) {
 	const young, old = setupPatience / 2, setupPatience + time.Second
 	creating := waitingFor("ContainerCreating", "")

@@ -104,14 +104,14 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 		case state.Running != nil:
 			return ""
 		case state.Terminated != nil || last.Status.Phase == corev1.PodFailed: // the next attempt is due soon
-			return lastWarning(ctx, live, j.Namespace, string(j.UID), "")
+			return lastWarning(listEvents(ctx, live, j.Namespace, string(j.UID)))
 		case notRunningReason(last) != "":
 			return notRunningReason(last)
 		}
 		uid, since = last.UID, last.CreationTimestamp
 	}
 
-	warning := lastWarning(ctx, live, j.Namespace, string(uid), "")
+	warning := lastWarning(listEvents(ctx, live, j.Namespace, string(uid)))
 	if warning == "" && time.Since(since.Time) > maxStartDelay {
 		return fmt.Sprintf("no Pod has started within %s", maxStartDelay)
 	}
