@@ -91,6 +91,14 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 		c.warn(s, topicPlacement, degraded)
 	case api.ReasonMissingVoters:
 		c.warn(s, topicSpec, degraded)
+	case api.ReasonMemberUnhealthy:
+		// The members cannot report every problem themselves. For example, they do not know that a claim was deleted.
+		isMemberWarning := func(check status.Check) bool {
+			return check.Topic == status.TopicMembers && check.Result == status.Warning
+		}
+		if !s.Outdated && !slices.ContainsFunc(s.Checks, isMemberWarning) {
+			c.warn(s, topicSpec, degraded)
+		}
 	case api.ReasonQuorumHealthy:
 		passOnRecord(s, topicPlacement, "no problem is reported")
 	}

@@ -467,3 +467,27 @@ func TestMemberThatTheOperatorStartsOrRemovesIsNoFailure(t *testing.T) {
 		})
 	}
 }
+
+// All members are ready, so only the operator knows that a member is about to lose its data.
+func TestStatusWarnsAboutADeletedClaim(t *testing.T) {
+	const problem = "volume claim data-demo-0 is being deleted"
+	w := newFakeKube()
+	w.viewer = true
+	meta.SetStatusCondition(&w.cluster.Status.Conditions, metav1.Condition{
+		Type:    api.ConditionDegraded,
+		Status:  metav1.ConditionTrue,
+		Reason:  api.ReasonMemberUnhealthy,
+		Message: problem,
+	})
+
+	s := w.open(t).Inspect(t.Context(), nil)
+
+	var text strings.Builder
+	s.Write(&text)
+	if !strings.Contains(text.String(), problem) {
+		t.Errorf("status output:\n%s\nwant it to contain %q", &text, problem)
+	}
+	if got := status.Exit(s); !errors.Is(got, status.ExitWarning) {
+		t.Errorf("Exit = %v, want %v", got, status.ExitWarning)
+	}
+}

@@ -175,6 +175,12 @@ func repliesToLeader(leader *admin.Status, id string) bool {
 	return id == leader.MemberID || p.Active
 }
 
+// awaitsFirstReply reports whether the leader is still probing where the member's log ends, as after its election.
+func awaitsFirstReply(leader *admin.Status, id string) bool {
+	p, _ := leader.ProgressOf(id)
+	return p.Mode == "probe" && p.Match == 0
+}
+
 // obstacleTo returns the reason why the leader cannot connect to the member, or "" if none is known. leader may be nil.
 func obstacleTo(leader *admin.Status, id string) string {
 	if leader == nil {
@@ -418,6 +424,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case m.Role == RoleLearner:
 		return "it is a learner, and does not vote yet"
+	case m.Ready && awaitsFirstReply(leader, m.ID):
+		return "" // it completes linearizable reads, so it has caught up, although a new leader does not know that yet
 	case !repliesToLeader(leader, m.ID):
 		return "the leader gets no replies from it"
 	case !leader.KeepsUp(m.ID):

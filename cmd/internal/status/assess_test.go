@@ -95,6 +95,26 @@ func runAssessCases(t *testing.T, cases map[string]assessCase) {
 	}
 }
 
+// Right after a leadership transfer, the new leader has no reply from some followers, so their Match is 0.
+func TestAssessFollowersOfANewLeader(t *testing.T) {
+	runAssessCases(t, map[string]assessCase{
+		"a follower that completes reads has caught up": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Progress[1] = admin.Progress{ID: "c", Active: true, Mode: "probe"}
+			},
+			wantText: "Available",
+		},
+		"a follower that completes no reads has not": {
+			change: func(c *Cluster, leader *admin.Status) {
+				leader.Progress[1] = admin.Progress{ID: "c", Active: true, Mode: "probe"}
+				c.Members[2].Report.Quorate = false
+			},
+			wantText: "c: it has not caught up",
+			wantExit: ExitWarning,
+		},
+	})
+}
+
 func TestAssessQuorum(t *testing.T) {
 	runAssessCases(t, map[string]assessCase{
 		"three healthy voters": {
