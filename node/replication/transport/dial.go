@@ -187,6 +187,9 @@ func (s *peerSearch) recordFailure(address string, answer hello, err error) {
 	if !otherMemberAnswered {
 		s.errs = append(s.errs, err)
 		s.obstacle = max(s.obstacle, obstacleOf(err))
+		if answer.isUnjoined() {
+			s.obstacle = ObstacleNotJoined
+		}
 		return
 	}
 

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"raftsman.dev/node/raft"
 )
 
 // An inbound connection from a peer ends the dial backoff, so that a restarted member does not have to wait for its
@@ -95,5 +97,20 @@ func TestStatusReportsObstacle(t *testing.T) {
 		if got := p.status().Obstacle; got != c.want {
 			t.Errorf("%s: the obstacle is %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// A new member refuses the leader until a quorum confirms that it was added. That is part of every scale-out, and must
+// not be reported as a problem with TLS.
+func TestMemberThatHasNotJoinedYetIsNoHandshakeFailure(t *testing.T) {
+	a := start(t, Identity{Member: 1, Cluster: 9, Incarnation: 1, Name: "a"}, nil)
+	b := start(t, Identity{Member: 2, Incarnation: 1, Name: "b"}, nil)
+	b.join = func(raft.ClusterID) error { return errors.New("not confirmed") }
+
+	a.setLastAddress(2, b.address, true)
+	_, _, err := a.dialPeer(t.Context(), kindMessages, 2)
+	failure, _ := errors.AsType[dialError](err)
+	if failure.obstacle != ObstacleNotJoined {
+		t.Errorf("obstacle = %q, want %q; error: %v", failure.obstacle, ObstacleNotJoined, err)
 	}
 }

@@ -82,6 +82,9 @@ type hello struct {
 	unknownAddress string
 }
 
+// isUnjoined reports whether h is an answer that refuses the dialer because the answering member has no cluster yet.
+func (h *hello) isUnjoined() bool { return h.refusal == refusedCluster && h.Cluster == 0 }
+
 // helloHeader is the fixed-size start of a hello on the wire. The three strings and a checksum follow it.
 type helloHeader struct {
 	Magic            [len(handshakeMagic)]byte
@@ -216,6 +219,9 @@ func checkAnswer(answer hello, self Identity, supported version.Range, intended 
 	switch answer.refusal {
 	case refusedCluster:
 		problem = fmt.Sprintf("at this address belongs to cluster %v, not %v", answer.Cluster, self.Cluster)
+		if answer.isUnjoined() {
+			problem = "has not joined a cluster yet"
+		}
 	case refusedVersion:
 		problem = fmt.Sprintf("member %v (%s) ", answer.Member, answer.Name)
 		return fmt.Errorf("%w: %w", ErrHandshake, VersionError(problem+describeVersions(supported, answer.versions)))

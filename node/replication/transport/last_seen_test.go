@@ -251,8 +251,8 @@ func TestJoinWithMixedVersions(t *testing.T) {
 			if willing && err != nil {
 				t.Errorf("%s: connect to a member that joins: error = %v, want nil", name, err)
 			}
-			if !willing && (err == nil || !strings.Contains(err.Error(), "belongs to cluster")) {
-				t.Errorf("%s: connect to a member that declines: error = %v, want \"belongs to cluster\"", name, err)
+			if !willing && (err == nil || !strings.Contains(err.Error(), "has not joined")) {
+				t.Errorf("%s: connect to a member that declines: error = %v, want \"has not joined\"", name, err)
 			}
 			if len(joined) != 1 {
 				t.Errorf("%s: Join was called %d times, want once", name, len(joined))

@@ -21,6 +21,7 @@ const (
 	ObstacleUnknownName // DNS works; in Kubernetes, a Pod that is not running has no DNS record
 	ObstacleDNS
 	ObstacleHandshake
+	ObstacleNotJoined   // normal for a moment after the peer was added; see joinCluster
 	ObstacleOtherMember // see Occupant
 	ObstacleEmptyMember
 )
@@ -33,6 +34,7 @@ func (o Obstacle) String() string {
 		ObstacleUnknownName: "name not found in DNS: not running, or a wrong name",
 		ObstacleDNS:         "DNS lookups fail",
 		ObstacleHandshake:   "the TLS or peer handshake fails: see the log",
+		ObstacleNotJoined:   "it is waiting for a quorum to confirm that it was added",
 		ObstacleOtherMember: "a member with other data answers at its address",
 		ObstacleEmptyMember: "an empty member with another ID answers at its address",
 	}[o]
