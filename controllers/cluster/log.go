@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"github.com/go-logr/logr"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
@@ -17,6 +20,32 @@ func withStep(log logr.Logger, step plan.Step) logr.Logger {
 		log = log.WithValues("member", member)
 	}
 	return log.WithValues("reason", step.Reason, "detail", step.Message)
+}
+
+// logConditionChanges logs when the cluster becomes ready, and when a failure begins or ends. The operator only waits
+// during many failures, so its actions alone would not show them.
+func logConditionChanges(log logr.Logger, before, after []metav1.Condition) {
+	for _, c := range []struct{ condition, becameTrue, ended string }{
+		{api.ConditionReady, "the cluster is ready", ""}, // every operation ends Ready, and logs its own actions
+		{api.ConditionAvailable, "the cluster is available", "the cluster is no longer known to be available"},
+		{api.ConditionDegraded, "the cluster is degraded", "the cluster is no longer known to be degraded"},
+		{api.ConditionStalled, "the cluster is stalled", "the cluster is no longer stalled"},
+	} {
+		isTrue := meta.IsStatusConditionTrue(after, c.condition)
+		message := c.ended
+		if isTrue {
+			message = c.becameTrue
+		}
+		if isTrue == meta.IsStatusConditionTrue(before, c.condition) || message == "" {
+			continue
+		}
+
+		var fields []any
+		if now := meta.FindStatusCondition(after, c.condition); now != nil {
+			fields = []any{"conditionReason", now.Reason, "conditionMessage", now.Message}
+		}
+		log.Info(message, fields...)
+	}
 }
 
 // describeAction returns the log message for an action that has succeeded, and the fields that only this kind of action

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/go-logr/logr/funcr"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -33,5 +35,31 @@ func TestLogNamesBothMembersOfAReplacement(t *testing.T) {
 		`"promoted":["db-1"],"promotedIDs":["b1"],"removed":["db-1"],"removedIDs":["a1"]}`
 	if got != want {
 		t.Errorf("log line:\n got %s\nwant %s", got, want)
+	}
+}
+
+func TestLogShowsWhenAFailureBeginsAndEnds(t *testing.T) {
+	healthy := []metav1.Condition{
+		{Type: api.ConditionReady, Status: metav1.ConditionTrue, Reason: "Fine", Message: "done"},
+		{Type: api.ConditionDegraded, Status: metav1.ConditionFalse, Reason: "Fine", Message: "all up"},
+	}
+	degraded := []metav1.Condition{
+		{Type: api.ConditionReady, Status: metav1.ConditionFalse},
+		{Type: api.ConditionDegraded, Status: metav1.ConditionTrue, Reason: "Down", Message: "db-1"},
+	}
+
+	var got []string
+	log := funcr.New(func(_, line string) { got = append(got, line) }, funcr.Options{LogInfoLevel: new("")})
+	logConditionChanges(log, healthy, degraded)
+	logConditionChanges(log, degraded, degraded)
+	logConditionChanges(log, degraded, healthy)
+
+	want := []string{
+		`"msg"="the cluster is degraded" "conditionReason"="Down" "conditionMessage"="db-1"`,
+		`"msg"="the cluster is ready" "conditionReason"="Fine" "conditionMessage"="done"`,
+		`"msg"="the cluster is no longer known to be degraded" "conditionReason"="Fine" "conditionMessage"="all up"`,
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("log lines:\n got %q\nwant %q", got, want)
 	}
 }

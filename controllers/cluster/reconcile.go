@@ -121,7 +121,7 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 		if stepErr != nil {
 			return r.retry(ctx, stepErr)
 		}
-		r.recordStatusChanges(observed.Cluster, before, step)
+		r.recordStatusChanges(ctx, observed.Cluster, before, step)
 		return ctrl.Result{RequeueAfter: r.nextReconcile(step)}, nil
 	}
 

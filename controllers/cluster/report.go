@@ -73,14 +73,17 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	}
 	s.Cluster.ResourceVersion, s.Cluster.Status = written.ResourceVersion, written.Status
 
-	r.recordStatusChanges(s.Cluster, before, step)
+	r.recordStatusChanges(ctx, s.Cluster, before, step)
 	return nil
 }
 
-// recordStatusChanges records the events for the differences between before and the status of c. Call it after every
-// status write, because the next reconcile no longer sees the change. Do not call it before the write, because after a
-// conflict the same change would be recorded twice.
-func (r *Reconciler) recordStatusChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+// recordStatusChanges logs the differences between before and the status of c, and records their events. Call it after
+// every status write, because the next reconcile no longer sees the change. Do not call it before the write, because
+// after a conflict the same change would be recorded twice.
+func (r *Reconciler) recordStatusChanges(
+	ctx context.Context, c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step,
+) {
+	logConditionChanges(logr.FromContextOrDiscard(ctx), before.Conditions, c.Status.Conditions)
 	r.recordOperationChange(c, before, step)
 	r.recordQuorumChange(c, before, step)
 	r.recordArchiveFailure(c, before, step)
