@@ -15,7 +15,7 @@ import (
 // after last that is not after now, or the zero time if there is none. next is the first scheduled time after now.
 //
 // For example, with an hourly schedule, last at 09:00 and now at 12:30, due is 12:00 and next is 13:00. The missed runs
-// at 10:00 and 11:00 are skipped.
+// at 10:00 and 11:00 are skipped. If last is more than a minute in the future, a run is due now.
 func runs(spec api.RaftBackupScheduleSpec, last, now time.Time) (due, next time.Time, err error) {
 	schedule, err := parseSchedule(spec)
 	if err != nil {

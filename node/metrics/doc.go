@@ -12,7 +12,7 @@
 //
 //  1. If the value does not exist yet, add an atomic counter or a histogram to the package in which the event happens,
 //     like the type counters in node/replication/runner. Check the other callers of the function in which you count:
-//     probes and the member's own start use many paths of client requests.
+//     health probes and the member's startup call many of the same functions as client requests.
 //  2. Declare it in that package's RegisterMetrics. If etcd has the metric, use etcd's name, labels and unit. Otherwise
 //     the name of a counter ends in _total.
 //  3. Test it in node/integration, as below. TestReadMetric is such a test, and TestPagesWithoutQuorum loses a quorum.

@@ -468,7 +468,7 @@ func (c *Core) sendAfterPersist(to MemberID, b Body) {
 const maxRecordedIncarnations = 2 * maxMembers
 
 // RecordIncarnation records another member's incarnation, as seen on a new connection or in a message. A restarted
-// member may have lost entries that it had acknowledged, so a leader probes its log again. The commit index does not
+// member may have found acknowledged entries damaged, so a leader probes its log again. The commit index does not
 // change.
 //
 // RecordIncarnation also accepts a lower incarnation than the recorded one. Callers must pass a lower one only if it

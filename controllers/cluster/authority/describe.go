@@ -22,12 +22,12 @@ import (
 const maxPlainTextClients = 32
 
 // Describe summarizes the stored TLS state s for the planner and for the RaftCluster's status. s may be nil. Warnings
-// accumulate in the result. Pending explains a change that has not taken effect yet. It holds only one message, so a
-// later check overwrites the message of an earlier check.
+// accumulate in the result. Pending explains a change that has not taken effect yet. Any message in Pending keeps the
+// cluster from being Ready, so a later check may overwrite it: the earlier message returns when the later one ends.
 //
 // A change reaches the members in stages. The operator stores it in s and writes it to the members' Secret, and each
 // member later reports that it has loaded the new files. The client TLS mode therefore has three values: wanted by the
-// spec, published in the Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
+// spec, written to the members' Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
 func Describe(s *State, in Input) plan.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
 	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
@@ -84,7 +84,8 @@ func warnAboutUserCAs(t *plan.TLS, now time.Time, secrets ...userSecret) {
 }
 
 // reportSecretErrors adds the errors from reading user-provided Secrets to t, and skips nil errors. An invalid Secret
-// rejects the spec. A Secret that the API server failed to return may be valid, so it only causes a warning.
+// rejects the spec. A Secret that the API server failed to return may be valid, so it only causes a warning. It is also
+// pending, because its content may not be in effect.
 func reportSecretErrors(t *plan.TLS, errs ...error) {
 	for _, err := range errs {
 		switch {
@@ -119,7 +120,7 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	}
 
 	earliest := expiry(slices.Collect(maps.Values(inUse))...)
-	currentFiles := pki.Digest(s.Directory())
+	currentFiles := pki.Digest(s.Directory()) // the files that the members' Secret should have
 	for _, p := range in.Seen.Pods {
 		if p.Report == nil || p.Report.TLS == nil || Uses(p, currentFiles) {
 			continue // the member's files are unknown, or up to date

@@ -9,11 +9,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A desired field that the operator does not own counts as an edit only if the spec has not changed since the operator
-// applied it.
+// The operator may find that it does not own a field that it wants to set. If the spec is unchanged, another client
+// must have edited the object, and the operator reports that edit. If the spec has changed, the field may be new.
 func TestNewSpecIsNotAnEdit(t *testing.T) {
-	// The Service has no managedFields, so the operator owns none of its fields. The checksum identifies the spec from
-	// which it was applied: "applied" is the same spec, and "new" is a changed one.
+	// The Service has no managedFields, so the operator does not own its only field, the checksum annotation. The
+	// checksum also identifies the spec: "applied" is the spec that was last applied, and "new" is a changed spec.
 	have := &corev1.Service{}
 	have.Annotations = map[string]string{api.AnnotationChecksum: "applied"}
 

@@ -17,18 +17,24 @@ import (
 // This file opens a log and repairs it after a crash or after disk corruption. A replay (replay.go) first reads the log
 // and decides what is wrong with it. The code here then makes the necessary changes on disk.
 //
-// The log consists of files called segments, each ended by a marker called the "next record". A segment holds numbered
-// "writes", which are groups of records that were synced together. The first record of a write is its "head". The head
-// states which earlier write was durable, which makes that write "proven". It also holds a "summary" of the previous
-// write: the index, term and checksum of each entry. Take a log with the writes 6, 7 and 8:
+// These terms describe the layout of the log:
+//
+//	segment       one file of the log
+//	next record   the marker that ends a segment
+//	write         a numbered group of records that were synced together
+//	head          the first record of a write
+//	summary       the index, term and checksum of each entry of a write, which the next write's head repeats
+//	proven        a write is proven if a later head states that it was durable
+//	seal          to append a head without other records, so that the last write is proven too
+//
+// They let Open tell a crash from corruption. Take a log with the writes 6, 7 and 8:
 //
 //	unreadable              conclusion                                 Open
 //	part of 8               8 is unproven: a crash has "torn" it       drops write 8
 //	an entry of 7           8 has its summary: the entry is "lost"     returns it as lost; a peer can repair it
 //	the entry and summary   the entry is "unknown"                     fails, unless the store has the entry
 //
-// The "store" is the state machine. Options.Covered is its position, which is the last entry that it has made durable.
-// To "seal" the log is to append a head without other records, so that the last write is proven too.
+// The store is the state machine. Its position (Options.Covered) is the last entry that it has made durable.
 
 // Open reads the log, truncates a torn write at its end, and returns the log's content. The caller must set
 // Restored.Applied. An entry whose content is damaged, but whose index, term and checksum are known, is returned as a
@@ -152,14 +158,15 @@ func (r *replay) checkStart() (startRepair, error) {
 	covered := r.l.opts.Covered.Position.Index
 	start := r.start.Position.Index
 
-	// Nothing needs repair if the log start and all later entries are known, and no entry that the store has is lost.
+	// Nothing needs repair if the membership at the log start and all later entries are known, and no entry that the
+	// store has is lost.
 	complete := !r.membershipUnknown && r.firstKnown() <= start+1
 	if complete && !r.lostUpTo(covered) {
 		return keepStart, nil
 	}
 
-	// Otherwise the store must stand in for the damaged entries. That requires that no unknown entry lies after the
-	// store's position, and that this position is not before the log start, which never moves backward.
+	// Otherwise the store must stand in for the damaged entries. It cannot if an unknown entry lies after the
+	// store's position, or if that position is before the log start, which never moves backward.
 	if covered+1 < r.firstKnown() || covered < start {
 		return keepStart, r.unknownErr
 	}
@@ -216,7 +223,7 @@ func (r *replay) lostUpTo(index raft.Index) bool {
 // prepareWriting clears everything after the end of the log, and transfers the replay's state to the Log.
 func (r *replay) prepareWriting() error {
 	l := r.l
-	// The replay has stopped at the end of the log, which is r.offset in the segment r.seg, or r.numbers[r.i].
+	// The replay has stopped at the end of the log, at r.offset in the segment r.seg, whose number is r.numbers[r.i].
 	if err := l.removeSegments(r.numbers[r.i+1:]); err != nil {
 		return err
 	}
@@ -290,8 +297,8 @@ func (r *replay) rewriteUnproven() error {
 // mustKeepTornWrite reports whether the torn write at the end of the log must not be cleared yet. r.tornHead is set if
 // the head of that write holds the only summary of a damaged write (see writeFirst).
 //
-// If an interrupted Open has already created the next segment, the log ends in that segment instead. Clearing it
-// destroys no needed summary, so the result is false.
+// If an interrupted Open has already created the next segment, the log ends in that new segment. Clearing the end of
+// the log then leaves the torn head in the previous segment untouched, so the result is false.
 func (r *replay) mustKeepTornWrite() bool {
 	return r.tornHead != nil && r.tornHead.seg.number == r.seg.number
 }

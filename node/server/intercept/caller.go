@@ -76,7 +76,7 @@ func TokenOf(ctx context.Context) (string, bool) {
 }
 
 // certificateUser returns the user name in the connection's verified client certificate, or "". For a call through the
-// JSON gateway, it uses the HTTP client's connection.
+// JSON gateway, the context describes the HTTP client's connection.
 func certificateUser(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {

@@ -22,7 +22,7 @@ const (
 // Pebble deducts all memtables from its cache size. Under heavy writes, nothing would be left of a small cache, and
 // every lookup would have to read the table indexes and filters again. A permanently larger cache, however, would fill
 // up on an idle member too. The cache is therefore created with the larger size, and the extra part is blocked with
-// Cache.Reserve except while memtables are being flushed.
+// Cache.Reserve except for a short time after each memtable flush begins.
 type blockCache struct {
 	*pebble.Cache
 	spareBytes int
