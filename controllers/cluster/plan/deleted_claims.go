@@ -1,9 +1,6 @@
 package plan
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 // Kubernetes keeps a deleted claim, with its data, until the Pod that uses it is deleted. The data thus survives any
 // number of container restarts, and a user who has deleted claims by accident has not lost anything yet. The rules
@@ -39,43 +36,25 @@ func (o Observation) deletionLosesNeededData(p Pod) bool {
 	return !keepsQuorum(leader, voters, voters, o.membersBeingDeleted())
 }
 
-// lossIfAllPodsStop returns a warning if stopping all Pods would delete a member's data and leave too few voters with
-// their data for a quorum. Otherwise it returns "". For example, with three voters:
-//
-//	claim of db-0     claim of db-1   claim of db-2   result
-//	being deleted     intact          intact          "": two voters keep their data
-//	being deleted     being deleted   intact          a warning
-//	replaced, empty   being deleted   intact          a warning
-//	replaced, empty   gone            intact          "": stopping the Pods makes nothing worse
+// lossIfAllPodsStop returns a warning if stopping all Pods would destroy data that the quorum needs, and "" otherwise.
+// Only voters that are known to work count. A silent member's claim may be intact, but its node may never return.
 func (o Observation) lossIfAllPodsStop() string {
-	p, found := find(o.Pods, o.losesDataWhenDeleted)
+	p, found := find(o.Pods, o.deletionLosesNeededData)
 	if !found {
 		return ""
 	}
-
-	// If no member answers, assume that every Pod runs a voter.
-	m := o.Membership()
-	voters := int(o.StatefulSet.Replicas)
-	if m != nil {
-		voters = len(m.Voters())
-	}
-
-	var kept int32
-	for _, c := range o.Claims {
-		user, hasPod := o.pod(c.Pod)
-		belongsToVoter := hasPod && c.MemberID != ""
-		if m != nil {
-			belongsToVoter = slices.Contains(m.Voters(), c.MemberID)
-		}
-		wasWiped := user.Report != nil && user.Report.MemberID != c.MemberID
-		if belongsToVoter && !c.Terminating && !wasWiped {
-			kept++
-		}
-	}
-
-	if kept >= quorum(voters) {
-		return ""
-	}
-	return o.claimDeletion(p.Name) + "; to keep that data, wait with 3 or more replicas until the member is " +
+	return o.claimDeletion(p.Name) + "; to keep that data, wait with 3 or more working replicas until the member is " +
 		"replaced, or to discard it, delete the Pod"
+}
+
+// describeDeletedClaim returns a warning about the first desired member whose claim is being deleted, or "" if there is
+// none. Hibernation keeps the claims, so it counts the members that still run.
+func describeDeletedClaim(want Spec, seen Observation) string {
+	for _, p := range seen.Pods {
+		isKept := want.isDesired(p.Name) || want.Replicas == 0
+		if seen.losesDataWhenDeleted(p) && isKept && !want.Deleting {
+			return seen.claimDeletion(p.Name)
+		}
+	}
+	return ""
 }

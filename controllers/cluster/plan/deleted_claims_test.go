@@ -4,6 +4,11 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Kubernetes keeps a deleted PersistentVolumeClaim, and its data, for as long as a Pod uses it. Deleting that Pod thus
@@ -72,6 +77,22 @@ var deletedClaimCases = map[string]struct {
 		replicas: 3,
 		change:   func(w *world) { w.deleteClaims(0, 1) },
 	},
+	"one of three claims, while another member is down": {
+		replicas: 3,
+		change: func(w *world) {
+			w.pods[1].running = false
+			w.deleteClaims(0)
+		},
+	},
+	"one of five claims, while it is unknown whether the other members work": {
+		replicas: 5,
+		change: func(w *world) {
+			w.deleteClaims(4)
+			for n := range 5 {
+				w.unreachable[n] = true
+			}
+		},
+	},
 	"the last claim with data": {
 		replicas: 3,
 		change: func(w *world) {
@@ -139,15 +160,27 @@ func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 	}
 }
 
-func TestHibernationCountsTheClaimsIfNoMemberAnswers(t *testing.T) {
-	w := newWorldWithMembers(t, 5)
-	w.deleteClaims(4)
-	for n := range 5 {
-		w.unreachable[n] = true
-	}
-	w.want.Replicas = 0
+// The user must learn of a deleted claim in every situation in which deleting its Pod is tempting.
+func TestDegradedAlwaysMentionsADeletedClaim(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"all members work":   func(*world) {},
+		"a follower is down": func(w *world) { w.pods[1].running = false },
+		"the leader is down": func(w *world) { w.togglePower(2) },
+		"hibernation is refused": func(w *world) {
+			w.deleteClaims(1)
+			w.want.Replicas = 0
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithMembers(t, 3)
+			w.deleteClaims(0)
+			change(w)
 
-	if step := w.next(w.observe()); !step.Acts() {
-		t.Errorf("step = %s, want hibernation to start, because four of five claims are intact", step)
+			status := checkDegraded(t, w.observe(), w, metav1.ConditionTrue)
+			got := meta.FindStatusCondition(status.Conditions, api.ConditionDegraded).Message
+			if want := "data-db-0 is being deleted"; !strings.Contains(got, want) {
+				t.Errorf("Degraded says %q, want it to contain %q", got, want)
+			}
+		})
 	}
 }

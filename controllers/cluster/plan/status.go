@@ -82,7 +82,7 @@ func countMembers(status *api.RaftClusterStatus, seen Observation) {
 	}
 
 	counts := seen.counts()
-	status.UpdatedReplicas = counts.UpdatedPods
+	status.UpdatedReplicas = seen.updatedPods()
 	status.VotingMembers = counts.Voters
 	status.Learners = counts.Learners
 
@@ -348,7 +348,7 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 //
 //  1. An alarm is active.
 //  2. A store is damaged.
-//  3. Voters have failed or are missing.
+//  3. Voters have failed or are missing, or their claims are being deleted.
 //  4. Disk space is low.
 //  5. Too many voters are on one node or in one zone.
 //
@@ -358,22 +358,26 @@ func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
 	degraded, reason, message = degradation(want, seen, expectedAbsences(want, seen, step))
-	_, hasLeader := seen.Leader()
-	noKnownFailure := !degraded && hasLeader && !want.Deleting && want.Replicas > 0
-	short := describeShortage(want, listed, seen)
-	switch {
-	case short != "" && degraded:
-		message += "; " + short
-	case short != "":
-		degraded = true
-		reason = api.ReasonLowDiskSpace
-		message = short
-	case noKnownFailure: // bad placement is long-lasting, so it must not hide a new problem
-		if crowded, where := describeConcentration(seen, seen.Membership().Voters()); crowded != "" {
+
+	// add puts a less urgent problem, if there is one, after the problems found so far.
+	add := func(itsReason, problem string) {
+		switch {
+		case problem == "":
+		case degraded:
+			message += "; " + problem
+		default:
 			degraded = true
-			reason = crowded
-			message = where
+			reason = itsReason
+			message = problem
 		}
+	}
+	add(api.ReasonMemberUnhealthy, describeDeletedClaim(want, seen))
+	add(api.ReasonLowDiskSpace, describeShortage(want, listed, seen))
+
+	// Bad placement is long-lasting, so it must not hide a new problem.
+	_, hasLeader := seen.Leader()
+	if !degraded && hasLeader && !want.Deleting && want.Replicas > 0 {
+		add(describeConcentration(seen, seen.Membership().Voters()))
 	}
 
 	// override puts a more urgent problem, if there is one, in front of the problems found so far.
@@ -440,12 +444,6 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	}
 	if len(established)+len(starting) < int(want.Replicas) {
 		return true, api.ReasonMissingVoters, fmt.Sprintf("%d of %d members are voters", len(voters), want.Replicas)
-	}
-
-	for n := range want.Replicas {
-		if why := seen.claimDeletion(want.Pod(n)); why != "" {
-			return true, api.ReasonMemberUnhealthy, why
-		}
 	}
 
 	// All established voters keep up with the leader. However, a voter's health is known only from its own report.
