@@ -641,7 +641,7 @@ type Operation struct {
 	StartingMembers []string `json:"startingMembers,omitempty"`
 	// StartTime is when the operation began.
 	StartTime metav1.Time `json:"startTime"`
-	// LastProgressTime is when the number of updated Pods, voters or learners last changed during the operation.
+	// LastProgressTime is when the number of outdated Pods, voters or learners last changed during the operation.
 	// spec.progressDeadline counts from this time.
 	// +optional
 	LastProgressTime metav1.Time `json:"lastProgressTime,omitempty"`

@@ -9259,7 +9259,7 @@ spec:
                 properties:
                   lastProgressTime:
                     description: |-
-                      LastProgressTime is when the number of updated Pods, voters or learners last changed during the operation.
+                      LastProgressTime is when the number of outdated Pods, voters or learners last changed during the operation.
                       spec.progressDeadline counts from this time.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$

@@ -69,6 +69,9 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		case exists:
 			why = notRunningReason(&s.pods[i])
 		}
+		if why == "" && exists {
+			why = unscheduledReason(&s.pods[i], time.Now())
+		}
 		if why == "" {
 			continue
 		}
@@ -98,6 +101,16 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 //	FailedAttachVolume   Multi-Attach error for volume ...                  the previous node is detaching it
 //	FailedMount          failed to sync secret cache                        the kubelet waits for only one second
 const setupPatience = time.Minute
+
+// unscheduledReason reports a Pod that has no node after setupPatience, and returns "" for any other Pod. Kubernetes
+// records no warning if the Pod's scheduler or the provisioner of its volume is not installed.
+func unscheduledReason(p *corev1.Pod, now time.Time) string {
+	if p.Spec.NodeName != "" || p.DeletionTimestamp != nil || now.Sub(p.CreationTimestamp.Time) < setupPatience {
+		return ""
+	}
+	return fmt.Sprintf("it has not been assigned to a node: check that its scheduler and its volume provisioner are "+
+		"running, see: kubectl describe -n %s pod/%s pvc/%s", p.Namespace, p.Name, resource.ClaimName(p.Name))
+}
 
 // isSettingUp reports whether p is younger than setupPatience, and has not got as far as a failing container. A wrong
 // image or a crash is thus reported at once.

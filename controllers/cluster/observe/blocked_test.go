@@ -43,6 +43,7 @@ func event(second int, kind, reason, message string) corev1.Event {
 
 func podWith(name string, change func(*corev1.PodStatus)) corev1.Pod {
 	p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name, UID: types.UID("uid-" + name)}}
+	p.Spec.NodeName = "node-1"
 	change(&p.Status)
 	return p
 }
@@ -60,7 +61,6 @@ func terminatingPod(since time.Duration, finalizers ...string) corev1.Pod {
 	p := podWith("demo-0", func(*corev1.PodStatus) {})
 	p.DeletionTimestamp = &metav1.Time{Time: time.Now().Add(-since)}
 	p.Finalizers = finalizers
-	p.Spec.NodeName = "node-1"
 	return p
 }
 
@@ -294,6 +294,21 @@ func TestOnlyANewPodWithoutAFailingContainerIsSettingUp(t *testing.T) {
 				t.Errorf("SettingUp = %t, want %t", got, c.want)
 			}
 		})
+	}
+}
+
+// Kubernetes records no warning if no scheduler or no provisioner feels responsible for a Pod.
+func TestPodThatGetsNoNodeIsBlockedWithoutAWarning(t *testing.T) {
+	for age, wantBlocked := range map[time.Duration]int{setupPatience / 2: 0, setupPatience + time.Second: 1} {
+		p := podWith("demo-0", func(*corev1.PodStatus) {})
+		p.CreationTimestamp = metav1.NewTime(time.Now().Add(-age))
+		p.Spec.NodeName = ""
+
+		s := observationOf([]corev1.Pod{p}, false)
+		Observer{Live: &eventReader{}}.blockedPods(t.Context(), s)
+		if len(s.Seen.Blocked) != wantBlocked {
+			t.Errorf("after %s: Blocked = %+v, want %d Pods", age, s.Seen.Blocked, wantBlocked)
+		}
 	}
 }
 

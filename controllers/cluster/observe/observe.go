@@ -186,9 +186,9 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		Recovery:           c.Status.Recovery,
 		AbandonedClusters:  c.Status.AbandonedClusterIDs,
 		Counts: plan.Counts{
-			UpdatedPods: c.Status.UpdatedReplicas,
-			Voters:      c.Status.VotingMembers,
-			Learners:    c.Status.Learners,
+			OutdatedPods: c.Status.Replicas - c.Status.UpdatedReplicas,
+			Voters:       c.Status.VotingMembers,
+			Learners:     c.Status.Learners,
 		},
 	}
 }

@@ -473,11 +473,14 @@ func (o Observation) Membership() *Membership { return (*Membership)(o.observedM
 func (o Observation) Available() bool { return o.verdict().Quorum == admin.QuorumPresent }
 
 // Counts are the numbers in the status that change when an operation makes progress.
-type Counts struct{ UpdatedPods, Voters, Learners int32 }
+//
+// It counts the outdated Pods instead of the updated Pods. Otherwise, an updated Pod that fails and is recreated again
+// and again would look like progress.
+type Counts struct{ OutdatedPods, Voters, Learners int32 }
 
 // counts returns the current Counts. Voters is 0 if no member reports a membership.
 func (o Observation) counts() Counts {
-	c := Counts{UpdatedPods: o.updatedPods()}
+	c := Counts{OutdatedPods: int32(len(o.Pods)) - o.updatedPods()}
 	if m := o.Membership(); m != nil {
 		c.Voters = int32(len(m.Voters()))
 		c.Learners = int32(len(m.Learners()))

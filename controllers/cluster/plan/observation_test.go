@@ -71,11 +71,11 @@ func TestProgressCountsOnlyRealChanges(t *testing.T) {
 		report *admin.Status
 		want   bool
 	}{
-		{"nothing has changed", Counts{UpdatedPods: 1, Voters: 1}, report, false},
-		{"a Pod was updated", Counts{Voters: 1}, report, true},
-		{"a learner was removed", Counts{UpdatedPods: 1, Voters: 1, Learners: 1}, report, true},
-		{"the member stops answering", Counts{UpdatedPods: 1, Voters: 1}, nil, false},
-		{"the member answers again", Counts{UpdatedPods: 1}, report, false},
+		{"nothing has changed", Counts{Voters: 1}, report, false},
+		{"a Pod was updated", Counts{OutdatedPods: 1, Voters: 1}, report, true},
+		{"a learner was removed", Counts{Voters: 1, Learners: 1}, report, true},
+		{"the member stops answering", Counts{Voters: 1}, nil, false},
+		{"the member answers again", Counts{}, report, false},
 	} {
 		seen := Observation{
 			Persisted:   PersistedState{ClusterID: "c", Initialized: true, Counts: r.before},

@@ -23,11 +23,13 @@ import (
 // Invariants:
 //   - The list affects only the status. The rules never read it, so it cannot make a disruption unsafe.
 //   - A member that was already unhealthy is never added, so an operation does not hide an earlier failure.
+//   - A member whose start has failed is removed, and counts as failed until it serves. Its Pod may be recreated, and
+//     would otherwise look like a normal start each time.
 //   - Once the cluster is stalled, for example after the progress deadline, the list is emptied. A member that
 //     is still absent then counts as failed, also during the next operation.
 
-// startingMembers returns the new value of status.operation.startingMembers: the desired members that were listed
-// before or that the step starts, except those that have finished starting.
+// startingMembers returns the new value of status.operation.startingMembers: the members that were listed before or
+// that the step starts, except those that have finished starting or have failed.
 func startingMembers(want Spec, seen Observation, step Step) []string {
 	if step.Stalled != "" {
 		return nil
@@ -41,22 +43,33 @@ func startingMembers(want Spec, seen Observation, step Step) []string {
 	for n := range want.Replicas {
 		name := want.Pod(n)
 		isNew := !seen.Persisted.Initialized || seen.isYetToBeAdded(want, name)
-		if !isNew && !slices.Contains(listed, name) && !step.starts(seen, name) {
-			continue
+		isListed := isNew || slices.Contains(listed, name) || step.starts(seen, name)
+		if isListed && seen.isStillStarting(name, step.Operation) {
+			names = append(names, name)
 		}
+	}
 
-		// Normally a member stays in the list until it serves. However, it is listed before its eviction, which may be
-		// refused for a long time. If the old Pod fails in the meantime, the operation is not the cause.
-		stays := !seen.isServingVoter(name)
-		p, exists := seen.pod(name)
-		if step.Operation == api.OperationRollingUpdate && exists && seen.outdated(p) && !p.Terminating {
-			stays = seen.isServingVoter(name)
-		}
-		if stays {
+	// A scale-in may begin while a member is starting. That member remains a voter until it is removed.
+	m := seen.Membership()
+	for _, name := range listed {
+		isLeaving := !want.isDesired(name) && m != nil && m.hasVoterNamed(name)
+		if isLeaving && seen.isStillStarting(name, step.Operation) {
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// isStillStarting reports whether a starting member stays in the list during the given operation.
+func (o Observation) isStillStarting(name string, op api.OperationType) bool {
+	// A member is listed before its eviction, which may be refused for a long time. If the old Pod fails in the
+	// meantime, the operation is not the cause.
+	p, exists := o.pod(name)
+	awaitsEviction := exists && o.outdated(p) && p.HasBeenReady && !p.Terminating
+	if op == api.OperationRollingUpdate && awaitsEviction {
+		return o.isServingVoter(name)
+	}
+	return !o.isServingVoter(name) && !o.hasFailedToStart(name)
 }
 
 // isYetToBeAdded reports whether a member is part of a scale-out that has not reached the StatefulSet yet.
@@ -109,9 +122,10 @@ const contactPatience = time.Minute
 
 // hasFailedToStart reports whether a starting member has a problem that is not part of a normal start.
 func (o Observation) hasFailedToStart(name string) bool {
-	p, _ := o.pod(name)
+	p, exists := o.pod(name)
+	usesDeletedClaim := exists && o.claimDeletion(name) != ""
 	isBlocked := slices.ContainsFunc(o.Blocked, func(b BlockedPod) bool { return b.Name == name && !b.SettingUp })
-	if isBlocked || p.NodeNotReady || p.TerminatingReason != "" || o.claimDeletion(name) != "" {
+	if isBlocked || p.NodeNotReady || p.TerminatingReason != "" || usesDeletedClaim {
 		return true
 	}
 
@@ -121,7 +135,7 @@ func (o Observation) hasFailedToStart(name string) bool {
 	case !p.CrashedAt.IsZero(), p.SidecarFailing:
 		return true
 	case p.Report == nil:
-		return false
+		return p.RunningFor > contactPatience
 	case p.Report.State == admin.StateUnjoined: // an empty volume is normal only for a new member
 		m := o.Membership()
 		return m != nil && m.hasVoterNamed(name) && !m.has(p.Report.MemberID)

@@ -376,3 +376,62 @@ func TestRestartedMemberIsNotCalledUnhealthyWhileItLooksForItsLeader(t *testing.
 		}
 	}
 }
+
+// The kubelet rejects each new Pod of db-1, and the StatefulSet controller recreates it. Every new Pod looks like a
+// normal start at first, which must neither clear Degraded nor extend the progress deadline.
+func TestRecreatedPodDoesNotHideItsFailure(t *testing.T) {
+	w := newWorldWithStuckUpdate()
+	began := w.now
+	w.pods[1].unscheduled = true
+	w.reconcile()
+
+	for w.now.Sub(began) <= DefaultDeadline {
+		w.now = w.now.Add(time.Minute)
+		w.pods[1] = nil
+		w.reconcile()
+		w.runFor(3)
+		checkDegraded(t, w.observe(), w, metav1.ConditionTrue)
+	}
+	if step := w.next(w.observe()); step.Stalled != api.ReasonDeadlineExceeded {
+		t.Errorf("Stalled = %q, want DeadlineExceeded", step.Stalled)
+	}
+}
+
+// A member that is cut off from the network answers neither the leader nor the operator.
+func TestRestartedMemberMustAnswerSoon(t *testing.T) {
+	for runningFor, wantFailed := range map[time.Duration]bool{
+		contactPatience / 2:           false,
+		contactPatience + time.Second: true,
+	} {
+		seen := newStartedWorld(1).observe().seen
+		restarted := &seen.Pods[2]
+		restarted.RunningFor = runningFor
+		restarted.Ready = false
+		restarted.Report = nil
+
+		if got := seen.hasFailedToStart(restarted.Name); got != wantFailed {
+			t.Errorf("silent for %s: hasFailedToStart = %v, want %v", runningFor, got, wantFailed)
+		}
+	}
+}
+
+// The user changes the spec again while a restarted member is still starting.
+func TestOverlappingOperationsReportNoFailure(t *testing.T) {
+	for name, change := range map[string]func(*world){
+		"another template": func(w *world) { w.template("r3", true) },
+		"a scale-in":       func(w *world) { w.want.Replicas = 3 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorldWithMembers(t, 5)
+			w.template("r2", true)
+			w.runFor(20)
+
+			change(w)
+			for range 20 {
+				w.tick()
+				checkDegraded(t, w.observe(), w, metav1.ConditionFalse)
+				w.reconcile()
+			}
+		})
+	}
+}
