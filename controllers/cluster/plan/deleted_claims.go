@@ -51,8 +51,9 @@ func (o Observation) lossIfAllPodsStop() string {
 // none. Hibernation keeps the claims, so it counts the members that still run.
 func describeDeletedClaim(want Spec, seen Observation) string {
 	for _, p := range seen.Pods {
-		isKept := want.isDesired(p.Name) || want.Replicas == 0
-		if seen.losesDataWhenDeleted(p) && isKept && !want.Deleting {
+		claim, _ := seen.claim(p.Name)
+		isKept := (want.isDesired(p.Name) || want.Replicas == 0) && !want.Deleting
+		if claim.Terminating && claim.MemberID != "" && isKept {
 			return seen.claimDeletion(p.Name)
 		}
 	}

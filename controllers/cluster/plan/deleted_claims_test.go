@@ -163,9 +163,10 @@ func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 // The user must learn of a deleted claim in every situation in which deleting its Pod is tempting.
 func TestDegradedAlwaysMentionsADeletedClaim(t *testing.T) {
 	for name, change := range map[string]func(*world){
-		"all members work":   func(*world) {},
-		"a follower is down": func(w *world) { w.pods[1].running = false },
-		"the leader is down": func(w *world) { w.togglePower(2) },
+		"all members work":    func(*world) {},
+		"a follower is down":  func(w *world) { w.pods[1].running = false },
+		"the leader is down":  func(w *world) { w.togglePower(2) },
+		"its Pod is stopping": func(w *world) { w.pods[0].terminating = true },
 		"hibernation is refused": func(w *world) {
 			w.deleteClaims(1)
 			w.want.Replicas = 0
@@ -182,5 +183,19 @@ func TestDegradedAlwaysMentionsADeletedClaim(t *testing.T) {
 				t.Errorf("Degraded says %q, want it to contain %q", got, want)
 			}
 		})
+	}
+}
+
+// The members keep running while hibernation is refused, so their failures still count.
+func TestRefusedHibernationHidesNoFailure(t *testing.T) {
+	w := newWorldWithMembers(t, 3)
+	w.deleteClaims(0)
+	w.pods[1].running = false
+	w.want.Replicas = 0
+
+	status := checkDegraded(t, w.observe(), w, metav1.ConditionTrue)
+	got := meta.FindStatusCondition(status.Conditions, api.ConditionDegraded).Message
+	if want := "1 of 3 voters are down"; !strings.Contains(got, want) {
+		t.Errorf("Degraded says %q, want it to contain %q", got, want)
 	}
 }

@@ -423,7 +423,7 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 	switch {
 	case want.Deleting:
 		return false, api.ReasonDeleting, "the RaftCluster is being deleted: no members are expected"
-	case want.Replicas == 0:
+	case want.Replicas == 0 && seen.lossIfAllPodsStop() == "": // otherwise hibernation waits, and the members still run
 		return false, api.ReasonHibernated, "replicas is 0: no members are expected"
 	case !ok && seen.Persisted.InPlace.InProgress():
 		return true, api.ReasonRestoring, "the members are stopped for a restore in place"
