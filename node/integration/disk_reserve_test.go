@@ -105,12 +105,16 @@ func (c *tenantCluster) checkClusterStaysFull() error {
 // free space if it is 25% above the low bound, where it accepts puts again. It can free space if its log still has many
 // segments to compact, or if deleted files still occupy the volume.
 func (c *tenantCluster) checkMemberStaysFull(name string) error {
+	// On a volume of 64 MiB, a segment has 4 MiB, and a compacted log has two segments. A longer log means that the
+	// store's flushes lag behind, so the disk is full only for the moment.
+	const maxSegments = 3
+
 	disk := c.Member(name).Disk
 	segments := disk.Log.Stats().Segments
 	dir := c.volumes[name].Dir
 	free, size, err := vfs.OS().Free(dir)
 	unreleased := size - free - fileBytes(dir)
-	if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
+	if err != nil || free > disk.Space.LowBound()*5/4 || segments > maxSegments || unreleased > 1<<20 {
 		return fmt.Errorf("%s has %d free bytes, %d bytes in deleted files and %d log segments (error %v), "+
 			"want a full disk", name, free, unreleased, segments, err)
 	}
