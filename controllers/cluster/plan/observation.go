@@ -474,8 +474,8 @@ func (o Observation) Available() bool { return o.verdict().Quorum == admin.Quoru
 
 // Counts are the numbers in the status that change when an operation makes progress.
 //
-// It counts the outdated Pods instead of the updated Pods. Otherwise, an updated Pod that fails and is recreated again
-// and again would look like progress.
+// The outdated Pods are counted instead of the updated Pods. Otherwise, an updated Pod that fails and is recreated
+// repeatedly would look like progress.
 type Counts struct{ OutdatedPods, Voters, Learners int32 }
 
 // counts returns the current Counts. Voters is 0 if no member reports a membership.
