@@ -8,7 +8,7 @@ set -euo pipefail
 mkdir -p "${1:?usage: overlay.sh DIR [PATCH...]}"
 dir=$(cd "$1" && pwd)
 shift
-(($# > 0)) || set -- version rule command layout
+(($# > 0)) || set -- rule command layout
 cd "$(dirname "$0")/../.."
 
 patches=()

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The part of `make test-upgrade` that needs no Kubernetes. The patches in this directory make a next release.
+# Tests a build whose highest cluster version changes a rule, a command and the store's layout, with the patches in this
+# directory. The real releases cannot show that such changes work, because so far they differ in none of these.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -17,9 +18,10 @@ for change in rule command layout; do
   fi
 done
 
-echo "==> with a new version, the data of all earlier releases is read and written as before"
+echo "==> the changes leave the data of all earlier cluster versions as it was"
+highest=$(sed -n 's/^const Version = "\(.*\)\..*"$/\1/p' cmd/internal/release/release.go)
 hack/upgrade/overlay.sh "$dir"
-run_tests ./node/compatibility -skip TestHighestVersionIsRecorded
+run_tests ./node/compatibility -run TestRecordedReleases -skip "TestRecordedReleases/^$highest\$"
 
 echo "==> the simulator runs both versions: a quarter of its seeds upgrade the cluster"
 run_tests ./node/sim -run 'TestSim$' -v -sim.seeds 400

@@ -13,7 +13,7 @@ const (
 	// First is the version of the first release.
 	First Version = 0x00_02
 	// Highest is the version of this release.
-	Highest Version = 0x00_02
+	Highest Version = 0x00_03
 )
 
 // String formats the version, for example as "0.2".
