@@ -65,5 +65,8 @@
 //   - Each bucket consists of its leaves in order, its branches with the root last, and one page of zeros.
 //   - No key has more than one record.
 //
+// Early builds of release 0.2.0 wrote the keys before the leases and the meta bucket. Such a file is streamed twice
+// (see keys_first.go).
+//
 // In a file from etcd, the pages can be in any order, so Open needs such a file on disk.
 package etcdfile

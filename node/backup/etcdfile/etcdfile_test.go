@@ -94,8 +94,8 @@ func sample(t testing.TB, keys, maxValue int) state {
 	return s
 }
 
-// export loads s into a store, and returns the store's snapshot file.
-func export(t testing.TB, s state) []byte {
+// export loads s into a store, and returns the store's snapshot file. The changes apply before the file is written.
+func export(t testing.TB, s state, changes ...func(*Export)) []byte {
 	t.Helper()
 	store, err := kv.Open("s", kv.Options{Engine: memory.New()})
 	must(t, err)
@@ -115,6 +115,10 @@ func export(t testing.TB, s state) []byte {
 
 	e, err := NewExport(v, extsort.Resources{MemoryBytes: 64 << 10}, func(int) error { return nil })
 	must(t, err)
+	for _, change := range changes {
+		change(e)
+	}
+
 	var file bytes.Buffer
 	sum, err := e.Write(&file)
 	must(t, err)

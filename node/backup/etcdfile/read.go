@@ -73,6 +73,8 @@ type File struct {
 	Bytes, ReadBytes int64
 	// decompressor is set if a streamed file is compressed.
 	decompressor io.Closer
+	// firstPass is set if a streamed file must be read a second time (see NeedsRescan).
+	firstPass *firstPass
 
 	// unsupportedEntries holds the fields notes, longKeys and skipsLongKeys, which describe the data that Raftsman
 	// cannot store unchanged.

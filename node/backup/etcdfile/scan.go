@@ -55,14 +55,31 @@ const maxHeadBytes = 100 * limit.MaxLeases
 //
 // Scan itself reads only up to the keys. Iterating over Contents.Versions reads the rest, and can be done only once.
 // Because the checksum comes last, nothing in the File is verified, and Keys and Detached are incomplete, until that
-// iteration has ended without an error.
+// iteration has ended without an error. The exception is a file for which NeedsRescan is true.
 //
 // Errors from Scan and from the iteration wrap ErrInvalid if the file is damaged or exceeds the bounds. If another
 // program wrote or modified the file, Scan returns ErrInvalid after reading only the first pages. The iteration ends
 // with ErrNoChecksum if only the checksum is missing. Other errors come from the stream, or are the same as for Open.
 func Scan(stream io.Reader, bounds Bounds) (*File, error) {
 	f := &File{Streamed: true, leases: map[int64]bool{}}
-	s := &scanner{file: f, headBytesLeft: cmp.Or(bounds.HeadBytes, maxHeadBytes)}
+	s, err := newScanner(f, stream, bounds)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.readUpToKeys(); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+
+	f.Bytes = s.pages.total * pageBytes
+	if !f.NeedsRescan() {
+		f.Contents.Versions = sequence(s.readRest)
+	}
+	return f, nil
+}
+
+// newScanner returns a scanner that fills f from the stream. After it has succeeded, f must be closed.
+func newScanner(f *File, stream io.Reader, bounds Bounds) (*scanner, error) {
+	s := &scanner{file: f, bounds: bounds, headBytesLeft: cmp.Or(bounds.HeadBytes, maxHeadBytes)}
 	s.pages.hash = sha256.New()
 	// A leaf can exceed leafBytes by one record.
 	s.pages.maxLeafBytes = headerBytes + leafBytes + cmp.Or(bounds.RecordBytes, maxEventBytes)
@@ -77,26 +94,20 @@ func Scan(stream io.Reader, bounds Bounds) (*File, error) {
 		f.decompressor = content
 		s.pages.in = content
 	}
-
-	if err := s.readUpToKeys(); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	f.Bytes = s.pages.total * pageBytes
-	f.Contents.Versions = sequence(s.readKeys)
-	return f, nil
+	return s, nil
 }
 
 // scanner fills a File from a stream.
 type scanner struct {
-	file  *File
-	pages pageReader
+	file   *File
+	pages  pageReader
+	bounds Bounds
 	// headBytesLeft is the unused part of Bounds.HeadBytes.
 	headBytesLeft int64
 }
 
 // readUpToKeys reads the revision, the users, the roles and the leases.
 func (s *scanner) readUpToKeys() error {
-	f := s.file
 	if err := s.pages.readMetaPages(); err != nil {
 		return err
 	}
@@ -105,23 +116,39 @@ func (s *scanner) readUpToKeys() error {
 	if err != nil {
 		return err
 	}
-	if err := f.readMeta(meta); err != nil {
+	if startsKeysFirst(meta) {
+		return s.readAroundKeys(meta)
+	}
+	if err := s.readRevision(meta); err != nil {
 		return err
 	}
-	if f.Contents.Revision == 0 { // the first bucket was not the meta bucket
-		return layoutError()
-	}
-	f.Head = f.Contents.Revision
 
 	users, err := s.readIntoMemory(bucketAuth, bucketRoles, bucketUsers)
 	if err != nil {
 		return err
 	}
-	if err := f.readAuth(users); err != nil {
+	if err := s.file.readAuth(users); err != nil {
 		return err
 	}
+	return s.readLeases()
+}
 
-	return s.pages.readBucket(bucketLeases, func(r record) error { return cmp.Or(s.keep(r), f.addLease(r)) })
+// readRevision sets the file's revision from the records of the meta bucket.
+func (s *scanner) readRevision(meta buckets) error {
+	f := s.file
+	if err := f.readMeta(meta); err != nil {
+		return err
+	}
+	if f.Contents.Revision == 0 { // the records came from another bucket
+		return layoutError()
+	}
+	f.Head = f.Contents.Revision
+	return nil
+}
+
+// readLeases reads the next bucket, which must have the leases.
+func (s *scanner) readLeases() error {
+	return s.pages.readBucket(bucketLeases, func(r record) error { return cmp.Or(s.keep(r), s.file.addLease(r)) })
 }
 
 // readIntoMemory reads the next buckets from the stream, which must have the given names.
@@ -156,11 +183,19 @@ func (s *scanner) keep(r record) error {
 	return nil
 }
 
-// readKeys calls visit for each key version, and then verifies the whole file.
+// readRest calls visit for each key version, and then verifies the whole file.
+func (s *scanner) readRest(visit func(kv.KeyValue) error) error {
+	if err := s.readKeys(visit); err != nil {
+		return err
+	}
+	return s.pages.readEnd()
+}
+
+// readKeys calls visit for each key version in the next bucket.
 func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 	f := s.file
 	message := &mvccpb.KeyValue{}
-	err := s.pages.readBucket(bucketKeys, func(r record) error {
+	return s.pages.readBucket(bucketKeys, func(r record) error {
 		v, ok := decodeVersion(r, message)
 		switch {
 		case !ok:
@@ -180,14 +215,6 @@ func (s *scanner) readKeys(visit func(kv.KeyValue) error) error {
 		}
 		return visit(v)
 	})
-	if err != nil {
-		return err
-	}
-
-	if err := s.pages.readRoot(); err != nil {
-		return err
-	}
-	return s.pages.readChecksum()
 }
 
 // pageReader reads the pages that pageWriter writes. It requires the meta pages and the root to be byte-for-byte what
@@ -228,6 +255,14 @@ func (p *pageReader) readBucket(name string, visit func(record) error) error {
 	root, err := p.readTree(visit)
 	p.roots = append(p.roots, child{key: []byte(name), page: root})
 	return err
+}
+
+// readEnd reads and verifies everything after the last bucket.
+func (p *pageReader) readEnd() error {
+	if err := p.readRoot(); err != nil {
+		return err
+	}
+	return p.readChecksum()
 }
 
 // readRoot reads the free pages after the last bucket, and verifies the bucket list.

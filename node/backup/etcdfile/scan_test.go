@@ -20,7 +20,7 @@ import (
 // These tests use the helpers in etcdfile_test.go: sample builds a store state, export writes it as a snapshot file,
 // and read opens such a file.
 
-// scan reads a whole file as a stream.
+// scan reads a whole file as a stream, in two passes if it has its keys first.
 func scan(file []byte) (*File, []kv.KeyValue, error) {
 	f, err := Scan(iotest.HalfReader(bytes.NewReader(file)), Bounds{})
 	if err != nil {
@@ -28,12 +28,19 @@ func scan(file []byte) (*File, []kv.KeyValue, error) {
 	}
 	defer f.Close()
 
+	if f.NeedsRescan() {
+		if f, err = f.Rescan(bytes.NewReader(file)); err != nil {
+			return nil, nil, err
+		}
+		defer f.Close()
+	}
+
 	versions, err := collect(f.Contents.Versions)
 	return f, versions, err
 }
 
-// Scan returns the same result as Open, with and without compression. The cases cover an empty key bucket, a single
-// full leaf, and a tree with a branch.
+// Scan returns the same result as Open, with and without compression, and in both layouts. The cases cover an empty key
+// bucket, a single full leaf, and a tree with a branch.
 func TestScanEqualsOpen(t *testing.T) {
 	empty := sample(t, 0, 1)
 	empty.versions = nil
@@ -44,9 +51,10 @@ func TestScanEqualsOpen(t *testing.T) {
 
 	for i, s := range []state{empty, fullLeaf, sample(t, 5000, 100)} {
 		file := export(t, s)
+		earlier := export(t, s, putKeysFirst)
 		want, wantVersions := read(t, file)
 
-		for _, stream := range [][]byte{file, encoder.EncodeAll(file, nil)} {
+		for _, stream := range [][]byte{file, encoder.EncodeAll(file, nil), earlier, encoder.EncodeAll(earlier, nil)} {
 			got, versions, err := scan(stream)
 			must(t, err)
 

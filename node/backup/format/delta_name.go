@@ -142,12 +142,14 @@ type nameParts struct {
 	version           version.Version
 	prefix, suffix    string
 	fields, signature []byte
+	// signedKind is the start of the message that the signature covers.
+	signedKind string
 }
 
 // splitName splits a delta's name into its components. It returns the same errors as ParseDeltaName.
 func splitName(name string) (nameParts, error) {
 	stem, rest, _ := strings.Cut(name, versionPrefix)
-	number, hasSuffix := strings.CutSuffix(strings.TrimSuffix(rest, encryptedSuffix), deltaSuffix)
+	number, signedKind, hasSuffix := cutDeltaSuffix(rest)
 	v, err := version.Parse(number)
 	if err != nil || !hasSuffix {
 		return nameParts{}, ErrDamaged
@@ -160,7 +162,12 @@ func splitName(name string) (nameParts, error) {
 	const numbers = 5
 	words := strings.SplitN(stem, "-", numbers+1)
 	encoded := words[len(words)-1]
-	parts := nameParts{version: v, prefix: strings.TrimSuffix(stem, encoded), suffix: versionPrefix + rest}
+	parts := nameParts{
+		version:    v,
+		prefix:     strings.TrimSuffix(stem, encoded),
+		suffix:     versionPrefix + rest,
+		signedKind: signedKind,
+	}
 
 	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
 	size := binary.Size(packedFields{})
@@ -180,7 +187,7 @@ func (k Keys) TrustsDelta(d Delta) bool {
 	cluster, _, _ := strings.Cut(d.Path, "/")
 	parts, err := splitName(path.Base(d.Path))
 	signed := signedName(cluster, parts.prefix, parts.fields, parts.suffix)
-	return err == nil && k.trusts(signedDelta, signed, parts.signature)
+	return err == nil && k.trusts(parts.signedKind, signed, parts.signature)
 }
 
 // ParseDeltaName decodes the name of an object in the cluster's archive directory. It returns a

@@ -56,6 +56,10 @@
 // that version. The writer's release does not matter, so the previous release can read every object until an upgrade is
 // finalized. A reader accepts all versions up to its own, even if one archive contains several versions.
 //
+// Early builds of release 0.2.0 used the extension ".seg" for deltas (see segment.go), and wrote snapshots with another
+// order of the buckets (see package etcdfile). Both forms remain readable, also in a location that mixes them with the
+// current forms.
+//
 // A reader must be able to distinguish an object that a later release wrote from a damaged object. Therefore no version
 // may change the manifest's path, seal or clusterVersion field, or the directory and name suffix of deltas.
 //

@@ -46,7 +46,8 @@ func (k Keys) NewDataName(backup string) string {
 
 // HasDeltaSuffix reports whether name has the extension that deltas of all versions use.
 func HasDeltaSuffix(name string) bool {
-	return strings.HasSuffix(strings.TrimSuffix(name, encryptedSuffix), deltaSuffix)
+	_, _, found := cutDeltaSuffix(name)
+	return found
 }
 
 // IsEncrypted reports whether name has the extension of an encrypted object.

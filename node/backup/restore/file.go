@@ -70,7 +70,7 @@ func ImportFile(ctx context.Context, req Import) (Result, error) {
 	}
 
 	source := fileSource{
-		stream:        func(use func(io.Reader) error) error { return readLocalFile(req.Path, use) },
+		stream:        localStream(req.Path),
 		fetch:         func() (string, error) { return req.Path, checkNoPipe(req.Path) },
 		scratch:       dir,
 		skipHashCheck: req.SkipHashCheck,
@@ -78,6 +78,18 @@ func ImportFile(ctx context.Context, req Import) (Result, error) {
 	err = r.useFile(ctx, source, importFile)
 	done.Source = req.Path
 	return done, err
+}
+
+// localStream returns a stream that reads the file at path. If path is a pipe, only the first call succeeds.
+func localStream(path string) snapshotStream {
+	opened := false
+	return func(use func(io.Reader) error) error {
+		if err := checkNoPipe(path); err != nil && opened {
+			return err
+		}
+		opened = true
+		return readLocalFile(path, use)
+	}
 }
 
 // readLocalFile passes the content of the file at path to use.
@@ -109,8 +121,7 @@ func checkNoPipe(path string) error {
 
 // fileSource provides access to a snapshot file, which is either local or in a backup location.
 type fileSource struct {
-	// stream passes the file's content to use.
-	stream func(use func(io.Reader) error) error
+	stream snapshotStream
 	// fetch returns the path of a local copy of the file, and downloads it if necessary.
 	fetch func() (string, error)
 	// scratch is the directory in which the fetched file is unpacked.
@@ -118,18 +129,12 @@ type fileSource struct {
 	skipHashCheck bool
 }
 
-// useFile opens the snapshot file, and passes it to use. A file that Raftsman wrote is streamed in a single pass. Any
-// other file requires random access, so once its first pages have identified it, it is opened on disk instead.
+// useFile opens the snapshot file, and passes it to use. A file that Raftsman wrote is streamed. Any other file
+// requires random access, so once its first pages have identified it, it is opened on disk instead.
 func (r restorer) useFile(ctx context.Context, source fileSource, use func(*etcdfile.File) error) error {
 	if !source.skipHashCheck { // a streamed file must have a checksum
 		streamed := false
-		err := source.stream(func(content io.Reader) error {
-			file, err := etcdfile.Scan(content, etcdfile.Bounds{})
-			if err != nil {
-				return err
-			}
-			defer file.Close()
-
+		err := r.scan(source.stream, etcdfile.Bounds{}, func(file *etcdfile.File) error {
 			streamed = true
 			return use(file)
 		})
@@ -271,9 +276,7 @@ func (r restorer) objectSource(ctx context.Context, object, dir string) (fileSou
 		return fileSource{}, err
 	}
 
-	stream := func(use func(io.Reader) error) error {
-		return r.Read(ctx, object, func(stored io.Reader) error { return r.download(ctx, stored, want, use) })
-	}
+	stream := r.objectStream(ctx, object, want)
 	fetch := func() (string, error) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return "", err

@@ -36,12 +36,8 @@ type Loader interface {
 //
 // Errors come from Repository.Read or from the store, or wrap format.ErrKey.
 func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest) (file *etcdfile.File, err error) {
-	load := func(content io.Reader) (err error) {
-		if file, err = etcdfile.Scan(content, m.Bounds); err != nil {
-			return err
-		}
-		defer file.Close()
-
+	load := func(scanned *etcdfile.File) error {
+		file = scanned
 		if int64(file.Head) != m.Revision {
 			return fmt.Errorf("%w: it has revision %d, but its manifest specifies %d",
 				format.ErrDamaged, file.Head, m.Revision)
@@ -50,11 +46,51 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 	}
 
 	want := expectedObject{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
-	err = r.Read(ctx, m.DataPath(), func(stored io.Reader) error { return r.download(ctx, stored, want, load) })
+	err = r.scan(r.objectStream(ctx, m.DataPath(), want), m.Bounds, load)
 	if errors.Is(err, etcdfile.ErrInvalid) {
 		return nil, fmt.Errorf("%w: %w", format.ErrDamaged, err)
 	}
 	return file, err
+}
+
+// snapshotStream passes the content of a snapshot to use. Each call reads the snapshot from its start.
+type snapshotStream func(use func(io.Reader) error) error
+
+// objectStream returns a stream that downloads the object.
+func (r restorer) objectStream(ctx context.Context, object string, want expectedObject) snapshotStream {
+	return func(use func(io.Reader) error) error {
+		return r.Read(ctx, object, func(stored io.Reader) error { return r.download(ctx, stored, want, use) })
+	}
+}
+
+// scan opens a snapshot that Raftsman wrote, passes it to use, and closes it. It reads the stream once, or twice if the
+// snapshot has its keys first (see etcdfile.File.NeedsRescan).
+func (r restorer) scan(stream snapshotStream, bounds etcdfile.Bounds, use func(*etcdfile.File) error) error {
+	var file *etcdfile.File
+	err := stream(func(content io.Reader) (err error) {
+		if file, err = etcdfile.Scan(content, bounds); err != nil {
+			return err
+		}
+		defer file.Close()
+
+		if file.NeedsRescan() {
+			return nil
+		}
+		return use(file)
+	})
+	if err != nil || !file.NeedsRescan() {
+		return err
+	}
+
+	r.Progress.Printf("reading the snapshot a second time, because it has the layout of an earlier release")
+	return stream(func(content io.Reader) error {
+		second, err := file.Rescan(content)
+		if err != nil {
+			return err
+		}
+		defer second.Close()
+		return use(second)
+	})
 }
 
 // expectedObject describes the snapshot object that a download must return. bytes is its size as stored.
