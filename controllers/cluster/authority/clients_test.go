@@ -234,8 +234,18 @@ func TestRevocationListFollowsItsSecret(t *testing.T) {
 
 	w.Cluster.Spec.TLS.RevocationListSecretName = ""
 	w.settle()
-	if got := string(w.members[0][pki.FileClientCRL]); got != pki.NoRevocationList {
-		t.Errorf("after the removal of the field, the members have the list %q, want %q", got, pki.NoRevocationList)
+	if revoked, err := pki.ParseRevoked(w.members[0][pki.FileClientCRL]); err != nil || len(revoked) > 0 {
+		t.Errorf("after the removal of the field, the members' list revokes %v (error: %v), want none", revoked, err)
+	}
+}
+
+// Members of commit 3669cae2 pass every nonempty client.crl to pki.ParseRevoked, and later members reject an empty one.
+func TestNoRevocationsAreWrittenAsValidList(t *testing.T) {
+	for _, stored := range []string{"", pki.NoRevocationList} {
+		s := &State{RevocationList: []byte(stored)}
+		if revoked, err := pki.ParseRevoked(s.Directory()[pki.FileClientCRL]); err != nil || len(revoked) > 0 {
+			t.Errorf("with the stored list %q, client.crl revokes %v (error: %v), want none", stored, revoked, err)
+		}
 	}
 }
 

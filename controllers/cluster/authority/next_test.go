@@ -277,7 +277,7 @@ func TestCopiedSecretsAreReplaced(t *testing.T) {
 		}
 
 		for file, old := range original.Directory {
-			isSetting := file == pki.FileClientMode || string(old) == pki.NoRevocationList
+			isSetting := file == pki.FileClientMode || string(old) == emptyRevocationList
 			if !isSetting && len(old) > 0 && bytes.Contains(files[file], old) {
 				t.Errorf("%s: member file %s still has the original cluster's contents, want new contents", name, file)
 			}

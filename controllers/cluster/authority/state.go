@@ -100,11 +100,25 @@ func (s *State) clone() *State {
 	return &c
 }
 
+// emptyRevocationList is a valid certificate revocation list without entries. It is the only way to revoke nothing that
+// all released members accept: some reject pki.NoRevocationList, and the others reject an empty file and keep their
+// previous list if the file is missing. Members check neither its signature nor its dates (see pki.Revoked), so the
+// same list serves all clusters and never needs renewal.
+const emptyRevocationList = `-----BEGIN X509 CRL-----
+MIHAMGgCAQEwCgYIKoZIzj0EAwIwJzElMCMGA1UEAwwccmFmdHNtYW46IG5vdGhp
+bmcgaXMgcmV2b2tlZBcNMjYwMTAxMDAwMDAwWhgPOTk5OTEyMzEyMzU5NTlaoA4w
+DDAKBgNVHRQEAwIBATAKBggqhkjOPQQDAgNIADBFAiEAvzNuyZJOmrbt0NLpgxiT
+KW4KHMc9LzH5r++8phM3ewECIBwcUbaROdFXTzVOK3MGVfvCvv7df0lmxGoVTWCg
+DkGK
+-----END X509 CRL-----
+`
+
 // Directory returns the contents of the members' Secret, which the members mount as their TLS directory.
 func (s *State) Directory() Data {
 	list := s.RevocationList
-	if len(list) == 0 {
-		list = []byte(pki.NoRevocationList)
+	// A state that was rebuilt from the members' Secret may hold the word that an earlier operator wrote there.
+	if len(list) == 0 || string(list) == pki.NoRevocationList {
+		list = []byte(emptyRevocationList)
 	}
 
 	return Data{
