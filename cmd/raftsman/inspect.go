@@ -97,10 +97,19 @@ func inspectStore(out io.Writer, dir string) error {
 // directory itself. It also returns the log's checksum salt from the member's identity file, or 0 if there is none. The
 // error matches datadir.ErrVersion if this release cannot read the data directory.
 func locatePart(dir, part string) (path string, salt uint64, err error) {
-	if _, err := os.Stat(datadir.MemberDir(dir)); err == nil {
-		dir = filepath.Join(datadir.MemberDir(dir), part)
+	files, err := datadir.Locate(vfs.OS(), dir)
+	if err != nil {
+		return "", 0, err
 	}
-	salt, err = datadir.PeekLogSalt(vfs.OS(), filepath.Join(dir, "..", ".."))
+	if _, err := os.Stat(files); err == nil {
+		dir = filepath.Join(files, part)
+	}
+
+	dataDir := filepath.Join(dir, "..", "..")
+	if parent := filepath.Join(dir, ".."); datadir.MemberDir(dataDir) != parent { // the directory is flat
+		dataDir = parent
+	}
+	salt, err = datadir.PeekLogSalt(vfs.OS(), dataDir)
 	return dir, salt, err
 }
 

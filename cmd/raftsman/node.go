@@ -429,7 +429,8 @@ func defaultDataDir(cfg node.Config) (string, error) {
 		_, err := os.Lstat(path)
 		return err == nil
 	}
-	if exists(other) && !exists(datadir.MemberDir(own)) {
+	files, err := datadir.Locate(vfs.OS(), own)
+	if err == nil && exists(other) && !exists(files) { // the start reports any error
 		return "", fmt.Errorf("the data directory %[1]s exists, but this member would start empty in %[2]s: "+
 			"pass --data-dir %[1]s to use the existing data, or --data-dir %[2]s to start empty", other, own)
 	}

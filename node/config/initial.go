@@ -112,6 +112,9 @@ func (c *Config) hasCluster() bool {
 	if errors.Is(datadir.CheckNoEtcd(vfs.OS(), c.DataDir), datadir.ErrForeign) {
 		return true
 	}
+	if _, err := datadir.Locate(vfs.OS(), c.DataDir); errors.Is(err, datadir.ErrVersion) {
+		return true // the start reports the version, which is more useful than a missing flag
+	}
 
 	id := datadir.PeekIdentity(vfs.OS(), c.DataDir)
 	return id.Cluster != 0 && (!id.Removed || c.ForceNewCluster)

@@ -45,12 +45,19 @@ func smallStore() kv.Options {
 // nothing if the directory belongs to another cluster, or if the member has ever appended an entry to its log. It
 // returns an error if the log cannot be read, or the directory cannot be changed.
 func UndoUnused(t Target) error {
+	if t.Cluster == 0 || datadir.PeekIdentity(vfs.OS(), t.DataDir).Cluster != t.Cluster {
+		return nil
+	}
+	if _, err := datadir.Migrate(vfs.OS(), t.DataDir); err != nil {
+		return err
+	}
+
 	dir, err := datadir.OpenStopped(vfs.OS(), t.DataDir)
 	if err != nil {
 		return nil // Import will accept the directory, or report the problem
 	}
 	defer dir.Close()
-	if dir.Identity().Cluster != t.Cluster {
+	if dir.Identity().Cluster != t.Cluster { // another process may have run before we got the lock
 		return nil
 	}
 

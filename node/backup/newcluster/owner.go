@@ -16,6 +16,9 @@ import (
 // to an earlier user, so it is only used if there is no identity file.
 func checkOwner(dataDir string) error {
 	info, err := os.Stat(filepath.Join(datadir.MemberDir(dataDir), "identity"))
+	if err != nil { // the directory may be flat
+		info, err = os.Stat(filepath.Join(dataDir, "identity"))
+	}
 	if err != nil {
 		info, err = os.Stat(dataDir)
 	}

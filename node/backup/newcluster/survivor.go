@@ -52,6 +52,10 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err := checkOwner(s.DataDir); err != nil {
 		return datadir.Identity{}, err
 	}
+	if _, err := datadir.Migrate(vfs.OS(), s.DataDir); err != nil {
+		return datadir.Identity{}, err
+	}
+
 	dir, err := datadir.OpenStopped(vfs.OS(), s.DataDir)
 	if err == nil {
 		err = errors.Join(convertSurvivor(dir, s), dir.Close())

@@ -162,21 +162,24 @@ func TestFilesBesideTheMemberAreIgnored(t *testing.T) {
 	open(t, disk, "a")
 }
 
-// A member's files belong in the subdirectory "member". A directory that has them at its top level is rejected, because
-// the member would start empty next to its data. The test tries the layout of an early version ("old"), and the
-// "member" subdirectories of Raftsman and of etcd.
+// The subdirectory "member" is rejected as a data directory, because the member would start empty next to its data, or
+// would migrate the files as those of a flat directory. The test tries the subdirectories of Raftsman and of etcd, and
+// one that is mounted under another name.
 func TestMemberFilesAtTheTopLevelAreRejected(t *testing.T) {
 	disk := vfstest.NewMem()
-	err := errors.Join(open(t, disk, "a").Close(), disk.MkdirAll("old"))
-	if err := errors.Join(err, vfs.WriteFile(disk, "old", identityFile, encode(Identity{Member: 7}, 5))); err != nil {
+	d := open(t, disk, "a")
+	if err := errors.Join(d.Join(7), d.Close(), disk.Rename("data/member", "data/mounted")); err != nil {
+		t.Fatal(err)
+	}
+	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
 	}
 	createFile(t, disk, "etcd/member/snap/db")
 
 	for path, want := range map[string]string{
-		"old":         "create the directory old/member",
-		"data/member": "specify its parent, data",
-		"etcd/member": "specify its parent, etcd",
+		"data/mounted": "specify its parent, data",
+		"data/member":  "specify its parent, data",
+		"etcd/member":  "specify its parent, etcd",
 	} {
 		_, err := Open(disk, path, "a", 0, seededRandom(1))
 		if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), want) {

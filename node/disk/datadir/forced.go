@@ -22,7 +22,7 @@ const (
 // modify the directory.
 func PeekIdentity(fsys vfs.FS, path string) Identity {
 	d := dirAt(fsys, path)
-	if d.readIdentity() != nil {
+	if d.peekIdentity() != nil {
 		return Identity{}
 	}
 	return d.id

@@ -28,6 +28,11 @@ var ErrImported = errors.New("the import has already finished")
 // store. The error matches ErrImported if the member already belongs to the given cluster, and ErrForeign if it belongs
 // to another one.
 func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, error) {
+	// A rejected import must not migrate a flat directory, which the build that wrote it could then no longer open.
+	if found, _ := dirAt(fsys, path).findFlat(); len(found.names) > 0 && HasJoined(fsys, path) {
+		return nil, occupiedError(path, PeekIdentity(fsys, path), cluster)
+	}
+
 	d, err := lockAndLoad(fsys, path, name, 1, Random64)
 	if err != nil {
 		return nil, err
@@ -38,15 +43,19 @@ func BeginImport(fsys vfs.FS, path, name string, cluster raft.ClusterID) (*Dir, 
 	return d, nil
 }
 
+// occupiedError returns the error for an import of cluster into a directory whose member already has a cluster.
+func occupiedError(path string, id Identity, cluster raft.ClusterID) error {
+	if id.Cluster == cluster {
+		return ErrImported
+	}
+	return foreignError("%s holds member %v of cluster %v, and an import never overwrites data: "+
+		"use an empty directory", path, id.Member, id.Cluster)
+}
+
 // prepareImport writes the marker file, and deletes anything that an earlier import has left behind.
 func (d *Dir) prepareImport(cluster raft.ClusterID) error {
 	if d.id.Cluster != 0 {
-		if d.id.Cluster == cluster {
-			return ErrImported
-		}
-		return foreignError("%s holds member %v of cluster %v, and an import never overwrites data: "+
-			"use an empty directory",
-			d.root, d.id.Member, d.id.Cluster)
+		return occupiedError(d.root, d.id, cluster)
 	}
 
 	// An earlier import may have filled the volume, so delete its files before rewriting the marker.

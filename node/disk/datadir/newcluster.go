@@ -15,8 +15,14 @@ const unfinishedFile = "new-cluster-unfinished"
 // OpenStopped locks a stopped member's data directory, and reads its identity without changing it. It is meant for
 // tools, and ignores the member's name and any marker file that prevents a start. The error matches ErrForeign if the
 // directory does not hold a member of a cluster. Other errors are the same as for Open.
+//
+// A flat directory is opened as it is, because it may be read-only. Call Migrate first if you are going to change it.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
-	exists, err := dirAt(fsys, path).hasIdentity()
+	files, err := Locate(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	exists, err := (&Dir{fs: fsys, root: path, path: files}).hasIdentity()
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +34,7 @@ func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 			"use the data directory of a stopped member", path)
 	}
 
-	d, err := lock(fsys, path)
+	d, err := lockAt(fsys, path, files)
 	if err != nil {
 		return nil, err
 	}

@@ -20,10 +20,18 @@ const (
 // missing, the identity and the salt are zero.
 func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 	d, err := OpenStopped(fsys, path)
-	if errors.Is(err, ErrCorrupt) {
-		return lock(fsys, path)
+	if !errors.Is(err, ErrCorrupt) {
+		return d, err
 	}
-	return d, err
+
+	files, err := Locate(fsys, path)
+	if errors.Is(err, ErrCorrupt) { // the identity of a flat directory is unreadable
+		files, err = path, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return lockAt(fsys, path, files)
 }
 
 // MarkStoreDamaged durably records that the store is damaged, and why. It may be called concurrently with any other

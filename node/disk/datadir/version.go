@@ -16,7 +16,7 @@ const versionOffset = len(magic) - 1
 // with a different format version, with an error that matches ErrVersion.
 func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
 	d := dirAt(fsys, path)
-	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
+	if err := d.peekIdentity(); errors.Is(err, ErrVersion) {
 		return 0, err
 	}
 	return d.salt, nil
