@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/ed25519"
 	"fmt"
+	"iter"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -37,27 +38,48 @@ const (
 )
 
 // reportRestores computes restores.txt: the states that this build restores from the release's recorded backups.
-func reportRestores(t *testing.T, r release) string {
+func reportRestores(t *testing.T, r release) (text string) {
+	for dir, keys := range unpackLocations(t, r) {
+		text += restorePoints(t, dir, keys)
+	}
+	return text
+}
+
+// unpackLocations unpacks backups.zip, and yields each of its directories with the keys that a restore needs.
+func unpackLocations(t *testing.T, r release) iter.Seq2[string, format.Keys] {
 	dir := r.unpack(t, "backups.zip")
 	keys := format.Keys{IdentityFile: filepath.Join(dir, "encrypted", identityFile)}
 	nodetest.NoError(t, keys.ReadPublicKeys(filepath.Join(dir, "encrypted", publicKeyFile)))
 
-	return restorePoints(t, filepath.Join(dir, "plain"), format.Keys{}) +
-		restorePoints(t, filepath.Join(dir, "encrypted"), keys)
+	return func(yield func(string, format.Keys) bool) {
+		if yield(filepath.Join(dir, "plain"), format.Keys{}) {
+			yield(filepath.Join(dir, "encrypted"), keys)
+		}
+	}
 }
 
-// restorePoints restores from the backup location in dir in four ways: by backup name, by revision, by time, and
-// without a target. It describes each resulting state.
-func restorePoints(t *testing.T, dir string, keys format.Keys) string {
+// openLocation opens the backup location in dir. It also returns the recorded points, by the state that each restores.
+func openLocation(t *testing.T, dir string, keys format.Keys) (catalog.Repository, map[string]catalog.Point) {
 	store, err := objectstore.Open(filepath.Join(dir, locationDir))
 	nodetest.NoError(t, err)
-	repository := catalog.Repository{Store: store, Keys: keys}
 
 	var name string
 	var revision, second int64
 	_, err = fmt.Sscanf(string(readFile(t, filepath.Join(dir, pointsFile))), pointsFormat, &name, &revision, &second)
 	nodetest.NoError(t, err)
 
+	return catalog.Repository{Store: store, Keys: keys}, map[string]catalog.Point{
+		backupState:   {Backup: name},
+		revisionState: {Revision: revision},
+		secondState:   {Time: time.Unix(second, 0)},
+		newestState:   {},
+	}
+}
+
+// restorePoints restores from the backup location in dir in four ways: by backup name, by revision, by time, and
+// without a target. It describes each resulting state.
+func restorePoints(t *testing.T, dir string, keys format.Keys) string {
+	repository, points := openLocation(t, dir, keys)
 	describe := func(title string, p catalog.Point) string {
 		into := nodetest.NewMemoryLoader(t)
 		defer into.Store.Close()
@@ -66,10 +88,10 @@ func restorePoints(t *testing.T, dir string, keys format.Keys) string {
 		nodetest.NoError(t, err)
 		return fmt.Sprintf("%s, %s:\n%s", filepath.Base(dir), title, describeState(t, into.Store))
 	}
-	return describe("the backup", catalog.Point{Backup: name}) +
-		describe("a revision", catalog.Point{Revision: revision}) +
-		describe("a second", catalog.Point{Time: time.Unix(second, 0)}) +
-		describe("the newest state", catalog.Point{})
+	return describe("the backup", points[backupState]) +
+		describe("a revision", points[revisionState]) +
+		describe("a second", points[secondState]) +
+		describe("the newest state", points[newestState])
 }
 
 // The fixed cluster ID and Unix time that reportWritten uses.

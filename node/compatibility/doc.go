@@ -21,11 +21,33 @@
 //	recorded:   revision 4 succeeded ...
 //	this build: revision 4 rejected: work
 //
-// The files script*_test.go and record_test.go only generate the data for the next release, so they may change freely.
+// The files script*_test.go and record*_test.go only generate the data for the next release, so they may change freely.
 // Compressed bytes are read but never compared, because they depend on the compression library and on the CPU.
 //
 // The encodings of log records, the identity file, peer frames and the snapshot stream are pinned in their own
 // packages, by tests whose names begin with TestGolden.
+//
+// # Data of the released programs
+//
+// The data above was written by the tests of a release. In addition, testdata/programs/NAME holds what the real program
+// wrote, for each commit in hack/upgrade/releases.txt. This data never changes either:
+//
+//	member.zip    the data directory of a member that was killed with SIGKILL while its log was ahead of its store
+//	snapshot.zip  the file that `etcdctl snapshot save` gets from that member
+//	newest.txt    the keys, leases, users and roles that the member served at the end
+//	history.txt   the keys that it served at each earlier revision
+//	backups.zip   a plain and an encrypted, signed backup location, each with backups and an archive, and the states
+//	              that the member served at four restore points
+//
+// The tests in programs_test.go start members on this data, and compare what they serve. If releases.txt says that only
+// the backups of a commit are read, they check that its data directory is refused and left unchanged.
+//
+// # Record a released program
+//
+// After you have added a line to hack/upgrade/releases.txt, run this command. The recorder never overwrites files.
+//
+//	go test ./node/compatibility -run TestRecordProgram -args \
+//		-name NAME -program "$(hack/upgrade/build.sh NAME)/raftsman"
 //
 // # Change a rule or a format
 //

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/format"
@@ -88,9 +89,14 @@ func propose(t *testing.T, m *nodetest.Member, commands ...command.Command) {
 // awaitArchived waits until the current state has been archived. It returns a point in time that restores to this
 // state.
 func awaitArchived(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
+	return awaitArchiveStatus(t, func() *admin.Archive { return cluster.Status(memberName).Archive })
+}
+
+// awaitArchiveStatus implements awaitArchived for a member whose archive status the function read returns.
+func awaitArchiveStatus(t *testing.T, read func() *admin.Archive) (second time.Time) {
 	now := time.Now()
 	nodetest.Eventually(t, "the archive", func() error {
-		status := cluster.Status(memberName).Archive
+		status := read()
 		if status == nil || status.NeedsBackup || !status.Until.After(now) {
 			return fmt.Errorf("its status is %+v", status)
 		}

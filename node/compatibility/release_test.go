@@ -19,7 +19,8 @@ import (
 
 const needsVersion = `this needs a new version: see "Change a rule or a format" in CONTRIBUTING.md`
 
-// release refers to the golden data that was recorded for one cluster version.
+// release refers to the golden data that was recorded for one cluster version. The data of a released program has no
+// version.
 type release struct {
 	version version.Version
 	dir     string
@@ -35,6 +36,9 @@ func recordedReleases(t *testing.T) (all []release) {
 	nodetest.NoError(t, err)
 
 	for _, entry := range entries {
+		if entry.Name() == programsDir {
+			continue
+		}
 		v, err := version.Parse(entry.Name())
 		nodetest.NoError(t, err)
 		all = append(all, releaseOf(v))
