@@ -331,10 +331,14 @@ screenshots: build ## update the screenshots of the live page in docs/images
 test-signer: ## test the Pod certificate signer on Kubernetes 1.37
 	@$(suite) signer
 
+## SHORT=yes: only standalone members, and only from the latest release
 .PHONY: test-upgrade
-test-upgrade: ## upgrade to a simulated next release, roll back, and finalize (root)
+test-upgrade: ## upgrade from the released commits, roll back, and finalize (root)
+	@$(suite) upgrade
+ifeq ($(SHORT),)
 	hack/upgrade/test.sh
-	$(MAKE) test-e2e RUN=upgrade:
+	$(MAKE) test-e2e RUN=upgrade.from
+endif
 
 .PHONY: test-devcluster
 test-devcluster: ## test the development cluster and the quickstart (root)
@@ -362,7 +366,6 @@ test-all: ## run the suites in full length with all seeds, about 3 hours (root)
 	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
 	$(MAKE) test-signer test-root test-etcd
 	$(MAKE) test-drop-in ROUNDS=200
-	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes

@@ -21,6 +21,8 @@ jobs:
       matrix:
         target:
           - test-all
+          - test-upgrade
+          - test-integration KUBERNETES=1.30
           - test-snapshots
           - sim FOR=1h
           - sim-members FOR=1h
@@ -50,6 +52,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # the upgrade tests build the released commits
       # The workspace belongs to the runner's user, and git rejects the repositories of other users.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6

@@ -17,11 +17,22 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, test, test-integration, test-tools, test-clients, test-storage, race, test-cross, docs]
+        target:
+          - verify
+          - test
+          - test-integration
+          - test-tools
+          - test-clients
+          - test-storage
+          - test-upgrade SHORT=yes
+          - race
+          - test-cross
+          - docs
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # verify and the upgrade test use the released commits
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod

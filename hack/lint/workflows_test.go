@@ -13,8 +13,7 @@ import (
 
 // manualTargets are the test targets and suites that no workflow runs, each with the reason.
 var manualTargets = map[string]string{
-	"screenshots":  "it rewrites the images in docs/, which a person must review",
-	"test-upgrade": "test-all already runs both of its parts: hack/upgrade/test.sh and the scenario upgrade",
+	"screenshots": "it rewrites the images in docs/, which a person must review",
 
 	"bench SUITE=compare":   needsQuietMachine,
 	"bench SUITE=small":     needsQuietMachine,

@@ -66,6 +66,11 @@ case ${1:-} in
       -dropin.rounds "${ROUNDS:-20}" -dropin.seed "${SEED:?run this script through make}"
     ;;
 
+  upgrade)
+    build
+    RAFTSMAN_UPGRADE=$raftsman run_tests hack/e2e/suites/upgrade -timeout 30m ${SHORT:+-short}
+    ;;
+
   monitoring)
     build
     RAFTSMAN_MONITORING=$raftsman run_tests hack/e2e/suites/monitoring -timeout 15m -run "$pattern"

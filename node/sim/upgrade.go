@@ -6,12 +6,12 @@ import (
 )
 
 // This file simulates rolling upgrades. Every host begins on the previous release, and may be upgraded or rolled back
-// at any time, even while the command that finalizes the upgrade is in flight. In a build that supports only one
-// cluster version, the next version behaves identically, so only the switch itself is tested. `make test-upgrade` runs
-// the simulator in a build whose versions really differ.
+// at any time, even while the command that finalizes the upgrade is in flight. If the two cluster versions behave
+// identically, only the switch itself is tested. `make test-upgrade` therefore also runs the simulator in a build whose
+// versions differ.
 
 // nextVersion is the version to which hosts are upgraded.
-const nextVersion = max(version.Highest, version.First+1)
+const nextVersion = version.Highest
 
 // supported returns the cluster versions that the host's release supports.
 func (h *host) supported() version.Range {

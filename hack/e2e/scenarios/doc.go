@@ -34,4 +34,5 @@
 //	conditions, network policies, Helm       RUN='backup:|monitoring|production|certificates'
 //	metrics, alerts, dashboards              RUN=monitoring
 //	the kubectl plugin                       RUN=plugin
+//	what members and Jobs get, the CRDs      RUN=upgrade.from
 package scenarios

@@ -145,7 +145,7 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 	c := s.demo()
 	id := c.awaitReady(t, 3).Status.ClusterID
 	next := s.image + "-next"
-	if err := s.loadProduct(t.Context(), s.dir, next); err != nil {
+	if err := s.loadProduct(t.Context(), s.repo, s.dir, next); err != nil {
 		t.Fatal(err)
 	}
 	defer s.upgrade(t) // even if the scenario fails

@@ -262,11 +262,11 @@ func (s *suite) buildImage(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.loadProduct(ctx, s.dir, s.image)
+	return s.loadProduct(ctx, s.repo, s.dir, s.image)
 }
 
-// loadProduct makes Raftsman's image from the programs in dir with its own Dockerfile, and loads it on every node.
-func (s *suite) loadProduct(ctx context.Context, dir, image string) error {
+// loadProduct makes Raftsman's image from the Dockerfile in source and the programs in dir, and loads it on every node.
+func (s *suite) loadProduct(ctx context.Context, source, dir, image string) error {
 	etcdctl, err := s.dev.Run(ctx, "tool", "etcdctl")
 	if err != nil {
 		return err
@@ -276,7 +276,8 @@ func (s *suite) loadProduct(ctx context.Context, dir, image string) error {
 	for _, program := range productPrograms() {
 		programs = append(programs, "/out/"+program+"="+filepath.Join(dir, program))
 	}
-	return s.dev.Image(ctx, filepath.Join(s.repo, "Dockerfile"), image, filepath.Join(dir, "raftsman.tar"), programs...)
+	archive := filepath.Join(s.dir, "raftsman.tar")
+	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), image, archive, programs...)
 }
 
 // kubectl runs kubectl and returns its output. The test fails if kubectl does.

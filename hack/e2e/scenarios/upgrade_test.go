@@ -3,127 +3,182 @@ package scenarios
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"k8s.io/apimachinery/pkg/util/version"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/lib/kube"
+	"raftsman.dev/hack/upgrade"
 )
 
-// buildNext builds the next minor version with the patches in hack/upgrade, loads its image, and returns the version.
-func (s *suite) buildNext(t *testing.T) string {
-	t.Helper()
-	current := version.MustParseGeneric(s.version)
-	next := fmt.Sprintf("%d.%d.0", current.Major(), current.Minor()+1)
-	s.say("  building %s", imageOf(next))
-
-	dir := t.TempDir()
-	s.run(t, filepath.Join(s.repo, "hack/upgrade/overlay.sh"), dir)
-	s.run(t, "env", "CGO_ENABLED=0", "go", "build", "-C", s.repo, "-overlay", filepath.Join(dir, "overlay.json"),
-		"-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/", "./cmd/raftsman", "./cmd/raftsman-operator")
-
-	if err := s.loadProduct(t.Context(), dir, imageOf(next)); err != nil {
-		t.Fatal(err)
+// upgradeScenarios returns a scenario for each release that can be upgraded in place.
+func (s *suite) upgradeScenarios() (all []scenario) {
+	for _, from := range upgrade.Releases() {
+		if from.InPlace {
+			all = append(all, scenario{
+				name: "upgrade from " + from.Name + ": helm upgrade under load, with pinned and hibernated clusters",
+				run:  func(t *testing.T) { s.upgradedFrom(t, from) },
+			})
+		}
 	}
-	return next
+	return all
 }
 
-// clusterVersionOf returns 0.3 for 0.3.1.
-func clusterVersionOf(release string) string {
-	v := version.MustParseGeneric(release)
-	return fmt.Sprintf("%d.%d", v.Major(), v.Minor())
-}
-
-// upgraded changes the operator between this release and a next one that really differs. There are three clusters:
+// upgradedFrom installs the chart and the programs of a release, creates clusters, and runs helm upgrade. Only an
+// upgrade from the latest release is also rolled back:
 //
-//	                helm upgrade   rollback   upgrade   finalize   rollback
-//	under load      next           this       next      final      refused
-//	the sample      next           this       next                 this
-//	with an image   keeps its Pod
-func (s *suite) upgraded(t *testing.T) {
-	this, next := s.version, s.buildNext(t)
-	c := s.newCluster(t, "following", "unnamed", "{replicas: 3}")
-	pinned := s.newCluster(t, "settled", "named", fmt.Sprintf("{replicas: 1, image: %q}", s.image))
-	p := c.plugin(t)
+//	             helm upgrade   rollback   upgrade   finalize   rollback
+//	following    current        old        current   final      refused
+//	single       current        old        current              old
+//	pinned       old            old        old
+//	hibernated   current, when it wakes
+func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
+	old, current := s.installRelease(t, from), s.currentBuild()
+	u := s.newOldClusters(t, old)
+	c := u.following
+	id := c.get(t).Status.ClusterID
+	pinnedPods := u.pinned.uids(t)
 
-	id := c.awaitReady(t, 3).Status.ClusterID
-	pinned.awaitReady(t, 1)
-	pinnedPods := pinned.uids(t)
-	defer s.upgrade(t) // even if the scenario fails
 	r := c.load(t)
+	before := c.secondBetween(t, "state/before", "state/after")
+	pinnedBefore := u.pinned.secondBetween(t, "state/before", "state/after")
 
-	r.during(planned, "helm upgrade to "+next, func() {
-		from := len(c.seen.Of(c.namespace, c.name, 0))
-		s.upgrade(t, "image.tag="+next)
-		c.awaitRelease(t, next, this)
-		s.demo().awaitRelease(t, next, this)
-		c.requireMixedVersions(t, from, this, next)
+	r.during(planned, "helm upgrade from "+from.Name, func() {
+		statuses := len(c.seen.Of(c.namespace, c.name, 0))
+		s.upgradeAsDocumented(t)
+		u.awaitBuild(t, current, old)
+		c.requireMixedVersions(t, statuses, old.version, current.version)
 	})
-	c.checkGrantedTTL(t, shortTTL)
-	if !c.wasQueued() && !s.demo().wasQueued() {
+	if !c.wasQueued() && !u.single.wasQueued() {
 		t.Error("neither cluster has waited for the other")
 	}
+	u.pinned.awaitBuild(t, old, old)
+	u.pinned.samePods(t, pinnedPods)
 
-	// The old release must also read a data directory that the next one has created.
+	// After a rollback, the old release must also read a data directory that this release has created.
 	c.loseVolume(t, c.follower(t))
 	kept := c.rememberIDs(t, 3)
+	u.checkPinned(t, old, pinnedBefore)
+	u.checkWaking(t, current, old)
 
-	r.during(planned, "helm rollback to "+this, func() {
-		s.rollBack(t)
-		c.awaitRelease(t, this, this)
-		s.demo().awaitRelease(t, this, this)
-	})
-	r.during(planned, "helm upgrade again", func() {
-		s.upgrade(t, "image.tag="+next)
-		c.awaitRelease(t, next, this)
-		s.demo().awaitRelease(t, next, this)
-	})
+	if from == upgrade.Latest() {
+		r.during(planned, "helm rollback to "+from.Name, func() {
+			s.rollBack(t, old)
+			u.awaitBuild(t, old, old)
+		})
+		c.awaitScheduledBackup(t)
+		u.pinned.deleteFollower(t)
+		u.pinned.awaitBuild(t, old, old)
 
+		r.during(planned, "helm upgrade again", func() {
+			s.upgradeAsDocumented(t)
+			u.awaitBuild(t, current, old)
+		})
+	}
+
+	c.finalizeOnceHealthy(t, r)
+	c.awaitBuild(t, current, current)
+	if from == upgrade.Latest() {
+		u.checkRollbackRefused(t, r, old, current)
+	}
+	c.awaitScheduledBackup(t)
+
+	result := r.stopAndCheckHistory()
+	c.requireEqualStates(t, 3)
+	c.oneCluster(t, 3, id)
+	kept() // a member with another hash would have been replaced
+	c.checkWrites(t, u.application, true)
+	u.single.checkState(t, "state/before")
+
+	at, err := time.Parse(time.RFC3339, before)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clone := c.cloneAt(t, before)
+	clone.checkState(t, "state/before")
+	checkRestoredTo(t, result, clone.keys(t, ""), at.Sub(result.Began))
+}
+
+// checkPinned lets the current operator manage members and Jobs of the old release: it restarts a Pod, replaces a
+// member, takes a backup, and restores a second from before the operator's upgrade in place.
+func (u oldClusters) checkPinned(t *testing.T, old build, second string) {
+	t.Helper()
+	c := u.pinned
+	c.deleteFollower(t)
+	c.awaitBuild(t, old, old)
+	c.loseVolume(t, c.follower(t))
+	c.awaitScheduledBackup(t)
+	c.checkState(t, "state/before", "state/after")
+
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "status"), 0)
+	raft.expect(t, raft.command(t.Context(), "restore", "--yes", "--to-time", second), 0)
+	c.awaitBuild(t, old, old)
+	c.checkState(t, "state/before")
+}
+
+// checkWaking wakes the hibernated cluster, and deletes it afterwards.
+func (u oldClusters) checkWaking(t *testing.T, current, old build) {
+	t.Helper()
+	c := u.hibernated
+	c.awaitReason(t, api.ConditionReady, api.ReasonHibernated)
+	c.resize(t, 3)
+	c.awaitBuild(t, current, old)
+	c.checkState(t, "state/before")
+	c.deleteAndWait(t, 3)
+}
+
+// finalizeOnceHealthy requests the finalization while a member is down, and checks that the operator waits for it.
+func (c cluster) finalizeOnceHealthy(t *testing.T, r runningLoad) {
+	t.Helper()
+	raft := c.plugin(t)
 	c.stopFor(t, c.follower(t), func() {
 		c.awaitReason(t, api.ConditionDegraded, api.ReasonMemberUnhealthy)
-		p.expect(t, p.command(t.Context(), "finalize-upgrade", "--yes"), 0, "finalizes the upgrade")
+		raft.expect(t, raft.command(t.Context(), "finalize-upgrade", "--yes"), 0, "finalizes the upgrade")
 		r.awaitWrites(1000) // gives the operator time to reconcile
 		if u := c.get(t).Status.Upgrade; u == nil || u.Finalizing {
 			t.Errorf("the upgrade is finalized while a member is down: %+v", u)
 		}
 	})
-	c.awaitRelease(t, next, next)
-	c.checkGrantedTTL(t, raisedTTL)
+}
 
+// checkRollbackRefused rolls the operator back after one cluster has been finalized, and upgrades it again.
+func (u oldClusters) checkRollbackRefused(t *testing.T, r runningLoad, old, current build) {
+	t.Helper()
+	c := u.following
 	pods, incarnations := c.uids(t), c.incarnations(t, 3)
+
 	r.during(planned, "helm rollback, refused", func() {
-		s.rollBack(t)
-		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, this+" is rejected")
-		s.demo().awaitRelease(t, this, this)
+		c.rollBack(t, old)
+		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, "is rejected")
+		u.single.awaitBuild(t, old, old)
+		c.upgradeAsDocumented(t)
+		c.awaitBuild(t, current, current)
+		u.single.awaitBuild(t, current, old)
 	})
+
 	c.samePods(t, pods)
 	c.sameIncarnations(t, incarnations)
-	c.survivesUncheckedDowngrade(t, r, next)
-
-	r.stop()
-	c.requireEqualStates(t, 3)
-	c.oneCluster(t, 3, id)
-	kept() // a member with another hash would have been replaced
-	pinned.samePods(t, pinnedPods)
+	c.survivesUncheckedDowngrade(t, r, old, current)
 }
 
 // survivesUncheckedDowngrade gives a finalized cluster the old release under a tag that is no version, and then its own
 // release again.
-func (c cluster) survivesUncheckedDowngrade(t *testing.T, r runningLoad, own string) {
+func (c cluster) survivesUncheckedDowngrade(t *testing.T, r runningLoad, old, own build) {
 	t.Helper()
-	if err := c.loadProduct(t.Context(), c.dir, imageOf("old")); err != nil {
+	if err := c.loadProduct(t.Context(), old.source, old.programs, imageOf("old")); err != nil {
 		t.Fatal(err)
 	}
 
 	c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, imageOf("old")))
 	c.until(t, "a member names the release to run", func(ctx context.Context) error {
 		text, err := c.k.Run(ctx, c.k.Kubectl, "logs", "-n", c.namespace, "-l", api.LabelVersion+"=old")
-		if err == nil && !strings.Contains(text, "run Raftsman "+clusterVersionOf(own)) {
+		if err == nil && !strings.Contains(text, "run Raftsman "+clusterVersionOf(own.version)) {
 			err = fmt.Errorf("the log is %q", text)
 		}
 		return err
@@ -133,33 +188,46 @@ func (c cluster) survivesUncheckedDowngrade(t *testing.T, r runningLoad, own str
 		t.Errorf("the old release has not stopped exactly one member: %s", kube.Brief(live))
 	}
 
-	c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, imageOf(own)))
-	c.awaitRelease(t, own, own)
+	c.defaultImage(t)
+	c.awaitBuild(t, own, own)
 }
 
-// rollBack returns the operator to the previous revision of its Helm release.
-func (s *suite) rollBack(t *testing.T) {
+// cloneAt restores a second of the cluster's archive into a new cluster.
+func (c cluster) cloneAt(t *testing.T, second string) cluster {
 	t.Helper()
-	s.say("  helm rollback")
-	s.run(t, s.k.Helm, "rollback", release, "-n", system, "--wait", "--timeout=3m")
-	s.operators(t, 1, s.image)
+	clone := c
+	clone.name = "earlier"
+
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "clone", clone.name, "--to-time", second), 0)
+	clone.awaitReady(t, 1)
+	clone.verifiedRestore(t)
+	return clone
 }
 
-// awaitRelease waits until three members run one release, and behave like another or the same.
-func (c cluster) awaitRelease(t *testing.T, runs, behavesLike string) {
+// clusterVersionOf returns 0.3 for 0.3.1.
+func clusterVersionOf(release string) string {
+	v := version.MustParseGeneric(release)
+	return fmt.Sprintf("%d.%d", v.Major(), v.Minor())
+}
+
+// awaitBuild waits until all members run one build, and behave like another or the same.
+func (c cluster) awaitBuild(t *testing.T, runs, behavesLike build) {
 	t.Helper()
-	want := clusterVersionOf(behavesLike)
-	c.awaitState(t, fmt.Sprintf("release %s with cluster version %s", runs, want), func(live *api.RaftCluster) error {
+	want := clusterVersionOf(behavesLike.version)
+	what := fmt.Sprintf("image %s with cluster version %s", runs.image(), want)
+	live := c.awaitState(t, what, func(live *api.RaftCluster) error {
 		s := live.Status
-		if s.Image != imageOf(runs) || s.ClusterVersion != want || (s.Upgrade == nil) != (runs == behavesLike) {
+		if s.Image != runs.image() || s.ClusterVersion != want || (s.Upgrade == nil) != (runs == behavesLike) {
 			return fmt.Errorf("image %s, cluster version %s, upgrade %+v", s.Image, s.ClusterVersion, s.Upgrade)
 		}
 		return nil
 	})
 
-	c.awaitReady(t, 3)
-	c.checkVersion(t, 3, runs)
-	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
+	n := *live.Spec.Replicas
+	c.awaitReady(t, n)
+	c.checkVersion(t, int(n), runs.version)
+	for _, m := range c.members(t, int(n), admin.StatusOptions{}) {
 		if m.ClusterVersion != want {
 			t.Errorf("%s has cluster version %s, want %s", m.Name, m.ClusterVersion, want)
 		}
@@ -170,23 +238,6 @@ func (c cluster) wasQueued() bool {
 	return slices.ContainsFunc(c.seen.Of(c.namespace, c.name, 0), func(live *api.RaftCluster) bool {
 		return condition(live, api.ConditionReady).Reason == api.ReasonUpgradeQueued
 	})
-}
-
-// The next release grants raisedTTL to a lease that asks for shortTTL, see hack/upgrade/rule.patch.
-const shortTTL, raisedTTL = 30, 60
-
-// checkGrantedTTL checks what a lease gets that asks for shortTTL.
-func (c cluster) checkGrantedTTL(t *testing.T, want int) {
-	t.Helper()
-	granted, err := c.etcdctl(t.Context(), c.service(), "lease", "grant", fmt.Sprint(shortTTL))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	text, err := c.etcdctl(t.Context(), c.service(), "lease", "timetolive", strings.Fields(granted)[1])
-	if err != nil || !strings.Contains(text, fmt.Sprintf("granted with TTL(%ds)", want)) {
-		t.Errorf("want a TTL of %d s: %s %v", want, text, err)
-	}
 }
 
 // checkVersion checks that the status and all members report a version.
