@@ -50,6 +50,8 @@ const archiveInterval = 2 * time.Second
 //   - The retention period remains restorable while the leader takes and prunes frequent backups, which it does in a
 //     third of the seeds.
 //   - Even if objects are damaged, pruning never removes a state within the retention period.
+//   - Deltas with the extension of early builds are restored, and deltas with an unknown extension are never skipped
+//     silently.
 //   - After an in-place restore, a default restore returns the live cluster unless the leader reports a problem, and
 //     the replaced branch remains restorable. Two fifths of the seeds include in-place restores.
 //
@@ -260,6 +262,7 @@ func (w *world) run() {
 		w.checkRandomRestore()
 	}
 	w.checkPolicy()
+	w.checkOtherFormats()
 	w.checkPruningWithDamage()
 }
 

@@ -3,7 +3,6 @@ package catalog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"path"
 	"slices"
@@ -13,7 +12,6 @@ import (
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/version"
 )
 
 // Catalog is the result of listing one cluster's directory in a repository. The directory holds three kinds of object:
@@ -58,15 +56,13 @@ type Catalog struct {
 	unreadable []unreadableBackup
 	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
 	damaged []string
-	// unknownDelta is the newest object that has a delta's extension, but whose name cannot be decoded.
-	unknownDelta objectstore.Object
-	// laterDeltasErr is set if the archive contains deltas that only a later release can read. The error specifies that
-	// release.
-	laterDeltasErr error
+	// unknownData describes the objects in the data directory whose names cannot be decoded, and unknown describes all
+	// other such objects. See unknown.go.
+	unknown, unknownData unknownObjects
 	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest
 	untrustedDeltas int
-	// orphans lists the objects in the data directory that belong to no manifest.
+	// orphans lists the snapshots and the temporary files in the data directory that belong to no manifest.
 	orphans []objectstore.Object
 }
 
@@ -103,7 +99,7 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 
 // hasObjects reports whether the listing has found anything, even if it is unusable.
 func (c *Catalog) hasObjects() bool {
-	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount() > 0 || c.unknownDelta.Name != ""
+	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount()+c.unknown.count+c.unknownData.count > 0
 }
 
 // Catalog lists one cluster. It downloads all manifests. A delta is normally judged by its name alone, and is
@@ -155,19 +151,18 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 		return nil, err
 	}
 
-	c.Branches, err = r.findBranches(ctx, cluster, backups, deltas)
-	return c, err
+	if c.Branches, err = r.findBranches(ctx, cluster, backups, deltas); err != nil {
+		return nil, err
+	}
+	return c, r.listOthers(ctx, c)
 }
 
 // listManifests reads all manifests of the cluster. It returns the usable manifests, and records the others in c.
 func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Manifest, error) {
-	objects, err := r.Store.List(ctx, path.Join(c.Cluster, format.ManifestDir))
+	objects, err := r.findManifests(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	objects = slices.DeleteFunc(objects, func(o objectstore.Object) bool {
-		return o.IsDir || !strings.HasSuffix(o.Name, ".json")
-	})
 
 	manifests := make([]format.Manifest, len(objects))
 	errs := make([]error, len(objects))
@@ -201,6 +196,24 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]format.Man
 	return usable, nil
 }
 
+// findManifests returns the manifests in the cluster's manifest directory, and records the other entries in c.
+func (r Repository) findManifests(ctx context.Context, c *Catalog) (manifests []objectstore.Object, _ error) {
+	dir := path.Join(c.Cluster, format.ManifestDir)
+	objects, err := r.Store.List(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, o := range objects {
+		if !o.IsDir && strings.HasSuffix(o.Name, ".json") && !format.IsStray(o.Name) {
+			manifests = append(manifests, o)
+		} else if err := r.addUnknown(ctx, &c.unknown, dir, o, nil); err != nil {
+			return nil, err
+		}
+	}
+	return manifests, nil
+}
+
 // listData matches the snapshots in the data directory with the manifests. It sets Suspect and DataStored in backups,
 // and records the objects without a manifest in c.
 func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.Manifest) error {
@@ -224,19 +237,31 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 		hasManifest[m.Data] = true
 	}
 
-	// Each remaining snapshot either belongs to an unreadable manifest, which only its name can tell, or is an orphan.
 	for _, o := range objects {
-		if hasManifest[o.Name] || o.IsDir {
+		if hasManifest[o.Name] {
 			continue
 		}
-		owner := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool {
-			return u.name == format.BackupOfData(o.Name)
-		})
-		if owner >= 0 {
-			c.unreadable[owner].addData(o)
-		} else {
-			c.orphans = append(c.orphans, o)
+		if err := r.addOtherData(ctx, c, o); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// addOtherData records an entry of the data directory to which no readable manifest refers. It may belong to an
+// unreadable manifest, which only its name can tell.
+func (r Repository) addOtherData(ctx context.Context, c *Catalog, o objectstore.Object) error {
+	isOwner := func(u unreadableBackup) bool { return u.name == format.BackupOfData(o.Name) }
+	owner := slices.IndexFunc(c.unreadable, isOwner)
+	isSnapshot := format.IsSnapshot(o.Name) && !format.IsStray(o.Name)
+
+	switch {
+	case !o.IsDir && owner >= 0:
+		c.unreadable[owner].addData(o)
+	case !o.IsDir && (isSnapshot || format.IsTemporary(o.Name)):
+		c.orphans = append(c.orphans, o)
+	default:
+		return r.addUnknown(ctx, &c.unknownData, path.Join(c.Cluster, format.DataDir), o, nil)
 	}
 	return nil
 }
@@ -305,22 +330,17 @@ func (r Repository) listDeltas(
 // eachDelta calls visit for each of the cluster's deltas, in any order and without verifying signatures. It records
 // names that it cannot decode in c.
 func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format.Delta)) error {
-	return r.Store.Each(ctx, path.Join(c.Cluster, format.ArchiveDir), func(o objectstore.Object) {
+	dir := path.Join(c.Cluster, format.ArchiveDir)
+	return r.each(ctx, dir, func(o objectstore.Object) error {
 		d, err := format.ParseDeltaName(c.Cluster, o.Name)
-		if version.IsUnsupported(err) {
-			c.laterDeltasErr = fmt.Errorf("the archive of cluster %s has deltas of a later release: %w",
-				c.Cluster, err)
-		}
 		if err != nil {
-			if format.HasDeltaSuffix(o.Name) && o.Modified.After(c.unknownDelta.Modified) {
-				c.unknownDelta = o
-			}
-			return
+			return r.addUnknown(ctx, &c.unknown, dir, o, err)
 		}
 
 		d.Stored = o.Modified
 		d.Suspect = o.Bytes != int64(d.Bytes)
 		visit(d)
+		return nil
 	})
 }
 

@@ -1,10 +1,12 @@
 package catalog
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -14,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/progress"
 )
@@ -25,12 +28,22 @@ import (
 
 // Findings is the result of Check.
 type Findings struct {
-	// Problems has a sentence for each object that is missing, damaged or inaccessible.
-	Problems []string
+	// Problems has a sentence for each object that is missing, damaged, inaccessible or in the format of another
+	// release. OtherFormats is the number of problems of the last kind.
+	Problems     []string
+	OtherFormats int
 	// Warnings has sentences about objects that a restore ignores.
 	Warnings []string
 	// Objects is the total number of snapshots and deltas. Read is the number whose checksums were verified.
 	Objects, Read int
+}
+
+// addUnusable records that the described object cannot be used because of err.
+func (f *Findings) addUnusable(description string, err error) {
+	f.Problems = append(f.Problems, fmt.Sprintf("%s: %v", description, err))
+	if format.IsOtherFormat(err) {
+		f.OtherFormats++
+	}
 }
 
 // ReadEverything is the value of readBytes that makes Check verify all checksums.
@@ -72,7 +85,7 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 		lost[o.path] = errs[i] != nil
 		switch {
 		case errs[i] != nil:
-			findings.Problems = append(findings.Problems, fmt.Sprintf("%s: %v", o.description, errs[i]))
+			findings.addUnusable(o.description, errs[i])
 		case o.suspect:
 			findings.Warnings = append(findings.Warnings,
 				fmt.Sprintf("%s was overwritten, but the bucket has kept its original version", o.description))
@@ -94,7 +107,7 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.listErr))
 	}
 	for _, u := range c.unreadable {
-		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", u.name, u.err))
+		f.addUnusable("manifest of backup "+u.name, u.err)
 	}
 	for _, b := range c.Branches {
 		f.Problems = append(f.Problems, b.missingDeltas()...)
@@ -112,9 +125,7 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 		f.Warnings = append(f.Warnings, fmt.Sprintf("%d deltas of cluster %s are ignored: they fail verification",
 			c.untrustedDeltas, c.Cluster))
 	}
-	if c.unknownDelta.Name != "" {
-		f.Warnings = append(f.Warnings, c.describeUnknownDelta())
-	}
+	f.Warnings = append(f.Warnings, c.describeUnknown(time.Time{})...)
 	// An orphan is an object in the snapshot directory that belongs to no manifest.
 	for _, o := range c.orphans {
 		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
@@ -186,6 +197,9 @@ func (r Repository) objectsOf(c *Catalog) []checkedObject {
 func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 	read := func(ctx context.Context, meter *progress.Meter) error {
 		return r.Read(ctx, m.DataPath(), func(in io.Reader) error {
+			var start bytes.Buffer
+			in = io.MultiReader(io.TeeReader(io.LimitReader(in, layoutBytes), &start), in)
+
 			hash := sha256.New()
 			out := io.MultiWriter(hash, meter, Interrupter(ctx))
 			if _, err := io.Copy(out, io.LimitReader(in, m.Bytes+1)); err != nil {
@@ -194,7 +208,7 @@ func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 			if hex.EncodeToString(hash.Sum(nil)) != m.SHA256 {
 				return format.ErrDamaged
 			}
-			return nil
+			return r.checkLayout(m, &start)
 		})
 	}
 
@@ -206,6 +220,24 @@ func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 		suspect:     m.Suspect,
 		read:        read,
 	}
+}
+
+// layoutBytes is how much of a stored snapshot is enough to decrypt and decompress its first pages.
+const layoutBytes = 256 << 10
+
+// checkLayout returns format.ErrUnknownFormat if start, the beginning of the backup's intact snapshot, shows that a
+// restore could not load it. Without the private key for an encrypted snapshot, it has to rely on Manifest.Version.
+func (r Repository) checkLayout(m format.Manifest, start io.Reader) error {
+	err := r.Keys.Decode(m.Data, start, func(content io.Reader) error {
+		if etcdfile.HasUnknownLayout(content) {
+			return format.ErrUnknownFormat
+		}
+		return nil
+	})
+	if errors.Is(err, format.ErrUnknownFormat) {
+		return err
+	}
+	return nil
 }
 
 // Interrupter returns a writer that discards its input, and fails once ctx is done. Add it to a copy from a local
@@ -268,11 +300,11 @@ func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalB
 	reads.SetLimit(parallelReads)
 	for i, o := range objects {
 		reads.Go(func() error {
-			bytes := min(o.memoryBytes, readAheadBytes)
-			if err := memory.Acquire(ctx, bytes); err != nil {
+			size := min(o.memoryBytes, readAheadBytes)
+			if err := memory.Acquire(ctx, size); err != nil {
 				return err
 			}
-			defer memory.Release(bytes)
+			defer memory.Release(size)
 
 			err := o.read(ctx, meter)
 			if IsLost(err) {

@@ -80,7 +80,7 @@
 //	writing     place.go chooses the branch to write, default.go detects an ambiguous default restore
 //	restoring   route.go chooses the branch (point.go), the revision for a time (mark.go), and the bases
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
-//	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects
+//	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
 //	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name
 //
 // After changing a rule, run the randomized model test in package backup (make backup-model). It checks these rules

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
@@ -134,10 +135,7 @@ func (c *Catalog) describeLeftovers() []string {
 		found = append(found, fmt.Sprintf("%d deltas of cluster %s are not signed by the given keys",
 			c.untrustedDeltas, c.Cluster))
 	}
-	if c.unknownDelta.Name != "" {
-		found = append(found, c.describeUnknownDelta())
-	}
-	return found
+	return append(found, c.describeUnknown(time.Time{})...)
 }
 
 // searchAbove checks whether the user has specified a directory inside a repository. Unrelated repositories may be
@@ -185,7 +183,7 @@ func (r Repository) searchBelow(ctx context.Context) (string, error) {
 		for _, o := range objects {
 			name := path.Join(dir, o.Name)
 			switch {
-			case !o.IsDir && snapshotFilePattern.MatchString(o.Name):
+			case !o.IsDir && snapshotFilePattern.MatchString(o.Name) && !format.IsStray(o.Name):
 				return "it has snapshot files: to restore one, " + chooseFile + " its path, such as " + name, nil
 			case o.IsDir && strings.Count(name, "/") < searchDepth:
 				dirs = append(dirs, name)

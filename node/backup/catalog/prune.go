@@ -100,8 +100,8 @@ func (p Pruned) Describe(r Repository, err error) string {
 //   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
 //   - A backup with an unreadable snapshot never displaces a readable backup.
 //   - A backup with an unreadable manifest is kept, because it may be manual or belong to another schedule.
-//   - Nothing is deleted from a cluster that has objects from a later release, because those may depend on any other
-//     object. For newest's own cluster, Prune returns a version.UnsupportedError in that case.
+//   - Nothing is deleted from a cluster that has objects in another format, because those may depend on any other
+//     object. For newest's own cluster, Prune then returns an error that satisfies format.IsOtherFormat.
 //
 // If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
 // of one object, Prune still deletes the other objects.
@@ -112,7 +112,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
 	}
-	if err := catalogs[0].laterReleaseError(); err != nil {
+	if err := catalogs[0].otherFormatError(); err != nil {
 		return Pruned{}, err
 	}
 	// Open each snapshot briefly, and flag the unreadable ones as Suspect, so that they do not count as kept backups.
@@ -265,7 +265,7 @@ func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 	return err
 }
 
-// deleteOrphans deletes old objects in the data directory that belong to no manifest.
+// deleteOrphans deletes old snapshots and temporary files that belong to no manifest.
 func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 	for _, o := range c.orphans {
 		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {

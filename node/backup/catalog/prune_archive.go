@@ -53,8 +53,8 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 // cluster has a scheduled backup, because only the schedule knows its retention policy. Nothing is deleted either while
 // it is unclear which branch is the newest.
 //
-// PruneArchive returns an error and deletes nothing if a manifest is inaccessible, or if an object was written by a
-// later release. If the object store fails, it returns the error along with the deletions so far.
+// PruneArchive returns an error and deletes nothing if a manifest is inaccessible, or if an object is in another
+// format. If the object store fails, it returns the error along with the deletions so far.
 func (r Repository) PruneArchive(ctx context.Context, cluster string, period time.Duration) (Pruned, error) {
 	c, err := r.RecentCatalog(ctx, cluster)
 	if err != nil {
@@ -66,7 +66,7 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 		return Pruned{}, nil
 	}
 
-	if err := c.laterReleaseError(); err != nil {
+	if err := c.otherFormatError(); err != nil {
 		return Pruned{}, err
 	}
 	if names := c.inaccessibleBackups(); len(names) > 0 {

@@ -102,8 +102,8 @@ func (r Repository) stoppedPredecessors(
 		if !c.hasMissedBackup(newest.Schedule, now) || c.mayHaveGrown() {
 			continue // the cluster might still be running
 		}
-		if c.laterReleaseError() != nil {
-			continue // objects from a later release might depend on the objects that pruning would delete
+		if c.otherFormatError() != nil {
+			continue // objects in another format might depend on the objects that pruning would delete
 		}
 		stopped = append(stopped, c)
 	}

@@ -13,7 +13,6 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/shell"
-	"raftsman.dev/node/version"
 )
 
 // parallelReads is the number of objects that are downloaded concurrently. Most objects are small, so the download time
@@ -24,10 +23,10 @@ const parallelReads = 16
 var ErrMissing = errors.New("the object is missing")
 
 // IsLost reports whether err means that one particular object is unusable: it is missing, inaccessible, damaged, or
-// from a later release. Retrying does not help, but the caller may be able to use another object instead.
+// in the format of another release. Retrying does not help, but the caller may be able to use another object.
 func IsLost(err error) bool {
 	cannotBeDecoded := errors.Is(err, format.ErrDamaged) || errors.Is(err, etcdfile.ErrTooNew)
-	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded || version.IsUnsupported(err)
+	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded || format.IsOtherFormat(err)
 }
 
 func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
@@ -97,7 +96,7 @@ func isClusterDir(o objectstore.Object) bool { return o.IsDir && format.IsCluste
 // The error includes the object's URL. It wraps ErrMissing if the object does not exist.
 func (r Repository) Read(ctx context.Context, object string, use func(io.Reader) error) error {
 	err := useObject(ctx, r.Store.Get, object, use)
-	rejected := errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || version.IsUnsupported(err)
+	rejected := errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || format.IsOtherFormat(err)
 	if rejected || isInaccessible(err) {
 		originalErr := useObject(ctx, r.Store.GetOriginal, object, use)
 		switch {

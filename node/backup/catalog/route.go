@@ -69,7 +69,7 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 	}
 	b, err := r.choose(all, p)
 	if err != nil {
-		return Route{}, NoStateError{withLaterRelease(err, all)}
+		return Route{}, NoStateError{withOtherFormats(err, all)}
 	}
 
 	route := Route{point: p, all: all, Branch: b}
@@ -121,13 +121,13 @@ func (route *Route) setEnd(e format.End, branch int) {
 	route.AuthBranch = branch
 }
 
-// checkUnreadable returns an error if the lineage has an unreadable backup that may be newer than the end of the
+// checkUnreadable returns an error if the lineage has an unreadable object that may be newer than the end of the
 // route's branch. The restore would otherwise silently return an older state instead of the newest state.
 func (route *Route) checkUnreadable() error {
 	for _, c := range route.all {
 		if err := route.unreadableIn(c); err != nil {
-			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to restore without it, %s: %s",
-				err, chooseBranch, route.Branch)
+			return fmt.Errorf("an object that may be the newest one cannot be used: %w; "+
+				"to restore without it, %s: %s", err, chooseBranch, route.Branch)
 		}
 	}
 	return nil

@@ -1,8 +1,8 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -11,7 +11,6 @@ import (
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/version"
 )
 
 // A backup consists of a snapshot and a manifest that describes it. The archive consists of deltas, which hold the
@@ -22,7 +21,7 @@ import (
 //   - A backup whose manifest is intact, but whose snapshot cannot be opened, is found by a probe. It stays in its
 //     branch, and is flagged as Suspect.
 
-// unreadableBackup is a backup whose manifest is inaccessible, damaged, or written by a later release. Only its name
+// unreadableBackup is a backup whose manifest is inaccessible, damaged, or in another format. Only its name
 // and its modification time are known, so each operation assumes the worst case:
 //
 //	restore of the newest state  fails if the backup may be newer, and ignores it otherwise
@@ -46,10 +45,10 @@ func (u *unreadableBackup) addData(o objectstore.Object) {
 	u.hasData = true
 }
 
-// isStrayManifest reports whether the manifest has no snapshot, so that it can be ignored. A manifest from a later
-// release is never stray, because that release may store its snapshot elsewhere.
+// isStrayManifest reports whether the manifest has no snapshot, so that it can be ignored. A manifest in another format
+// is never stray, because the release that wrote it may store its snapshot elsewhere.
 func (u unreadableBackup) isStrayManifest() bool {
-	return !u.hasData && !version.IsUnsupported(u.err)
+	return !u.hasData && !format.IsOtherFormat(u.err)
 }
 
 // inaccessibleBackups returns the names of the unreadable backups that will become restorable once the user restores
@@ -64,7 +63,7 @@ func (c *Catalog) inaccessibleBackups() (names []string) {
 }
 
 // unreadableSince returns nil if the catalog is known to miss nothing that was stored at or after since, according to
-// the object store's clock. Otherwise it returns the reason: an unreadable backup, a delta from a later release, or the
+// the object store's clock. Otherwise it returns the reason: an unreadable backup, an object with an unknown name, or the
 // failure to list the cluster. Callers use it to check that the newest readable state is really the newest.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
@@ -72,33 +71,7 @@ func (c *Catalog) unreadableSince(since time.Time) error {
 			return u.err
 		}
 	}
-	// unknownDelta is the newest delta whose name cannot be decoded. laterDeltasErr is set if a later release wrote
-	// any.
-	if c.laterDeltasErr != nil && !c.unknownDelta.Modified.Before(since) {
-		return c.laterDeltasErr
-	}
-	return c.listErr
-}
-
-// laterReleaseError returns an error if the cluster has a backup or a delta that only a later release can read.
-func (c *Catalog) laterReleaseError() error {
-	for _, u := range c.unreadable {
-		if version.IsUnsupported(u.err) {
-			return u.err
-		}
-	}
-	return c.laterDeltasErr
-}
-
-// withLaterRelease takes the error for a restore target that was not found. If the repository has objects from a later
-// release, it adds that those objects were not searched.
-func withLaterRelease(err error, all []*Catalog) error {
-	for _, c := range all {
-		if later := c.laterReleaseError(); later != nil && !version.IsUnsupported(err) {
-			return fmt.Errorf("%w; not searched: %w", err, later)
-		}
-	}
-	return err
+	return cmp.Or(c.unknown.since(since), c.listErr)
 }
 
 // probeSnapshot reads the first byte of the backup's snapshot. This detects cold storage and missing permissions, but
@@ -163,12 +136,4 @@ func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 // intactBackups returns the backups that were taken in this branch and have no known damage.
 func (b *Branch) intactBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Suspect })
-}
-
-func (c *Catalog) describeUnknownDelta() string {
-	if c.laterDeltasErr != nil {
-		return c.laterDeltasErr.Error()
-	}
-	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest written at %s",
-		c.Cluster, format.Time(c.unknownDelta.Modified))
 }

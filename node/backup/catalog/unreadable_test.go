@@ -173,7 +173,8 @@ func TestUnusedReportsUnknownObjects(t *testing.T) {
 	}
 
 	f.put(path.Join(testCluster, format.ArchiveDir, "version4.delta"), nil, 0)
-	wantContains(t, f.unusedWarnings(Point{}), "unknown format")
+	wantContains(t, f.unusedWarnings(Point{Backup: "a"}), "unknown format")
+	f.wantRoutes(map[Point]string{{}: "unknown format"})
 }
 
 // A restore warns about a backup that is newer than the restored state, but has a lower revision.

@@ -237,9 +237,7 @@ func (c *Catalog) describeUnusable(after time.Time) []string {
 			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))
 		}
 	}
-	if c.unknownDelta.Name != "" && !c.unknownDelta.Modified.Before(after) {
-		notes = append(notes, c.describeUnknownDelta())
-	}
+	notes = append(notes, c.describeUnknown(after)...)
 
 	for _, o := range c.orphans {
 		if format.IsSnapshot(o.Name) && !o.Modified.Before(after) {

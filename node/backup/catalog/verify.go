@@ -179,7 +179,7 @@ func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error 
 	switch {
 	case err == nil:
 		r.Verdicts.record(m.DataPath(), verdict{stored: r.Now()})
-	case isInaccessible(err), errors.Is(err, format.ErrDamaged), ctx.Err() != nil:
+	case isInaccessible(err), errors.Is(err, format.ErrDamaged), format.IsOtherFormat(err), ctx.Err() != nil:
 		return fmt.Errorf("the new snapshot cannot be read back: %w", err)
 	}
 	// Other errors may be transient. No result is cached, so the leader and pruning will verify the snapshot later.

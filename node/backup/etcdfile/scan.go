@@ -37,6 +37,17 @@ func layoutError() error {
 	return fmt.Errorf("its pages are not in the order in which Raftsman writes them: %w", ErrInvalid)
 }
 
+// ErrUnknownLayout is wrapped by the error of Scan for a stream whose meta pages or buckets are not those that any
+// known release writes. It wraps ErrInvalid, because only an outside checksum can show that the stream is not damaged.
+var ErrUnknownLayout = layoutError()
+
+// HasUnknownLayout reports whether the first pages of the stream show that Scan would fail with ErrUnknownLayout.
+func HasUnknownLayout(stream io.Reader) bool {
+	const firstPages = metaPages + 2 // the first bucket has one leaf, which is followed by a free page
+	_, err := Scan(io.LimitReader(stream, firstPages*pageBytes), Bounds{})
+	return errors.Is(err, ErrUnknownLayout)
+}
+
 // Bounds limit the memory that Scan uses. A backup stores them in its signed manifest, so a forged snapshot cannot make
 // a restore use much more memory than the real snapshot would. A zero field means the maximum that any cluster can
 // need.
@@ -140,7 +151,7 @@ func (s *scanner) readRevision(meta buckets) error {
 		return err
 	}
 	if f.Contents.Revision == 0 { // the records came from another bucket
-		return layoutError()
+		return ErrUnknownLayout
 	}
 	f.Head = f.Contents.Revision
 	return nil
@@ -244,7 +255,7 @@ func (p *pageReader) readMetaPages() error {
 	w := &pageWriter{out: &expected}
 	w.writeMeta(p.total)
 	if !bytes.Equal(p.node, expected.Bytes()) {
-		return layoutError()
+		return ErrUnknownLayout
 	}
 	return nil
 }
@@ -276,7 +287,7 @@ func (p *pageReader) readRoot() error {
 	var expected bytes.Buffer
 	w := &pageWriter{out: &expected, next: p.total - 1}
 	if w.writeRoot(p.roots, p.total) != nil || !bytes.Equal(p.node, expected.Bytes()) {
-		return layoutError()
+		return ErrUnknownLayout
 	}
 	return nil
 }

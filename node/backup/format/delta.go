@@ -367,11 +367,18 @@ type FetchedDelta struct {
 }
 
 // SplitDelta verifies a downloaded object against the checksum in the delta's name, and splits it into the digests and
-// the body. The only possible error is ErrDamaged.
+// the body. The error is ErrDamaged or ErrUnknownFormat.
 func SplitDelta(delta Delta, object []byte) (FetchedDelta, error) {
+	if deltaSum(object) != delta.sum {
+		return FetchedDelta{}, ErrDamaged
+	}
 	rest, hasMagic := bytes.CutPrefix(object, []byte(deltaMagic))
+	if !hasMagic {
+		return FetchedDelta{}, ErrUnknownFormat
+	}
+
 	revisions := delta.End.Revision - delta.Start.Revision
-	if deltaSum(object) != delta.sum || !hasMagic || revisions > int64(len(rest)/digestBytes) {
+	if revisions > int64(len(rest)/digestBytes) {
 		return FetchedDelta{}, ErrDamaged
 	}
 	return FetchedDelta{Delta: delta, digests: rest[:revisions*digestBytes], body: rest[revisions*digestBytes:]}, nil

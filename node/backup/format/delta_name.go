@@ -152,7 +152,7 @@ func splitName(name string) (nameParts, error) {
 	number, signedKind, hasSuffix := cutDeltaSuffix(rest)
 	v, err := version.Parse(number)
 	if err != nil || !hasSuffix {
-		return nameParts{}, ErrDamaged
+		return nameParts{}, ErrUnknownFormat
 	}
 	if err := version.Supported().Check(v); err != nil {
 		return nameParts{}, err
@@ -173,7 +173,7 @@ func splitName(name string) (nameParts, error) {
 	size := binary.Size(packedFields{})
 	hasSize := len(decoded) == size || len(decoded) == size+ed25519.SignatureSize
 	if err != nil || !hasSize {
-		return nameParts{}, ErrDamaged
+		return nameParts{}, ErrUnknownFormat
 	}
 
 	parts.fields = decoded[:size]
@@ -191,8 +191,8 @@ func (k Keys) TrustsDelta(d Delta) bool {
 }
 
 // ParseDeltaName decodes the name of an object in the cluster's archive directory. It returns a
-// version.UnsupportedError if a later release wrote the delta, and ErrDamaged for any other name that it cannot decode,
-// such as the temporary file of an upload.
+// version.UnsupportedError if a later release wrote the delta, and ErrUnknownFormat for any other name that it cannot
+// decode, such as the temporary file of an upload.
 func ParseDeltaName(cluster, name string) (Delta, error) {
 	parts, err := splitName(name)
 	if err != nil {
@@ -200,7 +200,7 @@ func ParseDeltaName(cluster, name string) (Delta, error) {
 	}
 	var packed packedFields
 	if _, err := binary.Decode(parts.fields, binary.BigEndian, &packed); err != nil {
-		return Delta{}, ErrDamaged
+		return Delta{}, ErrUnknownFormat
 	}
 
 	d := Delta{
@@ -219,7 +219,7 @@ func ParseDeltaName(cluster, name string) (Delta, error) {
 	_, err = fmt.Sscanf(parts.prefix, deltaPrefix, &d.Branch, &first, &d.End.Revision, &d.From, &d.Until)
 	d.Start.Revision = first - 1
 	if err != nil || !d.valid() {
-		return Delta{}, ErrDamaged
+		return Delta{}, ErrUnknownFormat
 	}
 	return d, nil
 }

@@ -29,7 +29,7 @@ func FuzzManifest(f *testing.F) {
 
 		sealed := fmt.Appendf(nil, `%s%s{"sha256": %q}%s`, fields, sealPrefix, hexSum(fields), sealSuffix)
 		m, err := Keys{}.DecodeManifest(sealed, testCluster, "b")
-		if errors.Is(err, ErrDamaged) {
+		if errors.Is(err, ErrDamaged) || IsOtherFormat(err) {
 			return
 		}
 		must(t, err)

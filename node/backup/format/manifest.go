@@ -197,8 +197,8 @@ func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
 var ErrUntrusted = errors.New("it is not signed by a trusted key")
 
 // DecodeManifest verifies and decodes a stored manifest. cluster and name come from the manifest's path, and must match
-// its content. The error wraps ErrDamaged, ErrUntrusted or a version.UnsupportedError. With ErrUntrusted, the result
-// contains only the fields that identify the backup, its lineage and its signer.
+// its content. The error wraps ErrDamaged, ErrUnknownFormat, ErrUntrusted or a version.UnsupportedError. With
+// ErrUntrusted, the result contains only the fields that identify the backup, its lineage and its signer.
 func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error) {
 	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
 	var s seal
@@ -215,15 +215,12 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 	}
 
 	var m Manifest
-	if err := json.Unmarshal(sealed, &m); err != nil {
-		return Manifest{}, ErrDamaged
+	if err := json.Unmarshal(sealed, &m); err != nil || !m.valid() {
+		return Manifest{}, ErrUnknownFormat
 	}
 	if m.ClusterID != cluster || m.Name != name {
 		return Manifest{}, fmt.Errorf("%w: it describes backup %.128q of cluster %.16q",
 			ErrDamaged, m.Name, m.ClusterID)
-	}
-	if !m.valid() {
-		return Manifest{}, ErrDamaged
 	}
 
 	m.Signer = s.PublicKey
@@ -244,7 +241,7 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 
 // valid reports whether the fields that a restore relies on are present and well-formed.
 func (m Manifest) valid() bool {
-	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != ""
+	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != "" && IsSnapshot(m.Data)
 	dataIsOwn := BackupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // prevents path traversal
 	isNoClusterID := func(id string) bool { return !IsClusterID(id) }
 	return complete && dataIsOwn && !slices.ContainsFunc(m.EarlierClusters(), isNoClusterID)
@@ -255,7 +252,7 @@ func (m Manifest) valid() bool {
 func checkManifestVersion(text []byte) error {
 	var m struct{ ClusterVersion version.Version }
 	if err := json.Unmarshal(text, &m); err != nil || m.ClusterVersion == 0 {
-		return ErrDamaged
+		return ErrUnknownFormat
 	}
 	if err := version.Supported().Check(m.ClusterVersion); err != nil {
 		return fmt.Errorf("%w, or restore its snapshot in the data/ directory as a file", err)

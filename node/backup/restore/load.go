@@ -47,7 +47,10 @@ func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest
 
 	want := expectedObject{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
 	err = r.scan(r.objectStream(ctx, m.DataPath(), want), m.Bounds, load)
-	if errors.Is(err, etcdfile.ErrInvalid) {
+	switch {
+	case errors.Is(err, etcdfile.ErrUnknownLayout): // download has found that the object matches its checksum
+		return nil, r.WithURL(m.DataPath(), format.ErrUnknownFormat)
+	case errors.Is(err, etcdfile.ErrInvalid):
 		return nil, fmt.Errorf("%w: %w", format.ErrDamaged, err)
 	}
 	return file, err

@@ -29,7 +29,12 @@ func TestUnreachableIsNotEmpty(t *testing.T) {
 
 // OrEmpty must not create an empty cluster if the location contains data that the restore cannot use.
 func TestLocationWithDataIsNotEmpty(t *testing.T) {
-	for _, object := range []string{"etcd.db", "00000000000000c1/data/a-x.db.zst"} {
+	for _, object := range []string{
+		"etcd.db",
+		"00000000000000c1/data/a-x.db.zst",
+		"00000000000000c1/archive/1.chunk",
+		"00000000000000c1/backups/a.cbor",
+	} {
 		store, err := objectstore.Open(t.TempDir())
 		if err != nil {
 			t.Fatal(err)

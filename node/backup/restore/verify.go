@@ -52,13 +52,19 @@ func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scrat
 	}
 
 	n := len(v.Problems)
-	problems := fmt.Sprintf("objects are missing, damaged or inaccessible (%d): %s",
-		n, strings.Join(v.Problems[:min(n, 3)], "; "))
+	summary := "objects are missing, damaged or inaccessible"
+	if v.OtherFormats > 0 {
+		summary = "this release cannot read some objects"
+	}
+	problems := fmt.Sprintf("%s (%d): %s", summary, n, strings.Join(v.Problems[:min(n, 3)], "; "))
+
 	switch {
 	case n == 0:
 		return v, restoreErr
 	case restoreErr != nil:
 		return v, fmt.Errorf("the newest state cannot be restored, so take a new backup: %s: %w", problems, restoreErr)
+	case v.OtherFormats > 0:
+		return v, fmt.Errorf("revision %d can still be restored, but %s", route.Revision, problems)
 	}
 	return v, fmt.Errorf("revision %d can still be restored, but %s; "+
 		"remove a damaged backup with `raftsman backup delete`; "+
