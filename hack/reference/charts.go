@@ -11,56 +11,84 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// chartValues returns the table for a values.yaml. It fails if a value has no comment.
+// chartValue is a documented entry of a values.yaml.
+type chartValue struct {
+	name        string
+	description string
+	// preset is the default as JSON. It is empty for a mapping whose entries are documented separately.
+	preset string
+	// isNested is set if the default is a list or a mapping with entries.
+	isNested bool
+}
+
+// chartValues returns the table for a values.yaml.
 func chartValues(file string) (string, error) {
-	text, err := os.ReadFile(file)
+	values, err := readChartValues(file)
 	if err != nil {
 		return "", err
-	}
-	var document yaml.Node
-	if err := yaml.Unmarshal(text, &document); err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
 	}
 
 	p := &page{}
 	p.table("Value", "Default", "Description")
-	if err := p.values("", document.Content[0]); err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
+	for _, v := range values {
+		switch {
+		case v.preset == "":
+			p.row(code(v.name), "", v.description)
+		case v.isNested: // too wide for the column of defaults
+			p.row(code(v.name), "", v.description+" Default: "+code(v.preset))
+		default:
+			p.row(code(v.name), code(v.preset), v.description)
+		}
 	}
 	return p.String(), nil
 }
 
-// values adds the rows for a mapping. A value without comments inside, such as a securityContext, gets a single row.
-func (p *page) values(prefix string, mapping *yaml.Node) error {
+// readChartValues returns the entries of a values.yaml. It fails if a value has no comment.
+func readChartValues(file string) ([]chartValue, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	var document yaml.Node
+	if err := yaml.Unmarshal(text, &document); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+
+	values, err := valuesOf("", document.Content[0])
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return values, nil
+}
+
+// valuesOf returns the entries of a mapping. A value without comments inside, such as a securityContext, is one entry.
+func valuesOf(prefix string, mapping *yaml.Node) (values []chartValue, err error) {
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		key, value := pair[0], pair[1]
-		name := prefix + key.Value
-		description := commentText(key.HeadComment)
+		v := chartValue{name: prefix + key.Value, description: commentText(key.HeadComment)}
 
 		if value.Kind == yaml.MappingNode && hasComments(value) {
-			if description != "" {
-				p.row(code(name), "", description)
+			if v.description != "" {
+				values = append(values, v)
 			}
-			if err := p.values(name+".", value); err != nil {
-				return err
+			below, err := valuesOf(v.name+".", value)
+			if err != nil {
+				return nil, err
 			}
+			values = append(values, below...)
 			continue
 		}
 
-		if description == "" {
-			return fmt.Errorf("add a comment above the value %s", name)
+		if v.description == "" {
+			return nil, fmt.Errorf("add a comment above the value %s", v.name)
 		}
-		preset, err := asJSON(value)
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+		if v.preset, err = asJSON(value); err != nil {
+			return nil, fmt.Errorf("%s: %w", v.name, err)
 		}
-		if len(value.Content) > 0 { // too wide for the column of defaults
-			p.row(code(name), "", description+" Default: "+code(preset))
-		} else {
-			p.row(code(name), code(preset), description)
-		}
+		v.isNested = len(value.Content) > 0
+		values = append(values, v)
 	}
-	return nil
+	return values, nil
 }
 
 func hasComments(node *yaml.Node) bool {

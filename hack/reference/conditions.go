@@ -18,11 +18,7 @@ const vocabularyFile = "api/v1beta1/vocabulary.go"
 type word struct{ name, value, meaning string }
 
 // conditions lists the conditions and reasons of a RaftCluster with their comments.
-func (p *page) conditions() error {
-	words, err := readVocabulary()
-	if err != nil {
-		return err
-	}
+func (p *page) conditions(words []word) error {
 	runbooks, err := os.ReadFile("docs/guides/runbooks.md")
 	if err != nil {
 		return err
@@ -39,8 +35,8 @@ func (p *page) conditions() error {
 
 	var links []string
 	var others []word
-	slices.SortFunc(words, func(a, b word) int { return strings.Compare(a.value, b.value) })
-	for _, w := range words {
+	byValue := func(a, b word) int { return strings.Compare(a.value, b.value) }
+	for _, w := range slices.SortedFunc(slices.Values(words), byValue) {
 		switch {
 		case !strings.HasPrefix(w.name, "Reason"):
 		case strings.Contains(string(runbooks), "# "+w.value+"\n"):

@@ -18,28 +18,20 @@ type command struct {
 	flags []flag
 }
 
-// programFlags lists the flags of all commands of some programs, as their help prints them.
-func (p *page) programFlags(binaries ...string) error {
-	var commands []command
-	for _, binary := range binaries {
-		found, err := readCommands(binary, nil)
-		if err != nil {
-			return err
-		}
-		commands = append(commands, found...)
-	}
-
+// programFlags lists the flags of commands, as their help prints them.
+func (p *page) programFlags(commands []command) {
 	p.paragraph("This page lists the command-line flags for each command. Flags that several commands have in\n" +
 		"common are described under [Shared flags](#shared-flags).")
 
 	shared := sharedFlags(commands)
 	for _, c := range commands {
-		p.commandFlags(c, shared)
+		if len(c.flags) > 0 {
+			p.commandFlags(c, shared)
+		}
 	}
 
 	p.paragraph("## Shared flags")
 	p.flagsTable(shared)
-	return nil
 }
 
 // commandFlags describes the flags of a command, but only names those that are shared.
@@ -88,7 +80,7 @@ func sharedFlags(commands []command) (shared []flag) {
 	return shared
 }
 
-// readCommands returns a command and its subcommands, without those that have no flags.
+// readCommands returns a command and its subcommands.
 func readCommands(binary string, args []string) ([]command, error) {
 	name := strings.Join(append([]string{filepath.Base(binary)}, args...), " ")
 	cmd := exec.Command(binary, append(slices.Clone(args), "--help")...)
@@ -101,11 +93,7 @@ func readCommands(binary string, args []string) ([]command, error) {
 		return nil, fmt.Errorf("%s --help: %w\n%s", name, err, &stderr)
 	}
 
-	var commands []command
-	if flags := parseFlags(helpSections(string(help), "Flags:")); len(flags) > 0 {
-		commands = append(commands, command{name, flags})
-	}
-
+	commands := []command{{name, parseFlags(helpSections(string(help), "Flags:"))}}
 	for line := range strings.Lines(helpSections(string(help), "Commands:")) {
 		sub := strings.Fields(line)[0]
 		if sub == "help" || sub == "completion" {
@@ -130,14 +118,14 @@ func helpSections(help, suffix string) (lines string) {
 	return lines
 }
 
-type flag struct{ name, value, description string }
+type flag struct{ shorthand, name, value, description string }
 
 // parseFlags parses the list of flags in a help text, and omits those that every program has.
 func parseFlags(section string) (flags []flag) {
-	first := regexp.MustCompile(`^ {2,6}(?:-\w, )?(--[\w-]+)(?:\[=true\|false])?(?: (\S+))? {2,}(.*)`)
+	first := regexp.MustCompile(`^ {2,6}(?:(-\w), )?(--[\w-]+)(?:\[=true\|false])?(?: (\S+))? {2,}(.*)`)
 	for line := range strings.Lines(section) {
 		if m := first.FindStringSubmatch(line); m != nil {
-			flags = append(flags, flag{m[1], m[2], m[3]})
+			flags = append(flags, flag{m[1], m[2], m[3], m[4]})
 		} else if len(flags) > 0 {
 			flags[len(flags)-1].description += " " + line
 		}

@@ -22,7 +22,7 @@ func TestFlagsOfEveryKindGetTheirOwnRow(t *testing.T) {
 	set.Int("count", 0, "a number")
 	set.BoolP("force", "f", false, "a switch")
 
-	want := []flag{{"--count", "int", "a number"}, {"--force", "", "a switch"}}
+	want := []flag{{"", "--count", "int", "a number"}, {"-f", "--force", "", "a switch"}}
 	if got := parseFlags(set.FlagUsages()); !slices.Equal(got, want) {
 		t.Errorf("parseFlags = %q, want %q", got, want)
 	}

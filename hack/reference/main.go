@@ -1,6 +1,7 @@
 // Reference writes the generated pages of docs/reference: the fields of the custom resources, the values of the charts,
-// conditions, metrics with alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are
-// three directories: with the programs raftsman and raftsman-operator, with the CRDs, and for the pages.
+// conditions, metrics with alerts, and flags. It also prints the same names as a list, for hack/tools/surface.
+// `make generate` runs it in the root of the repository. Its arguments are three directories: with the programs
+// raftsman, raftsman-operator and kubectl-raft, with the CRDs, and for the pages.
 package main
 
 import (
@@ -8,7 +9,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"raftsman.dev/node/metrics"
 )
 
 func main() {
@@ -17,35 +21,81 @@ func main() {
 		os.Exit(2)
 	}
 
-	if err := write(os.Args[1], os.Args[2], os.Args[3]); err != nil {
+	if err := run(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, "reference:", err)
 		os.Exit(1)
 	}
 }
 
-func write(programs, crds, docs string) error {
-	kinds, err := readKinds(crds)
+func run(programs, crds, docs string) error {
+	p, err := readProduct(programs, crds)
 	if err != nil {
 		return err
 	}
-	pages, err := fillTemplates(kinds)
+	if err := p.writePages(docs); err != nil {
+		return err
+	}
+
+	_, err = fmt.Print(p.surface())
+	return err
+}
+
+// product is the source of both the pages and the list.
+type product struct {
+	kinds           map[string]schema
+	words           []word
+	memberMetrics   []metrics.Metric
+	operatorMetrics []metrics.Metric
+	// commands and charts are indexed by the name of the program or chart.
+	commands map[string][]command
+	charts   map[string][]chartValue
+}
+
+func readProduct(programs, crds string) (p product, err error) {
+	if p.kinds, err = readKinds(crds); err != nil {
+		return p, err
+	}
+	if p.words, err = readVocabulary(); err != nil {
+		return p, err
+	}
+	if p.memberMetrics, err = readMemberMetrics(); err != nil {
+		return p, err
+	}
+	if p.operatorMetrics, err = readOperatorMetrics(); err != nil {
+		return p, err
+	}
+
+	p.commands = map[string][]command{}
+	for _, name := range []string{"raftsman", "raftsman-operator", "kubectl-raft"} {
+		if p.commands[name], err = readCommands(filepath.Join(programs, name), nil); err != nil {
+			return p, err
+		}
+	}
+
+	p.charts = map[string][]chartValue{}
+	for _, name := range []string{"raftsman", "raftcluster"} {
+		if p.charts[name], err = readChartValues("charts/" + name + "/values.yaml"); err != nil {
+			return p, err
+		}
+	}
+	return p, nil
+}
+
+func (p product) writePages(docs string) error {
+	pages, err := fillTemplates(p.kinds)
 	if err != nil {
 		return err
 	}
 
 	metrics := newPage("Metrics and alerts")
+	metrics.memberMetrics(p.memberMetrics)
+	metrics.operatorMetrics(p.operatorMetrics)
 	conditions := newPage("Conditions and reasons")
-	flags := newPage("Flags")
-	err = errors.Join(
-		metrics.memberMetrics(),
-		metrics.operatorMetrics(),
-		metrics.alerts(),
-		conditions.conditions(),
-		flags.programFlags(filepath.Join(programs, "raftsman"), filepath.Join(programs, "raftsman-operator")),
-	)
-	if err != nil {
+	if err := errors.Join(metrics.alerts(), conditions.conditions(p.words)); err != nil {
 		return err
 	}
+	flags := newPage("Flags")
+	flags.programFlags(slices.Concat(p.commands["raftsman"], p.commands["raftsman-operator"]))
 
 	pages["metrics.md"] = metrics.String()
 	pages["conditions.md"] = conditions.String()

@@ -18,11 +18,26 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// memberMetrics lists what a running member has declared.
-func (p *page) memberMetrics() (err error) {
+func (p *page) memberMetrics(all []metrics.Metric) {
+	p.paragraph("## Member metrics")
+	p.paragraph("Each member exports the following metrics, as well as the standard Go runtime, process and\n" +
+		"`promhttp_*` metrics. [Some of etcd's metrics](differences.md#metrics) do not exist in Raftsman.")
+	p.metricsTable(all)
+}
+
+func (p *page) operatorMetrics(all []metrics.Metric) {
+	p.paragraph("## Operator metrics")
+	p.paragraph("The operator exports the following metrics, as well as the standard controller-runtime, Go\n" +
+		"runtime and process metrics. Only the active operator replica reports RaftCluster metrics. The `name`\n" +
+		"label contains the name of the RaftCluster.")
+	p.metricsTable(all)
+}
+
+// readMemberMetrics returns what a running member has declared.
+func readMemberMetrics() (all []metrics.Metric, err error) {
 	dir, err := os.MkdirTemp("", "reference-")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
@@ -37,21 +52,18 @@ func (p *page) memberMetrics() (err error) {
 		Log:           logr.Discard(),
 	})
 	if err != nil {
-		return fmt.Errorf("start a member: %w", err)
+		return nil, fmt.Errorf("start a member: %w", err)
 	}
 
-	p.paragraph("## Member metrics")
-	p.paragraph("Each member exports the following metrics, as well as the standard Go runtime, process and\n" +
-		"`promhttp_*` metrics. [Some of etcd's metrics](differences.md#metrics) do not exist in Raftsman.")
-	p.metricsTable(m.Components().Metrics.Declared())
-	return m.Stop(context.Background())
+	all = m.Components().Metrics.Declared()
+	return all, m.Stop(context.Background())
 }
 
-// operatorMetrics lists what an operator registers. Nothing is scraped, so it needs no API server.
-func (p *page) operatorMetrics() error {
+// readOperatorMetrics returns what an operator registers. Nothing is scraped, so it needs no API server.
+func readOperatorMetrics() ([]metrics.Metric, error) {
 	registry := prometheus.NewRegistry()
 	if _, err := controllers.RegisterMetrics(registry, "", nil); err != nil {
-		return err
+		return nil, err
 	}
 
 	descriptions := make(chan *prometheus.Desc)
@@ -64,17 +76,11 @@ func (p *page) operatorMetrics() error {
 	for d := range descriptions {
 		m, err := parseDescription(d.String())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		all = append(all, m)
 	}
-
-	p.paragraph("## Operator metrics")
-	p.paragraph("The operator exports the following metrics, as well as the standard controller-runtime, Go\n" +
-		"runtime and process metrics. Only the active operator replica reports RaftCluster metrics. The `name`\n" +
-		"label contains the name of the RaftCluster.")
-	p.metricsTable(all)
-	return nil
+	return all, nil
 }
 
 // parseDescription parses the text of a prometheus.Desc, which has no accessors. The type follows from the name.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
-# chart's copies of CRD and roles; also the dashboards, the code of the .proto files, and pages of docs/reference.
+# chart's copies of CRD and roles; also the dashboards, the code of the .proto files, pages of docs/reference, and the list
+# of the names that users' programs depend on.
 # With --check it writes nothing, and fails if a file is not up to date. With --manifests it stops after the roles.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -106,8 +107,13 @@ if $everything; then
   go run -C hack/tools/dashboards . "$out/charts/raftsman/monitoring"
   go run -C hack/tools/protogen . "$out"
 
-  go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator
-  go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"
+  go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator ./cmd/kubectl-raft
+  mkdir -p "$out/hack/tools/surface"
+  {
+    echo "# The names that users' programs depend on. Written by make generate; main.go describes the format."
+    go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"
+    go run -C hack/tools ./surface json "$PWD"
+  } > "$out/hack/tools/surface/current.txt"
   rm -r "$out/bin"
 fi
 

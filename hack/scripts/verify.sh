@@ -26,3 +26,8 @@ go test -vet=off -count=1 -tags integration ./hack/lint
 
 step "generated files"
 hack/scripts/generate.sh --check
+
+# This step reads a generated file, so it must follow the check that the file is up to date.
+step "names that users' programs depend on"
+go test -C hack/tools -vet=off ./surface
+go run -C hack/tools ./surface check "$PWD"

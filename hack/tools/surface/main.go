@@ -1,0 +1,129 @@
+// Surface keeps the names that users' programs depend on from changing without an upgrade step in the changelog.
+//
+//	surface json ROOT    prints the list of the JSON fields
+//	surface check ROOT   compares the repository at ROOT with the last release
+//
+// `make generate` writes current.txt from the output of hack/reference and of `surface json`. Each line is one item:
+//
+//	KIND | OWNER | NAME | DETAILS
+//	flag | raftsman local | --members | int; default 3
+//
+// The check reads the last release's list and its Go API from the commit in the first line of
+// hack/upgrade/releases.txt, so regenerating a file cannot hide a change. The commit of release 0.2.0 contains no
+// list, so its list is in 0.2.0.txt, under a fixed checksum.
+package main
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+)
+
+const (
+	releasesFile = "hack/upgrade/releases.txt"
+	currentFile  = "hack/tools/surface/current.txt"
+
+	firstVersion  = "0.2.0"
+	firstFile     = "hack/tools/surface/0.2.0.txt"
+	firstChecksum = "e6b58cf0d6322622d77e3f0cfb18155529ca404ec6d6817065bf140f5e602c2a"
+)
+
+func main() {
+	commands := map[string]func() error{"json": printJSONFields, "check": check}
+	if len(os.Args) != 3 || commands[os.Args[1]] == nil {
+		fmt.Fprintln(os.Stderr, "usage: surface json|check ROOT")
+		os.Exit(2)
+	}
+
+	err := os.Chdir(os.Args[2])
+	if err == nil {
+		err = commands[os.Args[1]]()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// check fails if an item of the last release was removed or changed, and no upgrade step names it.
+func check() error {
+	last, err := lastRelease()
+	if err != nil {
+		return err
+	}
+	changelog, err := os.ReadFile("CHANGELOG.md")
+	if err != nil {
+		return err
+	}
+	steps, err := upgradeSteps(string(changelog), last.version)
+	if err != nil {
+		return err
+	}
+
+	listed, err := listChanges(last)
+	if err != nil {
+		return err
+	}
+	inGo, err := goChanges(last)
+	if err != nil {
+		return err
+	}
+	return requireSteps(append(listed, inGo...), steps, last.version)
+}
+
+func listChanges(last release) ([]change, error) {
+	released, err := last.list()
+	if err != nil {
+		return nil, err
+	}
+	current, err := os.ReadFile(currentFile)
+	if err != nil {
+		return nil, err
+	}
+	return compare(string(released), string(current))
+}
+
+type release struct{ commit, version string }
+
+func lastRelease() (release, error) {
+	text, err := os.ReadFile(releasesFile)
+	if err != nil {
+		return release{}, err
+	}
+
+	for line := range strings.Lines(string(text)) {
+		if words := strings.Fields(line); len(words) >= 2 && !strings.HasPrefix(words[0], "#") {
+			return release{commit: words[0], version: words[1]}, nil
+		}
+	}
+	return release{}, errors.New(releasesFile + " lists no release")
+}
+
+func (r release) list() ([]byte, error) {
+	if r.version != firstVersion {
+		return r.git("show", r.commit+":"+currentFile)
+	}
+
+	text, err := os.ReadFile(firstFile)
+	if err == nil && fmt.Sprintf("%x", sha256.Sum256(text)) != firstChecksum {
+		err = fmt.Errorf("%s was edited, but the record of a release never changes: restore the file, "+
+			"and write an upgrade step in CHANGELOG.md instead", firstFile)
+	}
+	return text, err
+}
+
+// git returns the output of a git command that reads the release's commit.
+func (r release) git(args ...string) ([]byte, error) {
+	cmd := exec.Command("git", args...)
+	cmd.Stderr = os.Stderr
+
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("read release %s from commit %s (in a shallow clone, run git fetch --unshallow): %w",
+			r.version, r.commit, err)
+	}
+	return out, nil
+}
