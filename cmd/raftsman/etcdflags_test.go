@@ -198,6 +198,14 @@ func TestEtcdDataDirIsNotOverlooked(t *testing.T) {
 	// Once Raftsman's own directory has data, etcd's directory no longer matters.
 	nodetest.NoError(t, os.Symlink(dirWithData, "a.raftsman"))
 	nodetest.NoError(t, configure("--name=a").err)
+
+	// The same holds if that directory is flat.
+	identity, err := os.ReadFile("a.raftsman/member/identity")
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Remove("a.raftsman"))
+	nodetest.NoError(t, os.Mkdir("a.raftsman", 0o700))
+	nodetest.WriteFile(t, "a.raftsman/identity", identity)
+	nodetest.NoError(t, configure("--name=a").err)
 }
 
 // By default, a member must open only the ports that etcd opens. Any other port might be needed by a second member on

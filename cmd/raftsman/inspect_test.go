@@ -1,6 +1,7 @@
 package main
 
 import (
+	"archive/zip"
 	"bytes"
 	"encoding/hex"
 	"os"
@@ -103,6 +104,27 @@ func TestInspectOldDirectory(t *testing.T) {
 			_, err := inspect(t, part+" "+arg)
 			if err == nil || !strings.Contains(err.Error(), "raftsman snapshot import") {
 				t.Errorf("inspect %s %s: error = %v, want one that suggests raftsman snapshot import", part, arg, err)
+			}
+		}
+	}
+}
+
+// inspect reads a flat data directory, and its subdirectories, where they are.
+func TestInspectFlatDirectory(t *testing.T) {
+	packed, err := zip.OpenReader("../../node/compatibility/testdata/programs/flat-directory/member.zip")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer packed.Close()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, packed); err != nil {
+		t.Fatal(err)
+	}
+
+	for part, want := range map[string]string{"log": `"kind":"head"`, "store": `"revision":7`} {
+		for _, arg := range []string{dir, filepath.Join(dir, part)} {
+			if out, err := inspect(t, part+" "+arg); err != nil || !strings.Contains(out, want) {
+				t.Errorf("inspect %s %s: got %q and %v, want %s", part, arg, out, err, want)
 			}
 		}
 	}

@@ -137,7 +137,8 @@ func (p *program) awaitArchived() time.Time {
 
 // writeStates passes through four states, one for each way to specify a restore point, and saves their descriptions.
 func (p *program) writeStates() {
-	t, ctx, must := p.t, p.t.Context(), nodetest.Expect(p.t, nil)
+	t := p.t
+	ctx, must := t.Context(), nodetest.Expect(t, nil)
 	save := func(name string) {
 		nodetest.WriteFile(t, filepath.Join(p.dir, name), []byte(describeServed(t, p.client)))
 	}
@@ -178,7 +179,8 @@ func (p *program) writeStates() {
 
 // writeFirstState writes a history with a compaction, leases, large values and users, and enables authentication.
 func (p *program) writeFirstState() {
-	c, ctx, must := p.client, p.t.Context(), nodetest.Expect(p.t, nil)
+	c := p.client
+	ctx, must := p.t.Context(), nodetest.Expect(p.t, nil)
 	for _, value := range []string{"1", "2", "3"} {
 		must(c.Put(ctx, "a", value))
 	}

@@ -221,7 +221,7 @@ func (d *Dir) findFlat() (found flatFiles, _ error) {
 	}
 
 	found.identity, found.moving = bytes.CutPrefix(identity, []byte(movingMagic))
-	if filepath.Base(d.root) == memberDir || slices.Contains(names, etcdSnapDir) && d.hasLockOutFile() {
+	if filepath.Base(d.root) == memberDir || d.hasLockOutFile() {
 		return flatFiles{}, d.partError()
 	}
 	if err := checkVersion(found.identity); err != nil {
@@ -240,7 +240,7 @@ func (d *Dir) findFlat() (found flatFiles, _ error) {
 // hasLockOutFile reports whether the top level has the file that LockOutEtcd writes. The directory is then a "member"
 // subdirectory under another name, for example because it is mounted into a container.
 func (d *Dir) hasLockOutFile() bool {
-	text, _ := vfs.ReadFile(d.fs, filepath.Join(d.root, etcdSnapDir), maxReasonBytes)
+	text, _ := vfs.ReadFile(d.fs, filepath.Join(d.root, etcdSnapDir), maxReasonBytes) // usually missing
 	return string(text) == lockOutText
 }
 
@@ -264,7 +264,8 @@ func (d *Dir) looksFlat(names []string) bool {
 // isFlatName reports whether a flat directory can have a file with this name, other than its lock and its standbys.
 func isFlatName(name string) bool {
 	if id, isAside := strings.CutPrefix(name, asidePrefix); isAside {
-		return name == quarantinedStore || len(id) == 16 && strings.Trim(id, "0123456789abcdef") == ""
+		isMemberID := len(id) == 16 && strings.Trim(id, "0123456789abcdef") == ""
+		return isMemberID || name == quarantinedStore
 	}
 	files := []string{identityFile, homeFile, damagedFile, rolledBackFile, flatGapsFile, unfinishedFile, importFile}
 	return name == logDir || name == storeDir || name == scratchDir ||

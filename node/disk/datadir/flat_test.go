@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,9 +42,10 @@ func diskWith(t *testing.T, files tree) *vfstest.Mem {
 
 func writeTree(t *testing.T, disk vfs.FS, root string, files tree) {
 	t.Helper()
-	for path, content := range files {
+	// Writing a file removes its temporary file, which must therefore come second.
+	for _, path := range slices.Sorted(maps.Keys(files)) {
 		dir, name := filepath.Split(filepath.Join(root, path))
-		if err := errors.Join(disk.MkdirAll(dir), vfs.WriteFile(disk, dir, name, []byte(content))); err != nil {
+		if err := errors.Join(disk.MkdirAll(dir), vfs.WriteFile(disk, dir, name, []byte(files[path]))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,9 +87,17 @@ func flatCases() map[string]flatCase {
 	return map[string]flatCase{
 		"every marker": {
 			files: tree{
-				identityFile: identityIn(1), segment: "1", table: "1", "home": "h", "home.tmp": "t",
-				"store-damaged": "d", "aside-store/gen-1/a": "a", "rolled-back": "r", "boot-gaps": "1 2\n",
-				"new-cluster-unfinished": "n", "aside-00000000000000ab/" + segment: "removed",
+				identityFile:                        identityIn(1),
+				segment:                             "1",
+				table:                               "1",
+				"home":                              "h",
+				"home.tmp":                          "t",
+				"store-damaged":                     "d",
+				"aside-store/" + table:              "a",
+				"rolled-back":                       "r",
+				"boot-gaps":                         "1 2\n",
+				"new-cluster-unfinished":            "n",
+				"aside-00000000000000ab/" + segment: "removed",
 			},
 			joined: []string{""},
 		},
@@ -210,12 +220,12 @@ func TestHalfMigratedDirectoryIsNeverMisread(t *testing.T) {
 			}
 
 			_, err := Locate(after, "data")
-			switch _, _, versionErr := decode([]byte(files[identityFile])); {
-			case errors.Is(versionErr, ErrVersion):
+			switch {
+			case checkVersion([]byte(files[identityFile])) != nil:
 				if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "start the member") {
 					t.Fatalf("Locate after %d operations: got %v, want the advice to start the member", cut, err)
 				}
-			case err != nil || !isWhole("") && !isWhole("member/"):
+			case err != nil || (!isWhole("") && !isWhole("member/")):
 				t.Fatalf("after %d operations: got %v and the files %q, want all files in one place", cut, err, files)
 			}
 			if !HasJoined(after, "data") {
