@@ -132,7 +132,7 @@ func (u *upgradeTest) upgradeInPlace(t *testing.T, rollBack bool) {
 // upgradeByRestore checks that the data directory of the old release is refused and still works with that release, and
 // that its backups and archive can be restored.
 func (u *upgradeTest) upgradeByRestore(t *testing.T) {
-	u.whileWriting(t, func() { u.requireRefusal(t, u.current, "raftsman restore") })
+	u.whileWriting(t, func() { u.requireRefusal(t, u.current, "raftsman snapshot import") })
 	u.requireEqualStates(t, u.oldVersion)
 	u.requireLatestRestores(t, u.current)
 	u.requireEarlyTimeRestores(t)
