@@ -586,7 +586,8 @@ const (
 // LastKnownState is the last known state of a member's disk. It helps to decide how to recover from a lost quorum.
 type LastKnownState struct {
 	// Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on
-	// this disk.
+	// this disk. It is 0 if the member does not report it.
+	// +optional
 	Incarnation int64 `json:"incarnation"`
 	// Term is the newest Raft term that the member knows.
 	Term int64 `json:"term"`

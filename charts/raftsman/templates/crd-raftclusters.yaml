@@ -9162,7 +9162,7 @@ spec:
                         incarnation:
                           description: |-
                             Incarnation is the time of the member's last start, in milliseconds since 1970. It increases with every start on
-                            this disk.
+                            this disk. It is 0 if the member does not report it.
                           format: int64
                           type: integer
                         lastIndex:
@@ -9194,7 +9194,6 @@ spec:
                           type: integer
                       required:
                       - commitIndex
-                      - incarnation
                       - lastIndex
                       - term
                       type: object
