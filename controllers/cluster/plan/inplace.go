@@ -118,6 +118,9 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 		}
 	}
 
+	if why := checkRestoreSource(want, seen); why != "" {
+		return why
+	}
 	if why := checkPodsStop(seen); why != "" {
 		return why
 	}

@@ -174,9 +174,9 @@ func (o Observation) Image(want Spec) string {
 }
 
 // unprovenImage returns the image in the spec if the members were last healthy with a different image, and ""
-// otherwise.
+// otherwise. It also returns "" if the members may be unable to go back to that different image.
 func (o Observation) unprovenImage(want Spec) string {
-	if o.Persisted.Image == "" || o.Persisted.Image == want.Image {
+	if o.Persisted.Image == "" || o.Persisted.Image == want.Image || o.hasLeftEarlyBuild(want) {
 		return ""
 	}
 	return want.Image
