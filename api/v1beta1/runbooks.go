@@ -42,6 +42,7 @@ const RunbookOperatorNotRunning = "OperatorNotRunning"
 func Runbooks() []string {
 	return []string{
 		ReasonQuorumLost,
+		ReasonDataRefused,
 		ReasonAllMembersLost,
 		ReasonClusterIDMismatch,
 		ReasonMemberUnhealthy,

@@ -18,6 +18,8 @@ const (
 	ReasonQuorumHealthy = "QuorumHealthy"
 	// ReasonQuorumLost means that no member can be serving clients with a majority of the voters.
 	ReasonQuorumLost = "QuorumLost"
+	// ReasonDataRefused means that a member exits because it cannot open its data. The message quotes the member.
+	ReasonDataRefused = "DataRefused"
 	// ReasonWaitingForFirstMember means that a new cluster is waiting for its Pods before it is bootstrapped.
 	ReasonWaitingForFirstMember = "WaitingForFirstMember"
 	// ReasonForming means that a new cluster is being bootstrapped.

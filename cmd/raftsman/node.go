@@ -325,7 +325,11 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 
 	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
-	return node.Run(ctx, cfg)
+	err = node.Run(ctx, cfg)
+	if cfg.Managed {
+		return errors.Join(err, reportRefusedData(terminationLog, err))
+	}
+	return err
 }
 
 // ignoreHangupWithoutTerminal ignores SIGHUP if the member runs as a service. Certificate renewal and log rotation

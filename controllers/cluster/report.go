@@ -180,7 +180,8 @@ func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClus
 
 func showsLostQuorum(s *api.RaftClusterStatus) bool {
 	available := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
-	return available != nil && available.Status == metav1.ConditionFalse && available.Reason == api.ReasonQuorumLost
+	return available != nil && available.Status == metav1.ConditionFalse &&
+		(available.Reason == api.ReasonQuorumLost || available.Reason == api.ReasonDataRefused)
 }
 
 // recordArchiveFailure records an event when archiving starts to fail.

@@ -38,6 +38,8 @@ type controlPlane struct {
 	dir        string
 	admin      *rest.Config
 	kubeconfig string
+	// etcd is the client URL of the API server's store.
+	etcd string
 	// audit is the file to which the API server writes a line for each request of the operator's own account.
 	audit    string
 	children []*child
@@ -74,6 +76,7 @@ func start(ctx context.Context) (p *controlPlane, err error) {
 func (p *controlPlane) startEtcd(ctx context.Context, clients, peers int) error {
 	own := fmt.Sprintf("http://127.0.0.1:%d", peers)
 	serve := fmt.Sprintf("http://127.0.0.1:%d", clients)
+	p.etcd = serve
 	return p.run(ctx, "etcd", "--name=test", "--data-dir="+filepath.Join(p.dir, "etcd"), "--unsafe-no-fsync",
 		"--listen-client-urls="+serve, "--advertise-client-urls="+serve,
 		"--listen-peer-urls="+own, "--initial-advertise-peer-urls="+own, "--initial-cluster=test="+own)

@@ -21,6 +21,8 @@ type disk struct {
 	member, cluster string
 	// removed is true if the running member knows that it was removed from its group.
 	removed, corrupt bool
+	// refusal is the error with which a member exits instead of opening the disk, if any.
+	refusal string
 	// copiedUpTo is the last log index if the disk is a copy of another member's disk, and otherwise 0.
 	copiedUpTo uint64
 	// space is the free space to report, or nil for more than enough.

@@ -221,6 +221,11 @@ func (w *simulation) schedule(
 // runKubelet simulates the kubelet for one Pod.
 func (w *simulation) runKubelet(ctx context.Context, p *corev1.Pod, claim corev1.PersistentVolumeClaim) {
 	w.mu.Lock()
+	var refusal string
+	if d := w.disks[claim.UID]; d != nil && d.refusal != "" {
+		refusal = d.refusal
+		w.stopMember(p.UID)
+	}
 	process := w.running[p.UID]
 	w.mu.Unlock()
 	switch {
@@ -241,6 +246,14 @@ func (w *simulation) runKubelet(ctx context.Context, p *corev1.Pod, claim corev1
 			ctx, p, kubeletStatus(p, corev1.PodPending, "", corev1.ContainerState{
 				Waiting: &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"},
 			}, false, metav1.Time{}))
+	case refusal != "":
+		crashLoop := corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}
+		status := kubeletStatus(p, corev1.PodRunning, "", crashLoop, false, metav1.Time{})
+		status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{
+			ExitCode: 1,
+			Message:  string(admin.Termination{DataRefused: refusal}.Encode()),
+		}
+		w.writeStatus(ctx, p, status)
 	// Start the member once its Secret and its claim exist.
 	case process == nil:
 		if volume, ok := w.mount(ctx, p); ok && claim.UID != "" && claim.DeletionTimestamp == nil {

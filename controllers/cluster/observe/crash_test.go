@@ -173,3 +173,36 @@ func TestPodHasBeenReadyIfItsConditionChangedAfterItsStart(t *testing.T) {
 		}
 	}
 }
+
+// A refusal counts in every phase of a crash loop, but not once the member keeps running.
+func TestDataRefusedFollowsTheLastRun(t *testing.T) {
+	now := time.Unix(1000, 0)
+	exit := func(message string) corev1.ContainerState {
+		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: message}}
+	}
+	runningFor := func(d time.Duration) corev1.ContainerState {
+		return corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(now.Add(-d))}}
+	}
+	refused := exit(`{"dataRefused": "format 2"}`)
+
+	for name, test := range map[string]struct {
+		state, last corev1.ContainerState
+		want        string
+	}{
+		"has just exited":              {state: refused, want: "format 2"},
+		"has just been restarted":      {state: runningFor(time.Second), last: refused, want: "format 2"},
+		"keeps running":                {state: runningFor(time.Minute), last: refused},
+		"has since failed differently": {state: exit(""), last: refused},
+		"has its log as the message":   {state: exit(`{"level": "INFO"}` + "\npanic")},
+	} {
+		var pod corev1.Pod
+		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{
+			Name:                 api.MemberContainer,
+			State:                test.state,
+			LastTerminationState: test.last,
+		}}
+		if got := dataRefused(&pod, now); got != test.want {
+			t.Errorf("a member that %s: dataRefused = %q, want %q", name, got, test.want)
+		}
+	}
+}

@@ -271,6 +271,17 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	return nil
 }
 
+// HasReadyMember reports whether a Pod of cluster c is ready, and runs the given image.
+func HasReadyMember(ctx context.Context, objects client.Reader, c *api.RaftCluster, image string) (bool, error) {
+	list := &corev1.PodList{}
+	if err := objects.List(ctx, list, objectsOf(c)...); err != nil {
+		return false, fmt.Errorf("list Pods of RaftCluster %s: %w", client.ObjectKeyFromObject(c), err)
+	}
+	return slices.ContainsFunc(list.Items, func(p corev1.Pod) bool {
+		return memberContainer(&p.Spec).Image == image && hasCondition(&p, corev1.PodReady)
+	}), nil
+}
+
 // pod converts p into the planner's representation, and adds the status report of its member.
 func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	c := s.Cluster
@@ -316,6 +327,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	}
 	seen.HasBeenReady = hasBeenReady(p)
 	seen.CrashedAt = crashedAt(p)
+	seen.DataRefused = dataRefused(p, now)
 	if s.set != nil {
 		has, next := memberContainer(&p.Spec).Resources, memberContainer(&s.set.Spec.Template.Spec).Resources
 		seen.SuccessorIsLarger = exceeds(next.Requests, has.Requests) || exceeds(next.Limits, has.Limits)
@@ -333,6 +345,23 @@ func crashedAt(p *corev1.Pod) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// refusalPatience is how long a restarted member may run before its previous refusal of the data no longer counts. The
+// container runs for a moment in every round of a crash loop, and the status must not change back and forth.
+const refusalPatience = 10 * time.Second
+
+// dataRefused returns why the member in Pod p cannot open its data, according to the termination message of its last
+// run. It returns "" if the member has not refused its data.
+func dataRefused(p *corev1.Pod, now time.Time) string {
+	for _, c := range p.Status.ContainerStatuses {
+		end := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
+		keepsRunning := c.State.Running != nil && now.Sub(c.State.Running.StartedAt.Time) > refusalPatience
+		if c.Name == api.MemberContainer && end != nil && !keepsRunning {
+			return Truncate(admin.ParseTermination(end.Message).DataRefused, maxQuote)
+		}
+	}
+	return ""
 }
 
 // hasCrashed reports whether a container's previous run ended in a crash. The exit code does not matter, because a

@@ -75,6 +75,7 @@ var checks = []func(*situation) finding{
 	checkCancelableRestore,
 	checkClosedAfterRestore,
 	checkStrandedAfterRecovery,
+	checkRefusedData,
 }
 
 // add merges finding f into the step.

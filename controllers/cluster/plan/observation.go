@@ -264,6 +264,8 @@ type Pod struct {
 	// CrashedAt is when the member's container last terminated in this Pod, other than by a node reboot. It is zero if
 	// that never happened.
 	CrashedAt time.Time
+	// DataRefused is the member's own explanation if it has exited because it cannot open its data.
+	DataRefused string
 	// CreatedAt is when the Pod was created. UnreadySince is when it stopped being ready, or when it was started or
 	// created if it has never been ready. UnreadySince is zero for a ready Pod.
 	CreatedAt, UnreadySince time.Time

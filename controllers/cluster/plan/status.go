@@ -322,7 +322,7 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 
 	// If all members are lost, the step has the more specific reason.
 	if shouldServe && step.Stalled != api.ReasonAllMembersLost {
-		return metav1.ConditionFalse, api.ReasonQuorumLost, step.Message
+		return metav1.ConditionFalse, orDataRefused(api.ReasonQuorumLost, step), step.Message
 	}
 	return metav1.ConditionFalse, step.Reason, step.Message
 }
@@ -358,6 +358,7 @@ func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
 	degraded, reason, message = degradation(want, seen, expectedAbsences(want, seen, step))
+	reason = orDataRefused(reason, step)
 
 	// add puts a less urgent problem, if there is one, after the problems found so far.
 	add := func(itsReason, problem string) {

@@ -1,0 +1,42 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// A member exits if it cannot open its data, for example because another release has written it. Unlike a corrupt
+// member, it is never replaced automatically: the data may be intact, and the right image can open it. To the rules it
+// is a member that does not respond. This file only makes the status show the cause.
+
+// refusesData reports whether the Pod's member is down because it cannot open its data.
+func (p Pod) refusesData() bool { return p.DataRefused != "" && p.Report == nil && !p.Terminating }
+
+// checkRefusedData reports the first member that cannot open its data as the cause of a wait.
+//
+// Its reason replaces QuorumLost, whose runbook leads to a recovery that discards data. However, QuorumLost stays if
+// the quorum would be missing even with the members that refuse their data.
+func checkRefusedData(s *situation) finding {
+	p, found := find(s.seen.Pods, Pod.refusesData)
+	if !found || !s.step.Waiting() {
+		return finding{}
+	}
+
+	f := finding{cause: fmt.Sprintf("%s cannot open its data: %s", p.Name, p.DataRefused)}
+	isAbsent := func(other Pod) bool { return !other.refusesData() && !s.seen.isMember(other) }
+	present := slices.DeleteFunc(slices.Clone(s.seen.Pods), isAbsent)
+	if s.step.Reason != api.ReasonQuorumLost || len(present) >= int(quorum(int(s.seen.StatefulSet.Replicas))) {
+		f.reason = api.ReasonDataRefused
+	}
+	return f
+}
+
+// orDataRefused returns the reason for a condition that would otherwise have the given reason.
+func orDataRefused(reason string, step Step) string {
+	if reason == api.ReasonQuorumLost && step.Reason == api.ReasonDataRefused {
+		return step.Reason
+	}
+	return reason
+}
