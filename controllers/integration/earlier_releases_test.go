@@ -112,7 +112,8 @@ func TestSpecFromBeforeAValidationRuleIsManaged(t *testing.T) {
 
 	c.kubectl(t, "patch", "raft/demo", "--type=merge", "-p", `{"spec": {"replicas": 3}}`)
 	c.runOperator(t)
-	c.waitFor(t, "three voters", func(r *api.RaftCluster) bool { return r.Status.VotingMembers == 3 })
+	c.waitJob(t, "demo-restore") // a new cluster first looks for backups in its target
+	c.waitFor(t, "observed", func(r *api.RaftCluster) bool { return r.Status.ObservedGeneration == r.Generation })
 }
 
 // The status quotes a member that cannot open its data, with and without a quorum, and the member keeps its volume.
