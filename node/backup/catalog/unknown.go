@@ -39,15 +39,15 @@ func (u unknownObjects) since(t time.Time) error {
 		return nil
 	}
 
-	objects := fmt.Sprintf("%.400q was written at %s", u.newest, format.Time(u.stored))
+	objects := fmt.Sprintf("%.400q, written at %s", u.newest, format.Time(u.stored))
 	if u.count > 1 {
-		objects += fmt.Sprintf(", and is the newest of %d such objects", u.count)
+		objects += fmt.Sprintf(" as the newest of %d such objects", u.count)
 	}
 	if u.unsupported != nil {
-		return fmt.Errorf("the archive has deltas of a later release: %w; %s", u.unsupported, objects)
+		return fmt.Errorf("the archive has deltas of a later release, such as %s: %w", objects, u.unsupported)
 	}
-	return fmt.Errorf("%w, or move it out of the location if it is not from Raftsman: %s",
-		format.ErrUnknownFormat, objects)
+	return fmt.Errorf("%s: %w, or move it out of the location if it is not from Raftsman",
+		objects, format.ErrUnknownFormat)
 }
 
 // addUnknown records the entry o of the directory dir in u, unless it is harmless. cause is the error from decoding

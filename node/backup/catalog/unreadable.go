@@ -63,8 +63,8 @@ func (c *Catalog) inaccessibleBackups() (names []string) {
 }
 
 // unreadableSince returns nil if the catalog is known to miss nothing that was stored at or after since, according to
-// the object store's clock. Otherwise it returns the reason: an unreadable backup, an object with an unknown name, or the
-// failure to list the cluster. Callers use it to check that the newest readable state is really the newest.
+// the object store's clock. Otherwise it returns the reason: an unreadable backup, an object with an unknown name, or
+// the failure to list the cluster. Callers use it to check that the newest readable state is really the newest.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
 		if !u.isStrayManifest() && !u.stored.Before(since) {

@@ -25,7 +25,7 @@ func IsClusterID(name string) bool { return clusterPattern.MatchString(name) }
 var ErrDamaged = errors.New("the object is damaged")
 
 // ErrUnknownFormat is wrapped by the errors for an object that shows no sign of damage, but cannot be decoded.
-var ErrUnknownFormat = errors.New("an object has an unknown format: read it with the release that wrote it")
+var ErrUnknownFormat = errors.New("the object has an unknown format: read it with the release that wrote it")
 
 // IsOtherFormat reports whether err means that only a different release can read an object.
 func IsOtherFormat(err error) bool {
