@@ -38,8 +38,10 @@ func layoutError() error {
 }
 
 // ErrUnknownLayout is wrapped by the error of Scan for a stream whose meta pages or buckets are not those that any
-// known release writes. It wraps ErrInvalid, because only an outside checksum can show that the stream is not damaged.
-var ErrUnknownLayout = layoutError()
+// known release writes. That error also wraps ErrInvalid, because only an outside checksum can rule out damage.
+var ErrUnknownLayout = errors.New("it does not have a layout that Raftsman writes")
+
+func unknownLayoutError() error { return fmt.Errorf("%w: %w", ErrUnknownLayout, ErrInvalid) }
 
 // HasUnknownLayout reports whether the first pages of the stream show that Scan would fail with ErrUnknownLayout.
 func HasUnknownLayout(stream io.Reader) bool {
@@ -151,7 +153,7 @@ func (s *scanner) readRevision(meta buckets) error {
 		return err
 	}
 	if f.Contents.Revision == 0 { // the records came from another bucket
-		return ErrUnknownLayout
+		return unknownLayoutError()
 	}
 	f.Head = f.Contents.Revision
 	return nil
@@ -255,7 +257,7 @@ func (p *pageReader) readMetaPages() error {
 	w := &pageWriter{out: &expected}
 	w.writeMeta(p.total)
 	if !bytes.Equal(p.node, expected.Bytes()) {
-		return ErrUnknownLayout
+		return unknownLayoutError()
 	}
 	return nil
 }
@@ -287,7 +289,7 @@ func (p *pageReader) readRoot() error {
 	var expected bytes.Buffer
 	w := &pageWriter{out: &expected, next: p.total - 1}
 	if w.writeRoot(p.roots, p.total) != nil || !bytes.Equal(p.node, expected.Bytes()) {
-		return ErrUnknownLayout
+		return unknownLayoutError()
 	}
 	return nil
 }

@@ -32,7 +32,8 @@ func TestSegmentIsReadLikeADelta(t *testing.T) {
 		if !reader.TrustsDelta(got) {
 			t.Errorf("%s: the signed segment is rejected, want it to be trusted", extension)
 		}
-		if got.Path = want.Path; got != want {
+		got.Path = want.Path
+		if got != want {
 			t.Errorf("%s: ParseDeltaName = %+v, want %+v", extension, got, want)
 		}
 
