@@ -49,6 +49,7 @@ func (s *suite) scenarios() []scenario {
 		{"disk full: reported before writes are rejected, and the cluster recovers with free space", s.diskFull, false},
 		{"invalid changes: reported by name, and reverted without effect", s.invalidChanges, false},
 		{"foreign volume: reported, and its data is not served", s.foreignVolume, false},
+		{"data refused: the status quotes the member, and its volume is left alone", s.dataRefused, false},
 		{"all disks lost: reported, and no new cluster is formed", s.allDisksLost, false},
 		{"quorum lost: reported within seconds with the state of every disk, and not repaired", s.quorumLost, false},
 		{"hibernate: to zero replicas and back, with all data", s.hibernate, false},

@@ -186,11 +186,7 @@ func (s *suite) claimOfEtcd(t *testing.T) {
 	s.kubectl(t, "annotate", "-n", c.namespace, claim, api.AnnotationClaim+"-", api.AnnotationMember+"-")
 
 	dir := c.disk(t, 0)
-	for _, name := range entries(t, dir) {
-		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	removeEntries(t, dir)
 	if err := os.MkdirAll(filepath.Join(dir, "data", "member"), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,10 @@
 package scenarios
 
 import (
+	"archive/zip"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -63,16 +65,7 @@ func (s *suite) foreignVolume(t *testing.T) {
 	other.awaitNoPods(t, "the other cluster is hibernated", other.namespace, api.LabelCluster+"="+other.name)
 	r := c.load(t)
 	at := c.follower(t)
-	stash := c.disk(t, at) + ".kept"
-	if err := os.Mkdir(stash, 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() {
-		if err := os.RemoveAll(stash); err != nil {
-			t.Error(err)
-		}
-	})
+	stash := c.newStash(t, at)
 
 	r.during(lost, "a follower with another cluster's volume", func() {
 		c.alterVolumes(t, func(_ int, dir string) {
@@ -102,6 +95,47 @@ func (s *suite) foreignVolume(t *testing.T) {
 	if got := c.read(t, "of/theirs"); got != "" {
 		t.Errorf("a key of the other cluster is visible: %q", got)
 	}
+}
+
+// dataRefused gives the only member a data directory with log format 2. The status must quote the member instead of
+// reporting a lost quorum, and the directory must stay unchanged.
+func (s *suite) dataRefused(t *testing.T) {
+	const file = "node/compatibility/testdata/programs/log-format-2/member.zip"
+	recorded, err := zip.OpenReader(filepath.Join(s.repo, file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer recorded.Close()
+
+	c := s.newCluster(t, "refused", "old", "{replicas: 1}")
+	kept := c.rememberIDs(t, 1)
+	c.put(t, "state/before", "1")
+	stash := c.newStash(t, 0)
+
+	var before []string
+	c.alterVolumes(t, func(_ int, dir string) {
+		move(t, dir, stash)
+		if err := os.CopyFS(dir, recorded); err != nil {
+			t.Fatal(err)
+		}
+		before = entries(t, dir)
+	}, 0)
+
+	c.awaitReason(t, api.ConditionAvailable, api.ReasonDataRefused)
+	c.awaitCause(t, "old-0 cannot open its data: .*raftsman snapshot import")
+	dir := c.disk(t, 0)
+	if after := entries(t, dir); !slices.Equal(after, before) {
+		t.Errorf("the volume has the files %v, want %v", after, before)
+	}
+
+	// Hibernation ends the crash loop, so that no member starts while its files are exchanged.
+	c.patch(t, `{"spec":{"replicas":0}}`)
+	c.awaitNoPods(t, "the cluster is hibernated", c.namespace, api.LabelCluster+"="+c.name)
+	removeEntries(t, dir)
+	move(t, stash, dir)
+	c.resize(t, 1)
+	kept()
+	c.checkState(t, "state/before")
 }
 
 // allDisksLost wipes all volumes at the same time. This must be reported, and neither this operator nor the next one
@@ -162,12 +196,34 @@ func (c cluster) wipe(t *testing.T, ordinals ...int) {
 	t.Helper()
 	c.alterVolumes(t, func(ordinal int, dir string) {
 		c.say("  wiping the volume of %s", c.pod(ordinal).Name)
-		for _, name := range entries(t, dir) {
-			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-				t.Fatal(err)
-			}
-		}
+		removeEntries(t, dir)
 	}, ordinals...)
+}
+
+// removeEntries empties a directory.
+func removeEntries(t *testing.T, dir string) {
+	t.Helper()
+	for _, name := range entries(t, dir) {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// newStash returns an empty directory next to the volume of a member, which is deleted when the test ends.
+func (c cluster) newStash(t *testing.T, ordinal int) string {
+	t.Helper()
+	stash := c.disk(t, ordinal) + ".kept"
+	if err := os.Mkdir(stash, 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() {
+		if err := os.RemoveAll(stash); err != nil {
+			t.Error(err)
+		}
+	})
+	return stash
 }
 
 // move moves the content of a directory to another one on the same file system.
