@@ -366,6 +366,7 @@ test-all: ## run the suites in full length with all seeds, about 3 hours (root)
 	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
 	$(MAKE) test-signer test-root test-etcd
 	$(MAKE) test-drop-in ROUNDS=200
+	$(MAKE) test-upgrade
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes

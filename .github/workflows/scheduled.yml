@@ -20,8 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         target:
-          - test-all
-          - test-upgrade
+          - test-all # includes test-upgrade, from all releases
           - test-integration KUBERNETES=1.30
           - test-snapshots
           - sim FOR=1h

@@ -36,7 +36,7 @@ func run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s %v: %v\n%s", program, args, err, out)
+		t.Fatalf("run %s %v: %v\n%s", program, args, err, out)
 	}
 	return string(out)
 }
