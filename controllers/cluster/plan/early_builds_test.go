@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -46,6 +47,29 @@ func TestNoReturnToEarlyBuild(t *testing.T) {
 		if got := c.seen.unprovenImage(c.want); got != test.deferred {
 			t.Errorf("%s: the deferred image is %q, want %q", name, got, test.deferred)
 		}
+	}
+}
+
+// When a restore is canceled, the Pods that have shown the progress of the rollout are gone.
+func TestCanceledRestoreDoesNotReturnToEarlyBuild(t *testing.T) {
+	c := newRecoveryCase()
+	c.runOldImage(earlyBuild)
+	c.want.Image = "new"
+	c.seen.Pods[1] = Pod{Name: "db-1", Image: "new", HasBeenReady: true}
+	begin := c.seen.withRestartImage(c.want, PatchStatus{})
+
+	c.seen.Pods = nil
+	c.seen.Persisted.Image = cmp.Or(begin.Image, c.seen.Persisted.Image)
+	c.seen.Persisted.InPlace = &api.RestoreInPlaceStatus{Plan: "plan"}
+	c.seen.Persisted.InPlace.Phase = api.PhaseRunning
+	c.want.InPlace.Request.Cancel = "plan"
+	step, _ := continueRestoreInPlace(c.want, c.seen)
+
+	cancel := step.Action.(PatchStatus)
+	c.seen.Persisted.InPlace = cancel.InPlace
+	c.seen.Persisted.DeferredImage = cancel.DeferredImage
+	if got := c.seen.Image(c.want); got != "new" {
+		t.Errorf("the members restart with the image %q, want new", got)
 	}
 }
 

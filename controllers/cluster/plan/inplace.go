@@ -161,7 +161,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	// If the image in the spec is not the last one with which all members were healthy, its rollout waits until
 	// after the restore.
 	return Step{
-		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
+		Action:    seen.withRestartImage(want, PatchStatus{InPlace: p}),
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
 		Message:   "beginning the confirmed restore " + p.Plan,
@@ -180,7 +180,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
 		canceling := *status
 		canceling.Phase, canceling.Message = api.PhaseCanceling, "rolling back to the old data"
-		s.Action = PatchStatus{InPlace: &canceling, DeferredImage: seen.unprovenImage(want)}
+		s.Action = seen.withRestartImage(want, PatchStatus{InPlace: &canceling})
 		s.Message = canceling.Message
 		return s, true
 	case status.Phase == api.PhaseCanceling:
