@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/version"
 )
 
 // Branch is one history of a cluster: a set of backups and deltas within which each revision identifies exactly one
@@ -129,7 +130,31 @@ func (b *Branch) follows(other *Branch) bool {
 		return b.Cluster == other.Cluster && b.Number > other.Number
 	}
 
-	return slices.ContainsFunc(backups, func(m format.Manifest) bool { return other.isReplacedBy(m) })
+	return slices.ContainsFunc(backups, other.isReplacedBy) || b.isDowngradeOf(other)
+}
+
+// isDowngradeOf reports whether b began after other had ended, at an earlier cluster version. This happens if a user
+// undoes a finalized upgrade by restoring a backup with the previous release. That release cannot read the last objects
+// of other, so it has recorded too early an end, and only the clocks can tell the order.
+func (b *Branch) isDowngradeOf(other *Branch) bool {
+	backups := b.OwnBackups()
+	if len(backups) == 0 || other.lastVersion() <= backups[0].Version {
+		return false
+	}
+
+	_, began := b.Beginning()
+	return other.End.Time.Before(began)
+}
+
+// lastVersion returns the highest cluster version of the branch's objects.
+func (b *Branch) lastVersion() (last version.Version) {
+	for _, m := range b.Backups {
+		last = max(last, m.Version)
+	}
+	for _, d := range b.Deltas {
+		last = max(last, d.Version)
+	}
+	return last
 }
 
 // isReplacedBy reports whether the backup m recorded the end of b, and b has not grown since.

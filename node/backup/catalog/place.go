@@ -163,7 +163,11 @@ func (r Repository) PlaceBackup(
 	}
 	switch {
 	case len(earlier) > 0:
-		m.Replaces = earlier[len(earlier)-1].Replaces
+		previous := earlier[len(earlier)-1]
+		m.Replaces = previous.Replaces
+		if previous.Version < m.Version {
+			err = r.correctEnds(ctx, c, placement.Branch, m)
+		}
 	case stopped && placement.Diverged:
 		// The stopped member's history may be the older history, so it must not replace any branch.
 	default:
@@ -213,6 +217,25 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 
 	m.Predecessors = earlier[:min(len(earlier), format.MaxReplaced)]
 	m.Replaces = endsOfLineage(own, lineage, *m)
+	return nil
+}
+
+// correctEnds corrects the entries in m.Replaces that a downgrade has recorded too early. m is the first backup of b
+// after an upgrade. Without the correction, the order of the branches would be lost when b's earlier backups are pruned.
+func (r Repository) correctEnds(ctx context.Context, own *Catalog, b *Branch, m *format.Manifest) error {
+	lineage, err := r.unverifiedLineage(ctx, own, *m)
+	if err != nil {
+		return err
+	}
+
+	ends := map[string]format.End{}
+	maps.Copy(ends, m.Replaces)
+	for _, other := range branchesOf(lineage) {
+		if b.isDowngradeOf(other) && len(ends) < format.MaxReplaced {
+			other.recordEnd(ends)
+		}
+	}
+	m.Replaces = ends
 	return nil
 }
 

@@ -3,12 +3,15 @@ package catalog
 import (
 	"crypto/ed25519"
 	"fmt"
+	"os"
 	"path"
 	"strings"
 	"testing"
 	"time"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/version"
 )
 
 // These tests use the fixture from fixture_test.go. addBackup(name, schedule, revision, age) stores a backup, and
@@ -240,6 +243,42 @@ func TestRestoredCopyDoesNotReplaceARunningOriginal(t *testing.T) {
 	// Once the original has outlived the copy, its ID selects the original.
 	original.addDelta(11, 12, markAt(150, 12))
 	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
+}
+
+// downgraded returns a location in which a cluster was finalized at revision 10 and wrote until the given second. The
+// previous release, which cannot read those deltas, has restored the cluster, and has taken a backup at second 100.
+func downgraded(t *testing.T, lastSecond int64) (restored fixture) {
+	original := newFixture(t)
+	original.addBackup("a", "", 10, 3*day)
+	restored = original.restoredAs(otherCluster)
+	restored.addBackup("b", "own", 100, 2*day)
+
+	original.version = version.Highest
+	original.addDelta(11, 12, markAt(lastSecond, 12))
+	return restored
+}
+
+func TestDowngradedClusterReplacesOnlyAnOriginalThatHadEnded(t *testing.T) {
+	downgraded(t, 50).wantRoutes(map[Point]string{{}: "c2-1: b+0=100"})
+	downgraded(t, 150).wantRoutes(map[Point]string{{}: "several histories"})
+}
+
+// After the next upgrade, pruning deletes the backups whose version shows that the cluster was downgraded.
+func TestDowngradedClusterStaysTheNewestAfterPruning(t *testing.T) {
+	f := downgraded(t, 50)
+	f.version = version.Highest
+	next := format.Manifest{Version: f.version, ClusterID: f.cluster, Ancestors: f.ancestors}
+	head := Head{
+		Position:    format.PositionAt(200, f.historySum(200)),
+		AuthVersion: auth.New().Version(),
+	}
+	_, err := f.PlaceBackup(t.Context(), f.catalog(), head, time.Time{}, &next)
+	must(t, err)
+
+	f.replaces = next.Replaces
+	f.addBackup("c", "own", 200, 0)
+	must(t, os.Remove(f.file(format.ManifestPath(f.cluster, "b"))))
+	f.wantRoutes(map[Point]string{{}: "c2-1: c+0=200"})
 }
 
 func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
