@@ -118,6 +118,7 @@ func (s *suite) dataRefused(t *testing.T) {
 		if err := os.CopyFS(dir, recorded); err != nil {
 			t.Fatal(err)
 		}
+		s.run(t, "chmod", "-R", "g+w", dir) // the member does not run as root
 		before = entries(t, dir)
 	}, 0)
 

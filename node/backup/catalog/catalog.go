@@ -56,9 +56,9 @@ type Catalog struct {
 	unreadable []unreadableBackup
 	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
 	damaged []string
-	// unknownData describes the objects in the data directory whose names cannot be decoded, and unknown describes all
-	// other such objects. See unknown.go.
-	unknown, unknownData unknownObjects
+	// unknown describes the objects with unknown names that may hold a state of the cluster, and unknownExtras describes
+	// the others. See unknown.go.
+	unknown, unknownExtras unknownObjects
 	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest
 	untrustedDeltas int
@@ -99,7 +99,8 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 
 // hasObjects reports whether the listing has found anything, even if it is unusable.
 func (c *Catalog) hasObjects() bool {
-	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount()+c.unknown.count+c.unknownData.count > 0
+	unknown := c.unknown.count + c.unknownExtras.count
+	return len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.untrustedCount()+unknown > 0
 }
 
 // Catalog lists one cluster. It downloads all manifests. A delta is normally judged by its name alone, and is
@@ -261,7 +262,7 @@ func (r Repository) addOtherData(ctx context.Context, c *Catalog, o objectstore.
 	case !o.IsDir && (isSnapshot || format.IsTemporary(o.Name)):
 		c.orphans = append(c.orphans, o)
 	default:
-		return r.addUnknown(ctx, &c.unknownData, path.Join(c.Cluster, format.DataDir), o, nil)
+		return r.addUnknown(ctx, &c.unknownExtras, path.Join(c.Cluster, format.DataDir), o, nil)
 	}
 	return nil
 }

@@ -60,6 +60,8 @@ type fixture struct {
 	// divergedAt is the revision after which this history writes different values than the first branch. 0 means that
 	// it never diverges.
 	divergedAt int64
+	// sameClocks makes each backup start at the time at which it is stored.
+	sameClocks bool
 }
 
 func newFixture(t testing.TB) fixture {
@@ -211,6 +213,9 @@ func (f fixture) addBackup(name, schedule string, revision int64, age time.Durat
 		Data:         name + "-x.db.zst",
 		Bytes:        int64(len(data)),
 		SHA256:       fmt.Sprintf("%x", sha256.Sum256([]byte(data))),
+	}
+	if f.sameClocks {
+		m.Started = f.now.Add(-age)
 	}
 
 	text, err := f.Keys.EncodeManifest(m)

@@ -61,6 +61,7 @@ func TestPruneSkipsAClusterWithALaterRelease(t *testing.T) {
 	// A cluster that has returned to this release through a restore is pruned and restored as usual.
 	next := f.restoredAs(otherCluster)
 	next.now = f.now.Add(100 * day)
+	next.sameClocks = true
 	next.addBackup("x", "own", 100, day)
 	next.prune(next.addBackup("y", "own", 110, 0), 1)
 	next.wantBackups("y")

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,7 +152,10 @@ func (route *Route) unreadableIn(c *Catalog) error {
 	if route.Branch.hasAbandoned(c.Cluster) {
 		return nil
 	}
-	return c.unreadableSince(route.Branch.lastStored())
+
+	// Copying a location changes the order in which its objects were stored. However, an object is always stored after
+	// the state that it holds, so only an object from before the end of the branch is certainly older.
+	return cmp.Or(c.unreadableSince(route.Branch.lastStored()), c.otherFormatSince(route.Branch.End.Time))
 }
 
 func (route *Route) descendsFrom(cluster string) bool {

@@ -20,8 +20,9 @@ import (
 //	Check                        reports the object
 //	pruning                      deletes nothing from the cluster
 //
-// The data directory is the exception. Its objects count only through a manifest, so an unknown object in it is
-// reported and kept, but stops neither a restore nor pruning.
+// Two places are exceptions. Objects in the data directory count only through a manifest, and no release may store a
+// file directly in the cluster's directory, where people put files such as SHA256SUMS. Such "extras" are reported and
+// kept, but stop neither a restore nor pruning.
 
 // unknownObjects summarizes objects whose names cannot be decoded. Its size does not depend on their number.
 type unknownObjects struct {
@@ -101,8 +102,11 @@ func (r Repository) listOthers(ctx context.Context, c *Catalog) error {
 	}
 
 	return r.each(ctx, c.Cluster, func(o objectstore.Object) error {
-		if o.Name == format.ManifestDir || o.Name == format.DataDir || o.Name == format.ArchiveDir {
+		switch {
+		case o.Name == format.ManifestDir || o.Name == format.DataDir || o.Name == format.ArchiveDir:
 			return nil
+		case !o.IsDir:
+			return r.addUnknown(ctx, &c.unknownExtras, c.Cluster, o, nil)
 		}
 		return r.addUnknown(ctx, &c.unknown, c.Cluster, o, nil)
 	})
@@ -110,7 +114,7 @@ func (r Repository) listOthers(ctx context.Context, c *Catalog) error {
 
 // describeUnknown describes the objects with unknown names, unless all of them were stored before since.
 func (c *Catalog) describeUnknown(since time.Time) (notes []string) {
-	for _, u := range []unknownObjects{c.unknown, c.unknownData} {
+	for _, u := range []unknownObjects{c.unknown, c.unknownExtras} {
 		if err := u.since(since); err != nil {
 			notes = append(notes, err.Error())
 		}
@@ -120,13 +124,16 @@ func (c *Catalog) describeUnknown(since time.Time) (notes []string) {
 
 // otherFormatError returns an error if the cluster has a manifest or another object that only a different release can
 // read. Such an object may depend on any other object of the cluster.
-func (c *Catalog) otherFormatError() error {
+func (c *Catalog) otherFormatError() error { return c.otherFormatSince(time.Time{}) }
+
+// otherFormatSince is like otherFormatError, but considers only the objects that were stored at or after t.
+func (c *Catalog) otherFormatSince(t time.Time) error {
 	for _, u := range c.unreadable {
-		if format.IsOtherFormat(u.err) {
+		if format.IsOtherFormat(u.err) && !u.stored.Before(t) {
 			return u.err
 		}
 	}
-	return c.unknown.since(time.Time{})
+	return c.unknown.since(t)
 }
 
 // withOtherFormats takes the error for a restore target that was not found. If the repository has objects that only a

@@ -10,6 +10,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"raftsman.dev/node/backup/format"
 )
@@ -27,7 +28,6 @@ var unknownNames = []string{
 	"backups/b.cbor",
 	"backups/b/manifest.json",
 	"journal/1",
-	"index",
 }
 
 func TestNewerUnknownObjectIsNeverSkippedSilently(t *testing.T) {
@@ -53,6 +53,7 @@ func TestNewerUnknownObjectIsNeverSkippedSilently(t *testing.T) {
 func TestOlderUnknownObjectStopsOnlyPruning(t *testing.T) {
 	for _, name := range unknownNames {
 		f := newFixture(t)
+		f.sameClocks = true
 		f.addBackup("a", "own", 10, 30*day)
 		object := path.Join(testCluster, name)
 		f.put(object, []byte("data"), 20*day)
@@ -69,19 +70,31 @@ func TestOlderUnknownObjectStopsOnlyPruning(t *testing.T) {
 	}
 }
 
-func TestUnknownObjectInTheDataDirectoryIsKeptAndReported(t *testing.T) {
+// A copy of a location stores the objects in any order, so an unknown object may look older than it is.
+func TestUnknownObjectStopsTheRestoreFromACopy(t *testing.T) {
 	f := newFixture(t)
-	f.addBackup("a", "own", 10, 30*day)
-	object := path.Join(testCluster, format.DataDir, "x-1.db.lz4")
-	f.put(object, []byte("data"), 0)
-	f.wantRoutes(map[Point]string{{}: "a+0=10"})
-	wantContains(t, f.unusedWarnings(Point{}), object)
+	f.addBackup("a", "", 10, 0)
+	f.addDelta(11, 11, markAt(f.now.Add(-day).Unix(), 11))
+	object := path.Join(testCluster, unknownNames[0])
+	f.put(object, []byte("data"), time.Minute)
+	f.wantRoutes(map[Point]string{{}: object})
+}
 
-	f.put(object, []byte("data"), orphanAge+day)
-	f.prune(f.addBackup("b", "own", 20, 0), 1)
-	f.wantBackups("b")
-	findings, _ := f.check(0)
-	wantContains(t, findings.Warnings, object)
+func TestExtraFilesAreKeptAndReported(t *testing.T) {
+	for _, name := range []string{"data/x-1.db.lz4", "SHA256SUMS"} {
+		f := newFixture(t)
+		f.addBackup("a", "own", 10, 30*day)
+		object := path.Join(testCluster, name)
+		f.put(object, []byte("data"), 0)
+		f.wantRoutes(map[Point]string{{}: "a+0=10"})
+		wantContains(t, f.unusedWarnings(Point{}), object)
+
+		f.put(object, []byte("data"), orphanAge+day)
+		f.prune(f.addBackup("b", "own", 20, 0), 1)
+		f.wantBackups("b")
+		findings, _ := f.check(0)
+		wantContains(t, findings.Warnings, object)
+	}
 }
 
 func TestStrayFilesAreHarmless(t *testing.T) {
@@ -92,6 +105,7 @@ func TestStrayFilesAreHarmless(t *testing.T) {
 		for _, name := range []string{
 			".DS_Store", "Thumbs.db", "desktop.ini", "._a.json", "._a-x.db.zst", "._1-2-3-0-0-A.v9.1.delta", "README",
 			"README.md", "notes.txt", "lost+found/#12", "archive_$folder$", "folder/.keep", "c.json.tmp123",
+			"a.json~",
 		} {
 			f.put(path.Join(testCluster, dir, name), []byte("stray"), 0)
 		}

@@ -97,6 +97,7 @@ func TestUnreadableManifestBlocksOnlyAffectedRestores(t *testing.T) {
 		},
 	} {
 		f := newFixture(t)
+		f.sameClocks = true
 		f.addBackup("a", "", 10, 3*day)
 		f.addBackup("b", "", 20, 2*day)
 		f.addBackup("c", "", 30, day)

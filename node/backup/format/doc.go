@@ -61,7 +61,8 @@
 // current forms.
 //
 // A reader must be able to distinguish an object that a later release wrote from a damaged object. Therefore no version
-// may change the manifest's path, seal or clusterVersion field, or the directory and name suffix of deltas. An object
+// may change the manifest's path, seal or clusterVersion field, or the directory and name suffix of deltas. Nor may it
+// store a file directly in the cluster's directory. An object
 // whose checksum matches, but that cannot be decoded, is reported with ErrUnknownFormat and never as damaged. The same
 // applies to a name that cannot be decoded, unless it is known to be harmless (see IsStray).
 //

@@ -34,10 +34,10 @@ func IsOtherFormat(err error) bool {
 
 var (
 	temporaryPattern = regexp.MustCompile(`\.tmp[0-9]+$`)
-	// strayPattern matches hidden files, notes for people, the files of desktops and file servers, and the markers with
-	// which some tools represent folders in a bucket.
+	// strayPattern matches hidden files, notes for people, the files of editors, desktops and file servers, and the
+	// markers with which some tools represent folders in a bucket.
 	strayPattern = regexp.MustCompile(
-		`(?i)^(\..*|readme|.*\.(txt|md|rst|html)|thumbs\.db|desktop\.ini|lost\+found|@eadir|.*_\$folder\$)$`)
+		`(?i)^(\..*|.*~|readme|.*\.(txt|md|rst|html)|thumbs\.db|desktop\.ini|lost\+found|@eadir|.*_\$folder\$)$`)
 )
 
 // IsTemporary reports whether name is the temporary file of an upload to a directory.
