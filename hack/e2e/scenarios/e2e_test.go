@@ -20,8 +20,10 @@ type scenario struct {
 
 // scenarios returns all scenarios in the order in which they run.
 func (s *suite) scenarios() []scenario {
-	first := []scenario{
+	install := []scenario{
 		{"install: helm install --wait and kubectl wait return when the cluster is ready", s.install, true},
+	}
+	others := []scenario{
 		{"image: the loaded image matches the Dockerfile's final stage", s.loadedImage, false},
 		{"clients: put and get from another namespace, through the Service and on each member", s.clients, false},
 		{"scan: no port of members or operator serves a caller without the right identity", s.scanned, false},
@@ -130,15 +132,13 @@ func (s *suite) scenarios() []scenario {
 		{"monitoring: a Prometheus set up from the chart answers all dashboards, and alerts", s.monitored, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},
-	}
-	last := []scenario{
 		{"release: operator, cluster and plugin are installed from the files of make release", s.released, false},
 		{"namespaced: the operator manages only its namespaces, then all", s.namespaced, false},
 		{"installed again: another release takes over the kept CRD", s.installedAgain, false},
 		{"columns: kubectl get shows all of them", s.columns, false},
 		{"manifest: the one-file manifest works after helm uninstall", s.manifest, false},
 	}
-	return slices.Concat(first, s.upgradeScenarios(), last)
+	return slices.Concat(install, s.upgradeScenarios(), others)
 }
 
 // TestEndToEnd runs the scenarios on one development cluster. Later ones use the state that earlier ones have left. By

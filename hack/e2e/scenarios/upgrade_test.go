@@ -16,9 +16,9 @@ import (
 	"raftsman.dev/hack/upgrade"
 )
 
-// upgradeScenarios returns a scenario for each release that can be upgraded in place.
+// upgradeScenarios returns a scenario for each release that can be upgraded in place, oldest first.
 func (s *suite) upgradeScenarios() (all []scenario) {
-	for _, from := range upgrade.Releases() {
+	for _, from := range slices.Backward(upgrade.Releases()) {
 		if from.InPlace {
 			all = append(all, scenario{
 				name: "upgrade from " + from.Name + ": helm upgrade under load, with pinned and hibernated clusters",
