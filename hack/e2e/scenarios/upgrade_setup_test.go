@@ -35,8 +35,8 @@ func (s *suite) currentBuild() build {
 	}
 }
 
-// installRelease replaces the operator, its CRDs and its roles by those of a release until the scenario ends. The
-// sample cluster is too new for that operator, so it is deleted, and created again afterwards.
+// installRelease replaces the operator, its CRDs and its roles by those of a release. It deletes the sample cluster,
+// which is too new for that operator. reinstallSample undoes both.
 func (s *suite) installRelease(t *testing.T, from upgrade.Release) build {
 	t.Helper()
 	dir, err := from.Build(t.Context(), s.repo, productPrograms()...)
@@ -56,7 +56,6 @@ func (s *suite) installRelease(t *testing.T, from upgrade.Release) build {
 
 	s.kubectl(t, "delete", "raftcluster", name, "--timeout=60s")
 	s.kubectl(t, "delete", "pvc", "-l", api.LabelCluster+"="+name, "--timeout=2m")
-	t.Cleanup(func() { s.reinstallSample(t) })
 
 	chart := filepath.Join(old.source, "charts/raftsman")
 	s.run(t, s.k.Helm, s.release("upgrade", chart, "--set", "image.tag="+old.tag)...)
@@ -66,16 +65,10 @@ func (s *suite) installRelease(t *testing.T, from upgrade.Release) build {
 
 // reinstallSample installs the current chart with the suite's values, and creates the sample cluster.
 func (s *suite) reinstallSample(t *testing.T) {
-	ctx := context.WithoutCancel(t.Context()) // that context ends before a test's cleanup
-	for _, command := range [][]string{
-		append([]string{s.k.Helm}, s.release("upgrade", s.chart())...),
-		{s.k.Kubectl, "apply", "-f", filepath.Join(s.repo, "config/samples/demo.yaml")},
-		{s.k.Kubectl, "wait", "--for=condition=Ready", "raftcluster/" + name, "--timeout=4m"},
-	} {
-		if _, err := s.k.Run(ctx, command[0], command[1:]...); err != nil {
-			t.Error(err)
-		}
-	}
+	t.Helper()
+	s.upgrade(t)
+	s.operators(t, 1, s.image)
+	s.demo().runDocs(t, docCreate)
 }
 
 // upgradeAsDocumented upgrades the operator to the current build with the command of docs/guides/upgrade.md.

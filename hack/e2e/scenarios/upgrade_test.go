@@ -38,6 +38,7 @@ func (s *suite) upgradeScenarios() (all []scenario) {
 //	pinned       old            old        old
 //	hibernated   current, when it wakes
 func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
+	defer s.reinstallSample(t) // even if the scenario fails
 	old, current := s.installRelease(t, from), s.currentBuild()
 	u := s.newOldClusters(t, old)
 	c := u.following
