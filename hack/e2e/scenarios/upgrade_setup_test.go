@@ -164,7 +164,7 @@ spec:
 // newArchivingCluster applies archivingManifest in a new namespace. An empty image selects the operator's image.
 func (s *suite) newArchivingCluster(t *testing.T, namespace, image string) cluster {
 	t.Helper()
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,8 +56,8 @@ type Catalog struct {
 	unreadable []unreadableBackup
 	// damaged lists the names of the backups in which verifyBackup found a checksum mismatch.
 	damaged []string
-	// unknown describes the objects with unknown names that may hold a state of the cluster, and unknownExtras describes
-	// the others. See unknown.go.
+	// unknown describes the objects with unknown names that may hold a state of the cluster, and unknownExtras
+	// describes the others. See unknown.go.
 	unknown, unknownExtras unknownObjects
 	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest

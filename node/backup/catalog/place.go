@@ -221,7 +221,7 @@ func (r Repository) recordLineage(ctx context.Context, own *Catalog, m *format.M
 }
 
 // correctEnds corrects the entries in m.Replaces that a downgrade has recorded too early. m is the first backup of b
-// after an upgrade. Without the correction, the order of the branches would be lost when b's earlier backups are pruned.
+// after an upgrade. Without the correction, the order of the branches would be lost with b's earlier backups.
 func (r Repository) correctEnds(ctx context.Context, own *Catalog, b *Branch, m *format.Manifest) error {
 	lineage, err := r.unverifiedLineage(ctx, own, *m)
 	if err != nil {

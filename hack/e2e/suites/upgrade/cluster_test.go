@@ -53,7 +53,7 @@ type location struct {
 // newLocation creates the keys of an empty location with a program of Raftsman.
 func newLocation(t *testing.T, program string) location {
 	t.Helper()
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}
