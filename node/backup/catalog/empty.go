@@ -27,11 +27,20 @@ const (
 	// searchDepth is the number of directory levels that are searched below a location. It matches the operator's
 	// layout, PREFIX/NAMESPACE/NAME.
 	searchDepth = 3
-	// maxSearched limits the number of directories that are searched, and maxCandidates limits the number of possible
-	// clusters that are examined in each directory. The limits are needed because other programs may share the bucket.
-	maxSearched   = 100
-	maxCandidates = 10
+	// Other programs may share the bucket, so the search has a time limit. It is short if the result only improves an
+	// error message. If it decides whether a cluster starts empty, it allows for millions of delete markers.
+	hintTimeout     = 20 * time.Second
+	decisionTimeout = 15 * time.Minute
 )
+
+// errUnfinished means that the search has run out of time, and therefore has not shown that nothing is there.
+var errUnfinished = errors.New("the search for deleted or misplaced backups has not finished")
+
+// startEmptyAnyway is the way out if CheckEmpty is wrong. The API server rejects bootstrap.empty once a restore has
+// begun, so the RaftCluster must be created again.
+const startEmptyAnyway = "to start with an empty cluster anyway, use another location, " +
+	"start the member without a restore, or delete the RaftCluster and its volume claims, " +
+	"and apply it with bootstrap.empty"
 
 var (
 	// snapshotFilePattern matches the usual names of snapshot files.
@@ -49,10 +58,12 @@ func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
 		}
 	}
 
-	found, err := r.findHidden(ctx, all)
+	found, err := r.findHidden(ctx, all, hintTimeout)
 	switch {
 	case found != "":
 		return fmt.Errorf("%s has no backup, but %s", r.Store, found)
+	case errors.Is(err, errUnfinished):
+		return fmt.Errorf("%s has no backup, and %w: check that the location is correct", r.Store, err)
 	case err != nil && !isInaccessible(err):
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
@@ -73,13 +84,15 @@ func (r Repository) explainUnusable(c *Catalog) error {
 }
 
 // CheckEmpty confirms that a repository without clusters is really new. It returns an error if it finds data that the
-// user probably meant to restore.
+// user probably meant to restore, or if it cannot finish its search.
 func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error) {
-	found, err := r.findHidden(ctx, nil)
+	found, err := r.findHidden(ctx, nil, decisionTimeout)
 	switch {
 	case found != "":
-		return nil, fmt.Errorf("%s has no backup, but %s; to start with an empty cluster anyway, "+
-			"start the member without a restore, or set bootstrap.empty", r.Store, found)
+		return nil, fmt.Errorf("%s has no backup, but %s; %s", r.Store, found, startEmptyAnyway)
+	case errors.Is(err, errUnfinished):
+		return nil, fmt.Errorf("%s has no backup, but %w: remove expired delete markers and unrelated objects "+
+			"from it; %s", r.Store, err, startEmptyAnyway)
 	case isInaccessible(err):
 		return []string{"backups behind delete markers would not have been noticed, " +
 			"because the credentials lack the permission s3:ListBucketVersions"}, nil
@@ -91,8 +104,20 @@ func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error)
 
 // findHidden searches for data that the catalogs cannot restore. It returns a description of the data and how to access
 // it, or "" if it finds nothing. The error wraps objectstore.ErrInaccessible if the search was complete except for
-// deleted objects.
-func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, error) {
+// deleted objects, and errUnfinished if it took longer than timeout.
+func (r Repository) findHidden(ctx context.Context, all []*Catalog, timeout time.Duration) (string, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errUnfinished)
+	defer cancel()
+
+	found, err := r.search(ctx, all)
+	if err != nil && errors.Is(context.Cause(ctx), errUnfinished) {
+		return "", fmt.Errorf("%w within %v", errUnfinished, timeout)
+	}
+	return found, err
+}
+
+// search is findHidden without the time limit.
+func (r Repository) search(ctx context.Context, all []*Catalog) (string, error) {
 	var found []string
 	deleted, deletedErr := r.Store.FindDeleted(ctx, objectPattern.MatchString)
 	switch {
@@ -170,8 +195,9 @@ func (r Repository) searchAbove(ctx context.Context) (string, error) {
 // searchBelow searches the location breadth-first for a repository or a snapshot file.
 func (r Repository) searchBelow(ctx context.Context) (string, error) {
 	dirs := []string{""}
-	for i := 0; i < min(len(dirs), maxSearched); i++ {
-		dir := dirs[i]
+	for len(dirs) > 0 {
+		dir := dirs[0]
+		dirs = dirs[1:]
 		objects, err := r.listIfAccessible(ctx, dir)
 		if err != nil {
 			return "", err
@@ -209,7 +235,7 @@ func (r Repository) describeRepository(ctx context.Context, dir string, entries 
 	isOfCluster := func(o objectstore.Object) bool {
 		return o.IsDir && (o.Name == format.ManifestDir || o.Name == format.ArchiveDir)
 	}
-	for _, cluster := range candidates[:min(len(candidates), maxCandidates)] {
+	for _, cluster := range candidates {
 		inside, err := r.listIfAccessible(ctx, path.Join(dir, cluster.Name))
 		if err != nil {
 			return "", err
@@ -223,6 +249,10 @@ func (r Repository) describeRepository(ctx context.Context, dir string, entries 
 
 // listIfAccessible lists dir, and treats it as empty if the credentials do not grant access to it.
 func (r Repository) listIfAccessible(ctx context.Context, dir string) ([]objectstore.Object, error) {
+	if err := ctx.Err(); err != nil { // a store in a file system ignores ctx
+		return nil, err
+	}
+
 	objects, err := r.Store.List(ctx, dir)
 	if isInaccessible(err) {
 		return nil, nil

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
@@ -150,6 +151,50 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
 	}
+}
+
+// The directories of other programs neither hide a repository, nor prevent an empty start, however many there are.
+func TestBackupsBehindManyDirectories(t *testing.T) {
+	for name, pattern := range map[string]string{
+		"next to the repository": "a%03d/file",
+		"that resemble clusters": "db/%016x/file",
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t).inDir("location")
+			for i := range 150 {
+				f.put(fmt.Sprintf(pattern, i), nil, 0)
+			}
+			_, err := f.CheckEmpty(t.Context())
+			must(t, err)
+
+			f.inDir("db").addBackup("a", "", 10, day)
+			f.wantNotEmpty("db has cluster " + testCluster)
+		})
+	}
+}
+
+// endlessStore simulates a bucket with so many versions that a search for deleted objects does not finish.
+type endlessStore struct{ objectstore.Store }
+
+func (endlessStore) FindDeleted(ctx context.Context, _ func(string) bool) (string, error) {
+	<-ctx.Done()
+	return "", ctx.Err()
+}
+
+// A search that runs out of time has not shown that the location is empty. The error says how to start anyway, and is
+// not ErrUnreachable, because a retry would not get any further.
+func TestUnfinishedSearchIsNotEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Store = endlessStore{f.Store}
+		f.wantNotEmpty("has not finished")
+
+		_, err := f.CheckEmpty(t.Context())
+		wantContains(t, err, "bootstrap.empty")
+		if errors.Is(err, ErrUnreachable) {
+			t.Errorf("CheckEmpty: error = %v, want no ErrUnreachable", err)
+		}
+	})
 }
 
 // If no backup is trusted, the error shows the signer's public key in the form that the custom resources use. The same

@@ -172,10 +172,8 @@ func (c *azureContainer) findDeleted(
 	// name is live, and is evaluated when the next name starts.
 	var name string
 	var deleted bool
-	examined := 0
 	for b, err := range c.blobs(ctx, prefix, include) {
-		examined++
-		if err != nil || examined > maxVersions {
+		if err != nil {
 			return "", err
 		}
 

@@ -81,8 +81,8 @@ type Store interface {
 	// memory.
 	Each(ctx context.Context, dir string, visit func(Object)) error
 	// FindDeleted searches at any depth for a deleted object that the store still has a version of, and whose name
-	// matches accepts. It examines only the first maxVersions versions. The error wraps ErrNotFound if there is no such
-	// object, and ErrInaccessible if the credentials do not permit listing versions.
+	// matches accepts. Only ctx limits the search, which may have to list millions of versions. The error wraps
+	// ErrNotFound if there is no such object, and ErrInaccessible if the credentials do not permit listing versions.
 	FindDeleted(ctx context.Context, matches func(name string) bool) (string, error)
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error

@@ -25,9 +25,6 @@ const maxAttempts = 4
 // downloads in a restore.
 const maxIdleConnections = 64
 
-// maxVersions limits FindDeleted to ten list requests, because other programs may share the bucket.
-const maxVersions = 10_000
-
 // remote holds what the S3 and Azure stores have in common: the parsed location and the timeouts.
 type remote struct {
 	location string

@@ -16,6 +16,9 @@ import (
 // In a versioned bucket, overwriting an object keeps the earlier version, and deleting an object only adds a delete
 // marker. This file uses those versions to recover overwritten backups, and to detect deleted backups.
 
+// rememberedNames bounds the memory of FindDeleted. It is ten times the number of entries in a page of a listing.
+const rememberedNames = 10_000
+
 func (b *bucket) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
 	listed, err := b.listVersions(ctx, name)
 	if hasNoVersions(err) {
@@ -40,11 +43,11 @@ func (b *bucket) FindDeleted(ctx context.Context, matches func(name string) bool
 
 	// An object counts as deleted if its latest entry is a delete marker (hidden), and it still has a version (kept).
 	// Servers may list these in either order. A marker alone hides nothing, because its versions have expired.
-	hidden, kept := map[string]bool{}, map[string]bool{}
-	examined := 0
+	type state struct{ hidden, kept bool }
+	// The entries of one object are at most a page apart, so earlier names can be forgotten, a generation at a time.
+	recent, earlier := map[string]state{}, map[string]state{}
 	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
-		examined++
-		if hasNoVersions(o.Err) || examined > maxVersions {
+		if hasNoVersions(o.Err) {
 			return "", notFound
 		}
 		if o.Err != nil {
@@ -52,10 +55,17 @@ func (b *bucket) FindDeleted(ctx context.Context, matches func(name string) bool
 		}
 
 		name := strings.TrimPrefix(o.Key, prefix)
-		hidden[name] = hidden[name] || (o.IsDeleteMarker && o.IsLatest)
-		kept[name] = kept[name] || !o.IsDeleteMarker
-		if hidden[name] && kept[name] && matches(name) {
+		object := cmp.Or(recent[name], earlier[name])
+		object.hidden = object.hidden || (o.IsDeleteMarker && o.IsLatest)
+		object.kept = object.kept || !o.IsDeleteMarker
+		if object.hidden && object.kept && matches(name) {
 			return name, nil
+		}
+
+		recent[name] = object
+		if len(recent) == rememberedNames {
+			earlier = recent
+			recent = map[string]state{}
 		}
 	}
 	return "", cmp.Or(ctx.Err(), notFound) // minio-go ends a canceled listing without an error
