@@ -28,7 +28,7 @@ type Keys struct {
 	PublicKeys []ed25519.PublicKey
 }
 
-// Check returns an error if a recipient is not a valid age public key.
+// Check returns an error if a recipient is not a valid age public key, or if the recipients cannot be used together.
 func (k Keys) Check() error {
 	_, err := k.recipients()
 	return err
@@ -46,7 +46,19 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 		return nil, errors.New("a recipient is not an age public key: use a key that begins with age1, " +
 			"as printed by age-keygen")
 	}
+
+	// age refuses to encrypt to both kinds, because the classic key would defeat the post-quantum key's protection.
+	isClassic := func(r age.Recipient) bool { return !isPostQuantum(r) }
+	if slices.ContainsFunc(all, isPostQuantum) && slices.ContainsFunc(all, isClassic) {
+		return nil, errors.New("the recipients mix post-quantum keys (age1pq1...) with classic keys, " +
+			"which age does not allow: use only one kind")
+	}
 	return all, nil
+}
+
+func isPostQuantum(r age.Recipient) bool {
+	_, isHybrid := r.(*age.HybridRecipient)
+	return isHybrid
 }
 
 // suffix returns the file name extension for an object that Encode has written.

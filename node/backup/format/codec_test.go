@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
@@ -35,5 +36,36 @@ func TestX25519KeysStillWork(t *testing.T) {
 	}))
 	if string(got) != want {
 		t.Errorf("decoded object = %q, want %q", got, want)
+	}
+}
+
+// Check accepts exactly the lists of recipients to which age can encrypt.
+func TestCheckRejectsMixedRecipients(t *testing.T) {
+	x25519, err := age.GenerateX25519Identity() //nolint:staticcheck // the deprecated kind of key is under test
+	must(t, err)
+	hybrid, err := age.GenerateHybridIdentity()
+	must(t, err)
+	classic, postQuantum := x25519.Recipient().String(), hybrid.Recipient().String()
+
+	for name, test := range map[string]struct {
+		recipients []string
+		valid      bool
+	}{
+		"classic keys":             {[]string{classic, classic}, true},
+		"post-quantum keys":        {[]string{postQuantum, postQuantum}, true},
+		"a classic key first":      {[]string{classic, postQuantum}, false},
+		"a post-quantum key first": {[]string{postQuantum, postQuantum, classic}, false},
+	} {
+		keys := Keys{Recipients: test.recipients}
+		checkErr := keys.Check()
+		encodeErr := keys.Encode(io.Discard, func(io.Writer) error { return nil })
+		for _, err := range []error{checkErr, encodeErr} {
+			if (err == nil) != test.valid {
+				t.Errorf("%s: error = %v, want valid = %t", name, err, test.valid)
+			}
+			if err != nil && !strings.Contains(err.Error(), "use only one kind") {
+				t.Errorf("%s: error = %v, want the remedy", name, err)
+			}
+		}
 	}
 }
