@@ -1,6 +1,9 @@
 package plan
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Kubernetes keeps a deleted claim, with its data, until the Pod that uses it is deleted. The data thus survives any
 // number of container restarts, and a user who has deleted claims by accident has not lost anything yet. The rules
@@ -34,6 +37,12 @@ func (o Observation) deletionLosesNeededData(p Pod) bool {
 	}
 	voters := leader.membership().Voters()
 	return !keepsQuorum(leader, voters, voters, o.membersBeingDeleted())
+}
+
+// evictionLosesOnlyCopy reports whether m has a single voter, whose data would be destroyed by evicting its Pod.
+func (o Observation) evictionLosesOnlyCopy(m *Membership) bool {
+	voters := m.Voters()
+	return len(voters) == 1 && slices.Contains(o.memberIDs(o.losesDataWhenDeleted), voters[0])
 }
 
 // lossIfAllPodsStop returns a warning if stopping all Pods would destroy data that the quorum needs, and "" otherwise.

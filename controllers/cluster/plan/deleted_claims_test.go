@@ -160,6 +160,33 @@ func TestRestoreInPlaceIsRejectedIfItWouldLoseTheQuorumsData(t *testing.T) {
 	}
 }
 
+// A node drain stops a Pod too. The PodDisruptionBudget of a single member normally allows that, but must not while the
+// Pod is all that keeps the only copy of the data.
+func TestDrainWaitsIfItWouldLoseTheOnlyCopy(t *testing.T) {
+	w := newWorldWithMembers(t, 1)
+	if !w.evictionAllowed(0) {
+		t.Error("the budget rejects the eviction of a member with an intact claim")
+	}
+
+	w.deleteClaims(0)
+	w.runFor(30)
+	if w.evictionAllowed(0) {
+		t.Error("the budget allows the eviction of the only member, whose claim is being deleted")
+	}
+
+	// The budget must not keep the operator from replacing the member once the data has been copied.
+	w.want.Replicas = 3
+	if err := w.runUntilDone(); err != nil {
+		t.Fatalf("%v\n%s", err, w.recentLog())
+	}
+	if w.claims[0].terminating {
+		t.Error("the deleted claim was not replaced after a scale-out")
+	}
+	if !w.evictionAllowed(0) {
+		t.Error("the budget rejects an eviction after the member was replaced")
+	}
+}
+
 // The user must learn of a deleted claim in every situation in which deleting its Pod is tempting.
 func TestDegradedAlwaysMentionsADeletedClaim(t *testing.T) {
 	for name, change := range map[string]func(*world){

@@ -247,6 +247,9 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 // voters need. Other rules raise the budget before a membership change, and this rule lowers it afterwards.
 func relaxDisruptionBudget(_ Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
 	need := budgetFor(m)
+	if seen.evictionLosesOnlyCopy(m) {
+		need = 1 // block node drains, although that normally must not happen with a single voter (see budget)
+	}
 	if *seen.MinAvailable == need {
 		return Step{}, false
 	}
