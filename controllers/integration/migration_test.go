@@ -64,7 +64,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	checkConditionNotTrue(t, r, api.ConditionInitialized)
 
 	// Request the cut-over. When the request arrives, finish the migration by creating the Raft group, but keep new
-	// members from catching up (slow). The cluster must open to clients with its single voter.
+	// members from catching up (slow). The cluster must stay closed to clients while it has a single voter.
 	c.setSpec(t, "{replicas: 3, bootstrap: {migration: {"+source+", cutOver: true}}}")
 	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
 		c.withFirstMember(func(m *member) {
@@ -75,9 +75,9 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 		})
 		return requested
 	})
-	c.waitFor(t, "one voter serves clients", func(r *api.RaftCluster) bool {
-		return r.Status.ReadyReplicas == 1 && r.Status.VotingMembers == 1
-	})
+	r = c.waitNotReady(t, api.ReasonWaitingForLearnerCatchUp, "the new cluster will then open to clients")
+	checkEqual(t, "Migration.Phase with one voter", r.Status.Migration.Phase, "CuttingOver")
+	checkConditionNotTrue(t, r, api.ConditionAvailable)
 
 	// Let the other members join.
 	c.withFirstMember(func(m *member) { m.group().slow = false })

@@ -417,41 +417,37 @@ func checkCancelableRestore(s *situation) finding {
 	}
 }
 
-// awaitsVoters reports whether a cluster created by an in-place restore still has too few voters to be opened to
-// clients. With a single voter, an acknowledged write would exist on only one volume, because the archive is useless
-// until its first backup has finished.
-//
-// The restore is recognized by the abandoned clusters instead of status.restoreInPlace. The next request replaces that
-// field, whereas the abandoned clusters even survive the loss of the status.
-func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
-	restored := len(seen.Persisted.AbandonedClusters) > 0 && !seen.isRecovered()
-	return restored && len(m.Voters()) < int(want.Replicas)
-}
-
-// checkClosedAfterRestore tells the user when a restored cluster that is waiting for its other members will open to
-// clients, and how to open it if they cannot join.
+// checkClosedAfterRestore tells the user when a restored or migrated cluster that is waiting for its other members will
+// open to clients, and how to open it if they cannot join.
 func checkClosedAfterRestore(s *situation) finding {
 	leader, ok := s.seen.Leader()
 	if !ok || leader.Report.Open || !s.step.Waiting() || s.seen.Persisted.stoppedForJob() {
 		return finding{}
 	}
 
-	// A restored cluster stays closed in two cases: it was bootstrapped from a backup (isNew), or restored in place.
+	// A cluster that is bootstrapped from a backup (isNew) waits for its voters before it is initialized. After an
+	// in-place restore or a migration, it waits afterwards.
 	m, initial := leader.membership(), s.seen.Persisted.Restore
 	isNew := !s.seen.Persisted.Initialized && initial != nil && !initial.StartedEmpty
-	if !isNew && !awaitsVoters(s.want, s.seen, m) {
+	isRestored := isNew || len(s.seen.Persisted.AbandonedClusters) > 0
+	startsEmpty := !isRestored && !s.seen.Persisted.Initialized
+	if startsEmpty || (!isNew && !awaitsVoters(s.want, s.seen, m)) {
 		return finding{}
 	}
 
+	subject := "the new cluster"
+	if isRestored {
+		subject = "the restored cluster"
+	}
 	if s.step.Reason == api.ReasonWaitingForLearnerCatchUp && s.step.Stalled == "" {
-		return finding{detail: "the restored cluster will then open to clients"}
+		return finding{detail: subject + " will then open to clients"}
 	}
 
 	// Scaling in keeps the lowest ordinals, so the first missing member determines the size to suggest.
 	for n := int32(1); n < s.want.Replicas; n++ {
 		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report == nil || !keepsUp(leader, p.Report.MemberID) {
-			return finding{detail: fmt.Sprintf("the restored cluster opens to clients once %d members have joined; "+
-				"if they cannot join, scale it down: %s", s.want.Replicas, scaleCommand(s.want, n))}
+			return finding{detail: fmt.Sprintf("%s opens to clients once %d members have joined; "+
+				"if they cannot join, scale it down: %s", subject, s.want.Replicas, scaleCommand(s.want, n))}
 		}
 	}
 	return finding{}

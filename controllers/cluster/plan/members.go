@@ -54,8 +54,8 @@ func pendingChangeReason(seen Observation, m *Membership) string {
 }
 
 // initialize is the rule that records in the status that the cluster has reached the desired number of voters for the
-// first time. After a migration one voter is enough, because clients are waiting from the moment that the source
-// cluster is frozen.
+// first time. After a migration one voter is enough, because the source is frozen, and the copy must no longer be
+// abandoned. The cluster still opens to clients only with all its voters.
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if want.Migration != nil && !seen.Persisted.Initialized {
 		return Step{
@@ -82,8 +82,8 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	}, true
 }
 
-// openToClients is the rule that tells the members to start serving clients, once the cluster is initialized. After an
-// in-place restore, it also waits until the cluster has all its voters (awaitsVoters).
+// openToClients is the rule that tells the members to start serving clients, once the cluster is initialized and has
+// all its voters.
 func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized || leader.Report.Open || awaitsVoters(want, seen, m) {
 		return Step{}, false
@@ -99,6 +99,13 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		Operation: api.OperationBootstrap,
 		Message:   "opening the cluster to clients",
 	}, true
+}
+
+// awaitsVoters reports whether a closed cluster still has too few voters to be opened to clients. An in-place
+// restore and a migration both start with a single voter, so an acknowledged write would exist on only one volume. A
+// recovered cluster does not wait, because the user has confirmed a plan that puts availability first.
+func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
+	return !seen.isRecovered() && len(m.Voters()) < int(want.Replicas)
 }
 
 // annotateClaims is the rule that records on each claim the ID of the member whose data it holds, once the cluster is

@@ -7,7 +7,8 @@ import (
 
 // A migration creates the cluster as a copy of another running cluster, the source. The first member copies the
 // source's data and follows its changes. At the cut-over, which the user requests in the spec, the member freezes the
-// source and becomes the first voter of the new cluster.
+// source and becomes the first voter of the new cluster. The cluster opens to clients once the other members have
+// joined.
 
 // Migration is spec.bootstrap.migration, for a cluster that is not initialized yet.
 type Migration struct {
@@ -64,12 +65,23 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 }
 
 // migrationStatus computes status.migration, given its previous value before. A member reports a migration only until
-// it has joined the new cluster, so a joined member without such a report has completed the migration.
+// it has joined the new cluster. The cut-over then continues until the cluster opens, because users switch their
+// clients when the phase is Complete.
 func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
+	if before != nil && (before.Phase == api.PhaseComplete || before.Phase == api.PhaseSkipped) {
+		return before
+	}
+	migrates := want.Migration != nil || before != nil
+
+	// Any member may show that the cluster is open, because the first member can be lost once the others have joined.
+	open, isOpen := find(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
+	if migrates && isOpen {
+		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: open.Report.Revision}
+	}
+
 	first, answers := seen.podOfMember(seen.Persisted.BootstrapMember)
-	complete := before != nil && before.Phase == api.PhaseComplete
 	switch {
-	case !answers || complete:
+	case !answers:
 		return before
 	case first.Report.Migration != nil:
 		m := first.Report.Migration
@@ -81,8 +93,8 @@ func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *
 			Lag:           max(m.SourceRevision-m.Revision, 0),
 			Findings:      m.Findings,
 		}
-	case seen.isMember(first) && (want.Migration != nil || before != nil):
-		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: first.Report.Revision}
+	case seen.isMember(first) && migrates:
+		return &api.MigrationStatus{Phase: api.Phase(admin.MigrationCuttingOver), Revision: first.Report.Revision}
 	}
 
 	return nil

@@ -275,8 +275,8 @@ func (w *world) followScaleAdvice() {
 // checkRedundancy checks, when a restored cluster is opened, that its first write would survive the loss of any one
 // volume.
 func (w *world) checkRedundancy(at *snapshot, g *group) {
-	// The check applies only to the first opening of a cluster that replaces another, and has at least three replicas.
-	if g.openToClients || len(at.seen.Persisted.AbandonedClusters) == 0 || at.want.Replicas < 3 {
+	// The check applies only to the first opening of a cluster that has at least three replicas.
+	if g.openToClients || at.want.Replicas < 3 {
 		return
 	}
 
@@ -284,7 +284,7 @@ func (w *world) checkRedundancy(at *snapshot, g *group) {
 
 	// All voters count the same, so it is enough to try the loss of the first.
 	if !hasQuorum(g.membership, voters[1:]) {
-		w.violation("the restored cluster opens with %d voters, and would not survive a lost volume", len(voters))
+		w.violation("the cluster opens with %d voters, and would not survive a lost volume", len(voters))
 	}
 }
 
