@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -54,10 +55,13 @@ To remove the clone and its volume, run: kubectl delete raftcluster CLONE`,
 		}
 
 		clone, err := c.CreateClone(cmd.Context(), manifest, progressOf(cmd, manifest.Name))
-		if err != nil && cmd.Context().Err() != nil {
+		wasCreated := clone.UID != ""
+		switch {
+		case errors.Is(err, kube.ErrNameTaken), errors.Is(err, kube.ErrTrialExists):
+			return fmt.Errorf("%w: choose another name for the clone", err)
+		case err != nil && wasCreated && cmd.Context().Err() != nil:
 			return fmt.Errorf("interrupted: RaftCluster %s continues until you delete it", manifest.Name)
-		}
-		if err != nil {
+		case err != nil:
 			return err
 		}
 

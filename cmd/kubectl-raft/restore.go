@@ -273,9 +273,12 @@ func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, t
 	}
 
 	switch {
-	case apierrors.IsAlreadyExists(err):
-		return fmt.Errorf("%w: another restore is waiting for confirmation; if that command was killed, "+
-			"delete that cluster with: kubectl delete raftcluster -n %s %s", err, c.Namespace, manifest.Name)
+	case errors.Is(err, kube.ErrTrialExists):
+		return fmt.Errorf("%w; if that command was killed, delete its temporary cluster with: "+
+			"kubectl delete raftcluster -n %s %s", err, c.Namespace, manifest.Name)
+	case errors.Is(err, kube.ErrNameTaken):
+		return fmt.Errorf("%w\nTry the restore under another name with kubectl raft clone, "+
+			"and then restore without a trial: %s", err, restoreCommand(c, o.state.String()+" --skip-trial"))
 	case errors.Is(err, kube.ErrCloneBlocked), apierrors.IsForbidden(err):
 		return fmt.Errorf("%w\nThe restore itself needs no additional volume. To restore without a trial: %s",
 			err, restoreCommand(c, o.state.String()+" --skip-trial"))

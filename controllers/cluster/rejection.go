@@ -89,6 +89,6 @@ func (r *Reconciler) otherBudgets(ctx context.Context, c *api.RaftCluster, name 
 		return ""
 	}
 	return fmt.Sprintf(" The operator manages the PodDisruptionBudget %s for this cluster: "+
-		"delete %s, change its selector, or set spec.disruptionBudget.enabled to false to use it instead.",
+		"exclude the members from the selector of %s, or set spec.disruptionBudget.enabled to false to use it instead.",
 		c.Name, strings.Join(names, ", "))
 }

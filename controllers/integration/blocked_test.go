@@ -104,7 +104,7 @@ func TestSecondDisruptionBudgetIsReported(t *testing.T) {
 
 	r := c.waitNotReady(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
 	checkContains(t, "Ready message", condition(r, api.ConditionReady).Message,
-		"delete everything, members, change its selector, or set spec.disruptionBudget.enabled to false")
+		"exclude the members from the selector of everything, members, or set spec.disruptionBudget.enabled to false")
 
 	c.checkNotWrittenFor(t, 4*time.Second, r.ResourceVersion)
 	c.kubectl(t, "delete", "poddisruptionbudget", "everything", "members")

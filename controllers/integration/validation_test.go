@@ -189,7 +189,7 @@ func TestObjectsOfOtherOwnersAreReported(t *testing.T) {
 
 	for _, kind := range []string{"Service", "StatefulSet"} {
 		checkContains(t, "Stalled message", condition(r, api.ConditionStalled).Message,
-			kind+" demo exists but does not belong to this RaftCluster")
+			kind+" demo exists but does not belong to this RaftCluster: choose another name")
 	}
 
 	if err := errors.Join(c.suite.api.Delete(t.Context(), other), c.suite.api.Delete(t.Context(), set)); err != nil {

@@ -117,7 +117,7 @@ func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstru
 	case err != nil:
 		return err
 	case !resource.BelongsTo(c, found):
-		return errors.New("it exists and does not belong to this RaftCluster: rename or delete it")
+		return errors.New("it exists and does not belong to this RaftCluster: give it another name")
 	case m.isUnchanged(c, found):
 		return nil
 	}

@@ -138,9 +138,13 @@ func withoutTrackingKeys(all map[string]string) map[string]string {
 
 // CreateClone creates object, which must come from NewClone, and waits until it is ready. It calls progress whenever
 // the state changes in the meantime. If the restore fails or cannot run (ErrCloneBlocked), CreateClone deletes the
-// clone and returns the cause. If ctx is canceled, the clone is left in place.
+// clone and returns the cause. If ctx is canceled, the clone is left in place. If the clone's name is in use, the error
+// matches ErrTrialExists or ErrNameTaken.
 func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progress func(string)) (Cluster, error) {
 	clone := Cluster{object, c.client}
+	if err := c.checkNoCluster(ctx, object.Name); err != nil {
+		return clone, err
+	}
 	if err := clone.checkNoVolumes(ctx); err != nil {
 		return clone, err
 	}
@@ -166,6 +170,13 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 // ErrCloneBlocked means that Kubernetes cannot run the clone, for example because of a ResourceQuota. It does not
 // indicate a problem with the backups.
 var ErrCloneBlocked = errors.New("the clone cannot run")
+
+// ErrNameTaken means that the clone's name belongs to a cluster or a claim that the plugin knows nothing about. No
+// message may suggest deleting it.
+var ErrNameTaken = errors.New("the name is taken")
+
+// ErrTrialExists means that the clone's name belongs to the temporary clone of another restore of the same cluster.
+var ErrTrialExists = errors.New("another restore is waiting for confirmation")
 
 // rejectionTolerance is how long CreateClone keeps waiting while the API server rejects the clone's objects. A
 // ResourceQuota takes a few seconds to reflect the deletion of the previous clone.
@@ -193,6 +204,21 @@ func (c Cluster) cloneFailure() error {
 	return errors.New(c.stalledMessage())
 }
 
+// checkNoCluster returns an error if a RaftCluster with the given name exists. Only the trial of a restore has c as its
+// owner.
+func (c Cluster) checkNoCluster(ctx context.Context, name string) error {
+	existing := &api.RaftCluster{}
+	if err := c.client.Objects.Get(ctx, c.key(name), existing); err != nil {
+		return client.IgnoreNotFound(fmt.Errorf("read RaftCluster %s: %w", name, err))
+	}
+
+	isOwner := func(o metav1.OwnerReference) bool { return o.UID == c.UID }
+	if existing.Labels[api.LabelCloneOf] == c.Name && slices.ContainsFunc(existing.OwnerReferences, isOwner) {
+		return ErrTrialExists
+	}
+	return fmt.Errorf("%w: RaftCluster %s already exists", ErrNameTaken, name)
+}
+
 // checkNoVolumes returns an error if the clone would adopt claims retained from an earlier cluster with the same name.
 // Deleting the clone would then delete that cluster's data.
 func (c Cluster) checkNoVolumes(ctx context.Context) error {
@@ -210,8 +236,8 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 		// never held data.
 		isKept := claim.DeletionTimestamp == nil && len(claim.OwnerReferences) == 0 && !isUnusedByClone(&claim)
 		if wouldBeAdopted && isKept {
-			return fmt.Errorf("claim %s may hold the data of an earlier cluster %s: delete it, or use another name",
-				claim.Name, c.Name)
+			return fmt.Errorf("%w: claim %s may hold the data of an earlier cluster %s or of another program",
+				ErrNameTaken, claim.Name, c.Name)
 		}
 	}
 	return nil

@@ -1,10 +1,12 @@
 package kube
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/yaml"
 
@@ -127,5 +129,42 @@ func TestDeleteCloneDeletesUnownedClaim(t *testing.T) {
 	}
 	if objects.Get(t.Context(), clone.key(claim.Name), claim) == nil {
 		t.Error("the claim still exists after DeleteClone, want it deleted")
+	}
+}
+
+// The plugin suggests deleting a cluster with the clone's name only if that cluster is the trial of a restore of the
+// same cluster. The name may also belong to a cluster of the user, whose claims have no owner by default.
+func TestOnlyAnEarlierTrialMayBeDeleted(t *testing.T) {
+	cloneOfDemo := map[string]string{api.LabelCloneOf: "demo"}
+	for name, test := range map[string]struct {
+		labels map[string]string
+		owners []metav1.OwnerReference
+		want   error
+	}{
+		"the user's cluster": {want: ErrNameTaken},
+		"the user's clone":   {labels: cloneOfDemo, want: ErrNameTaken},
+		"another's trial":    {cloneOfDemo, []metav1.OwnerReference{{UID: "other"}}, ErrNameTaken},
+		"an earlier trial":   {cloneOfDemo, []metav1.OwnerReference{{UID: "demo"}}, ErrTrialExists},
+	} {
+		w := newFakeKube()
+		w.cluster.UID = "demo"
+		c := w.open(t)
+		existing := &api.RaftCluster{ObjectMeta: object("demo-trial")}
+		existing.UID = "existing"
+		existing.Labels = test.labels
+		existing.OwnerReferences = test.owners
+		claim := &corev1.PersistentVolumeClaim{ObjectMeta: object("data-demo-trial-0")}
+		objects := c.client.Objects
+		if err := errors.Join(objects.Create(t.Context(), existing), objects.Create(t.Context(), claim)); err != nil {
+			t.Fatal(err)
+		}
+
+		clone, err := c.CreateClone(t.Context(), c.NewClone("demo-trial", &api.RestoreOptions{}), func(string) {})
+		if !errors.Is(err, test.want) || strings.Contains(err.Error(), "delete") {
+			t.Errorf("%s: error = %v, want %q and no advice to delete the claim", name, err, test.want)
+		}
+		if clone.UID != "" {
+			t.Errorf("%s: CreateClone returned the existing cluster, which its caller would delete", name)
+		}
 	}
 }

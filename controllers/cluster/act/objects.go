@@ -266,7 +266,7 @@ func checkOwner(c *api.RaftCluster, live client.Object, what string) error {
 	if resource.BelongsTo(c, live) {
 		return nil
 	}
-	return fmt.Errorf(
-		"%w: %s exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster",
+	// Do not suggest deleting the object. It may be in use, even by the operator itself.
+	return fmt.Errorf("%w: %s exists but does not belong to this RaftCluster: choose another name for the RaftCluster",
 		ErrInvalid, what)
 }

@@ -44,7 +44,8 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 	}
 	if !metav1.IsControlledBy(j, owner) {
 		seen.Foreign = true
-		seen.Problem = fmt.Sprintf("Job %s exists but does not belong to %s: delete it", name, owner.GetName())
+		seen.Problem = fmt.Sprintf("Job %s exists but does not belong to %s: waiting until its owner removes it; "+
+			"to find the owner, run kubectl describe job -n %s %[1]s", name, owner.GetName(), owner.GetNamespace())
 		return seen, nil
 	}
 

@@ -73,7 +73,7 @@ func (o Observation) describeStranded(want Spec, c Claim) string {
 	}
 
 	text := fmt.Sprintf("no new Pod can use the volume of %s, because %s", c.Pod, node.describe())
-	if node.Problem >= NodeNotReady {
+	if node.Problem >= NodeNotReady && !c.Foreign {
 		text += fmt.Sprintf(" or, if the node is permanently lost, "+
 			"discard that volume with kubectl delete pvc -n %s %s --wait=false", want.Namespace, c.Name)
 	}

@@ -43,7 +43,7 @@ var errForeign = errors.New("exists but does not belong to this RaftCluster")
 // foreignSecretError returns an errForeign for the named Secret. named describes what the user can rename to avoid the
 // collision.
 func foreignSecretError(name, named string) error {
-	return fmt.Errorf("a Secret %s %w: delete it, or choose another name for %s", name, errForeign, named)
+	return fmt.Errorf("a Secret %s %w: choose another name for %s", name, errForeign, named)
 }
 
 // Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.

@@ -331,7 +331,7 @@ func TestChosenSecretOfAnotherOwnerIsLeftAlone(t *testing.T) {
 	s.secrets["app"] = other
 
 	s.chooseSecret("")
-	const want = "Secret app exists but does not belong"
+	const want = "Secret app exists but does not belong to this RaftCluster: choose another name"
 	if got := reconcile(0).Refusal; !strings.Contains(got, want) {
 		t.Errorf("Refusal = %q, want it to contain %q", got, want)
 	}

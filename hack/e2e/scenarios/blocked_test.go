@@ -138,7 +138,7 @@ func (s *suite) blocked(t *testing.T) {
 
 	s.apply(t, secondBudget)
 	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"past-budgets"}}}}}`)
-	c.awaitReadyMessage(t, api.ReasonRequestRefused, "delete second, change its selector")
+	c.awaitReadyMessage(t, api.ReasonRequestRefused, "exclude the members from the selector of second")
 	s.kubectl(t, "delete", "pdb", "-n", c.namespace, "second")
 	c.awaitReady(t, 3)
 	kept()
