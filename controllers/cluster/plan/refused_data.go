@@ -18,8 +18,14 @@ func (p Pod) refusesData() bool { return p.DataRefused != "" && p.Report == nil 
 //
 // Its reason replaces QuorumLost, whose runbook leads to a recovery that discards data. However, QuorumLost stays if
 // the quorum would be missing even with the members that refuse their data.
+//
+// A Pod on a foreign claim is reported as blocked instead. Its member asks for an empty volume, whereas the right
+// remedy is another name for the cluster, which leaves the other program's data alone.
 func checkRefusedData(s *situation) finding {
-	p, found := find(s.seen.Pods, Pod.refusesData)
+	p, found := find(s.seen.Pods, func(p Pod) bool {
+		claim, _ := s.seen.claim(p.Name)
+		return p.refusesData() && !claim.Foreign
+	})
 	if !found || !s.step.Waiting() {
 		return finding{}
 	}

@@ -27,3 +27,16 @@ func TestRefusedDataExplainsQuorumLoss(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedDataOnForeignClaimIsNotTheCause(t *testing.T) {
+	for foreign, want := range map[bool]string{false: api.ReasonDataRefused, true: ""} {
+		c := newRecoveryCase()
+		c.seen.Pods = append(c.seen.Pods[:2], Pod{Name: "db-2", DataRefused: "use an empty volume"})
+		c.seen.Claims = []Claim{{Pod: "db-2", Foreign: foreign}}
+
+		f := checkRefusedData(&situation{want: c.want, seen: c.seen, step: awaitQuorum(c.want, c.seen)})
+		if f.reason != want {
+			t.Errorf("with a foreign claim = %v: reason = %q, want %q", foreign, f.reason, want)
+		}
+	}
+}
