@@ -133,8 +133,8 @@ func claimSpec() corev1.PersistentVolumeClaimSpec {
 	}
 }
 
-// A policy adds the instance label, which the operator removes, to every claim. The cluster still becomes Ready, and
-// the status reports the label.
+// A policy adds the instance label, which the operator removes, to every claim. The cluster still becomes Ready, the
+// status reports the label, and an annotation keeps Argo CD from pruning the claim.
 func TestPolicyLabelsClaims(t *testing.T) {
 	c := newCluster(t, "")
 	// installPolicy takes the rest of the policy's spec. It then creates the last argument in dry runs until the
@@ -157,6 +157,9 @@ func TestPolicyLabelsClaims(t *testing.T) {
 	c.runOperator(t)
 	message := condition(c.waitReady(t), api.ConditionReady).Message
 	checkContains(t, "Ready message", message, "app.kubernetes.io/instance of PersistentVolumeClaim data-demo-0")
+
+	options := c.kubectl(t, "get", "pvc/data-demo-0", "-o", "jsonpath={.metadata.annotations}")
+	checkContains(t, "annotations of the claim", options, "Prune=false,Delete=false")
 
 	// The operator must not keep fighting the policy: once the RaftCluster is quiet, it is not written again.
 	c.checkNotWrittenFor(t, 4*time.Second, c.waitQuiet(t).ResourceVersion)

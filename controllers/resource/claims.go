@@ -47,7 +47,8 @@ func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 // Claims do not have the label app.kubernetes.io/instance. If an object without an owner has an Argo CD application's
 // name in that label, Argo CD assumes that the object was removed from Git, and prunes it. Flux and Helm delete only
 // objects that they applied. The operator never sets the label, but an admission policy may. The operator removes it
-// once. If the policy adds it again, the label stays and the status reports it (see InstanceLabelRestored).
+// once. If the policy adds it again, the label stays and the status reports it (see InstanceLabelRestored), and only
+// the annotation of PreventPruning protects the claim.
 //
 // A claim that was created in advance, for example from a snapshot, gets the cluster label by which the operator finds
 // it. WithRetention also applies the metadata from the spec, because the StatefulSet's claim template is immutable.
@@ -56,6 +57,8 @@ func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *cor
 	SetMetadata(&want.ObjectMeta, ClaimMetadata(c))
 	maps.Copy(want.Labels, ClusterLabel(c))
 
+	// Annotate the claim while it still has the label, because a policy may restore the label in the same write.
+	PreventPruning(&want.ObjectMeta)
 	if instance, ok := want.Labels[api.LabelInstance]; ok && !InstanceLabelRestored(claim) {
 		delete(want.Labels, api.LabelInstance)
 		metav1.SetMetaDataAnnotation(&want.ObjectMeta, api.AnnotationRemovedInstanceLabel, instance)

@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -102,22 +103,19 @@ func SurvivingKey(ctx context.Context, live client.Reader, c *api.RaftCluster) (
 // annotation once the cluster is initialized. A failure is only logged, because reporting it as a signing key problem
 // would stop backups. The next reconcile tries again.
 func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret, initialized bool) {
-	common := s.cluster.Spec.CommonMetadata
+	next := secret.DeepCopy()
 	// The operator's Secret has the operator's labels but no owner, so that it outlives the RaftCluster.
-	created := !resource.HasOwnSigningKey(s.cluster) && resource.IsOrphan(secret, s.cluster.Name)
-	lacksMetadata := created && !resource.HasMetadata(secret.ObjectMeta, common)
-	firstUse := initialized && metav1.HasAnnotation(secret.ObjectMeta, api.AnnotationUnusedKey)
-	if !lacksMetadata && !firstUse {
+	if !resource.HasOwnSigningKey(s.cluster) && resource.IsOrphan(secret, s.cluster.Name) {
+		resource.SetMetadata(&next.ObjectMeta, s.cluster.Spec.CommonMetadata)
+		resource.PreventPruning(&next.ObjectMeta)
+	}
+	if initialized {
+		delete(next.Annotations, api.AnnotationUnusedKey)
+	}
+	if maps.Equal(next.Labels, secret.Labels) && maps.Equal(next.Annotations, secret.Annotations) {
 		return
 	}
 
-	next := secret.DeepCopy()
-	if lacksMetadata {
-		resource.SetMetadata(&next.ObjectMeta, common)
-	}
-	if firstUse {
-		delete(next.Annotations, api.AnnotationUnusedKey)
-	}
 	if err := s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
 		logr.FromContextOrDiscard(ctx).Error(err, "cannot update the metadata of a Secret", "secret", secret.Name)
 	}

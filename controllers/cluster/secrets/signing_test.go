@@ -51,3 +51,27 @@ func TestSigningKeyIsNeverReplaced(t *testing.T) {
 		t.Errorf("writes = %d, want 0", s.writes)
 	}
 }
+
+// The signing key has no owner, so Argo CD would prune it if an admission policy gave it an application's label.
+func TestArgoCDKeepsALabelledSigningKey(t *testing.T) {
+	const name = "demo-backup-signing"
+	s, store, _ := startCluster(t)
+	syncOptions := func() string {
+		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, plan.Observation{}, time.Now())
+		return s.secrets[name].Annotations["argocd.argoproj.io/sync-options"]
+	}
+
+	if got := syncOptions(); got != "" {
+		t.Errorf("without the label: sync options = %q, want none", got)
+	}
+
+	s.secrets[name].Labels[api.LabelInstance] = "team-a"
+	for range 2 {
+		if got, want := syncOptions(), "Prune=false,Delete=false"; got != want {
+			t.Errorf("with the label: sync options = %q, want %q", got, want)
+		}
+	}
+	if s.writes != 1 {
+		t.Errorf("writes = %d, want 1", s.writes)
+	}
+}
