@@ -64,6 +64,50 @@ func TestStorageClassChangeReplacesVolumes(t *testing.T) {
 	}
 }
 
+const volumeDeletedWithClaim = `
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  persistentVolumeReclaimPolicy: Delete
+  csi: {driver: example.com, volumeHandle: disk}
+`
+
+// With whenScaled: Retain, a change of the StorageClass waits until the old volumes would survive the deletion of their
+// claims.
+func TestStorageClassChangeKeepsRetainedVolumes(t *testing.T) {
+	const spec = "{replicas: 3, storage: {storageClassName: %s, retention: {whenScaled: Retain}}}"
+	c := newCluster(t, fmt.Sprintf(spec, "fixed-size"))
+	c.runOperator(t, withNodeAccess)
+	c.waitReady(t)
+	before := c.suite.sim.memberIDs(c.namespace)
+
+	for _, pod := range podNames(3) {
+		volume := &corev1.PersistentVolume{}
+		if err := yaml.Unmarshal([]byte(volumeDeletedWithClaim), volume); err != nil {
+			t.Fatal(err)
+		}
+		volume.Name = c.namespace + "-" + pod
+		c.create(t, volume)
+		c.kubectl(t, "patch", "pvc/data-"+pod, "-p", fmt.Sprintf(`{"spec":{"volumeName":%q}}`, volume.Name))
+	}
+	retain := func(pod string) {
+		c.kubectl(t, "patch", "pv/"+c.namespace+"-"+pod, "-p", `{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}`)
+	}
+
+	retain("demo-1")
+	c.setSpec(t, fmt.Sprintf(spec, "elastic"))
+	c.waitNotReady(t, api.ReasonInvalidSpec, "would delete the claims data-demo-0, data-demo-2, but")
+	c.checkSameMemberIDs(t, before)
+
+	retain("demo-0")
+	retain("demo-2")
+	c.waitReady(t)
+	c.checkSettledMembers(t, 3)
+	for _, claim := range c.claims(t) {
+		checkEqual(t, "StorageClass of "+claim.Name, *claim.Spec.StorageClassName, "elastic")
+	}
+}
+
 const volumeOnDeletedNode = `
 spec:
   capacity: {storage: 1Gi}

@@ -171,7 +171,37 @@ func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 	if s.set == nil || !s.Seen.ChangesClass(s.Want) {
 		return ""
 	}
-	return o.missingClass(ctx, s.Want.Class)
+	if missing := o.missingClass(ctx, s.Want.Class); missing != "" {
+		return missing
+	}
+	return o.retentionProblem(ctx, s)
+}
+
+// retentionProblem returns a message if a change of the StorageClass would destroy volumes that the spec retains, and
+// "" otherwise. A volume survives the deletion of its claim if its reclaim policy is Retain. The operator does not set
+// that policy itself, because the permission to change PersistentVolumes would give it access to every node's files.
+func (o Observer) retentionProblem(ctx context.Context, s *Observation) string {
+	var endangered []string
+	for _, c := range s.Seen.ClaimsToRetain(s.Want) {
+		volume := &corev1.PersistentVolume{}
+		name := s.claims[c.Pod].Spec.VolumeName
+		isKnown := o.Nodes != nil && name != "" && o.Nodes.read(ctx, name, volume) == nil
+		if !isKnown || volume.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain {
+			endangered = append(endangered, c.Name)
+		}
+	}
+	if len(endangered) == 0 {
+		return ""
+	}
+
+	remedy := "to keep their volumes, set persistentVolumeReclaimPolicy to Retain in their PersistentVolumes; " +
+		"to discard them, set whenScaled to Delete"
+	if o.Nodes == nil {
+		remedy = "the operator may not read PersistentVolumes, so set their persistentVolumeReclaimPolicy to Retain " +
+			"if you want to keep them, and then set whenScaled to Delete"
+	}
+	return fmt.Sprintf("the change would delete the claims %s, but storage.retention.whenScaled is Retain: %s",
+		strings.Join(endangered, ", "), remedy)
 }
 
 // missingClass returns a message if the named StorageClass does not exist or cannot be read, and "" otherwise. An

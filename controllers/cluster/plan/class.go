@@ -44,6 +44,18 @@ func (o Observation) discardsClassOf(want Spec, c Claim) bool {
 	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
 
+// ClaimsToRetain returns the claims that a change of the StorageClass would delete, although the spec retains the
+// volumes of removed members. The new member needs the claim's name, so the claim itself cannot be kept. The caller
+// must set ClassProblem unless the volumes of these claims survive their deletion.
+func (o Observation) ClaimsToRetain(want Spec) []Claim {
+	if !want.KeepVolumes || !o.Persisted.Initialized {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(o.Claims), func(c Claim) bool {
+		return !want.changesClassOf(c) || c.Empty || c.Terminating || c.Foreign
+	})
+}
+
 // providesClass reports whether new claims would get the spec's StorageClass.
 func (o Observation) providesClass() bool {
 	return !o.StatefulSet.OtherClass && !o.StatefulSet.Terminating && o.ClassProblem == ""
@@ -142,8 +154,6 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 	next := firstToDisrupt(pending, leader)
 
 	switch {
-	case seen.ClassProblem != "":
-		return rejectClassChange(seen.ClassProblem), true
 	case next.Report == nil || !seen.providesClass():
 		return Step{}, false
 	case len(m.Voters()) < 3:
@@ -166,6 +176,18 @@ func rejectClassChange(problem string) Step {
 		Action:  None{},
 		Reason:  api.ReasonInvalidSpec,
 		Stalled: api.ReasonInvalidSpec,
-		Message: "the volumes keep their StorageClass: " + problem,
+		Message: classIsKept + problem,
 	}
+}
+
+// classIsKept begins every message about a rejected change of the StorageClass.
+const classIsKept = "the volumes keep their StorageClass: "
+
+// checkClassProblem reports Observation.ClassProblem, even while the step waits for something else. The new class may
+// be meant to repair a member, which would otherwise stay down without an explanation.
+func checkClassProblem(s *situation) finding {
+	if s.seen.ClassProblem == "" {
+		return finding{}
+	}
+	return s.refusedSpec(api.ReasonInvalidSpec, classIsKept+s.seen.ClassProblem)
 }

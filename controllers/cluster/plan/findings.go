@@ -62,6 +62,7 @@ var checks = []func(*situation) finding{
 	checkLostNodes,
 	checkBlockedPod,
 	checkUpgradePath,
+	checkClassProblem,
 	checkUnsupportedMember,
 	checkVolumeAttributes,
 	checkDeadline,

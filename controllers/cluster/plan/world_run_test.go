@@ -44,6 +44,10 @@ func (w *world) runUntilDone() error {
 		if s.Refusal != "" || (w.serving != nil && w.minor < w.serving.minor) {
 			w.revertVersion()
 		}
+		// Follow the status's advice to protect the retained volumes.
+		if strings.Contains(s.Refusal, setReclaimPolicy) {
+			w.volumesOutliveClaims = true
+		}
 		// Follow the status's advice to scale out.
 		if s.Stalled != "" && strings.Contains(s.Message, "set replicas to 3") {
 			w.want.Replicas = 3

@@ -127,6 +127,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	}
 	w.checkSuccessors(at, s)
 	w.checkHealth(at, s)
+	w.checkRetention(at, s)
 
 	switch a := s.Action.(type) {
 	case ApplyObjects:

@@ -68,6 +68,8 @@ type world struct {
 	// templateClass and templateAttributes are the StorageClass and the VolumeAttributesClass in the StatefulSet's
 	// claim template.
 	templateClass, templateAttributes string
+	// volumesOutliveClaims is true once the user has set the reclaim policy of all volumes to Retain.
+	volumesOutliveClaims bool
 	// objectsOutdated is true if the Kubernetes objects do not match the spec.
 	objectsOutdated bool
 	// deletionIterations counts down the iterations until a RaftCluster that is being deleted is gone.

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"strings"
+
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
@@ -131,6 +133,8 @@ func (w *world) observeVolumes(s *snapshot) {
 
 	if w.want.Class == missingClass && s.seen.ChangesClass(s.want) {
 		s.seen.ClassProblem = "StorageClass missing does not exist"
+	} else if !w.volumesOutliveClaims && len(s.seen.ClaimsToRetain(s.want)) > 0 {
+		s.seen.ClassProblem = setReclaimPolicy
 	}
 }
 
@@ -204,4 +208,17 @@ func (w *world) changeClass(int) bool {
 	w.want.Class = classes[w.rng.IntN(len(classes))]
 	w.resourceVersion++
 	return true
+}
+
+// setReclaimPolicy is the ClassProblem of a world whose spec retains volumes that would be deleted with their claims.
+const setReclaimPolicy = "set the reclaim policy"
+
+// checkRetention checks that a change of the StorageClass removes no member whose volume the spec retains, because the
+// deletion of that volume follows.
+func (w *world) checkRetention(at *snapshot, s Step) {
+	_, removes := s.Action.(ChangeMembership)
+	changesClass := removes && strings.Contains(s.Message, causeClass) && at.want.Class != ""
+	if changesClass && at.want.KeepVolumes && !w.volumesOutliveClaims {
+		w.violation("%s leads to the deletion of a retained volume", s)
+	}
 }

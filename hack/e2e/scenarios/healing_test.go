@@ -90,6 +90,7 @@ func (s *suite) volumeFills(t *testing.T) {
 }
 
 // classChanged changes the StorageClass under load: first to one that provides no volumes, then to one that does.
+// The change does not begin while the spec retains the old volumes.
 func (s *suite) classChanged(t *testing.T) {
 	const class = `apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -100,13 +101,15 @@ volumeBindingMode: WaitForFirstConsumer
 	s.apply(t, fmt.Sprintf(class, "unusable", "kubernetes.io/no-provisioner"))
 	s.apply(t, fmt.Sprintf(class, "second", provisioner))
 
-	c := s.newCluster(t, "class-changed", "moving", "{replicas: 3}")
+	c := s.newCluster(t, "class-changed", "moving", "{replicas: 3, storage: {retention: {whenScaled: Retain}}}")
 	id := c.awaitReady(t, 3).Status.ClusterID
 	from := len(s.seen.Of(c.namespace, c.name, 0))
 
 	r := c.load(t)
 	r.during(planned, "storageClassName changed twice", func() {
 		c.patch(t, `{"spec":{"storage":{"storageClassName":"unusable"}}}`)
+		c.awaitReadyMessage(t, api.ReasonInvalidSpec, "storage.retention.whenScaled is Retain")
+		c.patch(t, `{"spec":{"storage":{"retention":{"whenScaled":"Delete"}}}}`)
 		c.awaitState(t, "the first new member has no volume", func(live *api.RaftCluster) error {
 			is := condition(live, api.ConditionReady)
 			if is.Reason != api.ReasonPodBlocked || !strings.Contains(is.Message, "persistent volumes to bind") {
