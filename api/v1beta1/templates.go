@@ -47,6 +47,9 @@ type PodTemplate struct {
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.startsWith('/var/lib/raftsman') && !m.mountPath.startsWith('/etc/raftsman') && !m.mountPath.startsWith('/run/raftsman')))",message="the operator mounts its volumes below /var/lib/raftsman, /etc/raftsman and /run/raftsman: choose another mountPath"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.matches('^[^/]|/[.]{0,2}/')))",message="mounts of the member or raftsman container need an absolute path without //, /./ and /../: choose another mountPath"
 	Spec corev1.PodSpec `json:"spec,omitzero"`
+
+	// Problem explains why the stored template cannot be decoded, in which case the other fields are empty.
+	Problem string `json:"-"`
 }
 
 // ServiceTemplate is the template of the Service for clients, which has the name of the RaftCluster.
@@ -66,4 +69,7 @@ type ServiceTemplate struct {
 	// +kubebuilder:validation:XValidation:rule="!has(self.externalIPs)",message="remove externalIPs, with which a Service can take over any address (CVE-2020-8554): set type to NodePort or LoadBalancer instead"
 	// +kubebuilder:validation:XValidation:rule="!has(self.externalTrafficPolicy) || (has(self.type) && self.type != 'ClusterIP')",message="externalTrafficPolicy applies only to external traffic: set type to NodePort or LoadBalancer, or remove the policy"
 	Spec corev1.ServiceSpec `json:"spec,omitzero"`
+
+	// Problem explains why the stored template cannot be decoded, in which case the other fields are empty.
+	Problem string `json:"-"`
 }

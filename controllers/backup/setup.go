@@ -164,5 +164,5 @@ func checkCluster(c *api.RaftCluster) error {
 		return fmt.Errorf("RaftCluster %s has no signing key: %s", c.Name,
 			cmp.Or(c.Status.Signing.Problem, "the key has not been created yet"))
 	}
-	return nil
+	return c.Spec.CheckJobTemplates()
 }

@@ -7,9 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestUndecodableValuesAreRejected checks that the API server rejects values that Go cannot decode, and accepts similar
@@ -59,6 +62,45 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 			t.Errorf("time %s in the status: error = %v, want it accepted: %t", at, err, valid)
 		}
 	}
+}
+
+// The API server accepts a number that is almost an integer in a template. The operator must still manage the other
+// clusters, and must neither build anything from that template nor stop repairing its cluster.
+func TestUndecodableTemplateBlocksNoOtherCluster(t *testing.T) {
+	const (
+		spec = `{replicas: 3, podTemplate: {spec: {securityContext:
+			{runAsUser: %s, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}`
+		bad     = "1000.0000000001"
+		problem = "spec.podTemplate of the RaftCluster: spec.securityContext.runAsUser is the number " + bad
+	)
+	c := newCluster(t, fmt.Sprintf(spec, "1000"))
+	other := *c
+	other.name = "other"
+	other.setSpec(t, fmt.Sprintf(spec, bad))
+	waitStalled := func(c *cluster) {
+		c.waitFor(t, "the number is reported", func(r *api.RaftCluster) bool {
+			stalled := condition(r, api.ConditionStalled)
+			return stalled.Reason == api.ReasonInvalidSpec && strings.Contains(stalled.Message, problem)
+		})
+	}
+
+	c.runOperator(t)
+	c.waitReady(t)
+	waitStalled(&other)
+	if c.exists(t, other.name, &appsv1.StatefulSet{}) {
+		t.Error("a StatefulSet was created without its template")
+	}
+
+	generation := c.statefulSet(t).Generation
+	c.setSpec(t, fmt.Sprintf(spec, bad))
+	waitStalled(c)
+	lost := c.suite.sim.memberIDs(c.namespace)["demo-1"]
+	c.kubectl(t, "delete", "pvc/data-demo-1", "pod/demo-1", "--wait=false")
+	c.waitEventMessage(t, api.EventMemberReplaced, "demo-1")
+	checkEqual(t, "generation of the StatefulSet", c.statefulSet(t).Generation, generation)
+
+	c.setSpec(t, fmt.Sprintf(spec, "1000"))
+	c.waitReplaced(t, "demo-1", lost)
 }
 
 // A Pod template may have at most 64 volumes, and a projected volume at most 32 sources. Without these limits, a

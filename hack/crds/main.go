@@ -138,7 +138,8 @@ func requireDecodable(path string, schema object) {
 	}
 
 	// The API server takes 110000.00000000001 for an integer, but any validation rule fails on it. The hundreds of
-	// integers in templates get no rule, because every API server would have to compile them all.
+	// integers in templates get no rule, because every API server would have to compile them all. Package v1beta1
+	// decodes templates separately instead.
 	isOwn := strings.HasPrefix(path, ".spec.") && !strings.Contains(path, "Template.spec.")
 	if schema["type"] == "integer" && isOwn && schema["x-kubernetes-validations"] == nil {
 		schema["x-kubernetes-validations"] = []any{object{"rule": "self == self"}}

@@ -26,6 +26,11 @@ import (
 // r.BackupName refers to a RaftBackup, the location and the public keys are omitted, because the operator reads them
 // from that object. Source returns an error if the cluster has no backups, or if an API request fails.
 func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.RestoreOptions, error) {
+	// Every restore runs a Job, and a clone would silently lack a template that could not be decoded.
+	if err := c.Spec.CheckJobTemplates(); err != nil {
+		return nil, err
+	}
+
 	own := c.Spec.Backup
 	if own != nil {
 		r.IdentitySecretName = own.Encryption.Identity()

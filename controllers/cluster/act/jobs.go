@@ -20,6 +20,9 @@ import (
 // runJob creates the Job for a restore or a recovery. The Job modifies a member's volume, so runJob first confirms with
 // the API server that no member is running or about to start.
 func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob) error {
+	if err := c.Spec.CheckJobTemplates(); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
 	if err := a.checkUnused(ctx, c, plan.Claim{Name: resource.ClaimName(step.Member), Pod: step.Member}); err != nil {
 		return err
 	}

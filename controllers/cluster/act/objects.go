@@ -31,6 +31,11 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 		return err
 	}
 
+	if err := c.Spec.CheckMemberTemplates(); err != nil {
+		// The NetworkPolicy depends on no template, and may have to lock a client out.
+		return errors.Join(fmt.Errorf("%w: %w", ErrInvalid, err), a.ApplyNetworkPolicy(ctx, c))
+	}
+
 	c = c.DeepCopy()
 	c.Spec.Image = step.Image
 	sizes := resource.Sizes{Replicas: step.Replicas, MinAvailable: step.MinAvailable, Storage: step.Storage}

@@ -115,6 +115,9 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s.Seen.Persisted = persisted(c)
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
 	s.Want.OperatorVersion = o.Version
+	if err := cmp.Or(c.Spec.CheckMemberTemplates(), c.Spec.CheckJobTemplates()); err != nil {
+		s.Want.TemplateProblem = Truncate(err.Error(), maxQuote)
+	}
 	s.Want.HasPasswords = len(c.Passwords()) > 0
 
 	// The order matters, because each step uses what the previous steps have observed.

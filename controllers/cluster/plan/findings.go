@@ -56,6 +56,7 @@ type situation struct {
 var checks = []func(*situation) finding{
 	checkRolloutProgress,
 	checkAdmissionChanges,
+	checkUnreadableTemplate,
 	checkDeferredSteps,
 	checkRefusedSteps,
 	checkCopiedVolumes,
@@ -134,6 +135,11 @@ func checkAdmissionChanges(s *situation) finding {
 		return finding{}
 	}
 	return finding{detail: "an admission webhook or policy has changed " + strings.Join(changed, ", ")}
+}
+
+// checkUnreadableTemplate reports a template that cannot be read. Package act builds nothing from such a template.
+func checkUnreadableTemplate(s *situation) finding {
+	return s.refusedSpec(api.ReasonInvalidSpec, s.want.TemplateProblem)
 }
 
 // checkDeferredSteps keeps the cluster from being reported as ready until the deferred steps have succeeded.

@@ -105,6 +105,8 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 		return want.InPlace.Restore.Problem
 	case seen.Persisted.Recovery.InProgress():
 		return "a recovery is in progress"
+	case want.TemplateProblem != "":
+		return want.TemplateProblem
 	case seen.objectsRejected():
 		return "the restore must change the StatefulSet, but the spec cannot be applied: see the Ready condition"
 	case seen.Refused[newPod(want.Pod(0))] != "":

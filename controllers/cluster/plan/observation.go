@@ -53,6 +53,8 @@ type Spec struct {
 	FinalizeUpgrade string
 	// ProgressDeadline is how long an operation may make no progress. Zero means DefaultDeadline.
 	ProgressDeadline time.Duration
+	// TemplateProblem explains why a template in the spec cannot be read. It is empty if all can be read.
+	TemplateProblem string
 	// Users are the users from spec.access. NoSigner explains why ServiceAccounts get Secrets instead of Pod
 	// certificates, and is empty if they get Pod certificates.
 	Users    []admin.User

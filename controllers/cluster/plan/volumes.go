@@ -161,7 +161,8 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 // the spec's version, its StorageClass or one of its objects is rejected, only the existing StatefulSet has a usable
 // template.
 func (o Observation) canApplyStatefulSet(want Spec) bool {
-	return !o.objectsRejected() && o.ClassProblem == "" && UnsupportedUpgrade(want, want.Version, o) == ""
+	hasProblem := o.ClassProblem != "" || want.TemplateProblem != ""
+	return !o.objectsRejected() && !hasProblem && UnsupportedUpgrade(want, want.Version, o) == ""
 }
 
 // objectsRejected reports whether the last attempt to apply the objects was rejected.
