@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
+	"raftsman.dev/node/logging"
 )
 
 // maxAuditBytes limits each caller-controlled value in an audit line.
@@ -25,6 +26,7 @@ const maxAuditBytes = 1024
 // addresses. The TLS handshake has already verified the caller's certificate. Callers without a certificate are subject
 // to anonymousLimits.
 func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
+	log = logging.Audit(log)
 	limits := newAnonymousLimits()
 	h = limits.limitBodies(h)
 

@@ -32,7 +32,7 @@ type Audit struct {
 	deletionLogs        map[deletionClass]*logging.Limit
 }
 
-// NewAudit returns an Audit that writes to log.
+// NewAudit returns an Audit that writes to log, whatever its level.
 func NewAudit(log logr.Logger) *Audit {
 	byMethod := map[string]*logging.Limit{}
 	for method, r := range rules {
@@ -42,7 +42,7 @@ func NewAudit(log logr.Logger) *Audit {
 	}
 
 	return &Audit{
-		log:                 log,
+		log:                 logging.Audit(log),
 		denials:             newReasonCounter(denialReasons()),
 		deniedAdminLogs:     logging.NewLimit(),
 		deniedDataLogs:      logging.NewLimit(),
