@@ -43,7 +43,10 @@ func (m *Member) serve(guard *intercept.Guard) (err error) {
 	probes := m.readiness.Member(clientport.Versions())
 	pages := newPages(probes)
 	m.registerMetrics()
-	pages.Handle("GET /metrics", m.metrics.Handler())
+
+	// The client port serves the metrics too, and may accept clients without a certificate.
+	pages.Handle("GET /metrics",
+		adminport.RequireCertificate(m.metrics.Handler(), m.servers.certs.RestrictsMetrics, "spec.anonymousMetrics"))
 
 	m.servers.clients, err = clientport.Serve(m.clientPortConfig(guard, m.withStatusForClients(pages)))
 	if err != nil {
@@ -117,7 +120,7 @@ func (m *Member) adminNode() adminport.Member {
 // serveAdminAndMetrics starts the admin and metrics servers, which run in every state of a member. It also starts the
 // periodic reloading of certificates.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
-	m.every(certs.ReloadInterval, func() { m.servers.certs.Reload(m.running) })
+	m.every(certs.ReloadInterval, m.reloadCertificates())
 
 	routes := admin.NewHandler(node)
 	if !m.cfg.Managed {
@@ -149,7 +152,8 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 		// etcd serves profiles on its client port, where they are protected by client certificates. A plain-text
 		// metrics port must not expose them to more clients than etcd would.
 		isRestricted := func() bool {
-			return m.cfg.RestrictsDiagnostics() || (m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure)
+			needsCertificate := m.cfg.ClientTLS.CA != "" || m.servers.certs.OpensMetrics()
+			return m.cfg.RestrictsDiagnostics() || (needsCertificate && !m.cfg.Insecure)
 		}
 		profiles := adminport.RequireCertificate(health.Profiles(), isRestricted, "--insecure")
 		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(profiles, hosts))

@@ -13,7 +13,8 @@ import (
 )
 
 // ErrGrantEnded means that the operator has revoked the access for which a certificate was issued.
-var ErrGrantEnded = errors.New("the certificate is revoked, because its entry in the RaftCluster's spec was removed")
+var ErrGrantEnded = errors.New(
+	"the certificate is revoked, because its entry in the RaftCluster's spec was removed or its CA was withdrawn")
 
 // Grants records which of the client certificates that the operator has issued are still valid. The zero value revokes
 // nothing.
@@ -36,9 +37,17 @@ type Grants struct {
 	Last uint64 `json:"last"`
 	// Holders maps each current holder to its number. Members do not interpret the keys.
 	Holders map[string]uint64 `json:"holders"`
-	// WithdrawnCAs holds the fingerprints of CAs that were removed from the spec. Members close existing connections
-	// that use certificates from these CAs, which they do not do after a normal rotation.
+	// WithdrawnCAs holds the fingerprints of CAs that were removed from the spec or by an emergency rotation. Members
+	// close existing connections that use certificates from these CAs, which they do not do after a normal rotation.
 	WithdrawnCAs []string `json:"withdrawnRoots,omitempty"`
+
+	// Release 0.2.0 ignores the fields below. Unlike a new file or flag, they can therefore be given to every member.
+
+	// Source holds the grants of another cluster whose client CA this cluster trusts, as it does during a move.
+	Source *Grants `json:"source,omitempty"`
+	// AnonymousMetrics specifies whether clients without a certificate may read the metrics. If it is nil, they may do
+	// so unless the Mode is ModeRequire.
+	AnonymousMetrics *bool `json:"anonymousMetrics,omitempty"`
 }
 
 // ParseGrants parses the contents of FileClientGrants, which may be empty. Any error comes from json.Unmarshal.
@@ -73,6 +82,9 @@ func (g Grants) Check(chain []*x509.Certificate) error {
 		if withdrawn || slices.ContainsFunc(c.Subject.OrganizationalUnit, g.hasEnded) {
 			return ErrGrantEnded
 		}
+	}
+	if g.Source != nil {
+		return g.Source.Check(chain)
 	}
 	return nil
 }

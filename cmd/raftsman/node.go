@@ -259,6 +259,8 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 		"use the client certificate's Common Name as the user name; requires --trusted-ca-file; implied by --tls-dir")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
 		"client certificate revocation list (CRL), in DER or PEM; reloaded when the file changes")
+	f.BoolVar(&o.cfg.AnonymousMetrics, "anonymous-metrics", false,
+		"serve the metrics and the status on the metrics port without a client certificate, over HTTP and HTTPS")
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
 		"minimum TLS version on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
 			"otherwise TLS1.2)")

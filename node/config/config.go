@@ -66,6 +66,8 @@ type Config struct {
 	ClientCRL string
 	// MetricsOnlyTLS makes a metrics port that has a certificate reject plain text, even on loopback or with Insecure.
 	MetricsOnlyTLS bool
+	// AnonymousMetrics lets clients without a certificate read the metrics port, even in plain text.
+	AnonymousMetrics bool
 	// Insecure allows ports without a certificate to listen on non-loopback addresses.
 	Insecure bool
 	// AsEtcd is set if the program was invoked under the name etcd, typically by a tool that knows only etcd's flags.

@@ -26,6 +26,8 @@ func (c *Config) TLS() certs.Options {
 		MinVersion:     c.TLSMinVersion,
 		ClientCRL:      c.ClientCRL,
 		PlainMetrics:   !c.MetricsOnlyTLS && metricsMayBePlain,
+
+		AnonymousMetrics: c.AnonymousMetrics,
 	}
 }
 

@@ -6,7 +6,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"math/big"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ import (
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -123,8 +126,8 @@ func TestRevokedCertificatesAreRejected(t *testing.T) {
 	}
 }
 
-// A CRL in the TLS directory takes effect without a restart. It stays in force if its file is emptied or deleted, and
-// ends only when the file contains pki.NoRevocationList.
+// A CRL in the TLS directory takes effect without a restart. It stays in force if its file is emptied or deleted, even
+// across a restart, and ends only when the file contains pki.NoRevocationList.
 func TestRevocationInDirectory(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
@@ -154,9 +157,29 @@ func TestRevocationInDirectory(t *testing.T) {
 	delete(cluster.Files, pki.FileClientCRL)
 	checkStillRevoked("was deleted")
 
+	restartOnceSaved := func(wantCopy bool) {
+		nodetest.Eventually(t, "the copy of the list is up to date", func() error {
+			if _, err := os.Stat(datadir.SavedCRL(cluster.Config("a").DataDir)); (err == nil) != wantCopy {
+				return fmt.Errorf("the copy exists = %t, want %t", err == nil, wantCopy)
+			}
+			return nil
+		})
+		cluster.RestartWith("a", cluster.WithTLS)
+		member = cluster.Member("a")
+	}
+	restartOnceSaved(true)
+	checkHandshakeRejected(t, cluster.Cluster, "after a restart without client.crl", "a", stolen)
+	checkStillRevoked("was deleted")
+	nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
+
 	cluster.RollOut(map[string][]byte{pki.FileClientCRL: []byte(pki.NoRevocationList + "\n")}, func() {
 		nodetest.NoError(t, cluster.TryRead("a", stolen))
 	})
+
+	// Once nothing is revoked, the file is optional again.
+	delete(cluster.Files, pki.FileClientCRL)
+	restartOnceSaved(false)
+	nodetest.NoError(t, cluster.TryRead("a", stolen))
 }
 
 // The operator writes a grant into each client certificate that it issues: a serial number within the cluster's series.
@@ -169,14 +192,18 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 	cluster.Files[pki.FileClientCA] = slices.Concat(own.Cert, company.Cert)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 
-	// The file below will end only the first two of these clients. The others have a grant that it lists, a grant that
-	// is newer than the file, a grant from another series, or no grant.
+	// The file below will end only the first three of these clients. The others have a grant that it lists, a grant
+	// that is newer than the file, a grant from an unknown series, or no grant.
 	issued := pki.Grants{Series: "own", Holders: map[string]uint64{"removed": 1, "kept": 2, "new": 3}}
 	foreign := issued
 	foreign.Series = "other"
+	source := issued
+	source.Series = "source"
 	clients := map[string]*tls.Config{
 		"removed":            clientWithGrant(t, own, issued.Of("removed")),
 		"withdrawn":          clientOf(t, company),
+		"removed at source":  clientWithGrant(t, own, source.Of("removed")),
+		"kept at source":     clientWithGrant(t, own, source.Of("kept")),
 		"kept":               clientWithGrant(t, own, issued.Of("kept")),
 		"newer than a file":  clientWithGrant(t, own, issued.Of("new")),
 		"of another cluster": clientWithGrant(t, own, foreign.Of("removed")),
@@ -207,11 +234,12 @@ func TestEndedGrantsAndWithdrawnCAsAreRejected(t *testing.T) {
 		Last:         2,
 		Holders:      map[string]uint64{"kept": 2},
 		WithdrawnCAs: []string{pki.Fingerprint(company.Certificate)},
+		Source:       &pki.Grants{Series: "source", Last: 2, Holders: map[string]uint64{"kept": 2}},
 	}
 	cluster.RollOut(map[string][]byte{pki.FileClientGrants: grants.Encode()}, func() {})
 
 	for name, client := range clients {
-		revoked := name == "removed" || name == "withdrawn"
+		revoked := name == "removed" || name == "withdrawn" || name == "removed at source"
 		open, dialed := useWatch(name), cluster.TryRead("a", client)
 		if (open != nil) != revoked || (dialed != nil) != revoked {
 			t.Errorf("%s: open watch error = %v, new connection error = %v; want errors: %t",

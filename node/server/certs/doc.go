@@ -19,7 +19,8 @@
 // The peer and admin ports have no mode. They require TLS if they have a certificate.
 //
 // The cluster's name is taken from the member's own certificate. In mode Allow, the client and metrics ports also
-// accept plain text, which is recognized by a connection's first byte. TLS sessions are never resumed, so every
+// accept plain text, which is recognized by a connection's first byte. However, Options.AnonymousMetrics and
+// pki.Grants.AnonymousMetrics override the mode for the metrics port. TLS sessions are never resumed, so every
 // handshake is checked against the current CAs.
 //
 // # Two server certificates
@@ -38,6 +39,6 @@
 //
 // A reload closes every connection that the new mode forbids, whose CA is no longer trusted, or whose certificate has
 // been revoked by a revocation list or by pki.Grants. There are two exceptions, so that routine operations do not
-// interrupt requests. Clients stay connected when the operator rotates their CA, and a certificate's expiry never
-// closes a connection.
+// interrupt requests. Clients stay connected when the operator rotates their CA, except in an emergency rotation, and a
+// certificate's expiry never closes a connection.
 package certs

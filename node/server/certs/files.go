@@ -97,6 +97,8 @@ type Options struct {
 	// PlainMetrics lets the metrics port accept plain text and anonymous clients even though Client is set. It has no
 	// effect with Dir.
 	PlainMetrics bool
+	// AnonymousMetrics does the same in every configuration. It overrides pki.Grants.AnonymousMetrics.
+	AnonymousMetrics bool
 	// MinVersion is the minimum TLS version on the client and metrics ports. The default is TLS13 with Dir, and
 	// otherwise TLS12.
 	MinVersion TLSVersion
@@ -104,6 +106,8 @@ type Options struct {
 	CipherSuites []string
 	// ClientCRL is a file with revocation lists for client certificates. It overrides the corresponding file in Dir.
 	ClientCRL string
+	// SavedCRL is the path of a copy of Keeper.DirectoryCRL from an earlier run. The file need not exist.
+	SavedCRL string
 }
 
 // Files returns the paths of the given port's files.

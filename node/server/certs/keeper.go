@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,6 +65,9 @@ func load(ctx context.Context, o Options, now func() time.Time, settle pause, lo
 
 	files, err := o.readStable(ctx, nil, settle)
 	if err != nil {
+		return nil, err
+	}
+	if err := o.addSavedCRL(files); err != nil {
 		return nil, err
 	}
 	if err := k.use(files); err != nil {
@@ -155,18 +157,6 @@ func (k *Keeper) use(files contents) (err error) {
 	return nil
 }
 
-// checkCRLKept returns an error if a non-empty revocation list has disappeared from the TLS directory. The file is
-// optional, so without this check its deletion would let the revoked clients back in.
-func (k *Keeper) checkCRLKept(files contents) error {
-	path := k.options.path(pki.FileClientCRL)
-	_, exists := files[path]
-	inUse := k.current.Load()
-	if exists || inUse == nil || k.options.ClientCRL != "" || len(inUse.policies[Client].revoked) == 0 {
-		return nil
-	}
-	return fmt.Errorf("--tls-dir: %s was deleted: %s", path, restoreRevocationList)
-}
-
 // enforce makes next the current version, and closes the connections that it forbids. Both happen under the lock, so
 // Status reports the new digest only after those connections are closed.
 func (k *Keeper) enforce(next *version) (closed int) {
@@ -190,6 +180,19 @@ func (k *Keeper) policy(port Port) *policy { return k.current.Load().policies[po
 func (k *Keeper) MayMonitor(state *tls.ConnectionState) bool {
 	hasCertificate := state != nil && len(state.VerifiedChains) > 0
 	return hasCertificate || !k.policy(Metrics).needsCertificate()
+}
+
+// RestrictsMetrics reports whether the metrics need a client certificate even on a port that accepts other clients.
+func (k *Keeper) RestrictsMetrics() bool {
+	allowed := k.policy(Metrics).anonymousMetrics
+	return allowed != nil && !*allowed
+}
+
+// OpensMetrics reports whether the metrics are explicitly open to clients without a certificate. That setting is meant
+// for scrapers, so it must not open the profiles.
+func (k *Keeper) OpensMetrics() bool {
+	allowed := k.policy(Metrics).anonymousMetrics
+	return allowed != nil && *allowed
 }
 
 // ClientScheme returns the scheme to use in client URLs, for a client that is connected with or without TLS. If the

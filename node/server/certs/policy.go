@@ -35,6 +35,8 @@ type policy struct {
 	grants  pki.Grants  // the operator's record of valid client certificates; the same ports only
 	server  *tls.Config
 
+	anonymousMetrics *bool // if set, it decides the mode of the metrics port instead of the client mode
+
 	fallback []tls.Certificate // an extra server certificate for host names that pair lacks; at most one
 
 	ordinary bool  // certificates without an identity are accepted as members
@@ -97,8 +99,27 @@ func (o Options) addClientRules(p *policy, c contents) (err error) {
 	if p.grants, err = o.grants(c); err != nil {
 		return err
 	}
+	if p.port == Metrics {
+		o.addMetricsRules(p)
+	}
 	p.fallback, err = o.fallback(c)
 	return err
+}
+
+// addMetricsRules applies an explicit choice of who may read the metrics.
+func (o Options) addMetricsRules(p *policy) {
+	p.anonymousMetrics = p.grants.AnonymousMetrics
+	if o.AnonymousMetrics {
+		p.anonymousMetrics = new(true)
+	}
+
+	switch {
+	case p.anonymousMetrics == nil:
+	case *p.anonymousMetrics:
+		p.mode = pki.ModeAllow
+	default:
+		p.mode = pki.ModeRequire
+	}
 }
 
 // addRoleRules sets the fields of p that only the peer and admin ports use. It returns an error if the port's own
