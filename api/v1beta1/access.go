@@ -57,8 +57,7 @@ type AccessEntry struct {
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-zA-Z0-9][-_.@a-zA-Z0-9]*$') && !self.startsWith('raftsman-')",message="user must consist of letters, digits and -_.@, and must not begin with raftsman-: choose a name such as shop"
 	User string `json:"user,omitempty"`
-	// Password references the user's password. If any entry has a password, permissions are enforced in all client TLS
-	// modes.
+	// Password references the user's password.
 	// +optional
 	Password *PasswordSource `json:"password,omitempty"`
 	// Certificate requests a client certificate, which the operator stores in a Secret and renews.

@@ -23,9 +23,9 @@ const (
 // +kubebuilder:validation:XValidation:rule="!has(self.caLifetime) || !has(self.trustDelay) || duration(self.caLifetime).getSeconds() >= 4 * duration(self.trustDelay).getSeconds()",message="tls.caLifetime must be at least 4 times tls.trustDelay, or a CA expires while its successor waits; raise caLifetime or lower trustDelay"
 type TLSSpec struct {
 	// Clients is the TLS mode of the client port. Require, the default, accepts only mutual TLS (mTLS). Allow accepts
-	// both TLS and plain text, and status.tls lists the plain-text clients. Disable accepts only plain text. With Allow
-	// and Disable, any client that can connect has full access, unless an entry in spec.access has a password. Members
-	// and the operator always use TLS.
+	// both TLS and plain text, and status.tls lists the plain-text clients. Disable accepts only plain text. In every
+	// mode, clients need a certificate or a password unless spec.anonymousAccess is true. Members and the operator
+	// always use TLS.
 	// +optional
 	Clients TLSMode `json:"clients,omitempty"`
 	// MinVersion is the minimum TLS version on the client and metrics ports. Defaults to TLS1.3. Changing this field
@@ -72,7 +72,8 @@ type TLSSpec struct {
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	MemberSecretName string `json:"memberSecretName,omitempty"`
 	// ClientCASecretName is the name of your own Secret whose ca.crt contains additional client CAs. These CAs can
-	// issue a certificate for any user, including root.
+	// issue a certificate for any user, including root. If a CA belongs to another RaftCluster, the Secret must also
+	// contain client-grants.json and client.crl from that cluster's Secret NAME-member, which list its revocations.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
@@ -89,6 +90,10 @@ type TLSSpec struct {
 	// +optional
 	RevocationListSecretName ObjectName `json:"revocationListSecretName,omitempty"`
 }
+
+// EmergencyRotationPrefix, at the beginning of the value of AnnotationRotateCAs, requests a rotation that locks out
+// the previous certificates within minutes and closes their connections.
+const EmergencyRotationPrefix = "emergency"
 
 // RotationStep is a step in the replacement of a CA.
 type RotationStep string
@@ -111,6 +116,9 @@ type TLSStatus struct {
 	// +optional
 	// +listType=atomic
 	PlainTextClients []string `json:"plainTextClients,omitempty"`
+	// AnonymousMetrics is true if clients without a certificate may read the members' metrics and status.
+	// +optional
+	AnonymousMetrics bool `json:"anonymousMetrics,omitempty"`
 	// CertificateExpirationTime is the earliest expiration time of any certificate that is in the cluster's Secrets or
 	// in use by a member.
 	// +optional

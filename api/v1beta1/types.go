@@ -67,7 +67,10 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedCASecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedCASecretName"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an access entry with user: root and a password, or set tls.clients to Allow"
 // +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedCASecretName)",message="tls.sharedCASecretName is also a certificate.secretName of access: choose another name"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an access entry with a password"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.anonymousAccess) && !self.anonymousAccess) || (has(self.access) && self.access.exists(e, has(e.password)))",message="with tls.clients: Allow, the keys of the shared CA's users must be protected from anonymous clients: set it to Require, set anonymousAccess to false, or add an access entry with a password"
+// +kubebuilder:validation:XValidation:rule="!has(self.anonymousAccess) || !self.anonymousAccess || (has(self.tls) && has(self.tls.clients) && self.tls.clients != 'Require')",message="anonymous clients cannot connect while tls.clients is Require: remove anonymousAccess, or set tls.clients to Allow"
+// +kubebuilder:validation:XValidation:rule="!has(self.anonymousAccess) || !self.anonymousAccess || !has(self.access) || !self.access.exists(e, has(e.password))",message="anonymousAccess disables authentication, so passwords would protect nothing: remove anonymousAccess, or the passwords in access"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || (has(self.anonymousAccess) && self.anonymousAccess) || (has(self.access) && self.access.exists(e, has(e.password))) || (!has(self.anonymousAccess) && oldSelf.hasValue() && !has(oldSelf.value().anonymousAccess) && has(oldSelf.value().tls) && has(oldSelf.value().tls.clients) && oldSelf.value().tls.clients == 'Disable' && !(has(oldSelf.value().access) && oldSelf.value().access.exists(e, has(e.password))))",message="without TLS and without a password, no client can authenticate: add an access entry with user: root and a password, or set anonymousAccess to true to give every client full access",optionalOldSelf=true
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. Set it to 0 to hibernate the cluster: all Pods stop, but the membership
 	// and volumes are kept.
@@ -133,7 +136,7 @@ type RaftClusterSpec struct {
 	// +optional
 	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
-	// LogLevel is the members' minimum log level. Defaults to Info. Warn and Error also disable the audit log. Changing
+	// LogLevel is the members' minimum log level. Defaults to Info. The audit log is written at every level. Changing
 	// this field triggers a rolling update.
 	// +optional
 	// +kubebuilder:validation:Enum=Debug;Info;Warn;Error
@@ -205,8 +208,7 @@ type RaftClusterSpec struct {
 	// +optional
 	TLS TLSSpec `json:"tls,omitzero"`
 	// Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
-	// access. Permissions are enforced if tls.clients is Require, or if any entry has a password. The AccessControlled
-	// condition reports whether they are enforced.
+	// access. The AccessControlled condition reports whether the permissions are enforced.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b, has(b.password) && has(b.user) && b.user == a.user))",message="a user has one password: set it in only one of the user's entries"
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a different name for each"
@@ -215,6 +217,16 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`
+	// AnonymousAccess disables authentication, so that every client that can connect has full access. It requires
+	// tls.clients to be Allow or Disable. Defaults to false. However, a cluster that release 0.2 has opened through
+	// tls.clients stays open until you set this field, add a password or require TLS.
+	// +optional
+	AnonymousAccess *bool `json:"anonymousAccess,omitempty"`
+	// AnonymousMetrics lets clients without a certificate read the members' metrics and status on port 2381, over HTTP
+	// or HTTPS. It gives no access to keys. Defaults to false. However, metrics that release 0.2 has opened through
+	// tls.clients stay open until you set this field or require TLS.
+	// +optional
+	AnonymousMetrics *bool `json:"anonymousMetrics,omitempty"`
 	// NetworkPolicy configures which sources may connect to the members.
 	// +optional
 	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`

@@ -890,6 +890,16 @@ func (in *RaftClusterSpec) DeepCopyInto(out *RaftClusterSpec) {
 			(*in)[i].DeepCopyInto(&(*out)[i])
 		}
 	}
+	if in.AnonymousAccess != nil {
+		in, out := &in.AnonymousAccess, &out.AnonymousAccess
+		*out = new(bool)
+		**out = **in
+	}
+	if in.AnonymousMetrics != nil {
+		in, out := &in.AnonymousMetrics, &out.AnonymousMetrics
+		*out = new(bool)
+		**out = **in
+	}
 	in.NetworkPolicy.DeepCopyInto(&out.NetworkPolicy)
 	if in.Backup != nil {
 		in, out := &in.Backup, &out.Backup

@@ -125,12 +125,20 @@ func TestAccessWithSecrets(t *testing.T) {
 	isSigner := c.suite.noSigner == ""
 	checkEqual(t, "the added entry has a Secret", hasSecret(c.namespace, "new"), !isSigner)
 
-	// Allowing plaintext clients without any password disables authentication.
-	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonNotEnforced, "")
+	// Allowing plaintext clients opens neither the keys nor the metrics, even without any entry.
+	const allow = "{replicas: 1, tls: {clients: Allow}}"
+	c.setSpec(t, allow)
 	mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess()
 	checkEqual(t, "status.tls.clients", mode, api.TLSAllow)
-	checkEqual(t, "authentication enabled", got.Enabled, false)
+	checkContains(t, "the members' grants", string(c.memberFile(t, pki.FileClientGrants)), `"anonymousMetrics":false`)
+	checkEqual(t, "authentication enabled", got.Enabled, true)
 	checkEqual(t, "number of users", len(got.Users), 0)
+
+	// Anonymous access lasts as long as the spec asks for it.
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}, anonymousAccess: true}", api.ReasonNotEnforced, "")
+	checkEqual(t, "authentication enabled with anonymousAccess", c.groupAccess().Enabled, false)
+	c.applyAccess(t, allow, c.suite.signerReason(), "")
+	checkEqual(t, "authentication enabled after anonymousAccess", c.groupAccess().Enabled, true)
 }
 
 // This test gives a user a password and a certificate Secret with a chosen name, in a cluster that accepts plaintext.
@@ -239,4 +247,12 @@ func TestLargestAccessListFitsIntoRequest(t *testing.T) {
 	c.runOperator(t, asSigner)
 	c.waitReady(t)
 	c.applyAccess(t, spec(maxEntries, maxPrefixes, maxLength), c.suite.signerReason(), "")
+}
+
+// Release 0.2.0 accepted the mode Disable without any password. Such a RaftCluster can still be edited.
+func TestStoredClusterWithoutTLSStaysValid(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, tls: {clients: Allow}}")
+	c.rewriteStored(t, `"clients":"Allow"`, `"clients":"Disable"`)
+	c.setSpec(t, "{replicas: 3, tls: {clients: Disable}}")
+	c.setSpec(t, "{replicas: 3, tls: {clients: Disable}, anonymousAccess: true}")
 }

@@ -78,7 +78,8 @@ func TestClientTLSModesNeedNoRestart(t *testing.T) {
 		api.TLSDisable: "http://demo." + c.namespace + ".svc:2379 ",
 	}
 	for _, mode := range []api.TLSMode{api.TLSRequire, api.TLSDisable} {
-		c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: %s}}", mode))
+		anonymous := mode == api.TLSDisable
+		c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: %s}, anonymousAccess: %t}", mode, anonymous))
 		r := c.waitReady(t)
 		if got := r.Status.Endpoint + " " + r.Status.ClientSecretName; got != endpoints[mode] {
 			t.Errorf("with %s, endpoint and Secret are %q, want %q", mode, got, endpoints[mode])
@@ -95,10 +96,10 @@ func TestClientTLSModesNeedNoRestart(t *testing.T) {
 	}
 }
 
-// When a cluster leaves the mode Require, its members accept plaintext only after authentication has been disabled, and
-// after the NetworkPolicy that admits all sources has been deleted.
+// When a cluster is opened to anonymous clients, its members accept plaintext only after authentication has been
+// disabled, and after the NetworkPolicy that admits all sources has been deleted.
 func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
-	const allow = "{replicas: 1, tls: {clients: Allow}}"
+	const allow = "{replicas: 1, tls: {clients: Allow}, anonymousAccess: true}"
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t, func(o *controllers.Options) { o.NetworkPolicies = true })
 	c.waitReady(t)
@@ -114,7 +115,8 @@ func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = true })
 	c.setSpec(t, allow)
 	c.waitNoPolicy(t)
-	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}}", api.ReasonUpdatingAccess, "cannot be changed now")
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Disable}, anonymousAccess: true}", api.ReasonUpdatingAccess,
+		"cannot be changed now")
 	wantMode(pki.ModeRequire, "while authentication is enabled")
 
 	// Second obstacle: go back to Require, and keep the new NetworkPolicy from being deleted with a finalizer. Now
@@ -128,7 +130,8 @@ func TestPlainTextWaitsForAuthAndPolicy(t *testing.T) {
 	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.rejectsAccess = false })
 	c.applyAccess(t, allow, api.ReasonNotEnforced, "")
 	// Trigger one more reconcile.
-	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}}", api.ReasonNotEnforced, "")
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow, trustDelay: 1h}, anonymousAccess: true}",
+		api.ReasonNotEnforced, "")
 	wantMode(pki.ModeRequire, "while the NetworkPolicy admits all")
 
 	// Without both obstacles, the mode changes.

@@ -653,6 +653,33 @@ func invalidAccessEntries() []invalidSpec {
 			wantErr: "set it to Require",
 		},
 		{
+			name:    "anonymous access while certificates are required",
+			spec:    "{anonymousAccess: true}",
+			wantErr: "remove anonymousAccess, or set tls.clients to Allow",
+		},
+		{
+			name:    "anonymous access with a password",
+			spec:    "{anonymousAccess: true, tls: {clients: Allow}, access: [" + password + "]}",
+			wantErr: "passwords would protect nothing",
+		},
+		{
+			name:    "no way to authenticate",
+			spec:    "{tls: {clients: Disable}}",
+			wantErr: "no client can authenticate",
+		},
+		{
+			name:    "last password removed while TLS is disabled",
+			before:  with("clients: Disable", "{user: root, password: {secretName: p}}"),
+			spec:    "{tls: {clients: Disable}}",
+			wantErr: "no client can authenticate",
+		},
+		{
+			name:    "anonymous access removed while TLS is disabled",
+			before:  "{anonymousAccess: true, tls: {clients: Disable}}",
+			spec:    "{tls: {clients: Disable}}",
+			wantErr: "no client can authenticate",
+		},
+		{
 			name:    "caKey equals the certificate's key in the Secret",
 			spec:    secret("secretName: a, caKey: tls.crt"),
 			wantErr: "choose three different names",

@@ -203,7 +203,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		access := c.condition(api.ConditionAccessControlled)
 		switch {
 		case access.Reason == api.ReasonNotEnforced:
-			risk = "and then have full access"
+			risk = "and then have full access without credentials: see spec.anonymousAccess"
 		case access.Status == metav1.ConditionTrue:
 			risk = "which does not protect their passwords"
 		}

@@ -84,6 +84,8 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 
 	spec.Backup = nil
 	spec.Access = nil
+	spec.AnonymousAccess = nil
+	spec.AnonymousMetrics = nil
 	spec.TLS = api.TLSSpec{MinVersion: spec.TLS.MinVersion}
 	spec.ServiceTemplate = api.ServiceTemplate{}
 

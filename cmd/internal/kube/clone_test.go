@@ -30,7 +30,9 @@ spec:
   storage: {size: 1Gi, maxSize: 2Gi, storageClassName: fast}
   serviceAccountTemplate: {metadata: {annotations: {role: backups}}}
   serviceTemplate: {spec: {type: LoadBalancer}}
-  tls: {serverSecretName: server, minVersion: "1.3"}
+  tls: {clients: Allow, serverSecretName: server, minVersion: "1.3"}
+  anonymousAccess: true
+  anonymousMetrics: true
   access: [{user: shop, prefixes: [shop/], certificate: {secretName: shop}}]
   backup:
     target: {s3: {bucket: backups}}

@@ -39,6 +39,7 @@ func newFakeKube() *fakeKube {
 	s.Leader, s.VotingMembers = "demo-0", 3
 	s.FailureTolerance = new(int32(1))
 	s.TLS.Clients = api.TLSAllow
+	s.TLS.AnonymousMetrics = true
 	s.Conditions = []metav1.Condition{
 		{Type: api.ConditionAvailable, Status: metav1.ConditionTrue},
 		{Type: api.ConditionReady, Status: metav1.ConditionTrue},
@@ -130,6 +131,7 @@ func (w *fakeKube) open(t *testing.T) Cluster {
 	}
 	if w.viewer {
 		w.cluster.Status.TLS.Clients = api.TLSRequire
+		w.cluster.Status.TLS.AnonymousMetrics = false
 		builder.WithInterceptorFuncs(interceptor.Funcs{Get: getAsViewer})
 	}
 

@@ -77,8 +77,7 @@ func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
 	}
 
 	ports := metricsPorts{http: &http.Client{Transport: transport}, scheme: "https"}
-	acceptsPlainText := c.Status.TLS.Clients == api.TLSAllow || c.Status.TLS.Clients == api.TLSDisable
-	if err != nil && acceptsPlainText {
+	if err != nil && c.Status.TLS.AnonymousMetrics {
 		ports.scheme = "http"
 		return ports, nil
 	}

@@ -82,6 +82,7 @@ func (s *sources) Get(_ context.Context, key client.ObjectKey, into client.Objec
 	c.Name, c.Namespace = key.Name, key.Namespace
 	c.Status = s.recorded
 	c.Status.TLS.Clients = api.TLSAllow
+	c.Status.TLS.AnonymousMetrics = true
 	return nil
 }
 

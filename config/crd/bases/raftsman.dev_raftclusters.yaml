@@ -87,8 +87,7 @@ spec:
               access:
                 description: |-
                   Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
-                  access. Permissions are enforced if tls.clients is Require, or if any entry has a password. The AccessControlled
-                  condition reports whether they are enforced.
+                  access. The AccessControlled condition reports whether the permissions are enforced.
                 items:
                   description: AccessEntry grants a ServiceAccount or a user access
                     to keys. Multiple entries for the same subject are combined.
@@ -142,9 +141,7 @@ spec:
                           it for the namespace of the RaftCluster
                         rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
                     password:
-                      description: |-
-                        Password references the user's password. If any entry has a password, permissions are enforced in all client TLS
-                        modes.
+                      description: Password references the user's password.
                       properties:
                         key:
                           default: password
@@ -238,6 +235,18 @@ spec:
                   rule: self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))
               allowEvenReplicas:
                 description: AllowEvenReplicas permits an even number of replicas.
+                type: boolean
+              anonymousAccess:
+                description: |-
+                  AnonymousAccess disables authentication, so that every client that can connect has full access. It requires
+                  tls.clients to be Allow or Disable. Defaults to false. However, a cluster that release 0.2 has opened through
+                  tls.clients stays open until you set this field, add a password or require TLS.
+                type: boolean
+              anonymousMetrics:
+                description: |-
+                  AnonymousMetrics lets clients without a certificate read the members' metrics and status on port 2381, over HTTP
+                  or HTTPS. It gives no access to keys. Defaults to false. However, metrics that release 0.2 has opened through
+                  tls.clients stay open until you set this field or require TLS.
                 type: boolean
               auditWrites:
                 description: |-
@@ -4217,7 +4226,7 @@ spec:
                     c.name == ''raftsman'')'
               logLevel:
                 description: |-
-                  LogLevel is the members' minimum log level. Defaults to Info. Warn and Error also disable the audit log. Changing
+                  LogLevel is the members' minimum log level. Defaults to Info. The audit log is written at every level. Changing
                   this field triggers a rolling update.
                 enum:
                 - Debug
@@ -8753,16 +8762,17 @@ spec:
                   clientCASecretName:
                     description: |-
                       ClientCASecretName is the name of your own Secret whose ca.crt contains additional client CAs. These CAs can
-                      issue a certificate for any user, including root.
+                      issue a certificate for any user, including root. If a CA belongs to another RaftCluster, the Secret must also
+                      contain client-grants.json and client.crl from that cluster's Secret NAME-member, which list its revocations.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   clients:
                     description: |-
                       Clients is the TLS mode of the client port. Require, the default, accepts only mutual TLS (mTLS). Allow accepts
-                      both TLS and plain text, and status.tls lists the plain-text clients. Disable accepts only plain text. With Allow
-                      and Disable, any client that can connect has full access, unless an entry in spec.access has a password. Members
-                      and the operator always use TLS.
+                      both TLS and plain text, and status.tls lists the plain-text clients. Disable accepts only plain text. In every
+                      mode, clients need a certificate or a password unless spec.anonymousAccess is true. Members and the operator
+                      always use TLS.
                     enum:
                     - Require
                     - Allow
@@ -8910,12 +8920,32 @@ spec:
               rule: '!has(self.access) || !has(self.tls) || !has(self.tls.sharedCASecretName)
                 || self.access.all(e, !has(e.certificate) || e.certificate.secretName
                 != self.tls.sharedCASecretName)'
-            - message: 'without a password, tls.clients: Allow gives every client
-                full access, also to the keys of the shared CA''s users: set it to
-                Require, or add an access entry with a password'
+            - message: 'with tls.clients: Allow, the keys of the shared CA''s users
+                must be protected from anonymous clients: set it to Require, set anonymousAccess
+                to false, or add an access entry with a password'
               rule: '!(has(self.tls) && has(self.tls.sharedCASecretName) && has(self.tls.clients)
-                && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
+                && self.tls.clients == ''Allow'') || (has(self.anonymousAccess) &&
+                !self.anonymousAccess) || (has(self.access) && self.access.exists(e,
                 has(e.password)))'
+            - message: 'anonymous clients cannot connect while tls.clients is Require:
+                remove anonymousAccess, or set tls.clients to Allow'
+              rule: '!has(self.anonymousAccess) || !self.anonymousAccess || (has(self.tls)
+                && has(self.tls.clients) && self.tls.clients != ''Require'')'
+            - message: 'anonymousAccess disables authentication, so passwords would
+                protect nothing: remove anonymousAccess, or the passwords in access'
+              rule: '!has(self.anonymousAccess) || !self.anonymousAccess || !has(self.access)
+                || !self.access.exists(e, has(e.password))'
+            - message: 'without TLS and without a password, no client can authenticate:
+                add an access entry with user: root and a password, or set anonymousAccess
+                to true to give every client full access'
+              optionalOldSelf: true
+              rule: '!(has(self.tls) && has(self.tls.clients) && self.tls.clients
+                == ''Disable'') || (has(self.anonymousAccess) && self.anonymousAccess)
+                || (has(self.access) && self.access.exists(e, has(e.password))) ||
+                (!has(self.anonymousAccess) && oldSelf.hasValue() && !has(oldSelf.value().anonymousAccess)
+                && has(oldSelf.value().tls) && has(oldSelf.value().tls.clients) &&
+                oldSelf.value().tls.clients == ''Disable'' && !(has(oldSelf.value().access)
+                && oldSelf.value().access.exists(e, has(e.password))))'
           status:
             default:
               observedGeneration: 0
@@ -9684,6 +9714,10 @@ spec:
               tls:
                 description: TLS is the state of encryption and certificates.
                 properties:
+                  anonymousMetrics:
+                    description: AnonymousMetrics is true if clients without a certificate
+                      may read the members' metrics and status.
+                    type: boolean
                   caExpirationTime:
                     description: CAExpirationTime is the earliest expiration time
                       of the operator's two signing CAs.

@@ -30,14 +30,19 @@ const maxPlainTextClients = 32
 // spec, written to the members' Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
 func Describe(s *State, in Input) plan.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
-	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
+	// initAnonymous does the same for the metrics.
+	last := in.Cluster.Status.TLS
+	t := plan.TLS{Status: api.TLSStatus{Clients: last.Clients, AnonymousMetrics: last.AnonymousMetrics}}
 	provided := in.userSecrets()
 	if s == nil {
+		provided.checkSource(in, nil)
 		reportSecretErrors(&t, provided.errs()...)
 		return t
 	}
+	provided.checkSource(in, s.ClientCA)
 
 	s.describeModes(in, &t)
+	s.describeAnonymous(in, &t)
 	t.Status.PlainTextClients = plainTextClients(in.Seen)
 	t.Status.RotationRequest = s.RotationRequest
 	t.Status.CAExpirationTime = new(metav1.NewTime(expiry(s.MemberIssuer.CA.Cert, s.ClientIssuer.CA.Cert)))
@@ -52,6 +57,7 @@ func Describe(s *State, in Input) plan.TLS {
 	}
 
 	reportSecretErrors(&t, provided.errs()...)
+	s.describeSource(in, provided, &t)
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
@@ -59,10 +65,9 @@ func Describe(s *State, in Input) plan.TLS {
 	return t
 }
 
-// describeModes adds the three values of the client TLS mode to t. A change is pending until they all agree.
+// describeModes adds the client TLS mode to t. A change is pending until its three values agree.
 func (s *State) describeModes(in Input, t *plan.TLS) {
 	want := wantedMode(in.Cluster)
-	t.WantedClients = api.TLSMode(want)
 	t.PublishedClients = api.TLSMode(s.Mode)
 	t.Clients = api.TLSMode(s.ConfirmedMode)
 	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients) // keep the old status until a mode is confirmed
@@ -162,11 +167,11 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 			continue // past the Trusting step
 		}
 
-		inTrustDelay := !r.DeliveredAt.IsZero() && in.Now.Sub(r.DeliveredAt) < in.trustDelay(r)
+		inTrustDelay := !r.DeliveredAt.IsZero() && in.Now.Sub(r.DeliveredAt) < s.trustDelay(in, r)
 		if !inTrustDelay {
 			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
 		}
-		until := formatTime(r.DeliveredAt.Add(in.trustDelay(r)))
+		until := formatTime(r.DeliveredAt.Add(s.trustDelay(in, r)))
 		return api.RotationTrusting, fmt.Sprintf(
 			"clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
 	}

@@ -91,19 +91,23 @@ func (s *State) hasUnwantedGrant(in Input) bool {
 // withdrawCAs removes the matching client CAs immediately, without a rotation. It also lists them as withdrawn, which
 // makes the members close the connections that were authenticated by these CAs.
 func (s *State) withdrawCAs(matches func(trustedCA) bool) {
-	withdrawn := slices.Clone(s.Grants.WithdrawnCAs)
-	for _, r := range s.ClientCA {
-		if !matches(r) {
-			continue
-		}
-		for _, c := range parse(r.Cert) {
-			withdrawn = append(withdrawn, pki.Fingerprint(c))
-		}
-		s.Revoking = true
-	}
-
+	withdrawn := slices.DeleteFunc(slices.Clone(s.ClientCA), func(r trustedCA) bool { return !matches(r) })
+	s.Revoking = s.Revoking || len(withdrawn) > 0
 	s.ClientCA = slices.DeleteFunc(s.ClientCA, matches)
-	s.Grants.WithdrawnCAs = withdrawn[max(len(withdrawn)-maxWithdrawnCAs, 0):]
+	s.Grants.WithdrawnCAs = appendFingerprints(s.Grants.WithdrawnCAs, withdrawn)
+}
+
+// appendFingerprints returns a copy of list, extended by the fingerprints of cas and limited to its newest entries.
+func appendFingerprints(list []string, cas bundle) []string {
+	list = slices.Clone(list)
+	for _, c := range parse(cas.PEM()) {
+		list = append(list, pki.Fingerprint(c))
+	}
+	return newest(list)
+}
+
+func newest(fingerprints []string) []string {
+	return fingerprints[max(len(fingerprints)-maxWithdrawnCAs, 0):]
 }
 
 // readmitCAs removes the CAs that are trusted again from the list of withdrawn CAs.

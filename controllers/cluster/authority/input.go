@@ -98,14 +98,18 @@ func (in Input) trustDelay(ca trustedCA) time.Duration {
 		return c.Spec.TLS.TrustDelay.Or(0)
 	}
 
-	delivery := secretDelay
-	if hasServiceAccounts(c) {
-		delivery = trustBundleDelay
-	}
 	if ca.FromUser {
-		return delivery
+		return in.deliveryDelay()
 	}
-	return max(Lifetime(c)/3, delivery)
+	return max(Lifetime(c)/3, in.deliveryDelay())
+}
+
+// deliveryDelay returns how long a new ca.crt takes to reach the clients' Pods.
+func (in Input) deliveryDelay() time.Duration {
+	if hasServiceAccounts(in.Cluster) {
+		return trustBundleDelay
+	}
+	return secretDelay
 }
 
 // hasServiceAccounts reports whether spec.access lists a ServiceAccount, whose Pods may use projected certificates.

@@ -68,9 +68,11 @@ type issuer struct {
 // newCA creates a CA. The CA's name contains the current time to make it unique, because some TLS libraries try only
 // the first of several CAs with the same name.
 func newCA(in Input, purpose string) (*pki.CA, error) {
-	name := fmt.Sprintf("Raftsman %s CA %s", purpose, in.Now.Format(time.RFC3339Nano))
+	name := caNamePrefix(purpose) + in.Now.Format(time.RFC3339Nano)
 	return pki.NewCA(name, in.Now, caLifetime(in.Cluster))
 }
+
+func caNamePrefix(purpose string) string { return "Raftsman " + purpose + " CA " }
 
 // rotate advances the rotation of i's CA, and modifies i. It creates a successor CA if a rotation is requested or due.
 // The successor becomes the signing CA once it is established in all the bundles, or earlier if the current CA can no

@@ -44,7 +44,7 @@ func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 
 	if s.Mode == pki.ModeRequire {
-		if want != pki.ModeRequire && mayLeaveRequire(in) {
+		if want != pki.ModeRequire && s.mayLeaveRequire(in) {
 			s.Mode = pki.ModeAllow
 		}
 		return
@@ -60,11 +60,11 @@ func (s *State) advanceMode(in Input) {
 
 // mayLeaveRequire reports whether the port may be opened to plain text. Unlike other steps, this step does not wait
 // until all members have confirmed the current mode, because Require may have locked clients out.
-func mayLeaveRequire(in Input) bool {
-	// Plain text is pointless unless a client can succeed without a certificate.
-	needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
+func (s *State) mayLeaveRequire(in Input) bool {
+	// Without authentication, a plain-text client has full access. The spec must have asked for that.
+	authIsAsWanted := authDisabled(in.Seen) == (s.authentication(in) == plan.AuthenticationOff)
 	// The NetworkPolicy for Require may admit all sources, so it must be replaced first.
-	return needsNoCertificate && !in.Seen.PolicyOutdated()
+	return authIsAsWanted && !in.Seen.PolicyOutdated()
 }
 
 // nextMode returns the mode next to current in the direction of want. It returns current until all members have
@@ -82,7 +82,5 @@ func nextMode(confirmed, current, want pki.Mode) pki.Mode {
 // authDisabled reports whether there is a leader and no responding member has authentication enabled.
 func authDisabled(seen plan.Observation) bool {
 	_, hasLeader := seen.Leader()
-	return hasLeader && !slices.ContainsFunc(seen.Pods, func(p plan.Pod) bool {
-		return p.Report != nil && p.Report.Access != nil && p.Report.Access.Enabled
-	})
+	return hasLeader && !anyAuthEnabled(seen)
 }

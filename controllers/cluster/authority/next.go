@@ -5,6 +5,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
@@ -44,6 +46,7 @@ func Next(stored *State, in Input) (*State, error) {
 	}
 
 	s := stored.clone()
+	provided.checkSource(in, s.ClientCA)
 
 	// The members' reports refer to the stored state, so evaluate them before changing anything. A new CA must be
 	// trusted everywhere before it signs: if member A got its new certificate while member B trusts only the old CA, B
@@ -58,6 +61,7 @@ func Next(stored *State, in Input) (*State, error) {
 	// The mode specifies whether clients must use TLS. It moves toward the spec one step at a time.
 	if !in.Cluster.Spec.Paused {
 		s.advanceMode(in)
+		s.settleAnonymous(in, stored.Mode)
 	}
 	if err := s.rotate(in); err != nil {
 		return nil, err
@@ -78,12 +82,15 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 		in.Directory, in.Published = nil, nil
 	}
 
+	s := adoptSecrets(in, mode)
+	provided.checkSource(in, s.ClientCA)
+
 	isNew := in.Directory == nil && len(in.Published) == 0
 	if isNew && errors.Join(provided.errs()...) != nil {
 		return nil, nil
 	}
 
-	s := adoptSecrets(in, mode)
+	s.initAnonymous(in)
 
 	var memberErr, clientErr error
 	s.MemberIssuer.CA, memberErr = newCA(in, "member")
@@ -187,20 +194,23 @@ func Contains(have, want Data) bool {
 // establishes new CAs and retires old CAs.
 func (s *State) confirm(in Input) {
 	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert, s.Fallback.Cert)
+	s.ChangingMetrics = false
+
 	// Members report which files they have loaded, so the CAs that members trust are established at once. Clients
 	// report nothing, so a CA in ServerCA first waits for trustDelay. That wait cannot start while the
 	// ClusterTrustBundle, from which some clients read ServerCA, is outdated.
 	s.MemberCA.establish(in.Now, noDelay)
 	s.ClientCA.establish(in.Now, noDelay)
 	if !in.TrustBundleOutdated {
-		s.ServerCA.establish(in.Now, in.trustDelay)
+		s.ServerCA.establish(in.Now, func(ca trustedCA) time.Duration { return s.trustDelay(in, ca) })
 	}
 
 	// The second argument is how long a CA stays after its last use. Clients may still hold copies of old certificates,
 	// so a client CA stays for one certificate lifetime.
 	s.MemberCA.retire(in.Now, 0, s.Member)
 	s.ServerCA.retire(in.Now, 0, s.Server, s.Fallback)
-	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
+	s.retireClientCAs(in, slices.Collect(maps.Values(s.Clients)))
+	s.advanceEmergency()
 }
 
 // rotate starts or continues the rotation of the operator's CAs. A new value of the rotation annotation starts one.
@@ -209,6 +219,7 @@ func (s *State) rotate(in Input) error {
 	requested := request != "" && request != s.RotationRequest
 	if requested {
 		s.RotationRequest = request
+		s.Emergency = s.Emergency || strings.HasPrefix(request, api.EmergencyRotationPrefix)
 	}
 	return errors.Join(
 		s.MemberIssuer.rotate(in, "member", requested, s.MemberCA),
@@ -226,6 +237,7 @@ func (s *State) trust(in Input, provided userSecrets) {
 	if provided.revocationErr == nil {
 		s.RevocationList = provided.revocationList
 	}
+	s.adoptSource(provided)
 	// If the user removes their client CA from the spec, its clients must lose access now, not after a retirement.
 	if provided.clientCA.name == "" {
 		s.withdrawCAs(func(r trustedCA) bool { return r.FromUser })

@@ -329,6 +329,7 @@ func TestModesChangeOneStepAtATime(t *testing.T) {
 	w := newWorld(t)
 	spec := &w.Cluster.Spec.TLS
 	spec.Clients = api.TLSAllow
+	w.Cluster.Spec.AnonymousAccess = new(true)
 	w.settle()
 	w.wantMode(pki.ModeAllow)
 
@@ -344,7 +345,7 @@ func TestModesChangeOneStepAtATime(t *testing.T) {
 	w.Cluster.Spec.Paused = false
 	w.settle()
 
-	// The mode stays at Require while authentication needs client certificates.
+	// The mode stays at Require until authentication is disabled, as the spec asks.
 	spec.Clients, w.auth = api.TLSDisable, true
 	w.settle()
 	w.wantMode(pki.ModeRequire)
@@ -369,6 +370,7 @@ func TestModesChangeOneStepAtATime(t *testing.T) {
 // Disable must wait for it.
 func TestRequireIsRevertedWhileAMemberIsDown(t *testing.T) {
 	w := newWorld(t)
+	w.auth = true
 	for _, mode := range []api.TLSMode{api.TLSAllow, api.TLSRequire, api.TLSAllow} {
 		w.Cluster.Spec.TLS.Clients = mode
 		w.settle()

@@ -35,6 +35,8 @@ type State struct {
 	Clients map[string]certificate `json:"clients"`
 	// RevocationList is the last usable list of revoked client certificates.
 	RevocationList []byte `json:"revocationList,omitempty"`
+	// SourceRevocationList is the list of the cluster whose client CA the user provides. See sourceRevocations.
+	SourceRevocationList []byte `json:"sourceRevocationList,omitempty"`
 	// Grants determine which client certificates are valid. Each holder of a certificate has a numbered grant, and
 	// removing the grant revokes the holder's certificates. The map and the slice in it are shared between clones of
 	// the State, so replace them instead of modifying them.
@@ -45,6 +47,12 @@ type State struct {
 	// of modified.
 	Passwords map[string]password `json:"passwords,omitempty"`
 
+	// Authenticates is false only while a cluster is still open because of the client mode that it had in release
+	// 0.2.0. See anonymous.go.
+	Authenticates bool `json:"authenticates,omitempty"`
+	// ChangingMetrics is true from a change of Grants.AnonymousMetrics until all members have loaded it.
+	ChangingMetrics bool `json:"changingMetrics,omitempty"`
+
 	// Mode is the TLS mode of the client port.
 	Mode pki.Mode `json:"mode"`
 	// ConfirmedMode and ConfirmedExpiry are the client mode and the earliest certificate expiry of the newest TLS
@@ -53,6 +61,11 @@ type State struct {
 	ConfirmedExpiry time.Time `json:"confirmedExpiry,omitzero"`
 	// RotationRequest is the value of the rotation annotation that most recently started a rotation.
 	RotationRequest string `json:"rotationRequest,omitempty"`
+	// Emergency is true during an emergency rotation. RetiredCAs holds the fingerprints of the client CAs that routine
+	// rotations have removed, and that the next emergency rotation withdraws. Replace the slice instead of modifying
+	// it.
+	Emergency  bool     `json:"emergency,omitempty"`
+	RetiredCAs []string `json:"retiredCAs,omitempty"`
 }
 
 // These are the keys of the Secret that stores a State. The signing CAs are stored under separate keys, so that other
@@ -119,6 +132,9 @@ func (s *State) Directory() Data {
 	// A state that was rebuilt from the members' Secret may hold the word that an earlier operator wrote there.
 	if len(list) == 0 || string(list) == pki.NoRevocationList {
 		list = []byte(emptyRevocationList)
+	}
+	if len(s.SourceRevocationList) > 0 {
+		list = slices.Concat(listAsPEM(list), s.SourceRevocationList)
 	}
 
 	return Data{

@@ -46,6 +46,8 @@ type userSecrets struct {
 	// explains.
 	revocationList []byte
 	revocationErr  error
+	// source holds the revocations in the Secret clientCA.
+	source sourceRevocations
 }
 
 // errs returns one error for each Secret, which is nil if the Secret is usable or not configured.
@@ -105,6 +107,13 @@ func (in Input) userSecrets() userSecrets {
 			in.UserSecrets[spec.ClientCASecretName], func(certificate, []byte) error { return nil }),
 	}
 	provided.revocationList, provided.revocationErr = in.revocationList()
+
+	if provided.clientCA.usable() {
+		var err error
+		if provided.source, err = parseSource(in.UserSecrets[spec.ClientCASecretName]); err != nil {
+			provided.rejectClientCA(in, err)
+		}
+	}
 	return provided
 }
 

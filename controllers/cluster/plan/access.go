@@ -15,10 +15,6 @@ import (
 // This file keeps the members' users, permissions and authentication setting in line with spec.access. The operator
 // sends the whole desired state to one member in a SetAccess request. The state is "in force" once that member reports
 // the same digest of the users. In all functions, want is derived from the spec, and seen is the observed state.
-//
-// Authentication depends on the client TLS mode (Require, Allow or Disable), because a client without a password can
-// log in only with a certificate. A mode change takes several steps, so there are two modes: WantedClients is in the
-// spec, and PublishedClients is in the members' Secret.
 
 // Users converts the entries of spec.access into users: one user for each ServiceAccount and each named user, with one
 // permission for each key prefix.
@@ -82,7 +78,7 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 	case enabled:
 		s.Message = "enabling authentication"
 	default:
-		s.Message = "disabling authentication before clients may connect without a certificate"
+		s.Message = "disabling authentication, because spec.anonymousAccess is true"
 	}
 
 	return s, true
@@ -92,16 +88,7 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 // reached a quorum, so that the member's report is current. known is false if there is no such member, or if the action
 // would remove passwords merely because their hashes cannot be read.
 //
-// The action's authentication setting follows this table:
-//
-//	passwords in the spec   published mode   wanted mode      authentication
-//	yes                     any              any              enabled
-//	no                      Require          Require          enabled
-//	no                      Require          Allow, Disable   disabled
-//	no                      Allow, Disable   any              unchanged
-//
-// The third row prepares a mode change: package authority publishes the weaker mode only after authentication is
-// disabled. The last row ensures that removing the last password does not open up access.
+// The action disables authentication only for AuthenticationOff.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {
@@ -111,13 +98,15 @@ func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 		return SetAccess{}, false
 	}
 
-	// Start with the member's current setting, which is the last row of the table.
 	access := admin.Access{
 		Enabled: p.Report.Access.Enabled,
 		Users:   WithPasswords(want.Users, seen.TLS.Passwords.Hashes),
 	}
-	if seen.TLS.PublishedClients == api.TLSRequire || want.HasPasswords {
-		access.Enabled = needsAuthentication(want, seen)
+	switch {
+	case want.HasPasswords, seen.TLS.Authentication == AuthenticationOn:
+		access.Enabled = true
+	case seen.TLS.Authentication == AuthenticationOff:
+		access.Enabled = false
 	}
 	return SetAccess{Pod: p, Access: access}, true
 }
@@ -127,10 +116,11 @@ func lacksHashes(want Spec, seen Observation) bool {
 	return want.HasPasswords && seen.TLS.Passwords.Hashes == nil
 }
 
-// needsAuthentication reports whether the spec requires permissions to be enforced. While the Secrets cannot be read,
-// the client mode is unknown and is treated as Require.
+// needsAuthentication reports whether permissions must be enforced before the cluster serves clients. That is assumed
+// while the setting is unknown.
 func needsAuthentication(want Spec, seen Observation) bool {
-	return want.HasPasswords || !seen.TLS.wantsPlainText()
+	setting := seen.TLS.Authentication
+	return want.HasPasswords || setting == AuthenticationOn || setting == AuthenticationUnknown
 }
 
 // inForce reports whether the addressed member already has the users and the authentication setting of a.
@@ -139,11 +129,6 @@ func (a SetAccess) inForce() bool {
 		Enabled:     a.Access.Enabled,
 		UsersDigest: admin.UsersDigest(a.Access.Users),
 	}
-}
-
-// wantsPlainText reports whether the spec is known to allow clients without a certificate.
-func (t TLS) wantsPlainText() bool {
-	return t.WantedClients == api.TLSAllow || t.WantedClients == api.TLSDisable
 }
 
 // deferredAccess returns the SetAccess step that is waiting for its retry, if there is one.
@@ -177,9 +162,7 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
 			"no member with a quorum reports its users and permissions"
 	case !action.Access.Enabled && !action.Pod.Report.Access.Enabled:
-		return metav1.ConditionFalse, api.ReasonNotEnforced,
-			"every client that can connect has full access until spec.tls.clients is Require, " +
-				"or spec.access has a password"
+		return describeOpenAccess(seen.TLS.Authentication)
 	case seen.TLS.Passwords.Problem != "":
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Passwords.Problem
 	case !action.inForce():
@@ -191,7 +174,8 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 	case seen.TLS.PublishedClients == api.TLSDisable && !want.HasPasswords:
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
 			"authentication is enabled, but backups and the clients in the spec cannot log in while tls.clients is " +
-				"Disable: add an access entry with user: root and a password, or set tls.clients to Allow"
+				"Disable: add an access entry with user: root and a password, set tls.clients to Allow, " +
+				"or set anonymousAccess"
 	}
 
 	const enforced = "the members authenticate clients and enforce their permissions; "
@@ -203,4 +187,17 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 
 	message = "any ServiceAccount in spec.access gets its certificates from the signer " + api.SignerName
 	return metav1.ConditionTrue, api.ReasonPodCertificates, enforced + message
+}
+
+// describeOpenAccess computes the AccessControlled condition of a cluster whose authentication stays disabled.
+func describeOpenAccess(setting Authentication) (is metav1.ConditionStatus, reason, message string) {
+	const open = "every client that can connect has full access, because "
+	switch setting {
+	case AuthenticationOff:
+		return metav1.ConditionFalse, api.ReasonNotEnforced, open + "spec.anonymousAccess is true"
+	case AuthenticationInherited:
+		return metav1.ConditionFalse, api.ReasonNotEnforced, open + "release 0.2 disabled authentication for this " +
+			"tls.clients mode: set spec.anonymousAccess to false to require credentials, or to true to keep it open"
+	}
+	return metav1.ConditionUnknown, api.ReasonUpdatingAccess, "authentication waits for the operator's Secrets"
 }

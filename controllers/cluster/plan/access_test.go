@@ -32,7 +32,7 @@ func TestUsersMergesAccessEntries(t *testing.T) {
 // report the given authentication setting and users.
 func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	seen := w.observe().seen
-	seen.TLS = TLS{WantedClients: api.TLSRequire, PublishedClients: api.TLSRequire}
+	seen.TLS = TLS{Authentication: AuthenticationOn, PublishedClients: api.TLSRequire}
 	for _, p := range seen.Pods {
 		if p.joined() {
 			p.Report.Access = &admin.AccessStatus{Enabled: enabled, UsersDigest: admin.UsersDigest(users)}
@@ -41,16 +41,15 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	return seen
 }
 
-// Without passwords, clients are identified by their certificates, so authentication belongs to the client TLS mode
-// Require. The operator switches it only while the members' Secret has that mode: on if the spec keeps Require, and off
-// if the spec leaves it. In other modes, the setting stays as it is.
+// Authentication is disabled only on request, whatever the client TLS mode. A cluster that has inherited its setting
+// from release 0.2.0 keeps it.
 //
 // Each case runs twice. In the second run the members have a user that the spec lacks, so SetAccess is always needed.
-func TestAuthenticationFollowsTheClientMode(t *testing.T) {
+func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 	w := readyWorld(t)
 	for _, c := range []struct {
 		name        string
-		wanted      api.TLSMode // the client mode in the spec
+		setting     Authentication
 		published   api.TLSMode // the client mode in the members' Secret
 		enabled     bool        // whether the members report that authentication is enabled
 		wantEnabled bool
@@ -58,7 +57,7 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	}{
 		{
 			name:        "Require enables authentication",
-			wanted:      api.TLSRequire,
+			setting:     AuthenticationOn,
 			published:   api.TLSRequire,
 			enabled:     false,
 			wantEnabled: true,
@@ -66,59 +65,67 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 		},
 		{
 			name:        "Require keeps authentication enabled",
-			wanted:      api.TLSRequire,
+			setting:     AuthenticationOn,
 			published:   api.TLSRequire,
 			enabled:     true,
 			wantEnabled: true,
 			wantReason:  api.ReasonPodCertificates,
 		},
 		{
-			name:        "authentication waits until Require is published",
-			wanted:      api.TLSRequire,
+			name:        "Allow enables authentication",
+			setting:     AuthenticationOn,
 			published:   api.TLSAllow,
 			enabled:     false,
-			wantEnabled: false,
-			wantReason:  api.ReasonNotEnforced,
-		},
-		{
-			name:        "a change to Allow first disables authentication",
-			wanted:      api.TLSAllow,
-			published:   api.TLSRequire,
-			enabled:     true,
-			wantEnabled: false,
+			wantEnabled: true,
 			wantReason:  api.ReasonUpdatingAccess,
 		},
 		{
-			name:        "a change to Disable first disables authentication",
-			wanted:      api.TLSDisable,
-			published:   api.TLSRequire,
-			enabled:     true,
-			wantEnabled: false,
-			wantReason:  api.ReasonUpdatingAccess,
-		},
-		{
-			name:        "Allow leaves authentication disabled",
-			wanted:      api.TLSAllow,
-			published:   api.TLSAllow,
-			enabled:     false,
-			wantEnabled: false,
-			wantReason:  api.ReasonNotEnforced,
-		},
-		{
-			name:        "Allow keeps manually enabled authentication",
-			wanted:      api.TLSAllow,
+			name:        "Allow keeps authentication enabled",
+			setting:     AuthenticationOn,
 			published:   api.TLSAllow,
 			enabled:     true,
 			wantEnabled: true,
 			wantReason:  api.ReasonPodCertificates,
 		},
 		{
-			name:        "Disable keeps manually enabled authentication",
-			wanted:      api.TLSDisable,
+			name:        "Disable keeps authentication enabled",
+			setting:     AuthenticationOn,
 			published:   api.TLSDisable,
 			enabled:     true,
 			wantEnabled: true,
 			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "anonymous access disables authentication",
+			setting:     AuthenticationOff,
+			published:   api.TLSAllow,
+			enabled:     true,
+			wantEnabled: false,
+			wantReason:  api.ReasonUpdatingAccess,
+		},
+		{
+			name:        "anonymous access keeps authentication disabled",
+			setting:     AuthenticationOff,
+			published:   api.TLSDisable,
+			enabled:     false,
+			wantEnabled: false,
+			wantReason:  api.ReasonNotEnforced,
+		},
+		{
+			name:        "an open cluster of release 0.2.0 stays open",
+			setting:     AuthenticationInherited,
+			published:   api.TLSAllow,
+			enabled:     false,
+			wantEnabled: false,
+			wantReason:  api.ReasonNotEnforced,
+		},
+		{
+			name:        "a closed cluster of release 0.2.0 stays closed",
+			setting:     AuthenticationInherited,
+			published:   api.TLSAllow,
+			enabled:     true,
+			wantEnabled: true,
+			wantReason:  api.ReasonPodCertificates,
 		},
 		{
 			name:        "unreadable Secrets change nothing",
@@ -129,7 +136,7 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 	} {
 		for _, users := range [][]admin.User{nil, {{Name: "removed"}}} {
 			seen := w.observeAccess(c.enabled, users...)
-			seen.TLS.WantedClients, seen.TLS.PublishedClients = c.wanted, c.published
+			seen.TLS = TLS{Authentication: c.setting, PublishedClients: c.published}
 			step := Next(w.want, seen, w.now)
 			a, sent := step.Action.(SetAccess)
 			if wantSent := c.enabled != c.wantEnabled || users != nil; sent != wantSent {
@@ -155,7 +162,7 @@ func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
 
 	for _, published := range []api.TLSMode{api.TLSRequire, api.TLSAllow, api.TLSDisable} {
 		seen := w.observeAccess(published == api.TLSRequire)
-		seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSDisable, published
+		seen.TLS.PublishedClients = published
 		if step := Next(w.want, seen, w.now); step.Kind() == "SetAccess" {
 			t.Errorf("%s: step = %s, want no SetAccess while the hashes are unknown", published, step)
 		}
@@ -250,15 +257,19 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	}
 	check("replacing the restored users has failed", w.requireAccessStepAndFailIt(t, restored), staysClosed)
 
-	// The mode Allow needs no authentication, unless the spec has passwords.
+	// The mode Allow needs authentication too, unless the spec asks for anonymous access or has inherited it.
 	seen := w.observeAccess(false)
-	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow
-	check("the mode is Allow", seen, opens)
+	seen.TLS.PublishedClients = api.TLSAllow
+	check("the mode is Allow", w.requireAccessStepAndFailIt(t, seen), staysClosed)
+	seen.TLS.Authentication = AuthenticationOff
+	check("anonymous access", seen, opens)
+	seen.TLS.Authentication = AuthenticationInherited
+	check("inherited anonymous access", seen, opens)
 	w.want.HasPasswords = true
-	check("the mode is Allow, with passwords", seen, staysClosed)
+	check("inherited anonymous access, with passwords", seen, staysClosed)
 
-	// An unknown mode is treated as Require.
+	// An unknown setting is treated as enabled.
 	w.want.HasPasswords = false
 	seen.TLS = TLS{}
-	check("the mode is unknown", seen, staysClosed)
+	check("the setting is unknown", seen, staysClosed)
 }

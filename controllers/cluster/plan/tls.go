@@ -14,10 +14,12 @@ import (
 // changes independently of the planner's steps, because certificates must be renewed no matter what the planner is
 // waiting for.
 type TLS struct {
-	// These are the client port's TLS mode at three stages of a change. WantedClients is the mode in the spec, or its
-	// default. PublishedClients is the mode that the operator has written to the members' Secret. Clients is the mode
-	// that all members have last reported. Each is empty if it is unknown.
-	WantedClients, PublishedClients, Clients api.TLSMode
+	// These are the client port's TLS mode at two stages of a change. PublishedClients is the mode that the operator
+	// has written to the members' Secret. Clients is the mode that all members have last reported. Each is empty if it
+	// is unknown.
+	PublishedClients, Clients api.TLSMode
+	// Authentication is the setting that the members should have.
+	Authentication Authentication
 	// Pending explains why the spec is not in force yet. Refusal does the same if the user must intervene. Status
 	// becomes status.tls, and Passwords describes the users' passwords.
 	Pending, Refusal string
@@ -29,6 +31,21 @@ type TLS struct {
 	// Unreadable is true if the Secrets could not be read, so that Revoking is unknown.
 	Unreadable bool
 }
+
+// Authentication specifies whether the members should authenticate clients and enforce their permissions.
+type Authentication int
+
+const (
+	// AuthenticationUnknown means that the Secrets have not been written yet, or could not be read.
+	AuthenticationUnknown Authentication = iota
+	// AuthenticationOn is the default in every client TLS mode.
+	AuthenticationOn
+	// AuthenticationOff means that spec.anonymousAccess is true.
+	AuthenticationOff
+	// AuthenticationInherited means that the members keep their setting, because release 0.2.0 may have opened the
+	// cluster to anonymous clients and the spec has not closed it since.
+	AuthenticationInherited
+)
 
 // Passwords is the state of the passwords in spec.access.
 type Passwords struct {

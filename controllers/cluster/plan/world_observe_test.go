@@ -55,7 +55,8 @@ func (w *world) observe() *snapshot {
 	s.want.InPlace.Restore.Digest = w.want.Image
 	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
-	s.seen.TLS = TLS{WantedClients: api.TLSAllow, PublishedClients: api.TLSAllow} // see observeAccess for Require
+	// The worlds do not simulate users. See observeAccess for a cluster with authentication.
+	s.seen.TLS = TLS{Authentication: AuthenticationInherited, PublishedClients: api.TLSAllow}
 	if w.persisted.Operation != nil {
 		op := *w.persisted.Operation
 		s.seen.Persisted.Operation = &op
