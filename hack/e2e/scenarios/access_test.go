@@ -105,8 +105,18 @@ func (s *suite) accessBySecret(t *testing.T) {
 	s.apply(t, fmt.Sprintf(shopManifest, "secret: {secretName: store-client.access-by-secret.shop}"), "-n", c.namespace)
 	c.useAndRevoke(t, &load.Credentials{CA: "/raftsman/ca.crt", Cert: "/raftsman/tls.crt", Key: "/raftsman/tls.key"})
 	s.kubectl(t, "wait", "--for=delete", "-n", c.namespace, "secret/store-client.access-by-secret.shop", "--timeout=2m")
+
+	// The mode Allow alone gives anonymous clients nothing.
 	c.patch(t, `{"spec":{"tls":{"clients":"Allow"}}}`)
+	c.awaitReady(t, 1)
+	s.client(t)
+	s.until(t, "an anonymous client is denied", func(ctx context.Context) error {
+		return s.checkOutput(ctx, clientPod(), c.inPlainText().service(), "get shop/a", "user name is empty")
+	})
+
+	c.patch(t, `{"spec":{"anonymousAccess":true}}`)
 	c.awaitAccess(t, api.ReasonNotEnforced)
+	c.inPlainText().put(t, "anonymous", "1")
 }
 
 // awaitAccess waits until the condition AccessControlled has a reason for the current spec.

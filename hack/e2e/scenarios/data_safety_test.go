@@ -23,7 +23,7 @@ func (s *suite) dataSafety(t *testing.T) {
 	s.objectStore(t)
 	c := s.newDeployment(t, "data-safety", name).withoutBackups(t)
 	c.plainClients = true
-	c.set(t, "spec: {tls: {clients: Disable}, access: null}")
+	c.set(t, "spec: {tls: {clients: Disable}, access: null, anonymousAccess: true}")
 	c.apply(t, egressToSource, "-n", c.namespace)
 	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(etcdManifest, c.namespace))

@@ -16,14 +16,15 @@ import (
 )
 
 // rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its CAs, and goes
-// back to Allow, all under load. It rotates once, or repeatedly for the duration in RAFTSMAN_E2E_ROTATE.
+// back to Allow, all under load. It rotates once, or repeatedly for the duration in RAFTSMAN_E2E_ROTATE. An emergency
+// rotation follows without the load, because it closes the clients' connections.
 func (s *suite) rotation(t *testing.T) {
 	long, err := time.ParseDuration(cmp.Or(os.Getenv("RAFTSMAN_E2E_ROTATE"), "0s"))
 	if err != nil {
 		t.Fatalf("invalid RAFTSMAN_E2E_ROTATE: give a duration such as 30m: %v", err)
 	}
 	c := s.newCluster(t, "rotation", "rotated",
-		"{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
+		"{replicas: 3, anonymousAccess: true, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
 	kept := c.rememberIDs(t, 3)
 	pods := c.uids(t)
 	incarnations := c.incarnations(t, 3)
@@ -53,21 +54,50 @@ func (s *suite) rotation(t *testing.T) {
 			t.Errorf("Available was %s in step %q: %s", is.Status, live.Status.TLS.Rotation, is.Message)
 		}
 	}
+	c.rotateInEmergency(t)
 	c.deleteFollower(t) // the members may have kept their connections so far
 	c.awaitReady(t, 3)
 	kept()
 }
 
-// setClientMode changes spec.tls.clients. When the cluster is Ready again, the mode must be in force.
+// setClientMode changes spec.tls.clients, and allows anonymous clients unless the mode is Require. When the cluster is
+// Ready again, the mode must be in force.
 func (c cluster) setClientMode(t *testing.T, mode api.TLSMode) {
 	t.Helper()
-	c.patch(t, fmt.Sprintf(`{"spec":{"tls":{"clients":%q}}}`, mode))
+	c.patch(t, fmt.Sprintf(`{"spec":{"tls":{"clients":%q},"anonymousAccess":%t}}`, mode, mode != api.TLSRequire))
 	live := c.awaitReady(t, 3)
 	encrypted := condition(live, api.ConditionEncrypted)
 	if live.Status.TLS.Clients != mode || (encrypted.Status == "True") != (mode == api.TLSRequire) {
 		t.Errorf("Ready after a change to %s, but status.tls is %+v and Encrypted is %q",
 			mode, live.Status.TLS, encrypted.Status)
 	}
+}
+
+// rotateInEmergency requests an emergency rotation, and checks that the members are told to close the connections of
+// the previous client CA.
+func (c cluster) rotateInEmergency(t *testing.T) {
+	t.Helper()
+	previous, err := pki.ParseCertificates(c.secret(t, "member")[pki.FileClientCA])
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const request = api.EmergencyRotationPrefix + "-1"
+	c.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, "--overwrite",
+		api.AnnotationRotateCAs+"="+request)
+	c.awaitState(t, "the emergency rotation is complete", func(live *api.RaftCluster) error {
+		if is := live.Status.TLS; is.RotationRequest != request || is.Rotation != "" {
+			return fmt.Errorf("request %q, step %q: %s", is.RotationRequest, is.Rotation, is.Message)
+		}
+		return nil
+	})
+
+	grants, err := pki.ParseGrants(c.secret(t, "member")[pki.FileClientGrants])
+	if err != nil || grants.Check(previous) == nil {
+		t.Errorf("the previous client CA is not withdrawn: %+v (error: %v)", grants, err)
+	}
+	c.awaitReady(t, 3)
+	c.put(t, "emergency", "over")
 }
 
 // requireNoService checks that no member serves the suite's clients.

@@ -93,6 +93,8 @@ func (s *suite) rollBack(t *testing.T, to build) {
 type oldClusters struct {
 	following, pinned  cluster // with an encrypted archive, a schedule and a user
 	single, hibernated cluster // with the key state/before
+	// open allows plain text without any password, and has an archive and a schedule without keep.
+	open cluster
 	// application has the certificate that the old operator has issued for the user of following.
 	application *load.Credentials
 }
@@ -110,6 +112,7 @@ func (s *suite) newOldClusters(t *testing.T, old build) oldClusters {
 		pinned:     s.newArchivingCluster(t, "pinned"+suffix, old.image()),
 		single:     s.newCluster(t, "single"+suffix, "single", "{replicas: 1}"),
 		hibernated: s.newCluster(t, "hibernated"+suffix, "hibernated", "{replicas: 3}"),
+		open:       s.newOpenCluster(t, "open"+suffix),
 	}
 
 	for _, c := range []cluster{u.single, u.hibernated} {
@@ -119,7 +122,7 @@ func (s *suite) newOldClusters(t *testing.T, old build) oldClusters {
 	u.hibernated.patch(t, `{"spec":{"replicas":0}}`)
 	u.hibernated.awaitReason(t, api.ConditionReady, api.ReasonHibernated)
 
-	for _, c := range []cluster{u.following, u.pinned} {
+	for _, c := range []cluster{u.following, u.pinned, u.open} {
 		c.awaitBuild(t, old, old)
 		c.awaitScheduledBackup(t)
 	}
@@ -128,11 +131,12 @@ func (s *suite) newOldClusters(t *testing.T, old build) oldClusters {
 	return u
 }
 
-// awaitBuild waits for the two running clusters that use the operator's image.
+// awaitBuild waits for the running clusters that use the operator's image.
 func (u oldClusters) awaitBuild(t *testing.T, runs, behavesLike build) {
 	t.Helper()
 	u.following.awaitBuild(t, runs, behavesLike)
 	u.single.awaitBuild(t, runs, behavesLike)
+	u.open.awaitBuild(t, runs, behavesLike)
 }
 
 // archivingManifest has the parameters image, recipient and identity.
@@ -176,6 +180,54 @@ func (s *suite) newArchivingCluster(t *testing.T, namespace, image string) clust
 	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(archivingManifest, image, identity.Recipient(), identity), "-n", namespace)
 	return c
+}
+
+// openManifest relies on two defaults of release 0.2.0: Allow disables authentication, and a schedule needs no keep.
+const openManifest = `apiVersion: raftsman.dev/v1beta1
+kind: RaftCluster
+metadata: {name: open}
+spec:
+  replicas: 1
+  tls: {clients: Allow}
+  access: [{user: shop, prefixes: [shop/], certificate: {secretName: open-shop}}]
+  backup:
+    target: ` + s3Target + `
+---
+apiVersion: raftsman.dev/v1beta1
+kind: RaftBackupSchedule
+metadata: {name: unlimited}
+spec:
+  schedule: "@every 1m"
+  backup: {clusterName: open}
+`
+
+// newOpenCluster applies openManifest in a new namespace.
+func (s *suite) newOpenCluster(t *testing.T, namespace string) cluster {
+	t.Helper()
+	c := s.inNamespace(t, namespace, "open")
+	c.runDocs(t, docCredentials)
+	c.apply(t, openManifest, "-n", namespace)
+	return c
+}
+
+// completeBackups returns the names of the complete RaftBackups in the cluster's namespace. None may have pruned
+// anything.
+func (c cluster) completeBackups(t *testing.T) (names []string) {
+	t.Helper()
+	list := &api.RaftBackupList{}
+	if err := c.k.API.List(t.Context(), list, client.InNamespace(c.namespace)); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, b := range list.Items {
+		if len(b.Status.Pruned) > 0 {
+			t.Errorf("RaftBackup %s has pruned %v, want nothing pruned", b.Name, b.Status.Pruned)
+		}
+		if meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+			names = append(names, b.Name)
+		}
+	}
+	return names
 }
 
 // awaitScheduledBackup waits until a backup that has started after this call is complete.

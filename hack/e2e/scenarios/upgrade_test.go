@@ -35,6 +35,7 @@ func (s *suite) upgradeScenarios() (all []scenario) {
 //	             helm upgrade   rollback   upgrade   finalize   rollback
 //	following    current        old        current   final      refused
 //	single       current        old        current              old
+//	open         current        old        current              old, and finalized at the end
 //	pinned       old            old        old
 //	hibernated   current, when it wakes
 func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
@@ -48,6 +49,8 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 	r := c.load(t)
 	before := c.secondBetween(t, "state/before", "state/after")
 	pinnedBefore := u.pinned.secondBetween(t, "state/before", "state/after")
+	openBefore := u.open.secondBetween(t, "state/before", "state/after")
+	openBackups := u.open.completeBackups(t)
 
 	r.during(planned, "helm upgrade from "+from.Name, func() {
 		statuses := len(c.seen.Of(c.namespace, c.name, 0))
@@ -55,9 +58,10 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 		u.awaitBuild(t, current, old)
 		c.requireMixedVersions(t, statuses, old.version, current.version)
 	})
-	if !c.wasQueued() && !u.single.wasQueued() {
-		t.Error("neither cluster has waited for the other")
+	if !c.wasQueued() && !u.single.wasQueued() && !u.open.wasQueued() {
+		t.Error("no cluster has waited for another")
 	}
+	u.open.checkStillOpen(t)
 	u.pinned.awaitBuild(t, old, old)
 	u.pinned.samePods(t, pinnedPods)
 
@@ -103,6 +107,56 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 	clone := c.cloneAt(t, before)
 	clone.checkState(t, "state/before")
 	checkRestoredTo(t, result, clone.keys(t, ""), at.Sub(result.Began))
+
+	raft := u.open.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "finalize-upgrade", "--yes"), 0)
+	u.open.awaitBuild(t, current, current)
+	u.open.checkStillOpen(t)
+	u.open.checkNothingPruned(t, openBackups, openBefore)
+	u.open.closeAsDocumented(t)
+}
+
+// checkStillOpen checks that a client without credentials can write, and that the status and the plugin report it.
+func (c cluster) checkStillOpen(t *testing.T) {
+	t.Helper()
+	c.inPlainText().put(t, "anonymous", "1")
+	c.awaitAccess(t, api.ReasonNotEnforced)
+	if status := c.get(t).Status.TLS; !status.AnonymousMetrics {
+		t.Errorf("status.tls is %+v, want anonymous metrics", status)
+	}
+
+	// The exit code is for the schedule without keep.
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "check"), 2, `full\s+access\s+without\s+credentials`)
+}
+
+// checkNothingPruned lets the current release take a scheduled backup. The backups and the archive of the old release
+// must still be restorable afterwards.
+func (c cluster) checkNothingPruned(t *testing.T, backups []string, second string) {
+	t.Helper()
+	c.awaitScheduledBackup(t)
+	c.completeBackups(t)
+
+	raft := c.plugin(t)
+	clone := c
+	clone.name = "oldest"
+	raft.expect(t, raft.command(t.Context(), "clone", clone.name, "--backup", slices.Min(backups)), 0)
+	clone.awaitReady(t, 1)
+
+	c.cloneAt(t, second).checkState(t, "state/before")
+}
+
+// closeAsDocumented requires credentials in a cluster that an earlier release has opened.
+func (c cluster) closeAsDocumented(t *testing.T) {
+	t.Helper()
+	c.patch(t, `{"spec":{"anonymousAccess":false,"anonymousMetrics":false}}`)
+	c.until(t, "an anonymous client is denied", func(ctx context.Context) error {
+		return c.checkOutput(ctx, clientPod(), c.inPlainText().service(), "get anonymous", "user name is empty")
+	})
+	if status := c.awaitReady(t, 1).Status.TLS; status.AnonymousMetrics {
+		t.Errorf("status.tls is %+v, want no anonymous metrics", status)
+	}
+	c.put(t, "root", "1")
 }
 
 // checkPinned lets the current operator manage members and Jobs of the old release: it restarts a Pod, replaces a
@@ -158,9 +212,11 @@ func (u oldClusters) checkRollbackRefused(t *testing.T, r runningLoad, old, curr
 		c.rollBack(t, old)
 		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, "is rejected")
 		u.single.awaitBuild(t, old, old)
+		u.open.awaitBuild(t, old, old)
 		c.upgradeAsDocumented(t)
 		c.awaitBuild(t, current, current)
 		u.single.awaitBuild(t, current, old)
+		u.open.awaitBuild(t, current, old)
 	})
 
 	c.samePods(t, pods)
