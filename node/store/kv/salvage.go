@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
@@ -389,9 +390,27 @@ func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	)
 
 	if usersLost {
-		s.lose("users and roles (authentication may be disabled after a restore)")
+		err = errors.Join(err, s.admitOnlyRoot())
 	}
 	return err
+}
+
+// admitOnlyRoot replaces the lost users and roles. Their row also recorded whether authentication was enabled, and a
+// store without the row admits every client. Authentication is therefore enabled, with root as the only user. root has
+// no password yet, and logs in with a client certificate.
+//
+// A cluster that never had users is not affected: it has no such row, and so no table that could be damaged.
+func (s *Salvager) admitOnlyRoot() error {
+	s.lose("users and roles (authentication is now enabled, and admits only the client certificate of root)")
+
+	// An export never includes the token key, and each restore generates its own.
+	const unusedTokenKey = "none"
+	root := auth.User{Name: auth.Root, Roles: []string{auth.Root}}
+	state, err := auth.Restore(auth.New().Revision(), unusedTokenKey, []auth.User{root}, nil)
+	if err != nil {
+		return err
+	}
+	return s.set(rowAuth(), state.AppendTo(nil))
 }
 
 // salvagedTTL is the TTL, in seconds, for a lease whose row is lost. It is long enough that the keys are unlikely to
