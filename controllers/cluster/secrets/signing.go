@@ -70,8 +70,8 @@ var ErrInvalidKey = errors.New("cannot use " + resource.SigningKeyFile)
 func publicKeyOf(secret *corev1.Secret) (api.PublicKey, error) {
 	key, err := pki.ParseSigningKey(secret.Data[resource.SigningKeyFile])
 	if err != nil {
-		return "", fmt.Errorf("%w of Secret %s: %w; correct it, or delete the Secret to get a new key",
-			ErrInvalidKey, secret.Name, err)
+		return "", fmt.Errorf("%w of Secret %s: %w; correct it, or specify another Secret in "+
+			"spec.backup.signing.secretName", ErrInvalidKey, secret.Name, err)
 	}
 
 	block, _ := pem.Decode(pki.EncodePublicKey(key.Public().(ed25519.PublicKey)))
