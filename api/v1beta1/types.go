@@ -152,6 +152,15 @@ type RaftClusterSpec struct {
 	// +optional
 	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`
 
+	// MinReadySeconds is how long an updated Pod must stay ready, without a container restart, before a rolling update
+	// restarts the next working Pod. This keeps a change that fails after a while from reaching all members. Pods that
+	// do not work are replaced without this delay, and so are the Pods of an unfinished update that you revert.
+	// +optional
+	// +kubebuilder:default=30
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=3600
+	MinReadySeconds *int32 `json:"minReadySeconds,omitempty"`
+
 	// ProgressDeadline is how long an operation (scaling, rolling update, replacement and so on) may go without
 	// progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator keeps retrying
 	// after the deadline.
@@ -387,7 +396,9 @@ type RetentionSpec struct {
 	// +optional
 	// +kubebuilder:default=Retain
 	WhenDeleted RetentionPolicy `json:"whenDeleted,omitempty"`
-	// WhenScaled applies to the volume of a member that was removed by scaling in.
+	// WhenScaled applies to the volume of a member that is removed by scaling in, or by a change of the StorageClass.
+	// With Retain, such a change waits until the PersistentVolumes have the reclaim policy Retain. Neither policy
+	// applies to a repair, which replaces a volume: a member replacement or an in-place restore.
 	// +optional
 	// +kubebuilder:default=Delete
 	WhenScaled RetentionPolicy `json:"whenScaled,omitempty"`
@@ -679,3 +690,6 @@ func (c *RaftCluster) HasOtherOperator(namespace string) bool {
 
 // DefaultReplicas is the number of voters if the spec does not set it.
 const DefaultReplicas = 3
+
+// DefaultMinReadySeconds is spec.minReadySeconds if the CRD of an earlier release has not supplied the default.
+const DefaultMinReadySeconds = 30

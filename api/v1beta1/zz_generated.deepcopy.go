@@ -877,6 +877,11 @@ func (in *RaftClusterSpec) DeepCopyInto(out *RaftClusterSpec) {
 	in.AutoCompaction.DeepCopyInto(&out.AutoCompaction)
 	in.RequestLimits.DeepCopyInto(&out.RequestLimits)
 	in.DisruptionBudget.DeepCopyInto(&out.DisruptionBudget)
+	if in.MinReadySeconds != nil {
+		in, out := &in.MinReadySeconds, &out.MinReadySeconds
+		*out = new(int32)
+		**out = **in
+	}
 	in.CommonMetadata.DeepCopyInto(&out.CommonMetadata)
 	in.PodTemplate.DeepCopyInto(&out.PodTemplate)
 	in.JobPodTemplate.DeepCopyInto(&out.JobPodTemplate)

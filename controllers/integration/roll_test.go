@@ -48,6 +48,22 @@ func TestRollingUpdateReplacesLeaderLast(t *testing.T) {
 	c.waitEvent(t, api.EventPodRolled, podNames(3)...)
 }
 
+// The update waits after its first Pod without reporting a failure, and a rollback does not wait.
+func TestRollingUpdateWaitsForMinReadySeconds(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, minReadySeconds: 3600}")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	c.setSpec(t, "{replicas: 3, minReadySeconds: 3600, podTemplate: {metadata: {annotations: {note: rolled}}}}")
+	r := c.waitNotReady(t, api.ReasonRollingUpdate, "has been ready for 1h0m0s (spec.minReadySeconds)")
+	checkEqual(t, "UpdatedReplicas", r.Status.UpdatedReplicas, 1)
+	checkCondition(t, r, api.ConditionDegraded, metav1.ConditionFalse)
+
+	c.setSpec(t, "{replicas: 3, minReadySeconds: 3600}")
+	c.waitReady(t)
+	c.checkSettledMembers(t, 3)
+}
+
 // TestBadTemplateIsReverted rolls out an image that cannot be pulled. Only one Pod is affected, and reverting the image
 // repairs it without manual steps.
 func TestBadTemplateIsReverted(t *testing.T) {

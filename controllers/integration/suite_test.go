@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -156,11 +157,15 @@ func (s *suite) install(ctx context.Context) error {
 		"rbac/signer_role.yaml", "rbac/signer_role_binding.yaml",
 	}
 
+	// Simulated Pods never fail late, so rolling updates wait only in the tests that set spec.minReadySeconds.
+	minReadyDefault := regexp.MustCompile(fmt.Sprintf(`(minReadySeconds:\s+default: )%d\b`, api.DefaultMinReadySeconds))
+
 	for _, file := range files {
 		text, err := os.ReadFile(filepath.Join("../../config", file))
 		if err != nil {
 			return err
 		}
+		text = minReadyDefault.ReplaceAll(text, []byte("${1}0"))
 		for _, doc := range strings.Split(string(text), "\n---\n") {
 			o := &unstructured.Unstructured{}
 			if err := yaml.Unmarshal([]byte(strings.TrimPrefix(doc, "---\n")), o); err != nil {

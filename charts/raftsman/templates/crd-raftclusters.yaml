@@ -4248,6 +4248,18 @@ spec:
                 - Warn
                 - Error
                 type: string
+              minReadySeconds:
+                default: 30
+                description: |-
+                  MinReadySeconds is how long an updated Pod must stay ready, without a container restart, before a rolling update
+                  restarts the next working Pod. This keeps a change that fails after a while from reaching all members. Pods that
+                  do not work are replaced without this delay, and so are the Pods of an unfinished update that you revert.
+                format: int32
+                maximum: 3600
+                minimum: 0
+                type: integer
+                x-kubernetes-validations:
+                - rule: self == self
               networkPolicy:
                 description: NetworkPolicy configures which sources may connect to
                   the members.
@@ -8690,8 +8702,10 @@ spec:
                         type: string
                       whenScaled:
                         default: Delete
-                        description: WhenScaled applies to the volume of a member
-                          that was removed by scaling in.
+                        description: |-
+                          WhenScaled applies to the volume of a member that is removed by scaling in, or by a change of the StorageClass.
+                          With Retain, such a change waits until the PersistentVolumes have the reclaim policy Retain. Neither policy
+                          applies to a repair, which replaces a volume: a member replacement or an in-place restore.
                         enum:
                         - Retain
                         - Delete

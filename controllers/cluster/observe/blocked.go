@@ -365,8 +365,9 @@ func hasFailingSidecar(p *corev1.Pod) bool {
 	})
 }
 
-// sidecarSettleTime is how long a sidecar must run after a crash before its Pod counts as ready again.
-const sidecarSettleTime = 10 * time.Second
+// sidecarSettleTime is how long a sidecar must run after a crash before it no longer counts as failing. Without it,
+// the status would report a healthy cluster between two crashes.
+const sidecarSettleTime = api.DefaultMinReadySeconds * time.Second
 
 // recentSidecarCrash describes a container other than the member's that has crashed, and has not run for
 // sidecarSettleTime since. It returns "" if there is none.

@@ -113,15 +113,16 @@ func TestSidecarIsFailingOnlyAfterACrashOrAnError(t *testing.T) {
 	}
 }
 
-// Kubernetes may report a Pod as ready whenever its crashing sidecar runs for a moment. The operator counts the Pod as
-// ready only once the sidecar has kept running. The exit reason Unknown means a node reboot, which is not a crash.
-func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
+// Kubernetes may report a Pod as ready whenever its crashing sidecar runs for a moment. The operator counts the sidecar
+// as failing until it has kept running. The exit reason Unknown means a node reboot, which is not a crash.
+func TestSidecarIsFailingBetweenTwoCrashes(t *testing.T) {
 	for name, test := range map[string]struct {
 		exitReason string
 		runningFor time.Duration
-		wantReady  bool
+		wantSteady bool
 	}{
 		"just restarted":  {"Error", 0, false},
+		"crashes slowly":  {"Error", 15 * time.Second, false},
 		"running again":   {"Error", time.Hour, true},
 		"node has booted": {"Unknown", 0, true},
 	} {
@@ -141,11 +142,11 @@ func TestPodIsNotReadyBetweenTwoCrashesOfASidecar(t *testing.T) {
 
 		s := &Observation{Cluster: &api.RaftCluster{}}
 		got := s.pod(t.Context(), &pod)
-		if got.Ready != test.wantReady {
-			t.Errorf("%s: Ready = %t, want %t", name, got.Ready, test.wantReady)
+		if got.ReadyFor.Truncate(5*time.Second) != test.runningFor {
+			t.Errorf("%s: ReadyFor = %v, want %v", name, got.ReadyFor, test.runningFor)
 		}
-		if got.SidecarFailing == test.wantReady {
-			t.Errorf("%s: SidecarFailing = %t, want %t", name, got.SidecarFailing, !test.wantReady)
+		if got.SidecarFailing == test.wantSteady {
+			t.Errorf("%s: SidecarFailing = %t, want %t", name, got.SidecarFailing, !test.wantSteady)
 		}
 	}
 }

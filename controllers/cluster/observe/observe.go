@@ -143,12 +143,14 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 // desired converts the RaftCluster's spec into the planner's input.
 func desired(c *api.RaftCluster, image string) plan.Spec {
 	backup := ptr.Deref(c.Spec.Backup, api.BackupSpec{})
+	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
 	return plan.Spec{
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
 		ArchiveInterval:      backup.Archive.Interval.Or(0),
 		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,
+		MinReady:             time.Duration(minReadySeconds) * time.Second,
 		ProgressDeadline:     c.Spec.ProgressDeadline.Or(0),
 		UID:                  string(c.UID),
 		Name:                 c.Name,
@@ -313,15 +315,13 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	if !seen.Ready && !seen.Terminating {
 		seen.NotReadyReason = notReadyReason(p)
 		seen.SidecarFailing = hasFailingSidecar(p)
-		seen.UnreadySince = unreadySince(p)
+		seen.UnreadySince = readinessChangedAt(p)
 		seen.FailingFor = failingFor(p, now)
 	}
-	// A sidecar without a readiness probe makes its Pod ready for an instant between two crashes. That must not let a
-	// rolling update continue.
-	if why := recentSidecarCrash(p, now); why != "" && seen.Ready && !seen.Terminating {
-		seen.Ready = false
-		seen.NotReadyReason = why
-		seen.SidecarFailing = true
+	if seen.Ready && !seen.Terminating {
+		seen.ReadyFor = readyFor(p, now)
+		seen.NotReadyReason = recentSidecarCrash(p, now)
+		seen.SidecarFailing = seen.NotReadyReason != ""
 	}
 
 	if running := containerState(p, api.MemberContainer).Running; running != nil {
@@ -375,9 +375,21 @@ func hasCrashed(c corev1.ContainerStatus) bool {
 	return last != nil && last.Reason != "Unknown"
 }
 
-// unreadySince returns when the unready Pod p stopped being ready. For a Pod that has never been ready, that is when it
-// was started or, if it has no node yet, when it was created.
-func unreadySince(p *corev1.Pod) time.Time {
+// readyFor returns how long the ready Pod p has been ready without a container restart. The kubelet may restart a
+// container so quickly that the Ready condition does not change. The result is 0 if the node's clock is ahead.
+func readyFor(p *corev1.Pod, now time.Time) time.Duration {
+	shortest := now.Sub(readinessChangedAt(p))
+	for _, c := range containerStatuses(p) {
+		if running := c.State.Running; running != nil {
+			shortest = min(shortest, now.Sub(running.StartedAt.Time))
+		}
+	}
+	return max(shortest, 0)
+}
+
+// readinessChangedAt returns when Pod p became ready or stopped being ready. For a Pod that has never been ready, that
+// is when it was started or, if it has no node yet, when it was created.
+func readinessChangedAt(p *corev1.Pod) time.Time {
 	for _, c := range p.Status.Conditions {
 		if c.Type == corev1.PodReady {
 			return c.LastTransitionTime.Time
@@ -394,7 +406,7 @@ func hasBeenReady(p *corev1.Pod) bool {
 	}
 
 	const precision = time.Second // both times are truncated to whole seconds
-	return p.Status.StartTime != nil && unreadySince(p).Sub(p.Status.StartTime.Time) > precision
+	return p.Status.StartTime != nil && readinessChangedAt(p).Sub(p.Status.StartTime.Time) > precision
 }
 
 // failingFor returns how long the member's container in the unready Pod p has not run, or 0 if the Pod's status shows
@@ -405,7 +417,7 @@ func failingFor(p *corev1.Pod, now time.Time) time.Duration {
 	}
 
 	// A member without a quorum is not ready either, so it may have been running for long after that.
-	since := unreadySince(p)
+	since := readinessChangedAt(p)
 	for _, c := range p.Status.ContainerStatuses {
 		end := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
 		if c.Name == api.MemberContainer && end != nil && end.FinishedAt.After(since) {

@@ -49,7 +49,7 @@ func (o Observation) hasCanary() bool {
 // vouchesForTemplate reports whether canary shows that its template works well enough to give it to the Pod dead.
 func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
 	switch {
-	case canary.Ready:
+	case canary.isSteady():
 		return true
 	case canary.Report == nil || canary.SidecarFailing:
 		return false
@@ -61,6 +61,20 @@ func (o Observation) vouchesForTemplate(canary, dead Pod) bool {
 	// dead member was already down when the canary was created, and the old template runs no other member.
 	runsOldTemplate := func(p Pod) bool { return p.Revision == dead.Revision && p.Report != nil }
 	return !canary.CreatedAt.Before(dead.UnreadySince) && !slices.ContainsFunc(o.Pods, runsOldTemplate)
+}
+
+// unprovenPod returns an updated Pod that must stay ready for longer before the rolling update may replace next, or
+// false if there is none. A template can fail some time after its start, and would otherwise have reached all Pods by
+// then. The delay protects only what works:
+//
+//   - If next does not serve clients, nothing is lost by replacing it, and the update may be its repair.
+//   - If a Pod with the wanted template is older than next, that template ran first, and the user is rolling back.
+func (o Observation) unprovenPod(want Spec, next Pod) (Pod, bool) {
+	ranFirst := func(p Pod) bool { return !o.outdated(p) && p.CreatedAt.Before(next.CreatedAt) }
+	if !o.isServingVoter(next.Name) || slices.ContainsFunc(o.Pods, ranFirst) {
+		return Pod{}, false
+	}
+	return find(o.Pods, func(p Pod) bool { return !o.outdated(p) && p.ReadyFor < want.MinReady })
 }
 
 // deleteNeverReadyPods is the rule that deletes outdated Pods whose members run but have never been ready, if the

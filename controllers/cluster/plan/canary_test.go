@@ -6,7 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // The rule deleteDeadPods replaces a Pod that has an outdated template and no running member. However, a Pod whose
@@ -207,4 +211,98 @@ func crash(p *Pod, at time.Time) {
 func startWithoutQuorum(p *Pod) {
 	p.Running = true
 	p.Report = &admin.Status{Name: p.Name, State: admin.StateJoined}
+}
+
+// newWorldWithMinReady returns a running cluster with the default spec.minReadySeconds, whose template has just changed
+// from r1 to r2. It also returns a function that counts the Pods with a revision.
+func newWorldWithMinReady() (w *world, count func(revision string) int) {
+	w = newStartedWorld(1)
+	w.want.MinReady = api.DefaultMinReadySeconds * time.Second
+	w.template("r2", false)
+
+	return w, func(revision string) (n int) {
+		for _, p := range w.pods {
+			if p != nil && p.revision == revision {
+				n++
+			}
+		}
+		return n
+	}
+}
+
+// A sidecar fails 15 s after the first Pod has got it. It must reach no other Pod, and reverting it must not wait.
+func TestSidecarThatFailsLateReachesOnePod(t *testing.T) {
+	w, count := newWorldWithMinReady()
+	w.runUntil(maxIterations, func() bool { return count("r2") == 1 })
+	w.runFor(15)
+	w.unreadyRevision = "r2"
+	w.runFor(100)
+	if got := count("r2"); got != 1 {
+		t.Fatalf("%d Pods have the failing sidecar, want 1", got)
+	}
+
+	w.template("r1", false)
+	if !w.runUntil(10, func() bool { return count("r1") == 3 }) {
+		t.Error("the failed Pod was not rolled back within 10 s")
+	}
+	w.requireDone(t)
+}
+
+// A working template reaches all Pods, with a delay between each two of them that does not count as a lack of progress.
+func TestUpdateWaitsBetweenWorkingPods(t *testing.T) {
+	w, count := newWorldWithMinReady()
+	w.want.ProgressDeadline = w.want.MinReady
+	began := w.now
+	for count("r2") < 3 && w.now.Sub(began) < 3*w.want.MinReady {
+		w.tick()
+		if step := w.reconcile(); step.Stalled != "" {
+			t.Fatalf("step = %s, want it not to be stalled", step)
+		}
+	}
+
+	if took := w.now.Sub(began); took < 2*w.want.MinReady || took >= 3*w.want.MinReady {
+		t.Errorf("the update took %v, want two delays of %v", took, w.want.MinReady)
+	}
+	w.requireDone(t)
+}
+
+func TestRepairsAndRollbacksDoNotWaitForMinReady(t *testing.T) {
+	for name, x := range map[string]struct {
+		updated  int // the number of Pods that get r2 before the change
+		change   func(w *world)
+		revision string // the revision that all Pods must then get without a delay
+	}{
+		"an unfinished update is reverted": {2, func(w *world) { w.template("r1", false) }, "r1"},
+		"the old Pods are not ready":       {1, func(w *world) { w.unreadyRevision = "r1" }, "r2"},
+		"a failure in all Pods is reverted": {3, func(w *world) {
+			w.unreadyRevision = "r2"
+			w.template("r1", false)
+		}, "r1"},
+	} {
+		w, count := newWorldWithMinReady()
+		w.runUntil(maxIterations, func() bool { return count("r2") == x.updated })
+		x.change(w)
+		if !w.runUntil(api.DefaultMinReadySeconds-1, func() bool { return count(x.revision) == 3 }) {
+			t.Errorf("%s: %d Pods have %s, want 3", name, count(x.revision), x.revision)
+		}
+		w.requireDone(t)
+	}
+}
+
+// Between two crashes of a sidecar, its Pod is ready and gets clients, but the cluster is not healthy.
+func TestSidecarBetweenTwoCrashesDegradesTheCluster(t *testing.T) {
+	w := newStartedWorld(1)
+	at := w.observe()
+	for i := range at.seen.Pods {
+		at.seen.Pods[i].SidecarFailing = true
+		at.seen.Pods[i].NotReadyReason = "container proxy has just been restarted"
+	}
+
+	status := checkDegraded(t, at, w, metav1.ConditionTrue)
+	if !meta.IsStatusConditionTrue(status.Conditions, api.ConditionAvailable) {
+		t.Error("Available is not True, although the Service has endpoints")
+	}
+	if meta.IsStatusConditionTrue(status.Conditions, api.ConditionReady) {
+		t.Error("Ready is True, although the sidecars are failing")
+	}
 }

@@ -181,7 +181,7 @@ func (o Observation) allMembersHealthy() bool {
 	}
 
 	return !slices.ContainsFunc(o.Pods, func(p Pod) bool {
-		serves := o.isMember(p) && p.Ready && p.Report.Ready && !p.Terminating
+		serves := o.isMember(p) && p.isSteady() && p.Report.Ready && !p.Terminating
 		return !serves || !o.isHealthy(leader, p.Report.MemberID)
 	})
 }

@@ -268,6 +268,9 @@ func checkDeadline(s *situation) finding {
 	}
 
 	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
+	if op == api.OperationRollingUpdate {
+		limit += s.want.MinReady // that delay is not a lack of progress
+	}
 	last := s.seen.Persisted.Operation
 	continues := op != "" && last != nil && last.Type == op
 	if !continues || s.step.Stalled != "" || s.now.Sub(last.LastProgressTime.Time) <= limit {

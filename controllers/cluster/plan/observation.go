@@ -51,6 +51,8 @@ type Spec struct {
 	FinalizeAfter time.Duration
 	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.
 	FinalizeUpgrade string
+	// MinReady is how long an updated Pod must have been ready before the next working Pod is updated.
+	MinReady time.Duration
 	// ProgressDeadline is how long an operation may make no progress. Zero means DefaultDeadline.
 	ProgressDeadline time.Duration
 	// TemplateProblem explains why a template in the spec cannot be read. It is empty if all can be read.
@@ -253,11 +255,14 @@ type Pod struct {
 	Image, Version string
 	// TLSAnnotation is the value of the annotation api.AnnotationTLSDigest.
 	TLSAnnotation string
-	// Ready is the Pod's Ready condition, except that it is false between two crashes of a sidecar.
+	// Ready is the Pod's Ready condition.
 	Ready bool
-	// NotReadyReason describes the sidecar, init container or readiness gate that keeps the Pod from being ready.
+	// ReadyFor is how long the Pod has been ready without a container restart, or 0 if it is not ready.
+	ReadyFor time.Duration
+	// NotReadyReason describes the sidecar, init container or readiness gate that keeps the Pod from being steady.
 	NotReadyReason string
-	// SidecarFailing is true if a container other than the member's has crashed or cannot be started.
+	// SidecarFailing is true if a container other than the member's has crashed or cannot be started. The Pod may
+	// be ready nevertheless, because a sidecar runs for a while between two crashes.
 	SidecarFailing bool
 	// Running is true if the member's container is running, whether or not the member responds.
 	Running bool
@@ -445,6 +450,9 @@ func (o Observation) observedMembers() admin.Observation {
 	}
 	return admin.Observation{ClusterID: o.Persisted.ClusterID, Members: members, Complete: true}
 }
+
+// isSteady reports whether the Pod is ready, and not only between two crashes of a sidecar.
+func (p Pod) isSteady() bool { return p.Ready && !p.SidecarFailing }
 
 // probe summarizes what Kubernetes reports about the Pod's member.
 func (p Pod) probe() admin.Probe {

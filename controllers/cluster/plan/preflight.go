@@ -166,7 +166,7 @@ func checkOldPods(want Spec, seen Observation) string {
 
 // checkTemplate reports that no member has become ready with the template that all new Pods would get.
 func checkTemplate(want Spec, seen Observation) string {
-	proves := func(p Pod) bool { return p.Ready && !seen.outdated(p) }
+	proves := func(p Pod) bool { return p.isSteady() && !seen.outdated(p) }
 	if !slices.ContainsFunc(seen.Pods, seen.outdated) || slices.ContainsFunc(seen.Pods, proves) {
 		return ""
 	}

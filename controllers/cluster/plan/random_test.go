@@ -48,6 +48,11 @@ func newRandomWorld(seed uint64, into *tally, verbose bool) *world {
 		w.want.MaxStorage = resource.MustParse("4Gi")
 	}
 
+	// The seed decides this without a random draw, which would change all worlds that TestEarlierFailures repeats.
+	if seed%4 == 3 {
+		w.want.MinReady = 3 * time.Second
+	}
+
 	w.delays = true
 	w.verbose = verbose
 	w.tally = into

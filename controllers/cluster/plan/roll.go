@@ -20,12 +20,12 @@ import (
 //
 //	db-0      db-1      db-2      step
 //	healthy   healthy   healthy   replace db-2; if it leads, transfer leadership first
-//	healthy   starting  healthy   wait for db-1
+//	healthy   starting  healthy   wait for db-1, and then for spec.minReadySeconds (see unprovenPod)
 //	healthy   impaired  healthy   wait for db-1
 //	healthy   impaired  impaired  replace db-2 if db-0 and db-1 still replicate: the update may be the fix
 //
 // healthObstacle decides the last two cases.
-func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
+func rollingUpdate(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	next, ok := nextToUpdate(seen, leader)
 	if !ok {
 		return Step{}, false
@@ -62,6 +62,10 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	if len(seen.Pods) < int(seen.StatefulSet.Replicas) || next.Terminating {
 		return s.wait("waiting for all Pods to run")
 	}
+	if p, found := seen.unprovenPod(want, next); found {
+		return s.wait("waiting until %s has been ready for %s (spec.minReadySeconds) before %s is updated",
+			p.Name, want.MinReady, next.Name)
+	}
 
 	if next.Name == leader.Name && len(voters) > 1 {
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
@@ -79,7 +83,8 @@ func (o Observation) delaysUpdate(p, leader Pod) bool {
 		// updated member has never been ready and does not replicate, the new template may be the cause.
 		return !o.outdated(p) && !p.HasBeenReady && !keepsUp(leader, p.Report.MemberID)
 	}
-	serves := !p.Terminating && (p.Ready || o.isHeldBack(p)) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
+	isReady := p.isSteady() || o.isHeldBack(p)
+	serves := !p.Terminating && isReady && p.Report != nil && keepsUp(leader, p.Report.MemberID)
 	return !serves
 }
 
@@ -105,9 +110,9 @@ func (o Observation) isHeldBack(p Pod) bool {
 	return o.outdated(p) && p.isOnlyMemberReady()
 }
 
-// isOnlyMemberReady reports whether the member is ready, but its Pod is not.
+// isOnlyMemberReady reports whether the member is ready, but its Pod is not, or only between two crashes.
 func (p Pod) isOnlyMemberReady() bool {
-	return !p.Ready && p.Report != nil && p.Report.Ready
+	return !p.isSteady() && p.Report != nil && p.Report.Ready
 }
 
 // evictBeforeDataLoss is the rule that evicts the Pod of a desired member whose claim is being deleted, provided that
@@ -172,7 +177,7 @@ func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
 	outdated := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool { return !seen.outdated(p) })
 	anyImpaired := slices.ContainsFunc(outdated, Pod.isImpaired)
 	for _, p := range slices.Backward(outdated) {
-		canWait := p.Ready || (anyImpaired && seen.isHeldBack(p))
+		canWait := p.isSteady() || (anyImpaired && seen.isHeldBack(p))
 		if !canWait || p.Terminating {
 			return p, true
 		}
@@ -209,6 +214,8 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 			return s.wait("the leader %s gets no replies from %s", leader.Name, p.Name)
 		case !keepsUp(leader, p.Report.MemberID):
 			return s.wait("%s has not caught up with the leader", p.Name)
+		case p.Ready && p.SidecarFailing:
+			return s.wait("a sidecar of %s is failing: %s", p.Name, p.NotReadyReason)
 		case !p.Ready || !p.Report.Ready:
 			return s.wait("%s does not serve clients yet%s", p.Name, withReason(p.NotReadyReason))
 		case seen.claimDeletion(p.Name) != "":

@@ -101,7 +101,7 @@ func (s Step) starts(seen Observation, name string) bool {
 func (o Observation) isServingVoter(name string) bool {
 	leader, hasLeader := o.Leader()
 	p, _ := o.pod(name)
-	if !hasLeader || !o.isMember(p) || p.Terminating || !p.Ready || !p.Report.Ready {
+	if !hasLeader || !o.isMember(p) || p.Terminating || !p.isSteady() || !p.Report.Ready {
 		return false
 	}
 	return slices.Contains(leader.membership().Voters(), p.Report.MemberID) && o.isHealthy(leader, p.Report.MemberID)

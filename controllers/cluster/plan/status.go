@@ -492,7 +492,7 @@ func describeFailures(seen Observation, leader Pod, voters []string) (reason, wh
 			failures = append(failures, describeUnhealthy(p))
 		}
 		if p.isKeptOutOfService() && slices.Contains(voters, p.Report.MemberID) {
-			failures = append(failures, fmt.Sprintf("Pod %s is not ready: %s", p.Name, p.NotReadyReason))
+			failures = append(failures, fmt.Sprintf("Pod %s is not healthy: %s", p.Name, p.NotReadyReason))
 		}
 	}
 

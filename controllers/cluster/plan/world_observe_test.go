@@ -145,6 +145,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		Running:     p.running,
 		Unscheduled: p.unscheduled,
 		Ready:       w.ready(n),
+		ReadyFor:    w.readyFor(n),
 		CrashedAt:   p.crashedAt,
 		CreatedAt:   p.createdAt,
 	}

@@ -165,6 +165,8 @@ type podState struct {
 	// createdAt is when the Pod was created. lastReadyAt and lastRunningAt are the last iterations in which it was
 	// ready and running, or createdAt if it never was.
 	createdAt, lastReadyAt, lastRunningAt time.Time
+	// lastUnreadyAt is the last iteration in which the Pod was not ready.
+	lastUnreadyAt time.Time
 }
 
 // claimState is a simulated claim, together with its disk, the member whose data is on the disk, and the disk's node.
@@ -326,7 +328,13 @@ func (w *world) tick() {
 // recordPodTimes updates the times that the kubelet keeps in the status of each Pod.
 func (w *world) recordPodTimes() {
 	for n, p := range w.pods {
-		if p == nil || !p.running {
+		if p == nil {
+			continue
+		}
+		if !w.ready(n) {
+			p.lastUnreadyAt = w.now
+		}
+		if !p.running {
 			continue
 		}
 		p.lastRunningAt = w.now
@@ -334,6 +342,15 @@ func (w *world) recordPodTimes() {
 			p.lastReadyAt = w.now
 		}
 	}
+}
+
+// readyFor returns how long Pod n has been ready, or 0 if it is not ready.
+func (w *world) readyFor(n int) time.Duration {
+	if !w.ready(n) {
+		return 0
+	}
+	p := w.pods[n]
+	return min(w.now.Sub(p.createdAt), w.now.Sub(p.lastUnreadyAt))
 }
 
 // runGarbageCollector deletes the objects of a deleted RaftCluster. There are two scenarios. In the first, the user has

@@ -84,6 +84,7 @@ func (s *suite) scenarios() []scenario {
 		{"sizes: one to three to five and back to one under load", s.sizes, false},
 		{"bad image: the cluster recovers once the image is reverted", s.badImage, false},
 		{"bad image and crashes: the other members restart with the working image", s.badImageAndCrashes, false},
+		{"bad sidecar: one that fails after 15 s reaches only one Pod, and is reverted", s.badSidecar, false},
 		{"paused: nothing is changed", s.paused, false},
 		{"created again, volumes kept: it is the same cluster", s.recreatedWithVolumes, false},
 		{"created again, volumes deleted: it is a new cluster", s.recreatedEmpty, false},

@@ -47,6 +47,7 @@ func (s *suite) install(t *testing.T) {
 	s.kubectl(t, "wait", "--for=condition=Available", "raftcluster/"+name, "--timeout=30s")
 	c.oneCluster(t, 3, live.Status.ClusterID)
 
+	c.rollWithoutPauses(t)
 	if out := c.runDocs(t, docWrite); !strings.Contains(out, "\nOK\n") {
 		t.Errorf("the Pod has not written its key:\n%s", out)
 	}

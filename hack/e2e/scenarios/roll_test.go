@@ -80,6 +80,38 @@ func (s *suite) rollWithMountError(t *testing.T) {
 	checkLooksRoutine(t, s.seen.Of(c.namespace, c.name, from))
 }
 
+// lateFailingSidecar adds a sidecar with the given image, which is ready until the kubelet kills it after 15 s.
+const lateFailingSidecar = `{podTemplate: {spec: {containers: [{name: proxy, image: %q, imagePullPolicy: Never,
+  securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}},
+  livenessProbe: {tcpSocket: {port: 9}, initialDelaySeconds: 15, periodSeconds: 1, failureThreshold: 1,
+    terminationGracePeriodSeconds: 1}}]}}}`
+
+// badSidecar rolls out a sidecar that fails late. The default of spec.minReadySeconds keeps it from the other Pods.
+func (s *suite) badSidecar(t *testing.T) {
+	s.client(t)
+	image := s.kubectl(t, "get", "pod", "-n", elsewhere, "client", "-o", "jsonpath={.spec.containers[0].image}")
+	c := s.newClusterWithDefaults(t, "bad-sidecar", "guarded", "{replicas: 3}")
+	c.awaitReady(t, 3)
+	before := c.uids(t)
+
+	c.patchSpec(t, fmt.Sprintf(lateFailingSidecar, image))
+	c.awaitCondition(t, api.ConditionDegraded, api.ReasonMemberUnhealthy, "container proxy")
+	c.patchSpec(t, "{podTemplate: null}")
+	c.awaitReady(t, 3)
+
+	kept := slices.DeleteFunc(c.uids(t), func(uid string) bool { return !slices.Contains(before, uid) })
+	if len(kept) != 2 {
+		t.Errorf("%d Pods were never restarted, want 2", len(kept))
+	}
+}
+
+// rollWithoutPauses saves a minute in every later rolling update of a running cluster with three members.
+func (c cluster) rollWithoutPauses(t *testing.T) {
+	t.Helper()
+	c.patch(t, `{"spec":{"minReadySeconds":0}}`)
+	c.awaitReady(t, 3)
+}
+
 // rollPods changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
 func (c cluster) rollPods(t *testing.T, mark string) {
 	t.Helper()

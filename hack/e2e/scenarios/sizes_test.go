@@ -3,10 +3,12 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/lib/history"
 )
 
@@ -22,8 +24,20 @@ metadata: {name: %[2]s, namespace: %[1]s}
 spec: %[3]s
 `
 
-// newCluster creates a cluster in a new namespace, which is deleted when the scenario ends.
+// newCluster is like newClusterWithDefaults, but its rolling updates do not pause between Pods, to save time. spec must
+// be in braces.
 func (s *suite) newCluster(t *testing.T, namespace, name, spec string) cluster {
+	t.Helper()
+	// The upgrade scenarios install the CRD of an earlier release, which may not have the field.
+	const field = "jsonpath={.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties.minReadySeconds.type}"
+	if s.kubectl(t, "get", "crd", "raftclusters."+api.Group, "-o", field) != "" {
+		spec = strings.Replace(spec, "{", "{minReadySeconds: 0, ", 1)
+	}
+	return s.newClusterWithDefaults(t, namespace, name, spec)
+}
+
+// newClusterWithDefaults creates a cluster in a new namespace, which is deleted when the scenario ends.
+func (s *suite) newClusterWithDefaults(t *testing.T, namespace, name, spec string) cluster {
 	t.Helper()
 	s.deleteAfterwards(t, namespace)
 	s.apply(t, fmt.Sprintf(fresh, namespace, name, spec))

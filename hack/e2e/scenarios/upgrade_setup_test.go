@@ -69,6 +69,7 @@ func (s *suite) reinstallSample(t *testing.T) {
 	s.upgrade(t)
 	s.operators(t, 1, s.image)
 	s.demo().runDocs(t, docCreate)
+	s.demo().rollWithoutPauses(t)
 }
 
 // upgradeAsDocumented upgrades the operator to the current build with the command of docs/guides/upgrade.md.
