@@ -26,9 +26,12 @@ type Archive struct {
 	// ReplayBytes is the uncompressed size of the changes that a restore of Revision would replay on top of its base
 	// backup. It is nil if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`
-	// Schedule is the schedule that created the oldest scheduled backup. The leader prunes the archive itself only if
-	// there is no scheduled backup.
+	// Schedule is the schedule that created the oldest scheduled backup. Without a scheduled backup, the leader
+	// prunes the archive itself.
 	Schedule string `json:"schedule,omitempty"`
+	// SchedulesHaveLimits is set if the newest backup of every schedule records a retention limit. The leader then also
+	// prunes the archive after a schedule has stopped.
+	SchedulesHaveLimits bool `json:"schedulesHaveLimits,omitempty"`
 	// PruneProblem explains why the leader's last attempt to prune the archive failed. Uploads and restores are not
 	// affected.
 	PruneProblem string `json:"pruneProblem,omitempty"`
@@ -200,4 +203,6 @@ type JobResult struct {
 	// Pruned lists the names of the first few deleted backups. Pruning summarizes what was deleted, or why nothing was.
 	Pruned  []string `json:"pruned,omitempty"`
 	Pruning string   `json:"pruning,omitempty"`
+	// PruningFailed is set if the backup is complete, but Pruning describes a problem. The exit code is then 2.
+	PruningFailed bool `json:"pruningFailed,omitempty"`
 }

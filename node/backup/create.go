@@ -25,6 +25,8 @@ type Request struct {
 	Source Source
 	// Name, RequestID, Schedule and Program are copied to the manifest.
 	Name, RequestID, Schedule, Program string
+	// Keep is the retention policy of Schedule. Create only records it in the manifest, and does not prune.
+	Keep catalog.Keep
 	// Salvage is also copied to the manifest. It must be set if the source was salvaged from a damaged member.
 	Salvage *format.Salvage
 	// VerifyIn is a directory for a test restore, which runs before the manifest is written. "" skips the test restore.
@@ -86,6 +88,9 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 		return Created{}, err
 	}
 
+	if m.Version >= format.KeepSince {
+		m.Keep = format.Keep(req.Keep)
+	}
 	m, err = r.publish(ctx, m)
 	return Created{Manifest: m, Diverged: diverged}, err
 }

@@ -13,7 +13,7 @@
 // newest state needs once.
 //
 // The leader takes a backup whenever its deltas do not connect to an intact backup. It also takes a backup when the
-// deltas have outgrown the newest backup, which bounds the restore time. Unless the cluster has scheduled backups, the
+// deltas have outgrown the newest backup, which bounds the restore time. Unless a backup schedule does so, the
 // leader deletes the old part of the archive. Policy defines the thresholds.
 //
 // Client writes never wait for the archive. If the location fails or cannot keep up, the status and the log report the
@@ -124,6 +124,8 @@ type archiveState struct {
 	// untilRecorded is Archive.Until, the time of the newest archived mark, on the monotonic clock. It is zero unless
 	// this process recorded that mark.
 	untilRecorded time.Time
+	// leaderPrunes is the result of catalog.Catalog.LeaderPrunes for the last listing.
+	leaderPrunes bool
 }
 
 // New returns an Archiver for the member, or nil if the archive is disabled.

@@ -151,6 +151,8 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	}
 
 	u.status.Schedule = c.Schedule()
+	u.status.SchedulesHaveLimits = c.SchedulesHaveLimits()
+	u.status.leaderPrunes = c.LeaderPrunes()
 	u.switchTo(placement, next)
 	u.verification.start(ctx, u.repository, placement.Branch)
 	return nil
@@ -210,7 +212,7 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	// the uploader to take a backup itself (wantsBackup).
 	if !u.base.missing {
 		u.base.replay = b.Replay()
-		u.base.neededToPrune = u.status.Schedule == "" && u.cfg.Policy.needsBackupToPrune(b, u.member.Clock())
+		u.base.neededToPrune = u.status.leaderPrunes && u.cfg.Policy.needsBackupToPrune(b, u.member.Clock())
 	}
 	if !u.wantsBackup() {
 		u.base.forgetAttempts()

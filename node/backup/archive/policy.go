@@ -7,7 +7,6 @@ import (
 
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/wait"
 )
 
@@ -21,7 +20,7 @@ type Policy struct {
 	// A backup is also due when more than MaxReplayDeltas deltas follow the newest backup. This bounds the number of
 	// requests in a restore, and the memory for a listing.
 	MaxReplayDeltas int
-	// KeepFor is how long a state remains restorable if the cluster has no scheduled backups.
+	// KeepFor is how long a state remains restorable at least, if the leader prunes the archive.
 	KeepFor       time.Duration
 	PruneInterval time.Duration
 }
@@ -99,10 +98,16 @@ func (a *Archiver) pruneRegularly(ctx context.Context) {
 	}
 }
 
+// mustPrune reports whether the member is the leader, and no schedule prunes the archive instead.
+func (a *Archiver) mustPrune() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.report.leaderPrunes && a.mu.term == a.member.LeaderTerm()
+}
+
+// pruneIfLeader returns an error if pruning fails, or if it finds a damaged backup.
 func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) error {
-	// The status is nil unless this member is the leader. If the cluster has scheduled backups, their schedule prunes
-	// the archive instead.
-	if status := a.Status(); status == nil || status.Schedule != "" {
+	if !a.mustPrune() {
 		return nil
 	}
 	repository, err := a.openRepository()
@@ -117,13 +122,12 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 		*verdicts = pruneVerdicts{}
 	}
 
-	if len(pruned.Damaged) > 0 {
-		logging.Warn(a.member.Log, "backups are damaged, keeping older ones: check the backup storage",
-			"backup", pruned.Damaged[0], "backups", len(pruned.Damaged))
-	}
 	if len(pruned.Backups)+pruned.Deltas > 0 {
 		a.member.Log.Info("deleted the old part of the archive",
 			"backups", len(pruned.Backups), "deltas", pruned.Deltas)
+	}
+	if err == nil && pruned.HasProblems() {
+		return errors.New(pruned.Describe(repository, nil))
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // These tests use soloMember from archive_test.go, which runs an Archiver without Raft on a simulated clock. A nonzero
@@ -343,6 +345,88 @@ func TestLeaderPrunes(t *testing.T) {
 
 		// The oldest state within the retention period must still be restorable.
 		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
+	})
+}
+
+// Once a schedule with a limit has stopped, the leader takes the backups that it needs in order to prune, and prunes.
+func TestLeaderTakesOverFromAStoppedSchedule(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		policy := smallPolicy()
+		policy.KeepFor = 2 * time.Minute
+		m := startLeader(t, nodetest.NewRepository(t), policy)
+		request := backup.Request{
+			Name:     "before-upgrade",
+			Schedule: "daily",
+			Keep:     catalog.Keep{MaxAge: time.Minute},
+			Source:   backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier},
+		}
+		if keep := m.repository.MustCreate(request).Keep; keep != (format.Keep{}) {
+			t.Errorf("with the first cluster version, Keep = %+v, want it to be omitted", keep)
+		}
+		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, request.Name))
+
+		m.apply(command.Command{Version: version.Highest, Versions: &command.VersionChange{
+			Members: []command.MemberVersions{{Member: 1, Supported: version.Supported()}},
+			Raise:   true,
+		}})
+		request.Name = "scheduled"
+		scheduled := m.repository.MustCreate(request)
+
+		// archiveStart writes for several retention periods, and returns the revision at which the archive then starts.
+		// Files have real times, so it makes the existing files older in step with the simulated clock.
+		archiveStart := func() int64 {
+			for range 8 {
+				m.put("v", "k")
+				advance(time.Minute)
+				for _, file := range m.repository.Files("backups") {
+					makeOlder(t, file, time.Minute)
+				}
+			}
+			return m.branch().Deltas[0].Start.Revision
+		}
+		if got := archiveStart(); got != 1 {
+			t.Errorf("while the schedule may still run, the archive starts at revision %d, want 1", got)
+		}
+		if !m.archiver.Status().SchedulesHaveLimits {
+			t.Error("SchedulesHaveLimits = false, want true")
+		}
+
+		makeOlder(t, filepath.Join(m.repository.Dir, format.ManifestPath(clusterID, scheduled.Name)), 100*24*time.Hour)
+		if got := archiveStart(); got == 1 {
+			t.Error("after the schedule has stopped, the first delta still exists, want it to be pruned")
+		}
+		nodetest.Expect(t, nil)(m.repository.ReadManifest(t.Context(), clusterID, scheduled.Name))
+		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
+	})
+}
+
+func makeOlder(t *testing.T, file string, by time.Duration) {
+	info, err := os.Stat(file)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Chtimes(file, time.Time{}, info.ModTime().Add(-by)))
+}
+
+// A damaged backup is a pruning problem until it is deleted.
+func TestLeaderReportsADamagedBackup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startLeader(t, nodetest.NewRepository(t), smallPolicy())
+		m.backUp("manual", "")
+		manual, err := m.repository.ReadManifest(t.Context(), clusterID, "manual")
+		nodetest.NoError(t, err)
+
+		nodetest.NoError(t, m.repository.Store.Delete(t.Context(), manual.DataPath()))
+		advance(smallPolicy().PruneInterval)
+		if got, want := m.archiver.Status().PruneProblem, "damaged, such as manual"; !strings.Contains(got, want) {
+			t.Errorf("PruneProblem = %q, want it to contain %q", got, want)
+		}
+
+		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, "manual"))
+		advance(smallPolicy().PruneInterval)
+		if got := m.archiver.Status().PruneProblem; got != "" {
+			t.Errorf("after the deletion: PruneProblem = %q, want none", got)
+		}
 	})
 }
 

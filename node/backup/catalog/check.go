@@ -148,11 +148,7 @@ func (b *Branch) missingDeltas() []string {
 	for _, d := range b.Deltas {
 		listed[d.ID()] = true
 	}
-	// Pruning deletes the start of the archive, up to the oldest backup that belongs to a schedule.
-	prunedUpTo := int64(0)
-	if i := slices.IndexFunc(b.Backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
-		prunedUpTo = b.Backups[i].Revision
-	}
+	prunedUpTo := b.prunedUpTo()
 
 	var missing []string
 	for _, d := range b.OwnDeltas() {

@@ -57,6 +57,7 @@ type fixture struct {
 	predecessors []string
 	replaces     map[string]format.End
 	salvage      *format.Salvage
+	keep         format.Keep
 	// divergedAt is the revision after which this history writes different values than the first branch. 0 means that
 	// it never diverges.
 	divergedAt int64
@@ -200,6 +201,7 @@ func (f fixture) addBackup(name, schedule string, revision int64, age time.Durat
 		ClusterID:    f.cluster,
 		Name:         name,
 		Schedule:     schedule,
+		Keep:         f.keep,
 		Position:     format.PositionAt(kv.Revision(revision), f.historySum(revision)),
 		AuthVersion:  auth.New().Version(),
 		Started:      format.Second(revision),

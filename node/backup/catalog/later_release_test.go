@@ -63,7 +63,12 @@ func TestPruneSkipsAClusterWithALaterRelease(t *testing.T) {
 	next.now = f.now.Add(100 * day)
 	next.sameClocks = true
 	next.addBackup("x", "own", 100, day)
-	next.prune(next.addBackup("y", "own", 110, 0), 1)
+	pruned, err := next.Prune(t.Context(), next.addBackup("y", "own", 110, 0), Keep{Count: 1})
+	must(t, err)
+	if !pruned.HasProblems() {
+		t.Error("HasProblems = false, want true, because the old cluster cannot be pruned")
+	}
+	wantContains(t, pruned.Describe(next.Repository, nil), "kept the replaced cluster "+testCluster)
 	next.wantBackups("y")
 	next.wantRoutes(map[Point]string{{}: "y+0=110"})
 

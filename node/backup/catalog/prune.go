@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -58,8 +59,16 @@ type Pruned struct {
 	// Unreadable lists the backups that are kept because their manifests are currently inaccessible. The archives of
 	// their clusters are kept too.
 	Unreadable []string
-	// Damaged lists the backups whose snapshots failed verification.
+	// Damaged lists the backups whose manifests or snapshots were found to be damaged, or whose snapshots are missing.
 	Damaged []string
+	// SkippedClusters lists the replaced clusters that are not pruned, because they have objects in another format.
+	SkippedClusters []string
+}
+
+// HasProblems reports whether the user must act even though pruning has returned no error. Object Lock is no problem,
+// because the user has configured it, and it ends by itself.
+func (p Pruned) HasProblems() bool {
+	return len(p.Damaged)+len(p.Unreadable)+len(p.SkippedClusters) > 0
 }
 
 // Describe summarizes what was deleted and what was kept. r and err are the receiver and the error of the Prune call.
@@ -74,8 +83,12 @@ func (p Pruned) Describe(r Repository, err error) string {
 			"they may need: run `%s`, and make them readable or delete them", n, p.Unreadable[0], r.listCommand())
 	}
 	if n := len(p.Damaged); n > 0 {
-		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the backup storage",
-			n, p.Damaged[0])
+		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the backup storage, "+
+			"and remove them with `raftsman backup delete`", n, p.Damaged[0])
+	}
+	if len(p.SkippedClusters) > 0 {
+		text += fmt.Sprintf("; kept the replaced cluster %s, because this release cannot read some of its objects: "+
+			"run `%s`", p.SkippedClusters[0], r.listCommand())
 	}
 	if err != nil {
 		text += fmt.Sprintf("; the rest could not be deleted: %.500v", err)
@@ -106,10 +119,15 @@ func (p Pruned) Describe(r Repository, err error) string {
 // If the object store fails, Prune returns the error along with the deletions so far. If the store denies the deletion
 // of one object, Prune still deletes the other objects.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
+	if newest.Schedule == "" {
+		return Pruned{}, nil
+	}
+
 	// series holds newest's branch, followed by the branches that it has replaced. catalogs holds the listings of their
 	// clusters, starting with newest's cluster.
-	catalogs, series, err := r.findSeries(ctx, newest)
-	if err != nil || len(series) == 0 || newest.Schedule == "" {
+	p := pruner{Repository: r}
+	catalogs, series, err := r.findSeries(ctx, newest, &p.pruned)
+	if err != nil {
 		return Pruned{}, err
 	}
 	if err := catalogs[0].otherFormatError(); err != nil {
@@ -117,13 +135,13 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	}
 	// Open each snapshot briefly, and flag the unreadable ones as Suspect, so that they do not count as kept backups.
 	for _, c := range catalogs {
+		c.noteListedDamage()
 		if err := r.probeSnapshots(ctx, c); err != nil {
 			return Pruned{}, err
 		}
 	}
 
-	plan, err := r.planVerified(ctx, catalogs, series, newest, keep)
-	p := pruner{Repository: r, plan: plan}
+	p.plan, err = r.planVerified(ctx, catalogs, series, newest, keep)
 	for _, c := range catalogs {
 		p.pruned.Damaged = append(p.pruned.Damaged, c.damaged...)
 	}
@@ -131,9 +149,26 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 		return p.pruned, err
 	}
 
-	p.pruned.Locked = plan.locked
+	p.pruned.Locked = p.plan.locked
 	err = p.run(ctx, catalogs)
 	return p.pruned, cmp.Or(err, p.denied)
+}
+
+// noteListedDamage adds the backups to c.damaged whose damage is evident from the listing. Call it before any snapshot
+// is opened, because that also flags the snapshots in cold storage as Suspect, and those are not damaged.
+func (c *Catalog) noteListedDamage() {
+	for _, b := range c.Branches {
+		for _, m := range b.OwnBackups() {
+			if m.Suspect {
+				c.damaged = append(c.damaged, m.Name)
+			}
+		}
+	}
+	for _, u := range c.unreadable {
+		if !u.isStrayManifest() && errors.Is(u.err, format.ErrDamaged) {
+			c.damaged = append(c.damaged, u.name)
+		}
+	}
 }
 
 // planVerified returns a plan that relies only on verified backups. It returns an error if newest is unusable, or if

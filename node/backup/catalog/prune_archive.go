@@ -18,7 +18,7 @@ import (
 //
 // There are three kinds of backup: a scheduled backup comes from a backup schedule, a manual backup from a user, and an
 // automatic backup from the leader, which needs a base for the archive. This file prunes a cluster that has no
-// scheduled backups.
+// scheduled backups, or whose schedule has stopped (see prune_stopped.go).
 
 // Schedule returns the schedule of the cluster's oldest scheduled backup, or "" if there are no scheduled backups.
 func (c *Catalog) Schedule() string {
@@ -36,7 +36,7 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
 }
 
-// PruneArchive is the equivalent of Prune for a cluster without a backup schedule. It deletes the deltas and automatic
+// PruneArchive is the equivalent of Prune for a cluster without a running schedule. It deletes the deltas and automatic
 // backups (ArchiveBackups) of the newest branch that are not needed to restore any state within period. It uses a
 // period rather than a count, because a count would cover only minutes under heavy writes.
 //
@@ -49,9 +49,9 @@ func (b *Branch) ArchiveBackups() []format.Manifest {
 //
 // The backup of day 9 is kept as the base for restoring day 8. The deltas before it are deleted.
 //
-// A manual backup is never used as the start of the archive, because its owner may delete it. Nothing is deleted if the
-// cluster has a scheduled backup, because only the schedule knows its retention policy. Nothing is deleted either while
-// it is unclear which branch is the newest.
+// A manual backup is never used as the start of the archive, because its owner may delete it. Scheduled backups are
+// never deleted, and can extend the period. Nothing is deleted unless Catalog.LeaderPrunes, or while it is unclear
+// which branch is the newest.
 //
 // PruneArchive returns an error and deletes nothing if a manifest is inaccessible, or if an object is in another
 // format. If the object store fails, it returns the error along with the deletions so far.
@@ -62,7 +62,8 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 	}
 	// Normally exactly one branch has not been replaced by another branch.
 	newest := unreplaced(c.Branches)
-	if c.Schedule() != "" || len(newest) != 1 {
+	forSchedules, prunes := c.periodForSchedules()
+	if !prunes || len(newest) != 1 {
 		return Pruned{}, nil
 	}
 
@@ -74,7 +75,8 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 			"make it readable or delete it", names[0])
 	}
 
-	plan, err := r.planArchivePrune(ctx, c, newest[0], period)
+	c.noteListedDamage()
+	plan, err := r.planArchivePrune(ctx, c, newest[0], max(period, forSchedules))
 	if plan == nil {
 		return Pruned{Damaged: c.damaged}, err
 	}

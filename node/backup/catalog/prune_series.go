@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -30,8 +31,10 @@ import (
 
 // findSeries returns the series, and the catalogs (listings of one cluster each) in which it has looked for old
 // branches. newest is the backup that the schedule has just taken. The series begins with the branch of newest,
-// followed by the old branches, latest first. findSeries returns nothing if newest is not listed.
-func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
+// followed by the old branches, latest first. It records in pruned which replaced clusters it had to leave out.
+func (r Repository) findSeries(
+	ctx context.Context, newest format.Manifest, pruned *Pruned,
+) ([]*Catalog, []*Branch, error) {
 	own, err := r.RecentCatalog(ctx, newest.ClusterID)
 	if err != nil {
 		return nil, nil, err
@@ -41,7 +44,7 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
 	i := slices.IndexFunc(own.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.OwnBackups(), isNewest) })
 	if i < 0 {
-		return nil, nil, nil
+		return nil, nil, fmt.Errorf("backup %s is not listed: run `%s`", newest.Name, r.listCommand())
 	}
 	current := own.Branches[i]
 
@@ -58,7 +61,7 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 	catalogs := []*Catalog{own}
 	if len(previous) > 0 {
 		now := current.lastStored() // newest was just stored, so this is the present on the object store's clock
-		stopped, err := r.stoppedPredecessors(ctx, newest, now)
+		stopped, err := r.stoppedPredecessors(ctx, newest, now, pruned)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -86,7 +89,7 @@ func (r Repository) findSeries(ctx context.Context, newest format.Manifest) ([]*
 // stoppedPredecessors returns the catalogs of the clusters that newest's cluster has replaced, and that have stopped
 // taking backups by the time now. A cluster is left out in case of doubt, which protects it from pruning.
 func (r Repository) stoppedPredecessors(
-	ctx context.Context, newest format.Manifest, now time.Time,
+	ctx context.Context, newest format.Manifest, now time.Time, pruned *Pruned,
 ) ([]*Catalog, error) {
 	var stopped []*Catalog
 	for _, cluster := range replacedClusters(newest) {
@@ -103,6 +106,7 @@ func (r Repository) stoppedPredecessors(
 			continue // the cluster might still be running
 		}
 		if c.otherFormatError() != nil {
+			pruned.SkippedClusters = append(pruned.SkippedClusters, cluster)
 			continue // objects in another format might depend on the objects that pruning would delete
 		}
 		stopped = append(stopped, c)

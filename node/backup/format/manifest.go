@@ -51,6 +51,9 @@ type Manifest struct {
 	// Schedule is the name of the schedule that may prune the backup, or AnySchedule. A backup without a schedule is
 	// never pruned.
 	Schedule string `json:"schedule,omitempty"`
+	// Keep records the schedule's limits, which the leader applies to the archive if the schedule stops. It is only
+	// written from the cluster version KeepSince on.
+	Keep Keep `json:"keep,omitzero"`
 	// Member is the endpoint or data directory that the snapshot was read from. Program is the version of the program
 	// that uploaded the backup.
 	Member  string `json:"member"`
@@ -107,8 +110,17 @@ type Manifest struct {
 	Suspect bool `json:"-"`
 }
 
+// Keep holds the limits of a schedule's retention policy. A zero field means no limit.
+type Keep struct {
+	Count  int           `json:"count,omitempty"`
+	MaxAge time.Duration `json:"maxAgeNanoseconds,omitempty"`
+}
+
+// KeepSince is the first cluster version whose manifests have Manifest.Keep.
+const KeepSince version.Version = 0x00_03
+
 // AnySchedule is the Manifest.Schedule of the backups that the leader takes automatically as a base for the archive.
-// Any schedule may prune such a backup, but does not count it toward its limit. If the cluster has no schedule, the
+// Any schedule may prune such a backup, but does not count it toward its limit. If no schedule does so, the
 // leader prunes these backups.
 const AnySchedule = "*"
 
