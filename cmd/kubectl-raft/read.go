@@ -61,7 +61,8 @@ func (p plugin) newLogsCommand() *cobra.Command {
 		Use:   "logs [NAME]",
 		Short: "Print the member and operator logs in chronological order",
 		Long: `Print the logs of all members, merged in chronological order with the operator's log lines for this
-cluster. With --follow, the command streams new lines, even across Pod restarts.`,
+cluster. With --follow, the command streams new lines, even across Pod restarts. Otherwise, the
+exit code is 2 if only some of the logs can be read.`,
 		Args: argsBetween(0, 1),
 	}
 
@@ -85,7 +86,16 @@ cluster. With --follow, the command streams new lines, even across Pod restarts.
 				fmt.Fprintf(w, "%-*s %s\n", width, line.Source, line.Text)
 			})
 		}
-		return c.Logs(cmd.Context(), o, emit, func(err error) { warn(cmd, err) })
+
+		incomplete := false
+		err := c.Logs(cmd.Context(), o, emit, func(err error) {
+			incomplete = true
+			warn(cmd, err)
+		})
+		if err == nil && incomplete && !o.Follow { // --follow retries the logs that it could not read
+			return output.ExitPartial
+		}
+		return err
 	})
 }
 
@@ -130,7 +140,9 @@ func (p plugin) newReportCommand() *cobra.Command {
 		Long: `Collect the status, Kubernetes objects, events, logs and metrics of a cluster in a zip file.
 
 The file contains no keys, values or Secrets. However, it does contain IP addresses and the names of
-nodes, users and buckets, so review it before you share it.`,
+nodes, users and buckets, so review it before you share it.
+
+If some information cannot be read, the command writes the rest, and the exit code is 2.`,
 		Args: argsBetween(0, 1),
 	}
 	cmd.Flags().StringVar(&path, "file", "", "file to create (default: raftsman-NAME-TIME.zip)")
@@ -153,6 +165,9 @@ nodes, users and buckets, so review it before you share it.`,
 			warn(cmd, problem)
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), "wrote", path)
+		if len(missing) > 0 {
+			return output.ExitPartial
+		}
 		return nil
 	})
 }

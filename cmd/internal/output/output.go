@@ -80,6 +80,9 @@ func (f *Format) Write(w io.Writer, value any, asText func(io.Writer)) error {
 // after it has printed its own result.
 type ExitCode int
 
+// ExitPartial is the exit code of a command that has done its main work, but has partly failed or has found damage.
+const ExitPartial ExitCode = 2
+
 // Error implements error.
 func (c ExitCode) Error() string { return "exit code " + strconv.Itoa(int(c)) }
 
