@@ -39,6 +39,12 @@ const (
 	ScheduleReasonOverdue = "BackupOverdue"
 )
 
+// PruningFailed is the type and the reason of a condition, and the reason of an event. It means that old backups or old
+// parts of the archive could not be deleted, or that pruning has found a damaged backup. The condition is present only
+// while it is True: on a complete RaftBackup whose pruning has failed, on its RaftBackupSchedule until a later backup
+// prunes successfully, and on a RaftCluster while status.archive.pruneProblem is set.
+const PruningFailed = "PruningFailed"
+
 // Labels of RaftBackups and of the Pods of Jobs.
 const (
 	// LabelSchedule on a RaftBackup is the name of its schedule.
@@ -305,7 +311,8 @@ type RaftBackupStatus struct {
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration"`
 	// Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
-	// Failed and Stalled are set after a permanent failure.
+	// Failed and Stalled are set after a permanent failure. PruningFailed is set if the backup is complete, but pruning
+	// has failed or has found a damaged backup.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -390,6 +397,8 @@ type RaftBackupScheduleList struct {
 
 // RaftBackupScheduleSpec describes a schedule. One backup runs at a time, and any number of missed runs count as one.
 // A backup that is still Pending is replaced when the next one is due, or when this spec changes.
+//
+// +kubebuilder:validation:XValidation:rule="(has(self.keep) && (has(self.keep.count) || has(self.keep.maxAge) || has(self.keep.all) && self.keep.all)) || (oldSelf.hasValue() && !(has(oldSelf.value().keep) && (has(oldSelf.value().keep.count) || has(oldSelf.value().keep.maxAge) || has(oldSelf.value().keep.all) && oldSelf.value().keep.all)))",optionalOldSelf=true,message="keep is required: set keep.count or keep.maxAge, or set keep.all to true to keep all backups and the whole archive"
 type RaftBackupScheduleSpec struct {
 	// Schedule is a five-field cron expression, as in a CronJob, or a descriptor such as @daily or @every 6h.
 	// +kubebuilder:validation:MinLength=1
@@ -404,8 +413,9 @@ type RaftBackupScheduleSpec struct {
 	// Suspend stops the schedule from creating new backups.
 	// +optional
 	Suspend bool `json:"suspend,omitempty"`
-	// Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. If
-	// unset, all backups are kept.
+	// Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. It
+	// is required, except in a schedule that an earlier release has stored without it. Such a schedule keeps
+	// everything.
 	// +optional
 	Keep KeepSpec `json:"keep,omitzero"`
 	// Backup is the spec of the RaftBackups that the schedule creates.
@@ -413,6 +423,8 @@ type RaftBackupScheduleSpec struct {
 }
 
 // KeepSpec limits the backups of a schedule. A backup is deleted if it exceeds either limit.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.all) || !self.all || (!has(self.count) && !has(self.maxAge))",message="keep.all excludes a limit: remove keep.all, or remove keep.count and keep.maxAge"
 type KeepSpec struct {
 	// Count is the maximum number of backups to keep.
 	// +optional
@@ -423,6 +435,9 @@ type KeepSpec struct {
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1h') && duration(self) <= duration('876000h')",message="keep.maxAge must be a duration between 1h and 876000h"
 	MaxAge Duration `json:"maxAge,omitempty"`
+	// All keeps all backups and the whole archive, which then grow without limit.
+	// +optional
+	All bool `json:"all,omitempty"`
 }
 
 // RaftBackupScheduleStatus is the state of a schedule.
@@ -432,7 +447,7 @@ type RaftBackupScheduleStatus struct {
 	ObservedGeneration int64 `json:"observedGeneration"`
 	// Conditions are the schedule's conditions. Ready is True if the schedule is valid, and Stalled is set if it is
 	// invalid. BackingUp is True if the schedule is active, the cluster can be backed up, and the last backup is not
-	// failed, blocked or overdue.
+	// failed, blocked or overdue. PruningFailed is set while the latest complete backup has that condition.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

@@ -65,6 +65,7 @@ func Runbooks() []string {
 		ReasonRecoveryRefused,
 		ReasonRecoveryPlanned,
 		BackupReasonFailed,
+		PruningFailed,
 		EventCertificateProblem,
 		RunbookOperatorNotRunning,
 	}

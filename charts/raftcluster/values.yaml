@@ -33,7 +33,7 @@ spec:
   #     password: {secretName: "{{ .Release.Name }}-etcd-login", key: password}
 
 # Backup schedules. Each key is used as the suffix of a RaftBackupSchedule's name, and each value is that schedule's spec
-# without backup.clusterName. For example:
+# without backup.clusterName. A new schedule needs keep.count or keep.maxAge, or keep.all to keep everything. For example:
 #   nightly: {schedule: "30 2 * * *", keep: {count: 14}}
 schedules: {}
 

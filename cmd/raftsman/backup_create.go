@@ -13,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/disk/vfs"
@@ -29,10 +31,12 @@ type createOptions struct {
 	repository     repositoryFlags
 	request        backup.Request
 	bytesPerSecond int64
-	keep           catalog.Keep
 	startBefore    time.Time
 	verify         bool
 	salvage        bool
+
+	// partlyFailed is set by run if it has stored the backup, but data is lost or pruning has failed.
+	partlyFailed bool
 }
 
 func newBackupCreateCommand() *cobra.Command {
@@ -49,7 +53,10 @@ gap in the log, and to list what is missing. The backup is then marked as salvag
 
 To apply a retention policy, combine --schedule with --keep or --keep-for. After the backup, the
 command deletes older backups of the same schedule, including the backups of clusters that this
-cluster has replaced.`,
+cluster has replaced. To keep all backups and the whole archive, specify --keep 0.
+
+The exit code is 1 if no backup was stored. It is 2 if the backup was stored, but data of the stopped
+member is lost, pruning has failed or found damage, or --schedule has no retention policy.`,
 	}
 
 	o.client.register(cmd, defaultEndpoint)
@@ -73,13 +80,21 @@ cluster has replaced.`,
 			"the backup is valid only if the test succeeds")
 	f.StringVar(&o.request.Schedule, "schedule", "",
 		"name of the schedule that the backup belongs to; backups without a schedule are never pruned")
-	f.IntVar(&o.keep.Count, "keep", 0, "maximum number of backups to keep for --schedule")
-	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "maximum age of the backups to keep for --schedule")
+	f.IntVar(&o.request.Keep.Count, "keep", 0, "maximum number of backups to keep for --schedule; 0 means no limit")
+	f.DurationVar(&o.request.Keep.MaxAge, "keep-for", 0, "maximum age of the backups to keep for --schedule")
 	f.TimeVar(&o.startBefore, "start-before", time.Time{}, []string{time.RFC3339},
 		"deadline in RFC 3339 format; the command fails if it is started later")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "bytes-per-second")
+
+	// This runs after the result file has been written, which must describe the stored backup.
+	cmd.PostRunE = func(*cobra.Command, []string) error {
+		if o.partlyFailed {
+			return output.ExitPartial
+		}
+		return nil
+	}
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
@@ -100,8 +115,9 @@ func (o *createOptions) validate() error {
 		return errors.New("--salvage needs --data-dir: stop the member first")
 	}
 
-	keepsWithoutSchedule := o.keep != catalog.Keep{} && o.request.Schedule == ""
-	if o.keep.Count < 0 || o.keep.MaxAge < 0 || keepsWithoutSchedule {
+	keep := o.request.Keep
+	keepsWithoutSchedule := keep != catalog.Keep{} && o.request.Schedule == ""
+	if keep.Count < 0 || keep.MaxAge < 0 || keepsWithoutSchedule {
 		return errors.New("--keep and --keep-for must be positive, and need --schedule")
 	}
 
@@ -169,14 +185,33 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		Warnings:  firstSentences(warnings, 3),
 	}
 
-	if o.keep != (catalog.Keep{}) {
-		const mostNames = 20
-		pruned, err := r.Prune(ctx, m, o.keep)
-		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
-		result.Pruning = pruned.Describe(r, err) // a pruning error does not fail the completed backup
-		fmt.Fprintln(cmd.OutOrStdout(), result.Pruning)
-	}
+	o.prune(ctx, cmd, r, m, &result)
+	o.partlyFailed = o.partlyFailed || result.PruningFailed
 	return result, nil
+}
+
+// prune applies the retention policy, if any, after the backup m. It prints the outcome, and adds it to result. It
+// returns no error, because the backup is complete in any case.
+func (o *createOptions) prune(
+	ctx context.Context, cmd *cobra.Command, r catalog.Repository, m format.Manifest, result *admin.JobResult,
+) {
+	hasPolicy := cmd.Flags().Changed("keep") || cmd.Flags().Changed("keep-for")
+	switch {
+	case o.request.Keep != catalog.Keep{}:
+		const mostNames = 20
+		pruned, err := r.Prune(ctx, m, o.request.Keep)
+		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
+		result.Pruning = pruned.Describe(r, err)
+		result.PruningFailed = err != nil || pruned.HasProblems()
+	// Rejecting the command instead would stop the backups of a script that was written for release 0.2.0.
+	case o.request.Schedule != "" && !hasPolicy:
+		result.Pruning = "the backups and the archive grow without limit, because the schedule has no retention " +
+			"policy: specify --keep or --keep-for, or --keep 0 to keep everything"
+		result.PruningFailed = true
+	default:
+		return
+	}
+	fmt.Fprintln(cmd.OutOrStdout(), result.Pruning)
 }
 
 // createFromCluster backs up a running cluster through its client API.
@@ -215,6 +250,15 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 	return member, err
 }
 
+// hasLostData reports whether the stopped member had data that cannot be read. Without a salvage, the only warning is
+// about a missing log.
+func hasLostData(member *newcluster.Stopped) bool {
+	if member.Salvage == nil {
+		return len(member.Warnings) > 0
+	}
+	return len(member.Salvage.Lacks) > 0
+}
+
 // createFromDirectory backs up the data directory of a stopped member.
 func (o *createOptions) createFromDirectory(
 	ctx context.Context, r catalog.Repository, out io.Writer,
@@ -226,6 +270,7 @@ func (o *createOptions) createFromDirectory(
 	}
 	defer member.Close()
 
+	o.partlyFailed = hasLostData(member)
 	o.request.Salvage = member.Salvage
 	o.request.Source = backup.StoreSource{
 		Store:     member.Store,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/nodetest"
 )
@@ -37,8 +39,8 @@ func TestSalvage(t *testing.T) {
 	create := "raftsman backup create --to " + location + " --data-dir " + cfg.DataDir
 	wantError(t, create, "--salvage")
 	out, err := execute(t.Context(), create+" --salvage --verify")
-	if err != nil {
-		t.Fatalf("backup with --salvage: error = %v, want nil; output:\n%s", err, out)
+	if !errors.Is(err, output.ExitPartial) {
+		t.Fatalf("backup with --salvage: error = %v, want exit code 2; output:\n%s", err, out)
 	}
 	if want := `lost: key "bad"`; !strings.Contains(out, want) {
 		t.Fatalf("backup with --salvage: output:\n%s\nwant it to contain %q", out, want)

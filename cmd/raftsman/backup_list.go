@@ -29,7 +29,7 @@ A branch is one history of a cluster. A cluster begins another one if its volume
 cluster that was restored or recovered from it.
 
 The command compares the size of every object, and the checksums of the newest ones. ` + "`raftsman backup verify`" + `
-reads all of them.`,
+reads all of them. If the command reports a problem, the exit code is 2.`,
 		Args: noArguments,
 	}
 
@@ -69,6 +69,9 @@ reads all of them.`,
 		}
 		printFindings(cmd, findings)
 		warnIfUnverified(cmd, r)
+		if len(findings.Problems) > 0 {
+			return output.ExitPartial
+		}
 		return nil
 	}
 	return cmd

@@ -111,7 +111,7 @@ func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan
 	return act.SuspendJob(ctx, c.Objects, b.Namespace, *job)
 }
 
-// recordEnd records an event if the backup has finished.
+// recordEnd records an event if the backup has finished, and another one if its pruning has failed.
 func (c *Controller) recordEnd(b *api.RaftBackup) {
 	switch {
 	case isComplete(b):
@@ -120,6 +120,11 @@ func (c *Controller) recordEnd(b *api.RaftBackup) {
 	case isFailed(b):
 		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.BackupReasonFailed, "Backup", "%s",
 			observe.Truncate(message(b), maxMessage))
+	}
+
+	if failed := meta.FindStatusCondition(b.Status.Conditions, api.PruningFailed); failed != nil {
+		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.PruningFailed, "Prune", "%s",
+			observe.Truncate(failed.Message, maxMessage))
 	}
 }
 
@@ -256,6 +261,11 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s.Pruned = r.Pruned
 	s.Warnings = r.Warnings
 	s.StartTime = new(metav1.NewTime(cmp.Or(r.Started, b.CreationTimestamp.Time)))
+	setOrRemove(&s.Conditions, api.PruningFailed, r.PruningFailed, metav1.Condition{
+		Reason:             api.PruningFailed,
+		Message:            r.Pruning,
+		ObservedGeneration: b.Generation,
+	})
 
 	if r.Location == "" {
 		setState(b, api.BackupReasonSucceeded,

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
@@ -16,7 +17,7 @@ type Collector struct {
 	namespace string
 	list      func(client.ObjectList) error
 
-	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
+	ready, failures, pruningFailed, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
 }
 
 // NewCollector returns a collector that calls list on every scrape, and exports nothing if list fails. namespace is the
@@ -32,6 +33,9 @@ func NewCollector(namespace string, list func(client.ObjectList) error) *Collect
 			"1 while the condition BackingUp of a RaftBackupSchedule is True, else 0."),
 		failures: describe("raftsman_backup_schedule_failures_total",
 			"Number of RaftBackups of a schedule that have failed, or were replaced before they ran."),
+		pruningFailed: describe("raftsman_backup_pruning_failed",
+			"1 while a RaftBackupSchedule has the condition PruningFailed, else 0. "+
+				"With an empty schedule, it refers to the RaftCluster."),
 		backups: describe("raftsman_backups",
 			"Number of existing RaftBackups by state: pending, running, complete or failed.", "state"),
 		lastSuccess: describe("raftsman_backup_last_success_timestamp_seconds",
@@ -43,7 +47,10 @@ func NewCollector(namespace string, list func(client.ObjectList) error) *Collect
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.ready, c.failures, c.backups, c.lastSuccess, c.lastDuration, c.lastSize} {
+	all := []*prometheus.Desc{
+		c.ready, c.failures, c.pruningFailed, c.backups, c.lastSuccess, c.lastDuration, c.lastSize,
+	}
+	for _, d := range all {
 		descriptions <- d
 	}
 }
@@ -60,6 +67,10 @@ func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
 	for i := range clusters.Items {
 		cluster := &clusters.Items[i]
 		ofOthers[client.ObjectKeyFromObject(cluster)] = cluster.HasOtherOperator(c.namespace)
+		if cluster.Archives() && !cluster.HasOtherOperator(c.namespace) {
+			of := series{namespace: cluster.Namespace, cluster: cluster.Name}
+			metrics <- of.condition(c.pruningFailed, cluster.Status.Conditions, api.PruningFailed)
+		}
 	}
 
 	for i := range schedules.Items {
@@ -110,14 +121,19 @@ func (s series) metric(d *prometheus.Desc, kind prometheus.ValueType, value floa
 	return prometheus.MustNewConstMetric(d, kind, value, labels...)
 }
 
-func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- prometheus.Metric) {
-	ready := 0.0
-	if meta.IsStatusConditionTrue(s.Status.Conditions, api.ScheduleBackingUp) {
-		ready = 1
+// condition returns a gauge that is 1 if the condition of the given type is True, and 0 otherwise.
+func (s series) condition(d *prometheus.Desc, conditions []metav1.Condition, kind string) prometheus.Metric {
+	value := 0.0
+	if meta.IsStatusConditionTrue(conditions, kind) {
+		value = 1
 	}
+	return s.metric(d, prometheus.GaugeValue, value)
+}
 
+func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- prometheus.Metric) {
 	of := series{s.Namespace, s.Spec.Backup.ClusterName, s.Name}
-	metrics <- of.metric(c.ready, prometheus.GaugeValue, ready)
+	metrics <- of.condition(c.ready, s.Status.Conditions, api.ScheduleBackingUp)
+	metrics <- of.condition(c.pruningFailed, s.Status.Conditions, api.PruningFailed)
 	metrics <- of.metric(c.failures, prometheus.CounterValue, float64(s.Status.FailedBackups))
 }
 

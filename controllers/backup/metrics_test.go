@@ -55,6 +55,8 @@ func TestMetrics(t *testing.T) {
 
 	cluster := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
 	cluster.Status.OperatorNamespace = "own"
+	cluster.Spec.Backup = &api.BackupSpec{}
+	cluster.Status.Conditions = []metav1.Condition{{Type: api.PruningFailed, Status: metav1.ConditionTrue}}
 	collector := NewCollector("own", func(into client.ObjectList) error {
 		switch list := into.(type) {
 		case *api.RaftClusterList:

@@ -19,8 +19,8 @@ import (
 )
 
 // This file reconciles RaftBackupSchedules. A schedule creates a RaftBackup whenever one is due, and deletes old
-// RaftBackup objects. It has two conditions: Ready reports whether the schedule is valid, and BackingUp reports whether
-// its backups succeed.
+// RaftBackup objects. Its condition Ready reports whether the schedule is valid, BackingUp whether its backups succeed,
+// and PruningFailed whether the latest of them has failed to prune.
 //
 // A RaftBackup is in one of four states. The first two are "unfinished":
 //
@@ -120,6 +120,23 @@ func (c *Controller) advanceSchedule(
 	meta.SetStatusCondition(&s.Status.Conditions, ready)
 	meta.SetStatusCondition(&s.Status.Conditions, backingUp)
 	setOrRemove(&s.Status.Conditions, api.ConditionStalled, ready.Status == metav1.ConditionFalse, ready)
+	reportPruning(s, newestFirst)
+}
+
+// reportPruning copies the condition PruningFailed from the newest complete backup to the schedule.
+func reportPruning(s *api.RaftBackupSchedule, newestFirst []api.RaftBackup) {
+	i := slices.IndexFunc(newestFirst, func(b api.RaftBackup) bool { return isComplete(&b) })
+	if i < 0 {
+		return
+	}
+
+	b := &newestFirst[i]
+	failed := meta.IsStatusConditionTrue(b.Status.Conditions, api.PruningFailed)
+	setOrRemove(&s.Status.Conditions, api.PruningFailed, failed, metav1.Condition{
+		Reason:             api.PruningFailed,
+		Message:            fmt.Sprintf("pruning after RaftBackup %s has failed: %s", b.Name, b.Status.Pruning),
+		ObservedGeneration: s.Generation,
+	})
 }
 
 // readiness derives the Ready condition from the BackingUp condition. Ready is False only for an invalid schedule.

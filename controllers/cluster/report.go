@@ -91,11 +91,17 @@ func (r *Reconciler) recordStatusChanges(
 	r.recordBackupChanges(c, before, step)
 }
 
-// recordBackupChanges records events for a new archive notice, and for the loss of the backup signing key.
+// recordBackupChanges records events for a new archive notice, for the start of pruning failures, and for the loss of
+// the backup signing key.
 func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	if notice := archiveNotice(&c.Status); notice != "" && notice != archiveNotice(before) {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveNotice, step.Kind(), "%s",
 			observe.Truncate(notice, maxNote))
+	}
+
+	pruning := meta.FindStatusCondition(c.Status.Conditions, api.PruningFailed)
+	if pruning != nil && !meta.IsStatusConditionTrue(before.Conditions, api.PruningFailed) {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.PruningFailed, step.Kind(), "%s", pruning.Message)
 	}
 
 	if old := before.Signing.PublicKey; old != "" && old != c.Status.Signing.PublicKey {

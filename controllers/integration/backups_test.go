@@ -351,6 +351,23 @@ func TestScheduleCreatesAndPrunesBackups(t *testing.T) {
 	if left := c.waitBackups(t, 2); left[0].Name != second || left[1].Name != third {
 		t.Errorf("RaftBackups after pruning = %s and %s, want %s and %s", left[0].Name, left[1].Name, second, third)
 	}
+
+	// A Job whose pruning fails exits with 2. Its backup is complete, and the failure is reported separately.
+	applySchedule(fmt.Sprintf("schedule: '0 0 4 %d *'", latest.Month()))
+	fourth := c.waitBackups(t, 3)[2].Name
+	c.endJob(t, c.waitJob(t, fourth+"-backup"),
+		admin.JobResult{Location: "s3://one/c.db", Pruning: "deletion denied", PruningFailed: true})
+	s = c.waitSchedule(t, api.ScheduleReasonScheduled, fourth+" is complete")
+	c.waitCondition(t, s.Name, s, &s.Status.Conditions, api.PruningFailed, api.PruningFailed, "deletion denied")
+	c.waitEventMessage(t, api.PruningFailed, "deletion denied")
+	checkEqual(t, "Location", c.waitBackup(t, fourth, api.BackupReasonSucceeded, "").Status.Location, "s3://one/c.db")
+
+	// The next successful pruning removes the condition.
+	applySchedule(fmt.Sprintf("schedule: '0 0 5 %d *'", latest.Month()))
+	fifth := c.waitBackups(t, 4)[3].Name
+	c.endJob(t, c.waitJob(t, fifth+"-backup"), admin.JobResult{Location: "s3://one/d.db"})
+	s = c.waitSchedule(t, api.ScheduleReasonScheduled, fifth+" is complete")
+	checkEqual(t, "PruningFailed", meta.IsStatusConditionTrue(s.Status.Conditions, api.PruningFailed), false)
 }
 
 // setSchedule applies a yearly schedule that was last due half a year ago, on the given day of the month. fields is
@@ -360,7 +377,7 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 	now := time.Now().UTC()
 	at := time.Date(now.Year(), now.Month()-6, day, 0, 0, 0, 0, time.UTC)
 	c.mustApplyKind(t, api.KindBackupSchedule, "yearly",
-		fmt.Sprintf("{schedule: '0 0 %d %d *', backup: {%s%s}}", day, at.Month(), backupSpec, fields))
+		fmt.Sprintf("{schedule: '0 0 %d %d *', keep: {all: true}, backup: {%s%s}}", day, at.Month(), backupSpec, fields))
 	return "yearly-" + at.Format("20060102150405")
 }
 
@@ -482,6 +499,15 @@ func TestArchiveStateIsReported(t *testing.T) {
 		t.Errorf("LatestRestorableTime = %v, want at least a minute ago", a.LatestRestorableTime)
 	}
 	checkCondition(t, r, api.ConditionArchiving, metav1.ConditionTrue)
+	checkNoCondition(t, r, api.PruningFailed)
+
+	// A pruning failure has its own condition, because the archive can still be restored.
+	c.suite.sim.withGroup(c.namespace, func(g *group, _ map[string]*process) {
+		g.archive = &admin.Archive{Revision: 7, Until: time.Now(), PruneProblem: "deletion denied"}
+	})
+	c.waitCondition(t, c.name, r, &r.Status.Conditions, api.PruningFailed, api.PruningFailed, "deletion denied")
+	c.waitEventMessage(t, api.PruningFailed, "deletion denied; runbook: PruningFailed")
+	checkCondition(t, r, api.ConditionArchiving, metav1.ConditionTrue)
 
 	// A notice from the leader appears in the status and in an event.
 	const notice = "began a new branch"
@@ -489,6 +515,7 @@ func TestArchiveStateIsReported(t *testing.T) {
 		api.ReasonWaitingForArchive, "a restorable state yet")
 	checkEqual(t, "status.archive", *r.Status.Archive, api.ArchiveStatus{Branch: "b-2", Notice: notice})
 	c.waitEventMessage(t, api.EventArchiveNotice, notice)
+	checkNoCondition(t, r, api.PruningFailed)
 
 	// Without spec.backup, the archive's status disappears.
 	c.setSpec(t, "replicas: 1")

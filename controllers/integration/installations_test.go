@@ -70,7 +70,8 @@ func TestSecondInstallationWaitsForHandover(t *testing.T) {
 
 	// Create work for the backup controllers, and start the second installation. Any write request fails the test.
 	c.mustApplyKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
-	c.mustApplyKind(t, api.KindBackupSchedule, "yearly", "{schedule: '@yearly', backup: {"+backupSpec+"}}")
+	c.mustApplyKind(t, api.KindBackupSchedule, "yearly",
+		"{schedule: '@yearly', keep: {all: true}, backup: {"+backupSpec+"}}")
 	noWrites := &crashPlan{
 		remaining: noCrash,
 		block:     func(request string) { t.Errorf("the second installation has sent: %s", request) },

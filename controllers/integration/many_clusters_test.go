@@ -245,7 +245,8 @@ func (c *cluster) createWithUserAndSchedule(t *testing.T) {
 
 	month := time.Now().AddDate(0, 6, 0).Month()
 	c.mustApplyKind(t, api.KindBackupSchedule, c.name,
-		fmt.Sprintf("{schedule: '0 0 1 %d *', backup: {clusterName: %s, target: %s}}", month, c.name, bucketOne))
+		fmt.Sprintf("{schedule: '0 0 1 %d *', keep: {all: true}, backup: {clusterName: %s, target: %s}}",
+			month, c.name, bucketOne))
 }
 
 // edit edits two out of every five RaftClusters at the same time. One is scaled out to five members and back in, and

@@ -122,6 +122,8 @@ func (c *cluster) endJob(t *testing.T, p *corev1.Pod, result admin.JobResult) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	} else if result.PruningFailed {
+		phase, end.ExitCode = corev1.PodFailed, 2
 	} else if name := mountedMember(p); name != "" {
 		c.createCluster(t, p, name)
 	}

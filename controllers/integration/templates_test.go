@@ -87,7 +87,8 @@ func TestCommonMetadata(t *testing.T) {
 
 	// Create a RaftBackup and its Job, so that these kinds are checked too. The schedule has the longest valid name.
 	longest := strings.Repeat("a", 63)
-	c.mustApplyKind(t, api.KindBackupSchedule, longest, "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
+	c.mustApplyKind(t, api.KindBackupSchedule, longest,
+		"{schedule: '@every 1s', keep: {all: true}, backup: {"+backupSpec+"}}")
 	c.waitJob(t, resource.BackupJobName(&c.waitBackups(t, 1)[0]))
 
 	// Print each object's name, followed by the values of the new and the old label and annotation.

@@ -191,6 +191,16 @@ groups:
           description: >-
             RaftBackupSchedule {{ $labels.schedule }} does not back up cluster {{ $labels.namespace }}/{{ $labels.name }}.
 
+      # The label schedule is empty if the leader's own pruning has failed.
+      - alert: RaftsmanPruningFailing
+        expr: max by (namespace, name, schedule) (raftsman_backup_pruning_failed) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Old backups cannot be deleted, or a backup is damaged.
+          description: >-
+            Pruning the backups of cluster {{ $labels.namespace }}/{{ $labels.name }} has failed, or has found a damaged backup.
+
   - name: raftsman.security
     rules:
       # The operator renews a certificate when a third of its lifetime is left.

@@ -140,22 +140,29 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules readResult[[]api.Raft
 
 	switch {
 	case recorded.Schedule == "": // no schedule has written here, so the leader prunes the archive
+	case slices.ContainsFunc(s.Members, prunesIfSchedulesStop):
 	case schedules.err != nil:
 		s.Add(topic, status.Undetermined, "", "it is unknown whether a schedule prunes the archive")
-	case !slices.ContainsFunc(schedules.value, c.prunesArchive):
+	case !slices.ContainsFunc(schedules.value, c.decidesRetention):
 		s.Add(topic, status.Warning, "", "the archive grows without limit, because it has backups of schedule %s, "+
-			"but no active RaftBackupSchedule with spec.keep uses its target: see docs/concepts/backups.md",
-			recorded.Schedule)
+			"but no active RaftBackupSchedule with spec.keep uses its target: "+
+			"set spec.keep, or see docs/concepts/backups.md", recorded.Schedule)
 	}
 }
 
-// prunesArchive reports whether the schedule deletes old backups in the archive's location, which also deletes the old
-// parts of the archive.
-func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
+// prunesIfSchedulesStop reports whether the member is a leader that will prune the archive once the schedules stop.
+func prunesIfSchedulesStop(m status.Member) bool {
+	return m.Report != nil && m.Report.Archive != nil && m.Report.Archive.SchedulesHaveLimits
+}
+
+// decidesRetention reports whether the schedule deletes old backups in the archive's location, which also deletes the
+// old parts of the archive, or whether it explicitly keeps everything there.
+func (c Cluster) decidesRetention(schedule api.RaftBackupSchedule) bool {
 	archive := &c.Spec.Backup.Target
 	target := cmp.Or(schedule.Spec.Backup.Target, archive)
 
-	return samePlace(target, archive) && !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
+	prunes := !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
+	return samePlace(target, archive) && (prunes || schedule.Spec.Keep.All)
 }
 
 // samePlace reports whether two locations refer to the same objects, even if their credentials differ.
@@ -316,8 +323,8 @@ func (c Cluster) describeBackups(
 // for clock skew.
 const scheduleTolerance = 5 * time.Minute
 
-// checkBackups checks for suspended, failing and overdue schedules, and for failed manual backups. Call describeBackups
-// first.
+// checkBackups checks for suspended, failing and overdue schedules, for failed pruning, and for failed manual backups.
+// Call describeBackups first.
 func (c Cluster) checkBackups(
 	s *status.Cluster,
 	backups readResult[[]api.RaftBackup],
@@ -343,6 +350,11 @@ func (c Cluster) checkBackups(
 			s.Add(status.TopicBackups, status.Warning, api.RunbookOperatorNotRunning,
 				"RaftBackupSchedule %s: the operator has not started the backup that was due %s ago",
 				schedule.Name, output.Duration(now.Sub(next.Time)))
+		}
+
+		if pruning := meta.FindStatusCondition(schedule.Status.Conditions, api.PruningFailed); pruning != nil {
+			s.Add(status.TopicBackups, status.Warning, api.PruningFailed,
+				"RaftBackupSchedule %s: %s", schedule.Name, pruning.Message)
 		}
 	}
 

@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/status"
 )
@@ -258,6 +259,18 @@ func TestStatusWarnsIfNoSchedulePrunesTheArchive(t *testing.T) {
 			wantText: `grows without limit`,
 			wantExit: status.ExitWarning,
 		},
+		"the schedule explicitly keeps everything": {
+			change:   func(w *fakeKube) { w.addPrunedArchive().Keep = api.KeepSpec{All: true} },
+			wantText: `Available`,
+		},
+		"the schedule has failed to prune": {
+			change: func(w *fakeKube) {
+				failed := metav1.Condition{Type: api.PruningFailed, Status: metav1.ConditionTrue, Message: "denied"}
+				w.addSchedule("nightly", "claim").Status.Conditions = []metav1.Condition{failed}
+			},
+			wantText: `RaftBackupSchedule nightly: denied`,
+			wantExit: status.ExitWarning,
+		},
 		"the schedule keeps all backups": {
 			change:   func(w *fakeKube) { w.addPrunedArchive().Keep.Count = 0 },
 			wantText: `grows without limit`,
@@ -278,6 +291,23 @@ func TestStatusWarnsIfNoSchedulePrunesTheArchive(t *testing.T) {
 			wantExit: status.ExitWarning,
 		},
 	})
+}
+
+// A deleted schedule causes no warning if the leader reports that it will prune the archive instead.
+func TestStatusOfArchiveThatTheLeaderWillPrune(t *testing.T) {
+	w := newFakeKube()
+	w.addPrunedArchive()
+	c := w.open(t)
+
+	for _, hasLimits := range []bool{false, true} {
+		leader := &admin.Status{Archive: &admin.Archive{SchedulesHaveLimits: hasLimits}}
+		s := &status.Cluster{Members: []status.Member{{Report: leader}}}
+		c.checkArchive(s, readResult[[]api.RaftBackupSchedule]{})
+
+		if last := s.Checks[len(s.Checks)-1]; (last.Result == status.Warning) == hasLimits {
+			t.Errorf("with SchedulesHaveLimits = %t: last check = %+v", hasLimits, last)
+		}
+	}
 }
 
 // Doubts about restored data are only notes, and do not change the exit code.

@@ -438,7 +438,8 @@ spec:
               conditions:
                 description: |-
                   Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
-                  Failed and Stalled are set after a permanent failure.
+                  Failed and Stalled are set after a permanent failure. PruningFailed is set if the backup is complete, but pruning
+                  has failed or has found a damaged backup.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -428,9 +428,14 @@ spec:
                     || has(self.encryption.identitySecretName)'
               keep:
                 description: |-
-                  Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. If
-                  unset, all backups are kept.
+                  Keep is the retention policy, which is applied after each successful backup. The latest backup is always kept. It
+                  is required, except in a schedule that an earlier release has stored without it. Such a schedule keeps
+                  everything.
                 properties:
+                  all:
+                    description: All keeps all backups and the whole archive, which
+                      then grow without limit.
+                    type: boolean
                   count:
                     description: Count is the maximum number of backups to keep.
                     format: int32
@@ -453,6 +458,10 @@ spec:
                         for a day'
                       rule: '!self.contains(''d'')'
                 type: object
+                x-kubernetes-validations:
+                - message: 'keep.all excludes a limit: remove keep.all, or remove
+                    keep.count and keep.maxAge'
+                  rule: '!has(self.all) || !self.all || (!has(self.count) && !has(self.maxAge))'
               schedule:
                 description: Schedule is a five-field cron expression, as in a CronJob,
                   or a descriptor such as @daily or @every 6h.
@@ -473,6 +482,15 @@ spec:
             - backup
             - schedule
             type: object
+            x-kubernetes-validations:
+            - message: 'keep is required: set keep.count or keep.maxAge, or set keep.all
+                to true to keep all backups and the whole archive'
+              optionalOldSelf: true
+              rule: (has(self.keep) && (has(self.keep.count) || has(self.keep.maxAge)
+                || has(self.keep.all) && self.keep.all)) || (oldSelf.hasValue() &&
+                !(has(oldSelf.value().keep) && (has(oldSelf.value().keep.count) ||
+                has(oldSelf.value().keep.maxAge) || has(oldSelf.value().keep.all)
+                && oldSelf.value().keep.all)))
           status:
             default:
               observedGeneration: 0
@@ -483,7 +501,7 @@ spec:
                 description: |-
                   Conditions are the schedule's conditions. Ready is True if the schedule is valid, and Stalled is set if it is
                   invalid. BackingUp is True if the schedule is active, the cluster can be backed up, and the last backup is not
-                  failed, blocked or overdue.
+                  failed, blocked or overdue. PruningFailed is set while the latest complete backup has that condition.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -132,17 +132,22 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 		}
 		return
 	}
-	if end.ExitCode == 0 {
-		_ = json.Unmarshal([]byte(end.Message), &seen.Result) // on failure, only the details are missing
+
+	// The container writes its result as JSON to its termination message. If it crashed, the message is plain text, and
+	// result stays empty.
+	var result admin.JobResult
+	err := json.Unmarshal([]byte(end.Message), &result)
+
+	// A backup whose pruning has failed is complete, although its exit code is 2. That code alone proves nothing,
+	// because a panic has it too. If Kubernetes retries the Job, the request ID prevents a second backup.
+	if end.ExitCode == 0 || result.PruningFailed {
+		seen.Result = result
 		seen.Succeeded, seen.Failed = true, false
 		return
 	}
 
-	// The container writes its result as JSON to its termination message. If it crashed, the message is plain text, and
-	// result stays empty. A permanent error means that the requested state cannot be restored, so the Job counts as
-	// failed without further attempts.
-	var result admin.JobResult
-	err := json.Unmarshal([]byte(end.Message), &result)
+	// A permanent error means that the requested state cannot be restored, so the Job counts as failed without further
+	// attempts.
 	seen.Unreachable = result.Unreachable
 	seen.Failed = result.Permanent
 	seen.NoSuchState = result.Permanent

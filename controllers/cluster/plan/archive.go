@@ -13,14 +13,16 @@ import (
 )
 
 // The leader continuously uploads the cluster's changes to the backup archive, which enables point-in-time recovery.
-// This file turns the leader's report about the archive into status.archive and the Archiving condition.
+// This file turns the leader's report about the archive into status.archive and the conditions Archiving and
+// PruningFailed.
 
-// describeArchive sets status.archive and the Archiving condition. Without a report from the leader, status.archive
+// describeArchive sets status.archive and the archive's conditions. Without a report from the leader, status.archive
 // keeps its last values.
 func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, now time.Time) {
 	if !want.Archive {
 		status.Archive = nil
 		meta.RemoveStatusCondition(&status.Conditions, api.ConditionArchiving)
+		meta.RemoveStatusCondition(&status.Conditions, api.PruningFailed)
 		return
 	}
 
@@ -40,6 +42,24 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		c.Message += "; after a disaster, spec.bootstrap would not restore the latest changes: remove spec.bootstrap"
 	}
 	meta.SetStatusCondition(&status.Conditions, c)
+	describePruning(status, generation, now)
+}
+
+// describePruning sets the condition PruningFailed while status.archive reports a pruning problem.
+func describePruning(status *api.RaftClusterStatus, generation int64, now time.Time) {
+	if status.Archive == nil || status.Archive.PruneProblem == "" {
+		meta.RemoveStatusCondition(&status.Conditions, api.PruningFailed)
+		return
+	}
+
+	meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+		Type:               api.PruningFailed,
+		Status:             metav1.ConditionTrue,
+		Reason:             api.PruningFailed,
+		Message:            "the leader could not prune the archive: " + status.Archive.PruneProblem,
+		ObservedGeneration: generation,
+		LastTransitionTime: statusTime(now),
+	})
 }
 
 // uploadSlack is how long an upload may be overdue before the archive no longer counts as working. The leader advances

@@ -111,7 +111,7 @@ func (d *deployment) failNightlyBackup(t *testing.T) {
 	t.Helper()
 	d.addSecret("wrong-key", "AWS_ACCESS_KEY_ID: wrong, AWS_SECRET_ACCESS_KEY: wrong")
 	d.set(t, fmt.Sprintf("{spec: {bootstrap: {empty: {}}}, "+
-		"schedules: {offsite: {schedule: '@every 15s', backup: {timeout: 10s, target: %s}}}}",
+		"schedules: {offsite: {schedule: '@every 15s', keep: {all: true}, backup: {timeout: 10s, target: %s}}}}",
 		strings.Replace(s3Target, "SecretName: s3", "SecretName: wrong-key", 1)))
 	d.upgrade(t)
 	d.kubectl(t, "wait", "-n", d.namespace, "raftbackupschedule/"+d.name+"-offsite",

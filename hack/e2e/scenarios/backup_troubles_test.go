@@ -126,6 +126,7 @@ kind: RaftBackupSchedule
 metadata: {namespace: %s, name: frequent}
 spec:
   schedule: "@every 10s"
+  keep: {count: 100}
   backup: {clusterName: demo, target: {volume: {claimName: backups}}, resources: %s}
 `
 
@@ -158,6 +159,7 @@ func (s *suite) blockedSchedule(t *testing.T) {
 	if status.FailedBackups == 0 {
 		t.Errorf("no blocked backup was replaced: %+v", status)
 	}
+	c.failPruning(t, status.LastSuccessfulBackup)
 
 	events := len(s.seen.Events(0))
 	c.kubectl(t, "delete", "secret", "-n", c.namespace, c.name+"-backup-signing")
@@ -165,6 +167,28 @@ func (s *suite) blockedSchedule(t *testing.T) {
 
 	c.patchSpec(t, "{replicas: 0}")
 	c.scheduleReports(t, "frequent", api.ScheduleReasonClusterUnavailable, "is hibernated")
+}
+
+// failPruning removes the snapshot of a backup of frequentSchedule. The next backup must be complete, and must report
+// the damage.
+func (c cluster) failPruning(t *testing.T, backup string) {
+	t.Helper()
+	volume := c.kubectl(t, "get", "pvc", "-n", c.namespace, "backups", "-o", "jsonpath={.spec.volumeName}")
+	dir := c.kubectl(t, "get", "pv", volume, "-o", "jsonpath={.spec.local.path}")
+	files, err := filepath.Glob(filepath.Join(dir, c.namespace, c.name, "*", "data", backup+"-*"))
+	if err != nil || len(files) != 1 {
+		t.Fatalf("the snapshots of %s are %q (%v), want one", backup, files, err)
+	}
+	if err := os.Remove(files[0]); err != nil {
+		t.Fatal(err)
+	}
+
+	c.kubectl(t, "wait", "-n", c.namespace, "raftbackupschedule/frequent", "--for=condition="+api.PruningFailed,
+		"--timeout=2m")
+	status := c.scheduleReports(t, "frequent", api.ScheduleReasonScheduled, "is complete")
+	if !strings.Contains(status.Pruning, "damaged, such as "+backup) {
+		t.Errorf("status.pruning is %q, want it to report that %s is damaged", status.Pruning, backup)
+	}
 }
 
 // scheduleReports waits until the condition BackingUp of a schedule has a reason, and a message that contains a text.

@@ -284,7 +284,7 @@ func (d *deployment) checkKstatus(t *testing.T) {
 	for kind, spec := range map[string]string{
 		api.Kind:               "{}",
 		api.KindBackup:         "{clusterName: new}",
-		api.KindBackupSchedule: "{schedule: '@daily', backup: {clusterName: new}}",
+		api.KindBackupSchedule: "{schedule: '@daily', keep: {count: 1}, backup: {clusterName: new}}",
 	} {
 		created := &unstructured.Unstructured{Object: parseYAML(t, fmt.Sprintf(
 			"{apiVersion: %s, kind: %s, metadata: {namespace: %s, name: new, labels: {team: platform}}, spec: %s}",

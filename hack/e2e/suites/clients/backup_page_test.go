@@ -183,7 +183,8 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 			return err
 		}
 
-		out := p.output(`raftsman backup list --from "$LOCATION"`)
+		// The exit code is 2 until the archive has its first backup.
+		out := p.output(`raftsman backup list --from "$LOCATION" || [ $? = 2 ]`)
 		match := regexp.MustCompile(`restorable: revisions \d+ to (\d+) \(\S+ to (\S+)\)`).FindStringSubmatch(out)
 		if match != nil && strings.Contains(out, ", and replays ") {
 			newest, _ := strconv.ParseInt(match[1], 10, 64)

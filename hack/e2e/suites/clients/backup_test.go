@@ -144,6 +144,16 @@ func (b *backupTest) succeeds(args []string, want ...string) string {
 	return out
 }
 
+// reportsProblem runs raftsman, which must exit with 2 and print all texts of want.
+func (b *backupTest) reportsProblem(args []string, want ...string) {
+	b.Helper()
+	out, err := b.execute(args)
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 2 {
+		b.Fatalf("raftsman %s: %v, want exit code 2\n%s", strings.Join(args, " "), err, out)
+	}
+	wantTexts(b.T, out, want...)
+}
+
 // fails runs raftsman, which must fail with a last line that has all texts of want, and no secret.
 func (b *backupTest) fails(args []string, want ...string) {
 	b.Helper()
@@ -387,7 +397,7 @@ func testDamaged(b *backupTest) {
 		if content == nil {
 			must(b.T, os.Remove(data))
 		}
-		b.succeeds([]string{"backup", "list", "--from", b.location()}, "problem: backup a", filepath.Base(data))
+		b.reportsProblem([]string{"backup", "list", "--from", b.location()}, "problem: backup a", filepath.Base(data))
 		b.fails(verify, filepath.Base(data), "take a new backup")
 		b.fails(b.restore(target), filepath.Base(data), "has no usable backup")
 	}
@@ -396,7 +406,7 @@ func testDamaged(b *backupTest) {
 	b.wantSource(target)
 
 	must(b.T, os.WriteFile(manifest, []byte("{"), 0o600))
-	b.succeeds([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the object is damaged")
+	b.reportsProblem([]string{"backup", "list", "--from", b.location()}, "/backups/a.json: the object is damaged")
 }
 
 // atPart returns a location whose proxy calls do once, before it forwards the part of an upload with this number.

@@ -128,7 +128,10 @@ var restorableRevisions = regexp.MustCompile(`restorable: revisions \d+ to (\d+)
 func (b *backupTest) awaitRestorable(revision int64) {
 	b.Helper()
 	b.source.until("the archive catches up", func(context.Context) error {
-		out := b.succeeds([]string{"backup", "list", "--from", b.location()})
+		out, err := b.execute([]string{"backup", "list", "--from", b.location()})
+		if err != nil { // the archive may not have its first backup yet
+			return errors.Join(err, errors.New(out))
+		}
 		if match := restorableRevisions.FindStringSubmatch(out); match != nil {
 			if newest, err := strconv.ParseInt(match[1], 10, 64); err == nil && newest >= revision {
 				return nil

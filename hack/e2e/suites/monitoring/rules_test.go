@@ -84,6 +84,7 @@ func healthy() values {
 		`raftsman_cluster_members{kind="ready"}`:              "3",
 		`raftsman_cluster_archive_rpo_seconds`:                "60",
 		`raftsman_backup_schedule_ready`:                      "1",
+		`raftsman_backup_pruning_failed`:                      "0",
 	}
 }
 
@@ -152,6 +153,7 @@ func ruleCases() []ruleCase {
 		fires("the operator reports an old archive", values{"raftsman_cluster_archive_rpo_seconds": "301"},
 			"RaftsmanArchiveFailing"),
 		fires("a backup has failed", values{"raftsman_backup_schedule_ready": "0"}, "RaftsmanBackupsFailing"),
+		fires("pruning has failed", values{"raftsman_backup_pruning_failed": "1"}, "RaftsmanPruningFailing"),
 
 		fires("14 of 90 days are left", values{"1:raftsman_tls_certificate_expiry_timestamp_seconds": "1209600"},
 			"RaftsmanCertificateExpiring"),

@@ -109,7 +109,7 @@ func blockDamaged(t *testing.T) {
 			g.must(g.volumes[0].DamageBlock(path, int64(offset), damage == "unreadable"))
 
 			location := t.TempDir()
-			out := g.command("backup", "create", "--salvage", "--data-dir="+m.Dir, "--to="+location)
+			out := g.commandWithExitCode(2, "backup", "create", "--salvage", "--data-dir="+m.Dir, "--to="+location)
 			got := restoredKeys(t, location)
 			for key, value := range got {
 				if value != want[key] {

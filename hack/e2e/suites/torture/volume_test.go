@@ -108,10 +108,17 @@ func (g *group) startAll() {
 // command runs the binary under test, and returns its output.
 func (g *group) command(args ...string) string {
 	g.t.Helper()
+	return g.commandWithExitCode(0, args...)
+}
+
+// commandWithExitCode is like command, but requires the given exit code.
+func (g *group) commandWithExitCode(code int, args ...string) string {
+	g.t.Helper()
 	command := g.commandMemory.Command(append([]string{os.Getenv(envBinary)}, args...))
-	out, err := exec.CommandContext(g.t.Context(), command[0], command[1:]...).CombinedOutput()
-	if err := errors.Join(g.commandMemory.CheckNoOOM(), err); err != nil {
-		g.t.Fatalf("raftsman %v: %v\n%s", args, err, out)
+	process := exec.CommandContext(g.t.Context(), command[0], command[1:]...)
+	out, err := process.CombinedOutput()
+	if oom := g.commandMemory.CheckNoOOM(); oom != nil || process.ProcessState.ExitCode() != code {
+		g.t.Fatalf("raftsman %v: %v, want exit code %d\n%s", args, errors.Join(oom, err), code, out)
 	}
 	return string(out)
 }
