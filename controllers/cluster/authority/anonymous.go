@@ -44,7 +44,8 @@ func (s *State) settleAnonymous(in Input, previous pki.Mode) {
 	// Under Require, nil already means closed. Keeping it there leaves the members' Secret unchanged by an upgrade.
 	before := s.Grants.AnonymousMetrics
 	isInherited := before == nil && previous != pki.ModeRequire
-	switch wanted := in.Cluster.Spec.AnonymousMetrics; {
+	wanted := in.Cluster.Spec.AnonymousMetrics
+	switch {
 	case wanted != nil:
 		s.Grants.AnonymousMetrics = new(*wanted)
 	case isInherited, s.Mode == pki.ModeRequire:
