@@ -31,6 +31,10 @@ spec:
   #     certificate: {secretName: "{{ .Release.Name }}-etcd-tls", caKey: ca.pem}
   #     # You create this Secret yourself. If the client has no certificate, also set tls.clients to Allow.
   #     password: {secretName: "{{ .Release.Name }}-etcd-login", key: password}
+  # To give every client that can connect full access without credentials, set tls.clients to Allow or Disable, and:
+  # anonymousAccess: true
+  # To serve the metrics without a client certificate, which gives no access to keys:
+  # anonymousMetrics: true
 
 # Backup schedules. Each key is used as the suffix of a RaftBackupSchedule's name, and each value is that schedule's spec
 # without backup.clusterName. A new schedule needs keep.count or keep.maxAge, or keep.all to keep everything. For example:
