@@ -81,7 +81,7 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	}
 	s.Complete = pods().err == nil
 	s.Outdated = s.Complete && slices.ContainsFunc(s.Members, c.differsFromRecord)
-	s.Assess()
+	s.AssessBehindService()
 
 	c.checkConditions(s)
 	c.checkArchive(s, schedules())

@@ -40,6 +40,9 @@ func TestArgoCDHealth(t *testing.T) {
 		status(not):   "Progressing",
 		status(not + `,{"type":"Stalled","status":"True","reason":"InvalidSpec","message":"m"}`):   "Degraded",
 		status(not + `,{"type":"Available","status":"False","reason":"QuorumLost","message":"m"}`): "Degraded",
+		status(not + `,{"type":"Degraded","status":"True","reason":"MemberUnhealthy"}`):            "Degraded",
+		status(not + `,{"type":"Degraded","status":"False","reason":"MemberStarting"}`):            "Progressing",
+		status(not + `,{"type":"Degraded","status":"True","reason":"MissingVoters"}`):              "Progressing",
 		status(`{"type":"Ready","status":"False","reason":"Paused","message":"m"}`):                "Suspended",
 		status(`{"type":"Ready","status":"True","reason":"Hibernated","message":"m"}`):             "Suspended",
 	} {
