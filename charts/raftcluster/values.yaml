@@ -20,6 +20,8 @@ spec:
     size: 1Gi
     # VolumeAttributesClass that sets the IOPS and throughput of cloud volumes. For example:
     # volumeAttributesClassName: fast-iops
+  # How long an updated Pod must stay ready before a rolling update restarts the next one. The default is:
+  # minReadySeconds: 30
   # Labels and annotations for all objects that this chart or the operator creates. For example:
   # commonMetadata:
   #   labels: {team: shop}

@@ -92,6 +92,7 @@ func (s *suite) newDeployment(t *testing.T, namespace, name string) *deployment 
 		"schedules": map[string]any{"nightly": specs[api.KindBackupSchedule]},
 	}
 	d.set(t, "schedules: {nightly: {backup: {clusterName: null}}}")
+	d.set(t, "spec: {minReadySeconds: 0}") // saves a minute in every rolling update
 
 	d.addSecret("backup-identity", fmt.Sprintf("identity: %q", identity))
 	d.addSecret("backup-signing", fmt.Sprintf("signing.key: %q", signingKey))
