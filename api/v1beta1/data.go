@@ -79,11 +79,12 @@ func (c *RaftCluster) Archives() bool {
 // EncryptionSpec configures encryption with age.
 type EncryptionSpec struct {
 	// Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
-	// can decrypt the data.
+	// can decrypt the data. The keys must be either all classic or all post-quantum.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=4096
 	// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
+	// +kubebuilder:validation:XValidation:rule="self.all(r, r.startsWith('age1pq1')) || !self.exists(r, r.startsWith('age1pq1'))",message="encryption.recipients mixes post-quantum keys (age1pq1...) with classic keys, which age does not allow: use only one kind"
 	// +listType=atomic
 	Recipients []string `json:"recipients"`
 	// IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read

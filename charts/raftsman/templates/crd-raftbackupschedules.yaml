@@ -114,7 +114,7 @@ spec:
                       recipients:
                         description: |-
                           Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
-                          can decrypt the data.
+                          can decrypt the data. The keys must be either all classic or all post-quantum.
                         items:
                           maxLength: 4096
                           pattern: ^age1[a-z0-9]{58,}$
@@ -123,6 +123,12 @@ spec:
                         minItems: 1
                         type: array
                         x-kubernetes-list-type: atomic
+                        x-kubernetes-validations:
+                        - message: 'encryption.recipients mixes post-quantum keys
+                            (age1pq1...) with classic keys, which age does not allow:
+                            use only one kind'
+                          rule: self.all(r, r.startsWith('age1pq1')) || !self.exists(r,
+                            r.startsWith('age1pq1'))
                     required:
                     - recipients
                     type: object
