@@ -168,6 +168,8 @@ type JobResult struct {
 	Error string `json:"error,omitempty"`
 	// Unreachable is set if a restore failed because it could not list the backups. The restore has changed nothing.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// InUse is set if a restore failed because another cluster is writing to the location (see QuietPeriodVariable).
+	InUse bool `json:"inUse,omitempty"`
 	// Permanent is set if a restore failed because the request matches no state in the backups, or more than one.
 	Permanent bool `json:"permanent,omitempty"`
 	// FullVolumeBytes is the size of the member's file system, if a restore failed because the file system is too

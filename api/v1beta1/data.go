@@ -39,7 +39,7 @@ type SigningStatus struct {
 // BackupSpec says where and how a cluster's data is backed up.
 type BackupSpec struct {
 	// Target is the location in which backups and the archive are stored, under NAMESPACE/NAME. RaftClusters can share
-	// a target, unless they have the same namespace and name in different Kubernetes clusters.
+	// a target. A new RaftCluster does not restore from its directory while another cluster is writing to it.
 	Target Location `json:"target"`
 	// Archive configures continuous archiving, which uploads all changes to the target every few seconds. It enables
 	// point-in-time recovery to any second or revision.
@@ -333,6 +333,10 @@ type RestoreStatus struct {
 	// JobError is the error of the Job while the restore of a new cluster is in the phase Failed.
 	// +optional
 	JobError string `json:"jobError,omitempty"`
+	// TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
+	// is writing to the same directory in spec.backup.target.
+	// +optional
+	TargetInUse bool `json:"targetInUse,omitempty"`
 	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.
 	// +optional
 	StartedEmpty bool `json:"startedEmpty,omitempty"`

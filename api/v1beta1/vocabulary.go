@@ -128,6 +128,9 @@ const (
 	// ReasonBackupsUnreachable means that a new cluster cannot be restored yet, because the backups cannot be listed.
 	// The restore is retried.
 	ReasonBackupsUnreachable = "BackupsUnreachable"
+	// ReasonBackupTargetInUse means that a new cluster is not restored yet, because another cluster is writing to its
+	// backup directory. Stop that cluster, or set a different prefix. The restore is retried.
+	ReasonBackupTargetInUse = "BackupTargetInUse"
 	// ReasonMigrating means that the first member is copying data from a running etcd or Raftsman cluster.
 	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.

@@ -37,6 +37,7 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 		if err != nil {
 			result = admin.JobResult{
 				Unreachable: errors.Is(err, catalog.ErrUnreachable),
+				InUse:       errors.Is(err, catalog.ErrInUse),
 				Permanent:   errors.As(err, &catalog.NoStateError{}),
 			}
 			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {

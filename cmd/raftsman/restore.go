@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,6 +77,12 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 			return result, fmt.Errorf(
 				"--time is %q: include a time zone, as in 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00",
 				o.time)
+		}
+	}
+
+	if text, isSet := os.LookupEnv(admin.QuietPeriodVariable); isSet {
+		if o.request.QuietPeriod, err = time.ParseDuration(text); err != nil || o.request.QuietPeriod < 0 {
+			return result, fmt.Errorf("%s is %q: set it to a duration, such as 90s", admin.QuietPeriodVariable, text)
 		}
 	}
 

@@ -2,9 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
+	"time"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/nodetest"
@@ -44,5 +47,48 @@ func TestRestoreOrEmpty(t *testing.T) {
 		if result.Unreachable != test.wantUnreachable {
 			t.Errorf("%s: Unreachable = %t, want %t", test.name, result.Unreachable, test.wantUnreachable)
 		}
+	}
+}
+
+// With a quiet period, a restore reports a location to which a cluster is writing, so that the operator tries again. An
+// unused location causes no delay.
+func TestRestoreWithQuietPeriod(t *testing.T) {
+	resultFor := func(location string) (result admin.JobResult) {
+		file := filepath.Join(t.TempDir(), "result")
+		_, _ = runImport(t, "restore", "--from", location, "--or-empty", "--result-file", file) // see result.Error
+		text, err := os.ReadFile(file)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, json.Unmarshal(text, &result))
+		return result
+	}
+
+	t.Setenv(admin.QuietPeriodVariable, "24h")
+	if result := resultFor(t.TempDir()); !result.Empty {
+		t.Errorf("result for an unused location = %+v, want Empty", result)
+	}
+
+	location := t.TempDir()
+	archive := filepath.Join(location, "00000000000000ab", "archive")
+	nodetest.NoError(t, os.MkdirAll(archive, 0o700))
+	nodetest.WriteFile(t, filepath.Join(archive, "first"), nil)
+
+	done := make(chan struct{})
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer close(done)
+	writer.Go(func() {
+		for n := 0; ; n++ {
+			select {
+			case <-done:
+				return
+			case <-time.After(10 * time.Millisecond):
+				_ = os.WriteFile(filepath.Join(archive, fmt.Sprint(n)), nil, 0o600) // a failure fails the check below
+			}
+		}
+	})
+
+	t.Setenv(admin.QuietPeriodVariable, "2s")
+	if result := resultFor(location); !result.InUse || result.Permanent {
+		t.Errorf("result for a location with a writer = %+v, want InUse and not Permanent", result)
 	}
 }

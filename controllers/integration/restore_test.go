@@ -220,6 +220,27 @@ func TestDefaultBootstrap(t *testing.T) {
 	checkEqual(t, "ClusterID after applying again", c.waitReady(t).Status.ClusterID, r.Status.ClusterID)
 }
 
+// The default restore waits while another cluster writes to its directory. With its own prefix, the cluster starts.
+func TestDefaultBootstrapBesideAnotherWriter(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, backup: {target: "+bucketOne+"}}")
+	c.runOperator(t)
+	first := c.waitJob(t, "demo-restore")
+	want := corev1.EnvVar{Name: admin.QuietPeriodVariable, Value: "1m30s"}
+	if got := memberContainer(first).Env; !slices.Contains(got, want) {
+		t.Errorf("variables of the Job = %v, want %v among them", got, want)
+	}
+
+	c.endJob(t, first, admin.JobResult{Error: "a new object", InUse: true})
+	c.waitGone(t, first.Name, &corev1.Pod{})
+	second := c.waitJob(t, "demo-restore")
+	c.waitNotReady(t, api.ReasonBackupTargetInUse, "set a different prefix")
+
+	c.setSpec(t, "{replicas: 1, backup: {target: {s3: {bucket: one, prefix: own}}}}")
+	c.waitGone(t, second.Name, &corev1.Pod{})
+	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Empty: true})
+	checkEqual(t, "TargetInUse", c.waitReady(t).Status.Restore.TargetInUse, false)
+}
+
 // If the default restore cannot choose between several histories, the user can specify one. The restore may then no
 // longer start empty.
 func TestDefaultBootstrapCorrected(t *testing.T) {

@@ -198,8 +198,14 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, clusterID, standby)
 	pod := &j.Spec.Template.Spec
 	from := mountLocation(pod, r.From, true)
+
+	quiet := quietPeriod(c, r)
+	if quiet > 0 {
+		variable := corev1.EnvVar{Name: admin.QuietPeriodVariable, Value: quiet.String()}
+		pod.Containers[0].Env = append(pod.Containers[0].Env, variable)
+	}
 	if timeout := r.Timeout.Or(0); timeout > 0 {
-		j.Spec.ActiveDeadlineSeconds = new(int64(timeout.Seconds()))
+		j.Spec.ActiveDeadlineSeconds = new(int64((quiet + timeout).Seconds()))
 	}
 
 	addArgs(pod,
@@ -226,6 +232,43 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 	addIdentity(pod, r.IdentitySecretName)
 	addPublicKeys(&j.Spec.Template, r.PublicKeys)
 	return j
+}
+
+const (
+	// idleUploadGap plus the archive interval is the longest pause between two uploads of a healthy cluster. An idle
+	// leader uploads after a minute, and the rest allows for an election and for the upload itself.
+	idleUploadGap = 85 * time.Second
+	// maxQuietPeriod bounds the delay of a disaster recovery, even if the archive interval is an hour.
+	maxQuietPeriod = 5 * time.Minute
+)
+
+// quietPeriod returns how long the Job for r must see no writes to its source before it restores, or 0. The danger is a
+// second writer, so this concerns only a new cluster that will back up to the directory that it is restored from. The
+// other writer usually has the same manifest, and therefore the same archive interval.
+func quietPeriod(c *api.RaftCluster, r *api.RestoreSpec) time.Duration {
+	b := c.Spec.Backup
+	if b == nil || c.Status.RestoreInPlace.InProgress() {
+		return 0
+	}
+	if !sameDirectory(r.From, b.Target.DirectoryOf(c.Namespace, c.Name)) {
+		return 0
+	}
+	return min(idleUploadGap+b.Archive.Interval.Or(0), maxQuietPeriod)
+}
+
+// sameDirectory reports whether a and b refer to the same directory, even with different credentials or options.
+func sameDirectory(a, b *api.Location) bool {
+	same := func(x, y api.RelativePath) bool { return path.Clean(string(x)) == path.Clean(string(y)) }
+	switch {
+	case a.S3 != nil && b.S3 != nil:
+		return a.S3.Endpoint == b.S3.Endpoint && a.S3.Bucket == b.S3.Bucket && same(a.S3.Prefix, b.S3.Prefix)
+	case a.Azure != nil && b.Azure != nil:
+		sameContainer := a.Azure.StorageAccount == b.Azure.StorageAccount && a.Azure.Container == b.Azure.Container
+		return sameContainer && same(a.Azure.Prefix, b.Azure.Prefix)
+	case a.Volume != nil && b.Volume != nil:
+		return a.Volume.ClaimName == b.Volume.ClaimName && same(a.Volume.Path, b.Volume.Path)
+	}
+	return false
 }
 
 // RecoveryJob returns the Job that recovers from quorum loss. It makes the surviving member in status.recovery the only

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -166,6 +167,51 @@ func TestRestoreInPlace(t *testing.T) {
 	} {
 		if got := strings.Contains(args, text); got != want {
 			t.Errorf("the arguments contain %q = %t, want %t; arguments: %s", text, got, want, args)
+		}
+	}
+}
+
+// Only a new cluster that will back up to the source of its restore waits for other writers. The period is no flag,
+// which the image of release 0.2.0 would reject, and it does not count toward the restore's timeout.
+func TestQuietPeriod(t *testing.T) {
+	for name, test := range map[string]struct {
+		change       func(*api.RaftCluster, *api.S3Location)
+		want         string
+		wantDeadline int64
+	}{
+		"the cluster's own directory": {func(*api.RaftCluster, *api.S3Location) {}, "1m30s", 690},
+		"with other credentials": {
+			func(_ *api.RaftCluster, from *api.S3Location) { from.CredentialsSecretName = "reader" }, "1m30s", 690,
+		},
+		"a long archive interval": {
+			func(c *api.RaftCluster, _ *api.S3Location) { c.Spec.Backup.Archive.Interval = "1h" }, "5m0s", 900,
+		},
+		"a copy with its own prefix": {
+			func(c *api.RaftCluster, _ *api.S3Location) { c.Spec.Backup.Target.S3.Prefix = "copy" }, "", 600,
+		},
+		"a clone": {func(c *api.RaftCluster, _ *api.S3Location) { c.Spec.Backup = nil }, "", 600},
+		"in place": {func(c *api.RaftCluster, _ *api.S3Location) {
+			c.Status.RestoreInPlace = &api.RestoreInPlaceStatus{OldClusterID: "0c", NewClusterID: "ab"}
+			c.Status.RestoreInPlace.Phase = api.PhaseRunning
+		}, "", 600},
+	} {
+		c := load(t, "testdata/archive.cr.yaml")
+		r := c.InitialRestore()
+		r.From = c.Spec.Backup.Target.DirectoryOf(c.Namespace, c.Name)
+		test.change(c, r.From.S3)
+
+		job := RestoreJob(c, Defaults{}, "archive-0", r)
+		got := ""
+		for _, variable := range job.Spec.Template.Spec.Containers[0].Env {
+			if variable.Name == admin.QuietPeriodVariable {
+				got = variable.Value
+			}
+		}
+		if got != test.want {
+			t.Errorf("%s: quiet period = %q, want %q", name, got, test.want)
+		}
+		if got := *job.Spec.ActiveDeadlineSeconds; got != test.wantDeadline {
+			t.Errorf("%s: deadline = %d s, want %d s", name, got, test.wantDeadline)
 		}
 	}
 }

@@ -369,7 +369,7 @@ spec:
                       recipients:
                         description: |-
                           Recipients are the age public keys to encrypt with, as printed by age-keygen. Any of the matching private keys
-                          can decrypt the data.
+                          can decrypt the data. The keys must be either all classic or all post-quantum.
                         items:
                           maxLength: 4096
                           pattern: ^age1[a-z0-9]{58,}$
@@ -378,6 +378,12 @@ spec:
                         minItems: 1
                         type: array
                         x-kubernetes-list-type: atomic
+                        x-kubernetes-validations:
+                        - message: 'encryption.recipients mixes post-quantum keys
+                            (age1pq1...) with classic keys, which age does not allow:
+                            use only one kind'
+                          rule: self.all(r, r.startsWith('age1pq1')) || !self.exists(r,
+                            r.startsWith('age1pq1'))
                     required:
                     - recipients
                     type: object
@@ -411,7 +417,7 @@ spec:
                   target:
                     description: |-
                       Target is the location in which backups and the archive are stored, under NAMESPACE/NAME. RaftClusters can share
-                      a target, unless they have the same namespace and name in different Kubernetes clusters.
+                      a target. A new RaftCluster does not restore from its directory while another cluster is writing to it.
                     properties:
                       azure:
                         description: Azure is a container in Azure Blob Storage.
@@ -9482,6 +9488,11 @@ spec:
                     description: StartedEmpty is true if the cluster's directory in
                       spec.backup.target had no backups, so nothing was restored.
                     type: boolean
+                  targetInUse:
+                    description: |-
+                      TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
+                      is writing to the same directory in spec.backup.target.
+                    type: boolean
                   time:
                     description: Time is the time of the restored state. It is absent
                       if the source does not record it.
@@ -9662,6 +9673,11 @@ spec:
                   startedEmpty:
                     description: StartedEmpty is true if the cluster's directory in
                       spec.backup.target had no backups, so nothing was restored.
+                    type: boolean
+                  targetInUse:
+                    description: |-
+                      TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
+                      is writing to the same directory in spec.backup.target.
                     type: boolean
                   time:
                     description: Time is the time of the restored state. It is absent

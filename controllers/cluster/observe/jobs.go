@@ -149,6 +149,7 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	// A permanent error means that the requested state cannot be restored, so the Job counts as failed without further
 	// attempts.
 	seen.Unreachable = result.Unreachable
+	seen.InUse = result.InUse
 	seen.Failed = result.Permanent
 	seen.NoSuchState = result.Permanent
 	seen.FullVolumeBytes = result.FullVolumeBytes

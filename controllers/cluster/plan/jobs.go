@@ -31,6 +31,8 @@ type Job struct {
 	Problem string
 	// Unreachable is true if the last attempt could not list the backups.
 	Unreachable bool
+	// InUse is true if the last attempt found that another cluster is writing to the backup location.
+	InUse bool
 	// NoSuchState is true if the backups do not contain exactly one state that matches the request.
 	NoSuchState bool
 	// FullVolumeBytes is the size of the file system if it was too small for the last attempt, and 0 otherwise.

@@ -124,7 +124,8 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 // restoredMessage describes the state that a restore has produced, including any warnings for the user.
 func restoredMessage(r api.RestoreStatus) string {
 	if r.StartedEmpty {
-		return "spec.backup.target has no backups of this cluster, so it starts empty"
+		const empty = "spec.backup.target has no backups of this cluster, so it starts empty"
+		return strings.Join(append([]string{empty}, r.Warnings...), "; ")
 	}
 	if r.Source == "" {
 		return "the restore is complete, but its Job has not reported which state it has restored"
@@ -190,6 +191,7 @@ func (o Observation) restoreJobSucceeded(run RunJob) bool {
 //	Pods are gone, and the volume is growing     wait before creating the Job
 //	the Job has no result                        stop the Pods, start the Job, or wait for it (advanceJob)
 //	the Job could not reach the backups          delete the Job, so that a new Job tries again
+//	the Job has found another writer             the same
 //	the Job has failed for another reason        ask the user
 func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	j := seen.Job
@@ -212,12 +214,15 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	if backupsUnreachable {
 		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
 	}
+	if seen.targetInUse(run) {
+		s.Reason, s.Message = api.ReasonBackupTargetInUse, targetInUseMessage
+	}
 	if seen.outcomeOf(run) == jobUnfinished {
 		return advanceJob(want, seen, s, run)
 	}
 
 	// The Job has failed. Recreating it cannot become a busy loop, because Kubernetes pauses between a Job's attempts.
-	if backupsUnreachable {
+	if backupsUnreachable || j.InUse {
 		s.Message += ": " + j.Problem
 		return deleteJob(j, s)
 	}
@@ -227,6 +232,25 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 			j.Problem, c.Name, c.Refusal))
 	}
 	return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name)
+}
+
+// targetInUseMessage gives both ways out. It does not offer bootstrap.empty, because an empty cluster in the same
+// directory would also make the other cluster's restore ambiguous.
+const targetInUseMessage = "another cluster was writing to this cluster's backup directory at the last attempt: " +
+	"to replace that cluster, stop it, and the restore continues by itself; " +
+	"to run both clusters, set a different prefix or path in spec.backup.target; trying again"
+
+// targetInUse reports whether the last attempt of the restore that run describes has found another writer. An attempt
+// may take a minute to find the writer, so the stored status bridges the time in which a new Job has no result yet.
+func (o Observation) targetInUse(run RunJob) bool {
+	j, status := o.Job, o.Persisted.Restore
+	switch {
+	case j != nil && (j.Key != run.Key || j.Succeeded):
+		return false
+	case j != nil && j.Problem != "" && !j.Terminating: // a Job that is being deleted loses its Pods' results first
+		return j.InUse
+	}
+	return status != nil && status.TargetInUse
 }
 
 // restoreJobKey returns the RunJob.Key for a restore onto claim. A Job with any other key is deleted and replaced. task
@@ -293,7 +317,8 @@ func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
 	}
 
 	switch step.Reason {
-	case api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering, api.ReasonPodBlocked:
+	case api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonBackupTargetInUse, api.ReasonRecovering,
+		api.ReasonPodBlocked:
 		return api.PhaseRunning
 	}
 	return before
@@ -315,6 +340,7 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 
 	failed := step.Reason == api.ReasonRestoreFailed
 	status.Phase = jobPhase(status.Phase, step, failed)
+	status.TargetInUse = step.Reason == api.ReasonBackupTargetInUse
 	status.JobError = ""
 	if status.Phase == api.PhaseFailed && job != nil {
 		status.JobError = job.Problem
@@ -323,7 +349,8 @@ func describeRestore(want Spec, status *api.RestoreStatus, job *Job, step Step) 
 	// The message is shown only if something is wrong: the restore has failed, its Job is retrying after an error, or
 	// it is blocked. In the phase Failed, an unrelated step keeps the previous message.
 	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
-	delayed := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
+	blocked := step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
+	delayed := retries || blocked || status.TargetInUse
 	switch {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = fmt.Sprintf("nothing was restored, because the volumes already hold a cluster: "+

@@ -53,6 +53,65 @@ func TestRestoreJobs(t *testing.T) {
 	}
 }
 
+// While another cluster writes to the backup directory, the restore is retried without end, and its reason does not
+// flap between two Jobs. Each row is one reconcile, which sees the status that the previous row has left.
+func TestRestoreWaitsForAnotherWriter(t *testing.T) {
+	const inUse, restoring = api.ReasonBackupTargetInUse, api.ReasonRestoring
+	found := Job{Key: "c-new", InUse: true, Problem: "a new object"}
+	failed := found
+	failed.Failed = true
+
+	status := &api.RestoreStatus{Phase: api.PhaseRunning}
+	for _, r := range []struct {
+		name         string
+		job          *Job
+		step, reason string
+	}{
+		{"the first attempt", &Job{Key: "c-new", Running: true}, "Wait", restoring},
+		{"it finds a writer", &found, "Wait", inUse},
+		{"the Job gives up", &failed, "DeleteJob", inUse},
+		{"its Pods are deleted first", &Job{Key: "c-new", Terminating: true, Problem: "backoff limit"}, "Wait", inUse},
+		{"between two Jobs", nil, "RunJob", inUse},
+		{"the next Job has no result", &Job{Key: "c-new", Running: true}, "Wait", inUse},
+		{"it fails for another reason", &Job{Key: "c-new", Problem: "no key"}, "Wait", restoring},
+		{"it finds a writer again", &found, "Wait", inUse},
+		{"the user changes the prefix", &Job{Key: "c-old", InUse: true, Problem: "new"}, "DeleteJob", restoring},
+		{"the Job for the new prefix", nil, "RunJob", restoring},
+		{"the writer is gone", &Job{Key: "c-new", InUse: true, Succeeded: true}, "PatchStatus", restoring},
+	} {
+		want := Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}
+		seen := Observation{
+			Persisted:   PersistedState{ClusterID: "c", BootstrapMember: "m", Restore: status},
+			StatefulSet: &StatefulSet{Revision: "r"},
+			Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
+			Job:         r.job,
+		}
+		step := Next(want, seen, time.Time{})
+		describeRestore(want, status, r.job, step)
+
+		if step.Kind() != r.step || step.Reason != r.reason {
+			t.Errorf("%s: step = %s, want %s with the reason %s", r.name, step, r.step, r.reason)
+		}
+		if status.Phase != api.PhaseRunning {
+			t.Errorf("%s: phase = %s, want Running", r.name, status.Phase)
+		}
+		for _, wayOut := range []string{"stop it", "set a different prefix"} {
+			if got := strings.Contains(status.Message, wayOut); got != (r.reason == inUse) {
+				t.Errorf("%s: message = %q, contains %q = %t", r.name, status.Message, wayOut, got)
+			}
+		}
+	}
+}
+
+// A cluster may start empty without the permission to look for deleted backups. Its event says so.
+func TestEmptyStartReportsWarnings(t *testing.T) {
+	const warning = "backups behind delete markers would not have been noticed"
+	status := restoredStatus(admin.JobResult{Empty: true, Warnings: []string{warning}})
+	if got := restoredMessage(*status); !strings.Contains(got, warning) {
+		t.Errorf("message = %q, want it to contain %q", got, warning)
+	}
+}
+
 // A restore has run out of space on a 1Gi volume. The operator expands the volume and starts a new Job, or reports a
 // failure if the volume cannot grow.
 func TestRestoreOnFullVolume(t *testing.T) {

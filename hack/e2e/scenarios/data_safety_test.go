@@ -143,6 +143,9 @@ func (d *deployment) restoreWithFaults(t *testing.T, r runningLoad, id string) {
 	d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {from: %s, sourceClusterID: %q, publicKeys: [%q]}}}",
 		s3Directory(d.cluster), unknown, key))
 	d.upgrade(t)
+	// Each Job first watches the bucket for 90 s, while no member runs. The load would only collect unknown outcomes.
+	d.awaitCondition(t, api.ConditionProgressing, api.ReasonRestoring, "Job")
+	r.pause(true)
 	d.awaitCondition(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
 	d.killingOperator(t, func() {
@@ -151,6 +154,13 @@ func (d *deployment) restoreWithFaults(t *testing.T, r runningLoad, id string) {
 		if err := d.killObjectStore(t.Context(), "during a restore"); err != nil {
 			t.Fatal(err)
 		}
+		d.awaitState(t, "the restore Job has succeeded", func(live *api.RaftCluster) error {
+			if status := live.Status.Restore; status.Phase.AwaitsJob() {
+				return fmt.Errorf("the phase is %s: %s", status.Phase, status.Message)
+			}
+			return nil
+		})
+		r.pause(false)
 		d.killLeader(t) // as soon as the restored member leads
 		d.awaitReady(t, 3)
 	}, api.ReasonRestoring)

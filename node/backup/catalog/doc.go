@@ -79,6 +79,7 @@
 //	listing     catalog.go reads a cluster, find_branches.go builds its branches, lineage.go links clusters
 //	writing     place.go chooses the branch to write, default.go detects an ambiguous default restore
 //	restoring   route.go chooses the branch (point.go), the revision for a time (mark.go), and the bases
+//	waiting     writers.go detects a cluster that still writes to the location
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
 //	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
 //	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name

@@ -39,6 +39,9 @@ type Request struct {
 	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and no backup or snapshot is
 	// found in the directories just above or below it. It does not apply to File.
 	OrEmpty bool
+	// QuietPeriod, unless it is 0, is how long no cluster may write to the repository before the restore begins. Set it
+	// if the new cluster will back up to the same repository.
+	QuietPeriod time.Duration
 	// KeepRevision keeps the restored revision instead of raising it, and leases remain renewable. This is only safe if
 	// no write followed the restored state.
 	KeepRevision bool
@@ -90,6 +93,7 @@ type Result struct {
 //   - etcdfile.ErrInvalid if the object is not a snapshot
 //   - syscall.ENOSPC if the volume is too small
 //   - catalog.ErrUnreachable if the repository cannot be listed
+//   - catalog.ErrInUse if a cluster has written to the repository during req.QuietPeriod
 //
 // Run also fails if the repository does not contain exactly the requested state, if an object is damaged or cannot be
 // decrypted, or if the store fails.
@@ -114,6 +118,12 @@ func Run(ctx context.Context, from catalog.Repository, req Request) (Result, err
 // Into is like Run, but restores into the given empty store, and ignores req.Target.
 func Into(ctx context.Context, from catalog.Repository, into Loader, req Request) (Result, error) {
 	r := restorer{from}
+	if req.QuietPeriod > 0 {
+		if err := r.CheckNoWriter(ctx, req.QuietPeriod); err != nil {
+			return Result{}, err
+		}
+	}
+
 	if req.File != "" {
 		return r.restoreFile(ctx, into, req)
 	}
