@@ -17,7 +17,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Program:      m.cfg.Version,
 		Store:        m.disk.Store,
 		Purge:        m.runner.Purge,
-		RetainBytes:  m.disk.Space.OptionalBytes,
+		RetainBytes:  m.disk.OptionalBytes,
 		Reserve:      m.reserveForBackup,
 		Scratch:      m.disk.Space.Scratch(),
 		Barrier:      m.runner.Barrier,

@@ -188,6 +188,8 @@ type Disk struct {
 	Out           bool  `json:"out,omitempty"`
 	// UnfitSnapshotBytes is the size of a snapshot that the member needs in order to catch up, but has no room for.
 	UnfitSnapshotBytes int64 `json:"unfitSnapshotBytes,omitempty"`
+	// QuotaReached is set while the data has reached the member's --quota-backend-bytes, however much space is free.
+	QuotaReached bool `json:"quotaReached,omitempty"`
 }
 
 // Membership is the Raft configuration that the reporting member uses.

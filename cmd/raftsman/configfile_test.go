@@ -92,6 +92,28 @@ func TestConfigFile(t *testing.T) {
 	}
 }
 
+// The storage quota comes from a flag, a variable or the file, without a warning. By default there is none.
+func TestQuotaSetting(t *testing.T) {
+	t.Chdir(t.TempDir())
+	nodetest.WriteFile(t, "f", []byte("quota-backend-bytes: 8589934592"))
+
+	for settings, want := range map[string]int64{
+		"":                                    0,
+		"--quota-backend-bytes=2097152":       2 << 20,
+		"--quota-backend-bytes=-1":            -1,
+		"ETCD_QUOTA_BACKEND_BYTES=4294967296": 4 << 30,
+		"--config-file=f":                     8 << 30,
+	} {
+		got := configure(settings)
+		if got.err != nil || !got.warnsAbout("") {
+			t.Errorf("%q: error = %v and warnings = %q, want neither", settings, got.err, got.warnings)
+		}
+		if got.cfg.QuotaBytes != want {
+			t.Errorf("%q: QuotaBytes = %d, want %d", settings, got.cfg.QuotaBytes, want)
+		}
+	}
+}
+
 func TestRejectedConfigFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	wantError(t, "raftsman node --config-file=f", "cannot read --config-file")

@@ -19,6 +19,7 @@ const sharedFlags = `name data-dir config-file enable-pprof enable-grpc-gateway 
 	advertise-client-urls initial-advertise-peer-urls
 	initial-cluster initial-cluster-state force-new-cluster election-timeout heartbeat-interval snapshot-catchup-entries
 	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
+	quota-backend-bytes
 	auth-token auth-token-ttl bcrypt-cost grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout
 	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version cipher-suites
 	peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
@@ -54,12 +55,6 @@ var etcdFlags = []struct {
 		always,
 	},
 	{"max-learners", "not needed: a cluster may have several learners", always},
-	{
-		`quota-backend-bytes`,
-		"there is no quota, and only the volume size limits the store; " +
-			"--low-space-bytes sets how much space stays free",
-		always,
-	},
 	{
 		"wal-dir",
 		"the log is always in --data-dir, so put that directory on the fast disk; " +

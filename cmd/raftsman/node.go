@@ -183,6 +183,9 @@ func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 
 func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
 	f := cmd.Flags()
+	f.Int64Var(&o.cfg.QuotaBytes, "quota-backend-bytes", 0,
+		"size of the keys and their history at which writes that add data are rejected, until a compaction has made "+
+			"room (default: none)")
 	f.Int64Var(&o.cfg.LowSpaceBytes, "low-space-bytes", 0,
 		"free space on the volume below which writes that add data are rejected (default 1/8 of the volume, at most "+
 			"1 GiB)")

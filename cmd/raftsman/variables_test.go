@@ -199,10 +199,6 @@ func TestIgnoredSettings(t *testing.T) {
 			added:   "-experimental-warning-apply-duration 1s",
 			warning: "--warning-apply-duration",
 		},
-		"the backend quota": {
-			added:   "--quota-backend-bytes=1",
-			warning: "only the volume size limits the store",
-		},
 		"a value that looks like a flag": {
 			base:  "--name=-pre-vote",
 			added: "-name -pre-vote",

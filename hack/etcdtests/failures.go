@@ -183,25 +183,11 @@ var expectedFailures = table{
 
 	// Differences in settings.
 	{
-		tests: []string{
-			"common/TestAlarm",
-			"common/TestAuthAlarm",
-		},
+		tests:  []string{"common/TestAuthAlarm"},
 		kind:   difference,
-		cause:  "The test writes until it exceeds the quota.",
+		cause:  "The test disarms NOSPACE while the data is still above the quota.",
 		listed: "`--quota-backend-bytes`",
-		log:    `(?s)"setting":"--quota-backend-bytes".*(timed out|does not contain .*database space exceeded)`,
-	},
-	{
-		tests: []string{
-			"e2e/TestHTTPHealthHandler/activated_no_space_alarm",
-			"e2e/TestHTTPLivezReadyzHandler/activated_no_space_alarm",
-		},
-		kind:   difference,
-		cause:  "The test writes until it exceeds the quota.",
-		listed: "`--quota-backend-bytes`",
-		log:    `(?s)"setting":"--quota-backend-bytes".*(timed out|does not contain .*database space exceeded)`,
-		panics: true,
+		log:    `expect 1 alarm from disarm`,
 	},
 	{
 		tests: []string{

@@ -125,6 +125,9 @@ type Config struct {
 	// LowSpaceBytes defaults to 1/8 of the volume, but at most 1 GiB. OutOfSpaceBytes defaults to 1/16 of the volume,
 	// but at most half of LowSpaceBytes.
 	LowSpaceBytes, OutOfSpaceBytes int64
+	// QuotaBytes is the size of the keys and their history at which the member counts as low on space. There is no
+	// quota unless it is positive.
+	QuotaBytes int64
 	// AutoCompaction specifies how much history the leader keeps. As in etcd, the default is to keep all history,
 	// because some clients, such as kube-apiserver, request compactions themselves.
 	AutoCompaction compactor.Retention

@@ -18,7 +18,8 @@
 // which a component may grow.
 //
 // The program and all the sizes together stay within Go's memory limit (TestSizesFitTogether). The remainder is for
-// memory that depends on the data, such as leases and table indexes, and for uncollected garbage.
+// uncollected garbage, and for memory that depends on the data, such as leases and indexes. If the data needs more than
+// a small part of it, the clients get less (Sizes.ClientBytesBeside).
 //
 // # Startup
 //

@@ -9,7 +9,7 @@ const MinMemory = 96 << 20
 // Sizes holds the memory limits of a member's components, in bytes unless stated otherwise.
 type Sizes struct {
 	// ClientBytes is the size of the request memory, which holds client connections, requests, responses, watchers and
-	// queued watch events. See package admission.
+	// queued watch events. See package admission. Stored data can reduce it; see ClientBytesBeside.
 	ClientBytes int64
 	// MemTableBytes is the size of one of the store's memtables. Up to four exist while clients write faster than the
 	// disk.
@@ -32,6 +32,24 @@ type Sizes struct {
 	// the large frames from all peers that this member is reading or has not handled yet.
 	InflightBytes int
 }
+
+// ClientBytesBeside returns the size of the request memory while the stored data takes dataBytes of memory (see
+// kv.Store.MemoryBytes). Data up to a sixteenth of ClientBytes fits into the memory that SizesFor leaves unassigned,
+// and the rest is taken from the clients. However, they always keep MinClientBytes. For example, with 128 MiB:
+//
+//	leases    data      request memory
+//	20,000    3 MiB     51 MiB
+//	200,000   29 MiB    25 MiB
+//	400,000   58 MiB    13 MiB
+func (s Sizes) ClientBytesBeside(dataBytes int64) int64 {
+	taken := max(dataBytes-s.ClientBytes/16, 0)
+	return max(s.ClientBytes-taken, s.MinClientBytes())
+}
+
+// MinClientBytes returns the request memory that no amount of data takes away, so that an administrator can always
+// remove that data. With MinMemory, it holds a write of the default maximum size, and the list of the most leases that
+// the default limit allows.
+func (s Sizes) MinClientBytes() int64 { return s.ClientBytes / 4 }
 
 // cachedKeyBytes is the memory for one cached key; see Sizes.CachedKeys.
 const cachedKeyBytes = 96

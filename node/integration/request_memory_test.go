@@ -10,8 +10,10 @@ import (
 	"sync"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
@@ -19,6 +21,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/limit"
 )
 
 // Request memory is the budget from which a member pays for its clients' connections, requests, responses and watchers.
@@ -290,4 +293,102 @@ func TestWatchedKeysCountAsRequestMemory(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// awaitRequestMemorySize waits until the size of member a's request memory is between least and most.
+func awaitRequestMemorySize(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
+	t.Helper()
+	nodetest.Eventually(t, "the size of the request memory", func() error {
+		if got := cluster.Metric("a", "raftsman_request_memory_limit_bytes"); got < least || got > most {
+			return fmt.Errorf("got %.0f bytes, want %.0f to %.0f", got, least, most)
+		}
+		return nil
+	})
+}
+
+// Many leases reduce the request memory, from the start of a member on. They can still be listed and revoked, which
+// gives the memory back. A few leases change nothing.
+func TestLeasesReduceRequestMemory(t *testing.T) {
+	t.Parallel()
+	const (
+		memoryBytes = 4 << 20
+		few         = 1000
+		many        = 16_000
+	)
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	forEachLease := func(first, last int64, call func(id int64) error) {
+		t.Helper()
+		var clients errgroup.Group
+		clients.SetLimit(64)
+		for id := first; id <= last; id++ {
+			clients.Go(func() error { return call(id) })
+		}
+		nodetest.NoError(t, clients.Wait())
+	}
+	grant := func(id int64) error {
+		_, err := leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id, TTL: 3600})
+		return err
+	}
+	sizeAfterRestart := func() float64 {
+		cluster.Stop("a")
+		cluster.Restart("a")
+		size := cluster.Metric("a", "raftsman_request_memory_limit_bytes")
+		cluster.AwaitReady("a")
+		leases = pb.NewLeaseClient(cluster.Dial("a"))
+		return size
+	}
+
+	forEachLease(1, few, grant)
+	checkEqual(t, "request memory with a few leases", sizeAfterRestart(), memoryBytes)
+
+	forEachLease(few+1, many, grant)
+	awaitRequestMemorySize(t, cluster, memoryBytes/4, memoryBytes*2/3)
+	if got := sizeAfterRestart(); got > memoryBytes*2/3 {
+		t.Errorf("request memory after a restart = %.0f bytes, want at most two thirds of %d", got, memoryBytes)
+	}
+
+	list, err := leases.LeaseLeases(nodetest.Context(t), &pb.LeaseLeasesRequest{})
+	nodetest.NoError(t, err)
+	checkEqual(t, "listed leases", len(list.Leases), many)
+
+	forEachLease(1, many, func(n int64) error {
+		_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: list.Leases[n-1].ID})
+		return err
+	})
+	awaitRequestMemorySize(t, cluster, memoryBytes, memoryBytes)
+}
+
+// Permissions are in memory like leases.
+func TestPermissionsReduceRequestMemory(t *testing.T) {
+	t.Parallel()
+	const memoryBytes = 4 << 20
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
+	auth := pb.NewAuthClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+
+	ok(auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "r"}))
+	for i := range 40 {
+		key := fmt.Appendf(nil, "%0*d", limit.KeyBytes, i)
+		permission := &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: key}
+		ok(auth.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: permission}))
+	}
+	awaitRequestMemorySize(t, cluster, memoryBytes/4, memoryBytes*3/4)
+
+	ok(auth.RoleDelete(ctx, &pb.AuthRoleDeleteRequest{Role: "r"}))
+	awaitRequestMemorySize(t, cluster, memoryBytes, memoryBytes)
+}
+
+// Long keys stay on disk, but the store's indexes hold some of them in memory.
+func TestLongKeysReduceRequestMemory(t *testing.T) {
+	t.Parallel()
+	const memoryBytes = 1 << 20
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
+	kv := cluster.KV("a")
+	for i := range 8 { // each flush writes a file that begins and ends with the key
+		nodetest.Put(t, kv, fmt.Sprintf("%0*d", limit.KeyBytes, i), "")
+		nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+	}
+	awaitRequestMemorySize(t, cluster, memoryBytes/4, memoryBytes-limit.KeyBytes)
 }

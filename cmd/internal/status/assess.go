@@ -249,6 +249,8 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 		return "an alarm blocks writes"
 	case leader.NoSpace && c.isOutOfSpace(leader):
 		return "only for reads and for deletes by root, because disks are full"
+	case leader.NoSpace && hasReachedQuota(leader):
+		return "only for reads and deletes, because the storage quota is reached"
 	case leader.NoSpace:
 		return "only for reads and deletes, because disk space is low"
 	}
@@ -452,8 +454,13 @@ func (c *Cluster) checkAlarms() {
 	c.Undetermined(TopicAlarms, "no member with a quorum has answered")
 }
 
+func hasReachedQuota(r *admin.Status) bool { return r.Disk != nil && r.Disk.QuotaReached }
+
 func (c *Cluster) checkDisks() {
-	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
+	if slices.ContainsFunc(c.joined(), hasReachedQuota) {
+		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are rejected, because the storage quota is reached: "+
+			"delete keys and compact, or raise --quota-backend-bytes")
+	} else if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
 		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are rejected, because too little disk space is left")
 	}
 

@@ -286,6 +286,14 @@ func TestAssessDiskSpace(t *testing.T) {
 			wantText: "110 B are free, and puts are accepted again at 125 B",
 			wantExit: ExitFailed,
 		},
+		"a reached quota is not blamed on the disk": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.NoSpace = true
+				leader.Disk = &admin.Disk{FreeBytes: 700, LowBytes: 100, SizeBytes: 800, QuotaReached: true}
+			},
+			wantText: "or raise --quota-backend-bytes",
+			wantExit: ExitFailed,
+		},
 		"a full disk also limits deletes": {
 			change: func(_ *Cluster, leader *admin.Status) {
 				leader.NoSpace = true

@@ -156,6 +156,7 @@ func (r *Runner) writeAll() error {
 
 // runApplier is the applier's loop. While there is nothing to apply, it purges compacted history from the store.
 func (r *Runner) runApplier() {
+	quotaReached := r.disk.QuotaReached()
 	for {
 		select {
 		case <-r.running.Done():
@@ -181,6 +182,12 @@ func (r *Runner) runApplier() {
 			return
 		}
 		r.storeChanged.Notify()
+
+		// Report a change at once, so that writes resume as soon as a compaction has made room.
+		if reached := r.disk.QuotaReached(); reached != quotaReached {
+			quotaReached = reached
+			r.disk.Space.MeasureSoon()
+		}
 
 		// GC performs one bounded step. Looping here would keep committed entries waiting until all history is purged.
 		if more {
@@ -209,6 +216,7 @@ func (r *Runner) applyAll() error {
 
 // runDiskWatch periodically measures the free disk space and reports it to the replica.
 func (r *Runner) runDiskWatch() {
+	var quota logging.Fault
 	for {
 		select {
 		case <-r.running.Done():
@@ -217,12 +225,13 @@ func (r *Runner) runDiskWatch() {
 		case <-r.disk.Space.MeasureRequested():
 		}
 
-		space, err := r.disk.Space.Measure()
-		if err != nil {
+		if _, err := r.disk.Space.Measure(); err != nil {
 			r.cfg.Logger.Error(err, "cannot measure free disk space: using the last measurement")
 			continue
 		}
+		r.logQuota(&quota)
 
+		space := r.disk.SpaceWithinQuota()
 		logRoom := r.disk.LogRoom()
 		r.inbox.call(func(x *replica.Replica) {
 			x.ReportSpace(space)
@@ -234,6 +243,19 @@ func (r *Runner) runDiskWatch() {
 		signal(r.wakeReclaimer)
 	}
 }
+
+func (r *Runner) logQuota(fault *logging.Fault) {
+	if !r.disk.QuotaReached() {
+		fault.Clear(r.cfg.Logger, "the data is below the storage quota again")
+		return
+	}
+	fault.Report(r.cfg.Logger, "the data has reached the storage quota: this member rejects writes that add data",
+		"usedBytes", r.disk.QuotaUsedBytes(), "next", "delete keys and compact, or raise --quota-backend-bytes")
+}
+
+// NoSpace reports whether this member rejects commands that add data, because the cluster is low on space or because
+// the member has reached its own quota.
+func (r *Runner) NoSpace() bool { return r.Status().Space.Low || r.disk.QuotaReached() }
 
 // replicaEnv implements replica.Env. It starts the work that the replica requests.
 type replicaEnv struct{ *Runner }

@@ -131,8 +131,8 @@ func (r *Runner) registerLogMetrics(to *metrics.Registry) {
 		"Iterations of the main loop. Each iteration processes all input since the previous one.",
 		r.counters.iterations.Load)
 	to.Flag("raftsman_no_space",
-		"1 while commands that add data are rejected, because the leader's disk or too many disks are low on space.",
-		func() bool { return r.Status().Space.Low })
+		"1 while commands that add data are rejected, because of low disk space or the storage quota.",
+		r.NoSpace)
 }
 
 func (r *Runner) registerRequestMetrics(to *metrics.Registry) {

@@ -158,7 +158,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	}
 
 	r.snapshots = newSnapshots(r)
-	r.replica.ReportSpace(disk.Space.State())
+	r.replica.ReportSpace(disk.SpaceWithinQuota())
 	r.publish()
 	r.applierWatch.lastAtStart = r.Status().Last
 	disk.SetCatchUpIndex(r.Status().Commit)

@@ -2,17 +2,17 @@ package storage
 
 import "raftsman.dev/node/metrics"
 
-// QuotaBytes estimates the store size at which this member's disk becomes low on space.
-func (d *Disk) QuotaBytes() int64 { return d.Store.Size() + max(d.Space.Free()-d.Space.LowBound(), 0) }
-
 // RegisterMetrics registers the metrics for the volume, the log and the store.
 func (d *Disk) RegisterMetrics(r *metrics.Registry) {
 	d.Log.RegisterMetrics(r)
 	d.Store.RegisterMetrics(r)
 
 	r.Gauge("etcd_server_quota_backend_bytes",
-		"Size of the store at which this member's disk is low on space, estimated from the free space.",
+		"The storage quota, or the estimated store size at which this member's disk is low on space, if that is less.",
 		func() float64 { return float64(d.QuotaBytes()) })
+	r.Gauge("raftsman_quota_used_bytes",
+		"Size of the keys and their history that counts towards --quota-backend-bytes. It is 0 without that flag.",
+		func() float64 { return float64(d.QuotaUsedBytes()) })
 	r.Gauge("raftsman_disk_free_bytes",
 		"Free bytes on the data directory's volume.",
 		func() float64 { return float64(d.Space.Free()) })

@@ -73,6 +73,11 @@ func (r Reservation) Release() {
 // would not fit even on its own. In the latter case, the error for a deletion of ranges or leases is an
 // *outcome.DeletionError. Other errors come from the store or from ctx.
 func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (Reservation, error) {
+	// The leader learns of a reached quota only a moment later, in which a fast client could write far beyond it.
+	if d.QuotaReached() && c.Grows() {
+		return Reservation{}, outcome.ErrNoSpace
+	}
+
 	need, err := d.measureDemand(ctx, c, cluster)
 	if err != nil {
 		return Reservation{}, err
@@ -188,7 +193,7 @@ func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 	// The other members must apply the command too. If they are low on space and this member is not, their disks are
 	// smaller, and this member's free space says nothing about theirs. They hold the same store, so estimate their
 	// volumes as the store's size, and allow a sixteenth of that, which is their OutBound.
-	if cluster.Space.Low && !d.Space.State().Low {
+	if cluster.Space.Low && !d.SpaceWithinQuota().Low {
 		room = min(room, d.Store.Size()/16)
 	}
 

@@ -47,6 +47,8 @@
 // measurement reflects a command only after the command was written, and a deletion writes history for every key before
 // a compaction can free anything. Each command therefore first reserves the space that it needs (Disk.ReserveFor).
 //
+// An optional quota makes a member count as low on space before its volume is (quota.go).
+//
 // # Copies
 //
 // A data directory, a volume or a volume snapshot can be copied, and the copy can be started while the original runs. A
@@ -104,6 +106,8 @@ type Config struct {
 	Program string
 	// Bounds are the thresholds at which the volume counts as low on space and as out of space.
 	Bounds Bounds
+	// QuotaBytes is the storage quota, if it is positive; see quota.go. OpenStore must then set kv.Options.MeasureData.
+	QuotaBytes int64
 	// SegmentBytes is the log segment size. If 0, it is derived from the volume size.
 	SegmentBytes int64
 	// KeepBytes is how many bytes of the newest entries the log keeps in memory when it opens.

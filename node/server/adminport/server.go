@@ -154,6 +154,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 
 		RecoveryBytes:      space.RecoveryBound(),
 		UnfitSnapshotBytes: stats.UnfitSnapshotBytes,
+		QuotaReached:       m.Disk.QuotaReached(),
 	}
 
 	st.Ready = m.Readiness.UnreadyReason() == ""

@@ -24,7 +24,7 @@ func MaxConnections(memoryBytes int64) int { return int(memoryBytes / 5 * 3 / Co
 // Config holds the limits of a Controller.
 type Config struct {
 	// MemoryBytes is the size of the request memory, which holds connections, requests, responses, watchers and queued
-	// watch events.
+	// watch events. SetLimit can reduce it.
 	MemoryBytes int64
 	// WriteBytes limits the total size of the writes that have been proposed but not yet applied. The last admitted
 	// write may exceed the limit.
@@ -60,6 +60,8 @@ type Controller struct {
 		sync.Mutex
 		users       map[fair.User]*user
 		connections int
+		// maxConnections is Config.Connections, or less after SetLimit.
+		maxConnections int
 	}
 }
 
@@ -88,11 +90,35 @@ func New(cfg Config) *Controller {
 	c.events = c.memory.Ticket(fair.User{Name: "queued events", Class: fair.Background})
 	c.applier = c.processors.Ticket(fair.User{Name: "applier"})
 	c.mu.users = map[fair.User]*user{}
+	c.mu.maxConnections = cfg.Connections
 	return c
 }
 
-// Limit returns the size of the request memory in bytes.
+// Limit returns the current size of the request memory in bytes.
 func (c *Controller) Limit() int64 { return c.memory.Capacity() }
+
+// FullLimit returns the size of the request memory while SetLimit has not reduced it.
+func (c *Controller) FullLimit() int64 { return c.cfg.MemoryBytes }
+
+// SetLimit resizes the request memory to at most FullLimit, and with it the limits on responses and connections. Call
+// it periodically, because the result also depends on the open connections.
+//
+// Those connections stay open even if there are too many for the new size. They then keep their memory, and an eighth
+// of FullLimit remains for their requests. Otherwise idle connections could leave no memory for any request, not even
+// for one that revokes a lease.
+func (c *Controller) SetLimit(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	full := c.FullLimit()
+	c.mu.maxConnections = c.cfg.Connections
+	if bytes < full {
+		c.mu.maxConnections = min(c.cfg.Connections, MaxConnections(bytes))
+	}
+
+	forOpenConnections := int64(c.mu.connections)*ConnectionBytes + full/8
+	c.memory.SetCapacity(min(max(bytes, forOpenConnections), full))
+}
 
 // Used returns how many bytes of the request memory are in use.
 func (c *Controller) Used() int64 { return c.memory.Used() }
@@ -163,7 +189,7 @@ func (c *Controller) RegisterMetrics(r *metrics.Registry) {
 		"Memory of clients: their connections, requests, unsent responses, watchers and queued events.",
 		func() float64 { return float64(c.Used()) })
 	r.Gauge("raftsman_request_memory_limit_bytes",
-		"Memory that clients may take. Beyond it, requests wait or are rejected.",
+		"Memory that clients may take. Beyond it, requests wait or are rejected. Leases and other data reduce it.",
 		func() float64 { return float64(c.Limit()) })
 	r.Counter("raftsman_stalled_streams_ended_total",
 		"Streams that were ended because their client did not read or send, and their memory or disk space was needed.",

@@ -692,3 +692,39 @@ func TestBusyUsersKeepTheirConnections(t *testing.T) {
 		})
 	}
 }
+
+// A reduced request memory also limits responses and new connections. Connections that are already open stay, and can
+// still send requests. With the full size, everything is allowed again.
+func TestSetLimit(t *testing.T) {
+	const (
+		connections = 600 // these alone take more than reduced
+		reduced     = limit / 4
+	)
+	c := newController(limit, MaxConnections(limit))
+	first := open(t, c, alice)
+
+	c.SetLimit(reduced)
+	if err := first.CheckResponse(reduced); err == nil {
+		t.Error("a response of the whole reduced size is allowed, want an error")
+	}
+
+	c.SetLimit(limit)
+	for range connections {
+		open(t, c, alice)
+	}
+
+	c.SetLimit(reduced)
+	if err := first.Reserve(2 << 20); err != nil {
+		t.Errorf("a request on an open connection: error = %v, want nil", err)
+	}
+	if _, err := c.Open(alice, func() {}); !errors.Is(err, ErrFull) {
+		t.Errorf("one more connection: error = %v, want %v", err, ErrFull)
+	}
+	open(t, c, root)
+
+	c.SetLimit(limit)
+	open(t, c, alice)
+	if err := first.CheckResponse(limit / 2); err != nil {
+		t.Errorf("a response of half the full size: error = %v, want nil", err)
+	}
+}

@@ -22,7 +22,8 @@
 // Within one user's share, small requests overtake large ones, so that a get does not wait behind that user's lists.
 //
 // The memory queue holds the "request memory", which is the part of the member's memory that is set aside for clients.
-// A request occupies its own size and the size of its response until the response has been sent.
+// A request occupies its own size and the size of its response until the response has been sent. The member
+// reduces the request memory while stored data, such as leases, needs a part of it (Controller.SetLimit).
 //
 // The processor queue has one Slot per CPU. A request needs a slot for work such as scanning keys, decoding a large
 // message or hashing a password. Long work regularly queues again, so that other requests get a turn. A request gives

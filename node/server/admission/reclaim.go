@@ -250,11 +250,11 @@ func (c *Controller) evictLocked(victim *user, missing int64, except *Account) b
 // the user who has the most. If no connection may be evicted, it returns an error that matches ErrFull, and the caller
 // must close the new connection.
 func (c *Controller) limitConnectionsLocked(added *Account) error {
-	if c.mu.connections <= c.cfg.Connections {
+	if c.mu.connections <= c.mu.maxConnections {
 		return nil
 	}
 
-	limit := fmt.Errorf("%w for more than %d connections", ErrFull, c.cfg.Connections)
+	limit := fmt.Errorf("%w for more than %d connections", ErrFull, c.mu.maxConnections)
 	victim := c.largerUserLocked(added.User(), 0, func(u *user) int64 { return int64(u.accounts.Len()) })
 	if victim == nil && added.mayBeAdministrator(0) {
 		victim = added.user.Load()

@@ -173,7 +173,7 @@ func (b Backend) Status() etcdapi.Status {
 		DBSize:      b.Disk.Store.Size(),
 		DBSizeInUse: b.Disk.Store.UsedBytes(),
 		DBSizeQuota: b.Disk.QuotaBytes(),
-		NoSpace:     status.Space.Low,
+		NoSpace:     b.Runner.NoSpace(),
 		Alarms:      b.Disk.Store.Alarms(),
 		Unhealthy:   b.Readiness.Verdict().Unhealthy,
 		Leader:      uint64(status.Leader),

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
@@ -79,7 +80,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 
 // The response memory for each listed lease, and for each listed key in addition to the key's own bytes.
 const (
-	listedLeaseBytes = 128
+	listedLeaseBytes = 40
 	listedKeyBytes   = 48
 )
 
@@ -127,10 +128,28 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 
 	s.services.SortByExpiry(ids)
 	out := &pb.LeaseLeasesResponse{Header: header(s.services, v.Revision())}
-	for _, id := range ids {
-		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
-	}
+	out.ProtoReflect().SetUnknown(encodeLeases(ids))
 	return out, nil
+}
+
+// encodeLeases returns the encoding of the field LeaseLeasesResponse.Leases, which protobuf sends unchanged if it is
+// set as the unknown fields of the response. A struct for each lease would take more than twice the memory, and the
+// list must still fit when the leases themselves have taken most of the request memory.
+func encodeLeases(ids []int64) []byte {
+	const (
+		leasesField = 2
+		idField     = 1
+		maxBytes    = 3 + binary.MaxVarintLen64 // two tags, a length and the ID
+	)
+
+	b := make([]byte, 0, maxBytes*len(ids))
+	for _, id := range ids {
+		b = protowire.AppendTag(b, leasesField, protowire.BytesType)
+		b = protowire.AppendVarint(b, uint64(protowire.SizeTag(idField)+protowire.SizeVarint(uint64(id))))
+		b = protowire.AppendTag(b, idField, protowire.VarintType)
+		b = protowire.AppendVarint(b, uint64(id))
+	}
+	return b
 }
 
 // authorize checks that the caller has the given access to all keys that are attached to the lease.

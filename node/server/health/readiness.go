@@ -284,7 +284,7 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 // alarms returns the active alarms, with etcd's names.
 func (r *Readiness) alarms() (all []string) {
 	status := r.runner.Status()
-	if status.Space.Low {
+	if r.runner.NoSpace() {
 		all = append(all, "NOSPACE")
 	}
 	if status.IsDiverged() {

@@ -121,6 +121,8 @@ type DB interface {
 	Flush() error
 	// Size is the generation's size on disk in bytes.
 	Size() int64
+	// IndexBytes estimates the memory for the list of the generation's files, which no cache size limits.
+	IndexBytes() int64
 	// Unflushed is an upper bound for the bytes that have been committed but not flushed.
 	Unflushed() int64
 	// Unmerged estimates how many bytes the largest pending compaction must write before it frees any space. It is 0

@@ -122,6 +122,16 @@ func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) erro
 // that are not flushed yet, and excludes rows that garbage collection (GC) has removed.
 func (s *Store) UsedBytes() int64 { return s.published.Load().meta.UsedBytes }
 
+// DataBytes is like UsedBytes, but counts each put once and counts no deletions, so that it is comparable with the size
+// of etcd's database. It requires Options.MeasureData, and returns 0 once the store is closed.
+func (s *Store) DataBytes() int64 {
+	snapshot := s.published.Load().snapshot
+	if snapshot == nil {
+		return 0
+	}
+	return snapshot.DataBytes()
+}
+
 // DiskBytes estimates the disk space that another member needs to import the view. It takes the smaller of two
 // overestimates: the row size, which ignores key prefix compression, and the file size, which includes removed rows. It
 // returns 0 if the store was closed.

@@ -3,17 +3,39 @@ package kv
 import (
 	"fmt"
 	"slices"
+	"unique"
 
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
+// heldLease is the form in which the store holds a lease in memory, under its ID. It is smaller than a Lease, because
+// the memory of leases is taken from the memory for requests.
+type heldLease struct {
+	ttl, remainingTTL int64
+	granted           uint64
+	owner             unique.Handle[string]
+}
+
+func hold(l Lease) heldLease {
+	return heldLease{ttl: l.TTL, remainingTTL: l.RemainingTTL, granted: l.Granted, owner: unique.Make(l.Owner)}
+}
+
+func (h heldLease) withID(id int64) Lease {
+	return Lease{ID: id, TTL: h.ttl, RemainingTTL: h.remainingTTL, Granted: h.granted, Owner: h.owner.Value()}
+}
+
 // readLeases reads all leases of the state.
 func readLeases(r engine.Reader) (map[int64]Lease, error) {
-	leases := map[int64]Lease{}
+	return readLeasesAs(r, func(l Lease) Lease { return l })
+}
+
+// readLeasesAs is like readLeases, but keeps only the result of form for each lease.
+func readLeasesAs[T any](r engine.Reader, form func(Lease) T) (map[int64]T, error) {
+	leases := map[int64]T{}
 	err := eachLease(r, func(l Lease) bool {
-		leases[l.ID] = l
+		leases[l.ID] = form(l)
 		return true
 	})
 	return leases, err
@@ -66,8 +88,11 @@ func (b *batch) lease(id int64) (Lease, bool) {
 		c := &b.leases.changes[at-1]
 		return c.Lease, !c.Revoked
 	}
-	l, ok := b.s.leases[id]
-	return b.meta.withRenewability(l), ok
+	held, ok := b.s.leases[id]
+	if !ok {
+		return Lease{}, false
+	}
+	return b.meta.withRenewability(held.withID(id)), true
 }
 
 // setLease records that l was granted, changed or deleted. It also adds the change to the state hash, the checksum by
@@ -186,9 +211,13 @@ func (b *batch) fillLeases(rows *engine.Writer) {
 func (s *Store) applyLeases(b *batch) {
 	for id := range b.leases.latest {
 		if l, exists := b.lease(id); exists {
-			s.leases[id] = l
+			s.leases[id] = hold(l)
 		} else {
 			delete(s.leases, id)
 		}
 	}
+
+	var peak int
+	s.leases, peak = ShrinkLeases(s.leases, int(s.peakLeases.Load()))
+	s.peakLeases.Store(int64(peak))
 }

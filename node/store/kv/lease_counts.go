@@ -15,9 +15,9 @@ type leaseCounts struct {
 	byOwner map[string]int // has no entries that are 0
 }
 
-func countLeases(leases map[int64]Lease) (c leaseCounts) {
+func countLeases(leases map[int64]heldLease) (c leaseCounts) {
 	for _, l := range leases {
-		c.addLeases(l.Owner, 1)
+		c.addLeases(l.owner.Value(), 1)
 	}
 	return c
 }

@@ -54,6 +54,8 @@ type Options struct {
 	// PartialBatchBytes is the approximate memory that range deletions and lease revocations may take before their rows
 	// are written ahead of the commit (see package mvcc). It may differ between members. Default 4 MiB.
 	PartialBatchBytes int
+	// MeasureData enables Store.DataBytes. Open and Switch then read the whole history.
+	MeasureData bool
 	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
 	RetainHistory bool
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
@@ -127,7 +129,7 @@ type Store struct {
 	leaseCounts leaseCounts
 	// windows records, for each member, which of its commands have been applied, so that duplicates are skipped.
 	windows     map[uint64]window
-	leases      map[int64]Lease
+	leases      map[int64]heldLease
 	keys        *mvcc.Store
 	batch       batch
 	addedEvents int         // by the last Apply
@@ -136,6 +138,7 @@ type Store struct {
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // garbage collection keeps the events after this revision
 	purgeSteps     atomic.Int64  // number of garbage collection commits
+	peakLeases     atomic.Int64  // number of leases that the map of leases has grown for; see ShrinkLeases
 }
 
 // Open opens the store in dir, or creates an empty store if there is none. The error matches ErrCorrupt if the store is
@@ -212,7 +215,7 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	leases, err := readLeases(gen.db)
+	leases, err := readLeasesAs(gen.db, hold)
 	if err != nil {
 		return err
 	}
@@ -228,6 +231,7 @@ func (s *Store) adopt(gen *generation) error {
 		RangeCacheBytes:          int(s.opts.BlockCacheBytes / 4),
 		ValueSeparationThreshold: s.opts.ValueSeparationThreshold,
 		PartialBatchBytes:        s.opts.PartialBatchBytes,
+		MeasureData:              s.opts.MeasureData,
 		Hash:                     s.opts.Hash,
 		MakeRoom:                 s.opts.MakeRoom,
 	})
@@ -244,6 +248,7 @@ func (s *Store) adopt(gen *generation) error {
 	s.leaseCounts = countLeases(leases)
 	s.windows = windows
 	s.leases = leases
+	s.peakLeases.Store(int64(len(leases)))
 	s.stateHashes = nil
 	if m.Index > 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}

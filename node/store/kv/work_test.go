@@ -119,7 +119,7 @@ func applyToBoth(t *testing.T, eager, lazy *Store, e Entry, commitLazy bool) {
 // wantLeaseCounts compares the store's in-memory lease counts with the leases in its database.
 func wantLeaseCounts(t *testing.T, s *Store) {
 	t.Helper()
-	leases, err := readLeases(s.gen.db)
+	leases, err := readLeasesAs(s.gen.db, hold)
 	want := countLeases(leases)
 	got := s.leaseCounts
 	if err != nil || got.all != want.all || !maps.Equal(got.byOwner, want.byOwner) {

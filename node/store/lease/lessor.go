@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/heap"
 	"errors"
+	"slices"
 	"time"
 
 	"raftsman.dev/node/store/kv"
@@ -62,6 +63,7 @@ type Options struct {
 type Lessor struct {
 	opt    Options
 	leases map[int64]*lease
+	peak   int // see kv.ShrinkLeases
 
 	// State of the current leadership term. All fields are zero while the member is not the leader.
 	term                uint64 // 0 if this member does not lead
@@ -77,13 +79,29 @@ type Lessor struct {
 	frozenAt            time.Duration // beginning of the freeze
 }
 
-// lease is a lease with its timers. While the member is not the leader, only the embedded kv.Lease is valid.
+// lease is a lease with its timers. While the member is not the leader, only the fields from kv.Lease are valid. It has
+// only those that the lessor needs, and takes 48 bytes; see kv.LeaseBytes.
 type lease struct {
-	kv.Lease
+	ID, TTL, RemainingTTL int64
+
 	expiry         time.Duration
 	nextCheckpoint time.Duration // time of the next checkpoint; never if none is needed
 	queueIndex     int32         // position in Lessor.queue, or notQueued
 	state          state
+	NonRenewable   bool
+}
+
+func newLease(stored kv.Lease) *lease {
+	l := &lease{ID: stored.ID, queueIndex: notQueued}
+	l.update(stored)
+	return l
+}
+
+// update copies the lease's state in the store.
+func (l *lease) update(stored kv.Lease) {
+	l.TTL = stored.TTL
+	l.RemainingTTL = stored.RemainingTTL
+	l.NonRenewable = stored.NonRenewable
 }
 
 // state is a set of flags of a lease within a leadership term.
@@ -140,8 +158,9 @@ func (le *Lessor) Reset(leases []kv.Lease) {
 	le.EndTerm()
 	le.leases = map[int64]*lease{}
 	for _, l := range leases {
-		le.leases[l.ID] = &lease{Lease: l, queueIndex: notQueued}
+		le.leases[l.ID] = newLease(l)
 	}
+	le.peak = len(leases)
 }
 
 // ApplyChanges updates the lessor with the lease changes that the store has applied. Every member must call it for all
@@ -159,14 +178,20 @@ func (le *Lessor) ApplyChanges(changes []kv.LeaseChange, now time.Duration) {
 			le.revoked(l)
 		default:
 			// A change to an existing lease is a checkpoint or a reset.
-			l.Lease = c.Lease
+			l.update(c.Lease)
 			le.checkpointDone(l)
 		}
+	}
+
+	before := le.peak
+	le.leases, le.peak = kv.ShrinkLeases(le.leases, before)
+	if le.peak < before {
+		le.queue = slices.Clone(le.queue) // without the capacity for the revoked leases
 	}
 }
 
 func (le *Lessor) granted(state kv.Lease, t time.Duration) {
-	l := &lease{Lease: state, queueIndex: notQueued}
+	l := newLease(state)
 	le.leases[l.ID] = l
 	if le.term != 0 {
 		l.begin(t, seconds(l.storedTTL()), le.opt.CheckpointInterval)
@@ -239,5 +264,5 @@ func (le *Lessor) EndTerm() {
 	for _, l := range le.leases {
 		l.queueIndex, l.state = notQueued, 0
 	}
-	*le = Lessor{opt: le.opt, leases: le.leases}
+	*le = Lessor{opt: le.opt, leases: le.leases, peak: le.peak}
 }

@@ -418,15 +418,22 @@ func (m *Manager) HasShorterTTL(ids []int64, than time.Duration) bool {
 // SortByExpiry sorts ids by expiry time, in whole seconds. Only the leader knows these times, so on other members it
 // leaves the order unchanged.
 func (m *Manager) SortByExpiry(ids []int64) {
-	left := make(map[int64]int64, len(ids))
+	type timed struct{ id, left int64 }
+	all := make([]timed, len(ids))
 	_, err := m.query(func(le *Lessor, now time.Duration) error {
-		for _, id := range ids {
-			_, left[id], _ = le.TimeLeft(id, now) // 0 for a lease that was deleted meanwhile
+		for i, id := range ids {
+			_, left, _ := le.TimeLeft(id, now) // 0 for a lease that was deleted meanwhile
+			all[i] = timed{id, left}
 		}
 		return nil
 	})
-	if err == nil {
-		slices.SortStableFunc(ids, func(a, b int64) int { return cmp.Compare(left[a], left[b]) })
+	if err != nil {
+		return
+	}
+
+	slices.SortStableFunc(all, func(a, b timed) int { return cmp.Compare(a.left, b.left) })
+	for i, l := range all {
+		ids[i] = l.id
 	}
 }
 

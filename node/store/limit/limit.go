@@ -27,7 +27,7 @@ const (
 
 // Limits of leases.
 const (
-	// DefaultLeases is the default limit for the number of leases. Each lease takes about 250 bytes of memory.
+	// DefaultLeases is the default limit for the number of leases. See kv.LeaseBytes for their memory.
 	DefaultLeases = 200_000
 	// MaxLeases is the highest configurable lease limit. It bounds the memory needed to read a backup.
 	MaxLeases = 2_000_000

@@ -294,6 +294,7 @@ func (b *Batch) fillWrites(rows *engine.Writer, stored []block) {
 		b.buf = stored[i].last.append(b.buf[:0])
 		rows.Set(b.buf, stored[i].events)
 		b.state.UsedBytes += blockRowBytes(stored[i].events)
+		b.s.overheadBytes += b.s.opts.overheadOf(stored[i].events)
 	}
 
 	b.fillAttached(rows, order)

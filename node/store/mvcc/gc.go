@@ -48,6 +48,8 @@ type purgeStep struct {
 	bytes  int    // total key size of the rows deleted in the current phase
 
 	merged []*rangeSlot // slots in the cache of range results, which the merged regions have made invalid
+
+	overheadBytes int64 // of the dropped blocks; see data_size.go
 }
 
 // Purge is the result of one GC step.
@@ -96,6 +98,7 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 	for _, slot := range step.merged {
 		s.ranges.drop(slot)
 	}
+	s.overheadBytes -= step.overheadBytes
 	snapshot := s.snapshotLocked(*state, step.index.root)
 	if state.IsPurged(state.Purged) {
 		invariants.Check(snapshot.checkIfSmall)
@@ -151,6 +154,7 @@ func (p *purgeStep) drop(events int) error {
 		p.row = last.append(p.row[:0])
 		p.rows.DeleteSized(p.row, len(block))
 		p.state.UsedBytes -= blockRowBytes(block)
+		p.overheadBytes += p.index.opts.overheadOf(block)
 
 		return EachEvent(block, func(e Event) bool {
 			p.events++

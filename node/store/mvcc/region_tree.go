@@ -11,6 +11,7 @@ type regionTree struct {
 	region      *region
 	priority    uint64
 	live        int64 // number of live keys in the whole subtree
+	bytes       int64 // memory of the whole subtree
 	left, right *regionTree
 }
 
@@ -21,12 +22,25 @@ func (t *regionTree) liveKeys() int64 {
 	return t.live
 }
 
+// regionBytes is the memory of a region without its start key: the region, its node and its slot in the range cache.
+const regionBytes = 200
+
+func (s *region) memoryBytes() int64 { return regionBytes + int64(len(s.Lo)) }
+
+func (t *regionTree) memoryBytes() int64 {
+	if t == nil {
+		return 0
+	}
+	return t.bytes
+}
+
 // withChildren returns a copy of the node t with the given subtrees.
 func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
 	return &regionTree{
 		region:   t.region,
 		priority: t.priority,
 		live:     left.liveKeys() + t.region.live + right.liveKeys(),
+		bytes:    left.memoryBytes() + t.region.memoryBytes() + right.memoryBytes(),
 		left:     left,
 		right:    right,
 	}
@@ -36,7 +50,7 @@ func (t *regionTree) withChildren(left, right *regionTree) *regionTree {
 // a higher priority than its parent, a rotation moves that child up.
 func (t *regionTree) put(s *region, priority uint64) *regionTree {
 	if t == nil {
-		return &regionTree{region: s, priority: priority, live: s.live}
+		return &regionTree{region: s, priority: priority, live: s.live, bytes: s.memoryBytes()}
 	}
 
 	switch bytes.Compare(s.Lo, t.region.Lo) {

@@ -8,7 +8,8 @@ import (
 	"raftsman.dev/node/store/engine"
 )
 
-// Options configures a store. All fields are required. They do not affect results, so they may differ between members.
+// Options configures a store. All fields but MeasureData are required. They do not affect results, so they may differ
+// between members.
 type Options struct {
 	// CacheSlots is the maximum number of keys in the writer's cache. A write needs the metadata of the key's newest
 	// version, and the cache saves reading it from the database.
@@ -25,6 +26,8 @@ type Options struct {
 	// PartialBatchBytes is the approximate memory that uncommitted deletions may take before they are written to the
 	// database as a partial batch (see Store).
 	PartialBatchBytes int
+	// MeasureData enables Snapshot.DataBytes, at the cost of reading the history in Open.
+	MeasureData bool
 	// Hash is the hash function for in-memory hash tables.
 	Hash func(key []byte) uint64
 	// MakeRoom waits for disk space. It is called before a partial batch is written, with the batch's approximate size.
@@ -51,8 +54,9 @@ type Store struct {
 	pastCounts pastCounts
 
 	// Owned by the writer.
-	cache metaCache
-	batch Batch
+	cache         metaCache
+	batch         Batch
+	overheadBytes int64 // see data_size.go
 
 	// Readers fill the range cache from the newest snapshot, and the writer updates that cache whenever it writes keys
 	// to the database. mu keeps the two apart, so that a cache entry never misses a write. A reader only tries the
@@ -88,6 +92,10 @@ func Open(db engine.DB, state State, opts Options) (*Store, *Snapshot, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := s.loadOverhead(); err != nil {
+		return nil, nil, err
+	}
+
 	// No other goroutine can reach s yet, so the lock is not needed.
 	return s, s.snapshotLocked(state, index), nil
 }
@@ -103,12 +111,14 @@ type Snapshot struct {
 	state State
 	index *regionTree  // the regions and their key counts at this commit; immutable
 	users atomic.Int64 // the number of references
+
+	overheadBytes int64 // see data_size.go
 }
 
 // snapshotLocked takes a snapshot of the database, stores it in s.newest, and returns it. The snapshot starts with one
 // reference, which belongs to the caller.
 func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
-	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index}
+	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index, overheadBytes: s.overheadBytes}
 	s.newest.users.Store(1)
 	invariants.Check(s.checkRangeCacheLocked)
 	return s.newest
@@ -139,3 +149,6 @@ func (s *Snapshot) Close() error {
 // Keys returns the number of live keys, which are those that are not deleted. It reads only memory, so it may also be
 // called after Close.
 func (s *Snapshot) Keys() int64 { return s.index.liveKeys() }
+
+// IndexBytes estimates the memory of the regions. Like Keys, it may be called after Close.
+func (s *Snapshot) IndexBytes() int64 { return s.index.memoryBytes() }

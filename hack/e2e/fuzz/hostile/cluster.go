@@ -63,12 +63,17 @@ type cluster struct {
 	conns map[user][]*grpc.ClientConn
 }
 
-// startCluster starts the members and enables authentication.
+// startCluster starts the members for the attacks.
 func startCluster(ctx context.Context, binary, dir string) (*cluster, error) {
 	// checkLeaks reads profiles from the metrics port, which serves them in plain text only with --insecure.
 	system := members.Raftsman([]string{"env", heapSampling, binary}, "--enable-pprof", "--insecure")
+	return startWithAuth(ctx, system, dir, members.Limits{Memory: memoryBytes, Disk: diskBytes})
+}
+
+// startWithAuth starts members with TLS, and enables authentication.
+func startWithAuth(ctx context.Context, system members.System, dir string, limits members.Limits) (*cluster, error) {
 	system.TLS = true
-	group, err := members.StartLimited(ctx, system, dir, members.Limits{Memory: memoryBytes, Disk: diskBytes})
+	group, err := members.StartLimited(ctx, system, dir, limits)
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,13 @@
 //
 // The attackers share the processors with the members, so latencies need an otherwise idle machine.
 //
+// # Everything at once
+//
+// Before the rounds, a single member with 128 MiB gets all the state that clients can make it keep in memory: users,
+// roles and permissions up to their limit, a full cache of tokens, the most leases with a key each, and long keys
+// (everything.go). It must then serve lists of 12 MB beside puts of 1 MB, also after a restart, and root must be able
+// to repair it. RUN=everything runs only this test.
+//
 // # Options of make hostile
 //
 //	FOR=1m      duration (default 20m)

@@ -64,13 +64,20 @@ func main() {
 	os.Exit(code)
 }
 
-// execute starts the members in dir, runs the rounds, and prints the summary, also after a failure.
+// execute runs checkEverything. It then starts the members in dir, runs the rounds, and prints the summary, also after
+// a failure.
 func execute(ctx context.Context, c config, dir string) (err error) {
 	if c.seed == 0 {
 		c.seed = rand.Uint64() >> 32
 	}
 
 	attacks, err := newGenerator(c.seed, c.only)
+	if c.only == nil || c.only.MatchString(everythingName) {
+		failure := checkEverything(ctx, c, dir)
+		if noAttackMatches := err != nil; failure != nil || noAttackMatches {
+			return failure
+		}
+	}
 	if err != nil {
 		return err
 	}

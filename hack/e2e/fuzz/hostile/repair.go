@@ -26,7 +26,7 @@ func (r *run) asRoot(ctx context.Context, steps ...step) error {
 		tries := 0
 		err := members.Wait{Limit: repairLimit}.Until(ctx, func(ctx context.Context) error {
 			tries++
-			err := s.do(ctx, r.cluster.conns[root][tries%members.Size])
+			err := s.do(ctx, r.cluster.conns[root][tries%len(r.cluster.Members)])
 			r.repairs.add(s.name, outcomeOf(err))
 			return err
 		})

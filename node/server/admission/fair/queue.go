@@ -100,7 +100,7 @@ const (
 // Queue manages one resource and the requests that are waiting for it. Queue and Ticket are safe for concurrent use.
 type Queue struct {
 	name     string
-	capacity int64
+	capacity atomic.Int64 // written under the lock
 	unit     string
 	used     atomic.Int64 // written under the lock
 
@@ -155,10 +155,10 @@ type kind struct {
 //	size class                 -2                -1        1        2        3
 func (q *Queue) kindOf(r Request) kind {
 	// For 1/16 of the capacity or more, the class is 1 + log2(cost in sixteenths of the capacity).
-	size := bits.Len64(uint64(16 * r.Cost / q.capacity))
+	size := bits.Len64(uint64(16 * r.Cost / q.Capacity()))
 	if size == 0 {
 		// For a smaller cost, count how often the capacity must be halved to reach it. Four halvings are one class.
-		halvings := bits.Len64(uint64(q.capacity/max(r.Cost, 1))) - 1
+		halvings := bits.Len64(uint64(q.Capacity()/max(r.Cost, 1))) - 1
 		size = -halvings / 4
 	}
 	return kind{headroom: r.Headroom, size: size, length: r.Length}
@@ -185,11 +185,11 @@ type WaitedKey struct{}
 // New returns a queue with the given capacity. name appears in errors and metrics, and unit appears in errors.
 func New(name string, capacity int64, unit string) *Queue {
 	q := &Queue{
-		name:     name,
-		capacity: capacity,
-		unit:     unit,
-		waits:    metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16)),
+		name:  name,
+		unit:  unit,
+		waits: metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16)),
 	}
+	q.capacity.Store(capacity)
 	q.mu.held = map[User]int64{}
 	q.mu.flowCounts = map[User]int64{}
 	q.mu.blocked = map[flowKey]int64{}
@@ -197,7 +197,17 @@ func New(name string, capacity int64, unit string) *Queue {
 }
 
 // Capacity returns the size of the resource.
-func (q *Queue) Capacity() int64 { return q.capacity }
+func (q *Queue) Capacity() int64 { return q.capacity.Load() }
+
+// SetCapacity changes the size of the resource. Tickets keep what they hold, so Used may exceed the new size until they
+// release it.
+func (q *Queue) SetCapacity(capacity int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.capacity.Store(capacity)
+	q.dispatchLocked()
+}
 
 // Used returns the total amount that all tickets hold.
 func (q *Queue) Used() int64 { return q.used.Load() }
@@ -206,7 +216,7 @@ func (q *Queue) Used() int64 { return q.used.Load() }
 func (q *Queue) Reject(cost int64) error {
 	q.rejected.Add(1)
 	return fmt.Errorf("%w in the queue for %s: %d of %d %s are in use, and the request needs %d and a margin",
-		ErrFull, q.name, q.Used(), q.capacity, q.unit, cost)
+		ErrFull, q.name, q.Used(), q.Capacity(), q.unit, cost)
 }
 
 // FlowHead describes the first waiting request of a flow.
@@ -247,7 +257,7 @@ func (q *Queue) missingLocked(user User, r Request) int64 {
 	if r.Headroom > 0 {
 		needed = r.Cost + (q.mu.held[user]+r.Cost)/r.Headroom
 	}
-	return q.Used() + needed - q.capacity
+	return q.Used() + needed - q.Capacity()
 }
 
 func (q *Queue) fitsLocked(user User, r Request) bool {
@@ -260,7 +270,7 @@ func (q *Queue) atBlockedLimitLocked(user User, r Request) bool {
 
 // dispatchLocked admits waiting requests, earliest finish time first, until no flow's first request fits.
 func (q *Queue) dispatchLocked() {
-	for q.Used() < q.capacity {
+	for q.Used() < q.Capacity() {
 		var next *flow
 		for _, f := range q.mu.flows {
 			earlier := next == nil || q.finishTimeLocked(f)-q.finishTimeLocked(next) < 0

@@ -180,8 +180,8 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 	if q.Used() != total {
 		t.Fatalf("Used = %d, want %d (the sum of all tickets)", q.Used(), total)
 	}
-	if total > q.capacity {
-		t.Fatalf("the tickets hold %d, want at most the capacity %d", total, q.capacity)
+	if total > q.Capacity() {
+		t.Fatalf("the tickets hold %d, want at most the capacity %d", total, q.Capacity())
 	}
 	for user, want := range held {
 		if got := q.Held(user); got != want {
@@ -189,7 +189,7 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 		}
 	}
 	for _, s := range q.FlowHeads() {
-		if q.Used() < q.capacity && q.Missing(s.User, s.Request) <= 0 {
+		if q.Used() < q.Capacity() && q.Missing(s.User, s.Request) <= 0 {
 			t.Fatalf("request %+v is still waiting although it fits", s)
 		}
 	}

@@ -97,6 +97,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		closed: new(closedSnapshots),
 		mover:  mover,
 		cache:  cache,
+		index:  new(indexSize),
 	}, nil
 }
 
@@ -250,6 +251,7 @@ type db struct {
 	closed *closedSnapshots
 	mover  *mover
 	cache  *blockCache
+	index  *indexSize
 }
 
 func (d db) tablePath(number uint64) string {

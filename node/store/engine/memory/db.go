@@ -74,6 +74,9 @@ func (d *db) Size() int64 {
 	return size
 }
 
+// IndexBytes returns 0: there are no files.
+func (d *db) IndexBytes() int64 { return 0 }
+
 // Unflushed returns 0: a flush takes no space on the simulated volume.
 func (d *db) Unflushed() int64 { return 0 }
 

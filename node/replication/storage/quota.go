@@ -1,0 +1,54 @@
+package storage
+
+import "raftsman.dev/node/raft"
+
+// A quota (Config.QuotaBytes) limits the size of the keys and their history. The log does not count, as in etcd. Nor
+// do the store's files: they grow and shrink with the engine's background work, and differ between members.
+//
+// A member that has reached its quota reports to the leader that it is low on space. The cluster then rejects the same
+// commands as for a low disk, and resumes in the same way. Space still describes only the volume, so the member does
+// not take the measures for a nearly full disk, such as ending slow snapshot downloads.
+//
+// A command is checked against the size before it. The write that crosses the quota is therefore accepted, and so are
+// the writes in flight beside it. In return, the state follows from the size alone: NOSPACE is listed exactly while
+// puts fail, and one large put cannot block smaller ones that would fit.
+
+// QuotaUsedBytes returns the size that counts towards the quota, or 0 without a quota.
+func (d *Disk) QuotaUsedBytes() int64 {
+	if d.cfg.QuotaBytes <= 0 {
+		return 0
+	}
+	return d.Store.DataBytes()
+}
+
+// QuotaReached reports whether there is a quota, and the data has reached it.
+func (d *Disk) QuotaReached() bool {
+	return d.cfg.QuotaBytes > 0 && d.Store.DataBytes() >= d.cfg.QuotaBytes
+}
+
+// QuotaBytes returns the quota, or an estimate of the store size at which this member's disk becomes low on space if
+// that is less or there is no quota.
+func (d *Disk) QuotaBytes() int64 {
+	onVolume := d.Store.Size() + max(d.Space.Free()-d.Space.LowBound(), 0)
+	if d.cfg.QuotaBytes <= 0 {
+		return onVolume
+	}
+	return min(d.cfg.QuotaBytes, onVolume)
+}
+
+// SpaceWithinQuota returns the state that the member reports to the leader: the volume's state at the last measurement,
+// but low if the quota is reached.
+func (d *Disk) SpaceWithinQuota() raft.Space {
+	s := d.Space.State()
+	s.Low = s.Low || d.QuotaReached()
+	return s
+}
+
+// OptionalBytes is like Space.OptionalBytes, but at most what is left of the quota. Compacted history that is retained
+// for a slow archive counts towards the quota, and must be given up before it blocks writes.
+func (d *Disk) OptionalBytes() int64 {
+	if d.cfg.QuotaBytes <= 0 {
+		return d.Space.OptionalBytes()
+	}
+	return min(d.Space.OptionalBytes(), max(d.cfg.QuotaBytes-d.Store.DataBytes(), 0))
+}
