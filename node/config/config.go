@@ -12,6 +12,7 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/certs"
@@ -283,6 +284,13 @@ func (c *Config) validateArchive() error {
 		return errors.New("--archive-signing-key is set without --archive: set the location of the archive")
 	case c.Archive.Location == "" && len(c.Archive.Recipients) > 0:
 		return errors.New("--archive-recipient is set without --archive: set the location of the archive")
+	}
+
+	// Under the operator, the API server checks new recipients. A RaftCluster that was stored with bad recipients must
+	// keep serving after an upgrade, so its members only report them in the archive's status.
+	keys := format.Keys{Recipients: c.Archive.Recipients}
+	if err := keys.Check(); err != nil && !c.Managed {
+		return fmt.Errorf("--archive-recipient: %w", err)
 	}
 	return nil
 }
