@@ -136,8 +136,9 @@ type ArchiveStatus struct {
 	// state, rounded up to a multiple of 1Mi. It is unset if the leader knows of no such backup.
 	// +optional
 	ReplaySize *resource.Quantity `json:"replaySize,omitempty"`
-	// Schedule is the schedule that created the oldest scheduled backup in the target. As long as a scheduled backup
-	// exists, only schedules prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days.
+	// Schedule is the schedule that created the oldest scheduled backup in the target. While schedules take backups,
+	// they prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days, unless a schedule
+	// has no recorded limit.
 	// +optional
 	Schedule string `json:"schedule,omitempty"`
 	// PruneProblem explains why the leader could not prune the archive. The leader retries every hour.
