@@ -9023,8 +9023,9 @@ spec:
                     type: integer
                   schedule:
                     description: |-
-                      Schedule is the schedule that created the oldest scheduled backup in the target. As long as a scheduled backup
-                      exists, only schedules prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days.
+                      Schedule is the schedule that created the oldest scheduled backup in the target. While schedules take backups,
+                      they prune the archive. Otherwise, the leader prunes it and keeps at least the last 7 days, unless a schedule
+                      has no recorded limit.
                     type: string
                 type: object
               clientSecretName:
