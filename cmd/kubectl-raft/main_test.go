@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -10,7 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/help"
@@ -30,7 +34,8 @@ func TestVersionFlagPrintsRelease(t *testing.T) {
 }
 
 // run runs a command line against a fake namespace, and returns its output and exit code. The namespace contains the
-// RaftClusters demo and shop. Both have lost their quorum, and shop has an unfinalized upgrade.
+// RaftClusters demo and shop. Both have lost their quorum, and shop has an unfinalized upgrade. The user may not
+// list Pods in other namespaces.
 func run(t *testing.T, line, input string) (text string, code int) {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -38,7 +43,7 @@ func run(t *testing.T, line, input string) (text string, code int) {
 		t.Fatal(err)
 	}
 
-	objects := fake.NewClientBuilder().WithScheme(scheme)
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithInterceptorFuncs(interceptor.Funcs{List: listOwnPodsOnly})
 	for _, name := range []string{"demo", "shop"} {
 		c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}}
 		c.Status.Members = []api.MemberStatus{{Name: name + "-0", ID: "1"}}
@@ -64,10 +69,19 @@ func run(t *testing.T, line, input string) (text string, code int) {
 	return out.String(), code
 }
 
+func listOwnPodsOnly(ctx context.Context, c client.WithWatch, list client.ObjectList, opts ...client.ListOption) error {
+	_, isPodList := list.(*corev1.PodList)
+	if isPodList && (&client.ListOptions{}).ApplyOptions(opts).Namespace == "" {
+		return errors.New("forbidden")
+	}
+	return c.List(ctx, list, opts...)
+}
+
 // The plugin's exit codes.
 const (
 	exitOK          = 0
 	exitError       = 1
+	exitPartial     = 2
 	exitUnavailable = 3 // the status of a cluster is Unavailable
 )
 
@@ -93,6 +107,13 @@ func TestStatusOfUnavailableCluster(t *testing.T) {
 	wantResult(t, "kubectl-raft", exitUnavailable, "default    shop  Unavailable")
 	wantResult(t, "kubectl-raft demo -o json", exitUnavailable, `"state": "Unavailable"`)
 	wantResult(t, "kubectl-raft check demo -o yaml", exitUnavailable, "runbook: QuorumLost")
+}
+
+func TestIncompleteResultsExitWith2(t *testing.T) {
+	wantResult(t, "kubectl-raft logs demo", exitPartial, "the operator's log is omitted: forbidden")
+
+	file := filepath.Join(t.TempDir(), "report.zip")
+	wantResult(t, "kubectl-raft report demo --file "+file, exitPartial, "wrote "+file)
 }
 
 func TestHelpGroupsCommands(t *testing.T) {
