@@ -91,8 +91,8 @@ type TLSSpec struct {
 	RevocationListSecretName ObjectName `json:"revocationListSecretName,omitempty"`
 }
 
-// EmergencyRotationPrefix, at the beginning of the value of AnnotationRotateCAs, requests a rotation that locks out
-// the previous certificates within minutes and closes their connections.
+// EmergencyRotationPrefix begins a value of AnnotationRotateCAs that requests an emergency rotation. Such a rotation
+// locks out the previous certificates within minutes, and closes their connections.
 const EmergencyRotationPrefix = "emergency"
 
 // RotationStep is a step in the replacement of a CA.

@@ -376,8 +376,8 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 	t.Helper()
 	now := time.Now().UTC()
 	at := time.Date(now.Year(), now.Month()-6, day, 0, 0, 0, 0, time.UTC)
-	c.mustApplyKind(t, api.KindBackupSchedule, "yearly",
-		fmt.Sprintf("{schedule: '0 0 %d %d *', keep: {all: true}, backup: {%s%s}}", day, at.Month(), backupSpec, fields))
+	const spec = "{schedule: '0 0 %d %d *', keep: {all: true}, backup: {%s%s}}"
+	c.mustApplyKind(t, api.KindBackupSchedule, "yearly", fmt.Sprintf(spec, day, at.Month(), backupSpec, fields))
 	return "yearly-" + at.Format("20060102150405")
 }
 

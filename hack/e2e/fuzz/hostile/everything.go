@@ -135,7 +135,7 @@ func (r *run) fillAuth(ctx context.Context) error {
 // wantLimit returns nil if err reports the given limit.
 func wantLimit(err error, want limit.Error) error {
 	if err == nil || !strings.Contains(err.Error(), want.Error()) {
-		return errors.Join(fmt.Errorf("want the error %q", want), err)
+		return errors.Join(fmt.Errorf("want the error %q", want.Error()), err)
 	}
 	return nil
 }
