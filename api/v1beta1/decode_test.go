@@ -30,7 +30,7 @@ func TestUndecodableTemplateAffectsOnlyItself(t *testing.T) {
 		text := `{"items":[` + fmt.Sprintf(item, bad) + "," + fmt.Sprintf(item, "1000") + "]}"
 		var list RaftClusterList
 		if err := json.Unmarshal([]byte(text), &list); err != nil {
-			t.Fatalf("%s: %v", text, err)
+			t.Fatalf("decode %s: %v", text, err)
 		}
 
 		broken, intact := &list.Items[0], &list.Items[1].Spec

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"filippo.io/age"
+
 	"raftsman.dev/node/nodetest"
 )
 
@@ -40,7 +42,14 @@ peer-transport-security:
 // must be the same configuration as from the flags in equals, with the expected warning or none.
 func TestConfigFile(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const ownFlags = "--insecure --archive=x --archive-recipient=r --archive-recipient=s --archive-interval=2s"
+	ownFlags := "--insecure --archive=x --archive-interval=2s"
+	for range 2 {
+		key, err := age.GenerateHybridIdentity()
+		if err != nil {
+			t.Fatal(err)
+		}
+		ownFlags += " --archive-recipient=" + key.Recipient().String()
+	}
 
 	for _, test := range []struct{ file, settings, equals, warning string }{
 		{

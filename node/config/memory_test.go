@@ -45,7 +45,14 @@ func TestSizesGrowWithMemory(t *testing.T) {
 // A little data costs the clients nothing. Each further byte is taken from them, but they keep a quarter.
 func TestClientBytesBesideData(t *testing.T) {
 	s := Sizes{ClientBytes: 1600}
-	for data, want := range map[int64]int64{0: 1600, 100: 1600, 101: 1599, 1000: 700, 1300: 400, 1 << 40: 400} {
+	for data, want := range map[int64]int64{
+		0:       1600,
+		100:     1600,
+		101:     1599,
+		1000:    700,
+		1300:    400,
+		1 << 40: 400,
+	} {
 		if got := s.ClientBytesBeside(data); got != want {
 			t.Errorf("ClientBytesBeside(%d) = %d, want %d", data, got, want)
 		}

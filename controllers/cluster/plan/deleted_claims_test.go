@@ -177,7 +177,7 @@ func TestDrainWaitsIfItWouldLoseTheOnlyCopy(t *testing.T) {
 	// The budget must not keep the operator from replacing the member once the data has been copied.
 	w.want.Replicas = 3
 	if err := w.runUntilDone(); err != nil {
-		t.Fatalf("%v\n%s", err, w.recentLog())
+		t.Fatalf("scale to three members: %v\n%s", err, w.recentLog())
 	}
 	if w.claims[0].terminating {
 		t.Error("the deleted claim was not replaced after a scale-out")

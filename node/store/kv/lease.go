@@ -23,7 +23,13 @@ func hold(l Lease) heldLease {
 }
 
 func (h heldLease) withID(id int64) Lease {
-	return Lease{ID: id, TTL: h.ttl, RemainingTTL: h.remainingTTL, Granted: h.granted, Owner: h.owner.Value()}
+	return Lease{
+		ID:           id,
+		TTL:          h.ttl,
+		RemainingTTL: h.remainingTTL,
+		Granted:      h.granted,
+		Owner:        h.owner.Value(),
+	}
 }
 
 // readLeases reads all leases of the state.

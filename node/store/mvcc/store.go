@@ -118,7 +118,13 @@ type Snapshot struct {
 // snapshotLocked takes a snapshot of the database, stores it in s.newest, and returns it. The snapshot starts with one
 // reference, which belongs to the caller.
 func (s *Store) snapshotLocked(state State, index *regionTree) *Snapshot {
-	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index, overheadBytes: s.overheadBytes}
+	s.newest = &Snapshot{
+		store:         s,
+		rows:          s.db.NewSnapshot(),
+		state:         state,
+		index:         index,
+		overheadBytes: s.overheadBytes,
+	}
 	s.newest.users.Store(1)
 	invariants.Check(s.checkRangeCacheLocked)
 	return s.newest
