@@ -83,10 +83,18 @@ func (e *JoinError) Error() string { return e.Problem }
 type DeletionError struct {
 	// Keys is the number of deleted keys that would fit.
 	Keys int
+	// MayBeQuota is set if the limit comes from other members, which have either a low disk or a reached quota.
+	MayBeQuota bool
 }
 
 // Error explains the problem and how to proceed.
 func (e *DeletionError) Error() string {
+	if e.MayBeQuota {
+		return fmt.Sprintf("database space exceeded: other members have reached their quota or are low on disk "+
+			"space, so this member assumes that the disk has space for about %d deleted keys: if they have reached "+
+			"--quota-backend-bytes, send the deletion to one of them or raise their quota; otherwise "+
+			"delete a smaller range and compact (as root), or enlarge their volumes", e.Keys)
+	}
 	return fmt.Sprintf("database space exceeded: a deletion is kept in the history until the next compaction, and the "+
 		"disk has space for about %d deleted keys: delete a smaller range and compact (as root), "+
 		"or enlarge the volumes", e.Keys)

@@ -257,6 +257,9 @@ func (r *Runner) logQuota(fault *logging.Fault) {
 // the member has reached its own quota.
 func (r *Runner) NoSpace() bool { return r.Status().Space.Low || r.disk.QuotaReached() }
 
+// QuotaReached reports whether this member has reached its own quota.
+func (r *Runner) QuotaReached() bool { return r.disk.QuotaReached() }
+
 // replicaEnv implements replica.Env. It starts the work that the replica requests.
 type replicaEnv struct{ *Runner }
 

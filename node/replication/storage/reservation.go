@@ -190,10 +190,10 @@ func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 		room = free - d.Space.OutBound()
 	}
 
-	// The other members must apply the command too. If they are low on space and this member is not, their disks are
-	// smaller, and this member's free space says nothing about theirs. They hold the same store, so estimate their
-	// volumes as the store's size, and allow a sixteenth of that, which is their OutBound.
-	if cluster.Space.Low && !d.SpaceWithinQuota().Low {
+	// The other members must apply the command too. If their disks are smaller, this member's free space says nothing
+	// about theirs. They hold the same store, so estimate their volumes as the store's size, and allow a sixteenth of
+	// that, which is their OutBound.
+	if d.othersMayHaveSmallerDisks(cluster) {
 		room = min(room, d.Store.Size()/16)
 	}
 
@@ -201,6 +201,18 @@ func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 		return room
 	}
 	return room / int64(max(cluster.Members, 1))
+}
+
+// othersMayHaveSmallerDisks reports whether the cluster lacks space for a reason that this member does not share.
+//
+// A smaller quota on the other members looks the same, because they report it as low space. It must be treated as a
+// small disk, which a large deletion could fill beyond repair. This member's own quota explains why the cluster is low
+// on space, but never why it is out of space.
+func (d *Disk) othersMayHaveSmallerDisks(cluster Cluster) bool {
+	if cluster.Space.Out {
+		return !d.Space.State().Low
+	}
+	return cluster.Space.Low && !d.SpaceWithinQuota().Low
 }
 
 // measureDeletion returns the number of bytes that c writes to delete its ranges or leases, and the room available to
@@ -236,7 +248,8 @@ func (d *Disk) measureDeletion(
 
 	bytes, keys, err := d.Store.DeletionBytes(ctx, c, limit)
 	if err == nil && bytes > limit {
-		err = &outcome.DeletionError{Keys: keys}
+		mayBeQuota := d.othersMayHaveSmallerDisks(cluster) && !cluster.Space.Out
+		err = &outcome.DeletionError{Keys: keys, MayBeQuota: mayBeQuota}
 	}
 	return bytes, room, err
 }

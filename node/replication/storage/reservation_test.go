@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
@@ -234,4 +236,41 @@ func TestLargePutsDoNotBlockSmallPutsOrExpiries(t *testing.T) {
 
 func smallPut() *command.Command {
 	return &command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte("k")}}}}}
+}
+
+// A member with a large disk limits a deletion if the disks of the others may be small. If their quota may be the cause
+// instead, the error says so, and a member that has reached its own quota accepts the deletion.
+func TestDeletionWhileOtherMembersAreLowOnSpace(t *testing.T) {
+	const (
+		accepted   = ""
+		aboutQuota = "--quota-backend-bytes, send the deletion to one of them"
+		aboutDisks = "(as root), or enlarge the volumes"
+	)
+	low, out := raft.Space{Low: true}, raft.Space{Low: true, Out: true}
+
+	d := newLeasedDisk(t, 100)
+	if !d.fits(byClient, 300<<20) {
+		t.Fatal("the revocation was rejected while all members have space, want it accepted")
+	}
+
+	for _, c := range []struct {
+		name  string
+		quota int64
+		space raft.Space
+		want  string
+	}{
+		{"no quota", 0, low, aboutQuota},
+		{"below the quota", 1 << 30, low, aboutQuota},
+		{"at the quota", 1, low, accepted},
+		{"below the quota, and other disks are full", 1 << 30, out, aboutDisks},
+		{"at the quota, and other disks are full", 1, out, aboutDisks},
+	} {
+		d.cfg.QuotaBytes = c.quota
+		revoke := &command.Command{Revoke: &command.Revocation{Leases: []int64{1}}}
+		reservation, err := d.ReserveFor(t.Context(), revoke, Cluster{Members: 3, Space: c.space})
+		reservation.Release()
+		if (err == nil) != (c.want == accepted) || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: error = %v, want %q", c.name, err, c.want)
+		}
+	}
 }

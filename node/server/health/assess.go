@@ -72,6 +72,8 @@ type observation struct {
 	caughtUp bool // whether a read has completed since the member started
 	diskFull bool // this member's disk only; status.Space covers the whole cluster
 
+	quotaReached bool // this member's quota only
+
 	// The ages of the unfinished probes and log write, or 0 if there is none.
 	confirmation time.Duration // a probe that needs only an answer from the leader
 	read         time.Duration

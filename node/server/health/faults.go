@@ -44,7 +44,7 @@ func (l *faultLog) update(o observation, v *Verdict) {
 
 	if s.Space.Low {
 		l.space.Report(l.log, "the cluster rejects writes that add data", "space", s.Space.String(),
-			"next", "delete keys and compact, or enlarge the volumes")
+			"next", spaceRemedy(o))
 	} else {
 		l.space.Clear(l.log, "the cluster has disk space again")
 	}
@@ -68,6 +68,19 @@ func (l *faultLog) update(o observation, v *Verdict) {
 	} else {
 		l.states.Clear(l.log, "this member no longer detects differing states without a majority")
 	}
+}
+
+// spaceRemedy returns the next step for a cluster that is low on space. A member reports a reached quota in the same
+// way as a low disk, so the other members cannot tell which it is. Only a disk can be out of space.
+func spaceRemedy(o observation) string {
+	switch {
+	case o.status.Space.Out:
+		return "delete keys and compact, or enlarge the volumes"
+	case o.quotaReached:
+		return "delete keys and compact, or raise --quota-backend-bytes"
+	}
+	return "delete keys and compact, or enlarge the volumes that are low on space, " +
+		"or raise --quota-backend-bytes on the members that have reached it"
 }
 
 func (l *faultLog) updateOwn(v *Verdict) {

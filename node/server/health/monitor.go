@@ -63,6 +63,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			peers:        byID(peers.Peers()),
 			caughtUp:     firstRead == nil,
 			diskFull:     r.runner.DiskFull(),
+			quotaReached: r.runner.QuotaReached(),
 			confirmation: confirmations.measure(),
 			read:         reads.measure(),
 			lastRead:     time.Duration(reads.last.Load()),
