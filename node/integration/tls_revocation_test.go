@@ -157,6 +157,26 @@ func TestRevocationInDirectory(t *testing.T) {
 	delete(cluster.Files, pki.FileClientCRL)
 	checkStillRevoked("was deleted")
 
+	// The missing list does not block a renewal.
+	checkRenews := func() {
+		cert, key := cluster.ClientCA.Sign(nodetest.ServerLeaf())
+		cluster.Files[pki.FileServerCert] = cert
+		cluster.Files[pki.FileServerKey] = key
+		checkStillRevoked("was deleted")
+
+		var served []byte
+		client := cluster.ClientTLS.Clone()
+		client.VerifyConnection = func(state tls.ConnectionState) error {
+			served = state.PeerCertificates[0].Raw
+			return nil
+		}
+		nodetest.NoError(t, cluster.TryRead("a", client))
+		if renewed, _ := pem.Decode(cert); !slices.Equal(served, renewed.Bytes) {
+			t.Error("without client.crl, the member does not serve its renewed certificate")
+		}
+	}
+	checkRenews()
+
 	restartOnceSaved := func(wantCopy bool) {
 		nodetest.Eventually(t, "the copy of the list is up to date", func() error {
 			if _, err := os.Stat(datadir.SavedCRL(cluster.Config("a").DataDir)); (err == nil) != wantCopy {
@@ -170,11 +190,14 @@ func TestRevocationInDirectory(t *testing.T) {
 	restartOnceSaved(true)
 	checkHandshakeRejected(t, cluster.Cluster, "after a restart without client.crl", "a", stolen)
 	checkStillRevoked("was deleted")
-	nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
+	checkRenews()
 
 	cluster.RollOut(map[string][]byte{pki.FileClientCRL: []byte(pki.NoRevocationList + "\n")}, func() {
 		nodetest.NoError(t, cluster.TryRead("a", stolen))
 	})
+	if got := member.Certs.Status().Problem; got != "" {
+		t.Errorf("got the problem %q after client.crl has returned, want none", got)
+	}
 
 	// Once nothing is revoked, the file is optional again.
 	delete(cluster.Files, pki.FileClientCRL)

@@ -11,7 +11,7 @@ import (
 
 // The revocation list in the TLS directory is optional, so its deletion would let the revoked clients back in. A
 // running member therefore keeps the list that it has loaded, and a starting member uses the copy in Options.SavedCRL.
-// Both report the missing file until it is restored.
+// Both report the missing file until it is restored, and still load the other files, so that a renewal takes effect.
 
 // DirectoryCRL returns the TLS directory's revocation list that is in use, or nil if that list revokes nothing.
 func (k *Keeper) DirectoryCRL() []byte {
@@ -22,13 +22,16 @@ func (k *Keeper) DirectoryCRL() []byte {
 	return inUse.files[k.options.path(pki.FileClientCRL)]
 }
 
-// checkCRLKept returns an error if a non-empty revocation list has disappeared from the TLS directory.
-func (k *Keeper) checkCRLKept(files contents) error {
+// keepCRL adds the revocation list that is in use to files, if it revokes a certificate and has disappeared from the
+// TLS directory. In that case, it returns the problem to report.
+func (k *Keeper) keepCRL(files contents) error {
 	path := k.options.path(pki.FileClientCRL)
 	_, exists := files[path]
 	if exists || k.DirectoryCRL() == nil {
 		return nil
 	}
+
+	files[path] = k.DirectoryCRL()
 	return fmt.Errorf("--tls-dir: %s was deleted: %s", path, restoreRevocationList)
 }
 

@@ -35,7 +35,8 @@
 // updates a Secret volume by replacing a symbolic link, so neither file names nor modification times reveal the change.
 // To avoid reading a file while it is being overwritten, Reload uses the files only if two reads a short time apart
 // agree (see settleTime). If the new files are unusable, the problem is reported and the previous files stay in use. An
-// expired certificate counts as usable, because the member must keep running in order to load its replacement.
+// expired certificate counts as usable, because the member must keep running in order to load its replacement. A
+// deleted revocation list does not block the other files (see Keeper.keepCRL).
 //
 // A reload closes every connection that the new mode forbids, whose CA is no longer trusted, or whose certificate has
 // been revoked by a revocation list or by pki.Grants. There are two exceptions, so that routine operations do not

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"sync"
@@ -89,21 +90,30 @@ func (k *Keeper) Reload(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
+
+	var missingCRL error
+	if err == nil {
+		missingCRL = k.keepCRL(files)
+	}
 	if err == nil && !files.equal(inUse) {
 		err = k.use(files)
 	}
 
 	problem := ""
-	if err != nil {
-		problem = err.Error()
+	if worst := cmp.Or(err, missingCRL); worst != nil {
+		problem = worst.Error()
 	}
 
 	k.mu.Lock()
 	changed := problem != k.mu.problem
 	k.mu.problem = problem
 	k.mu.Unlock()
-	if changed && err != nil {
+
+	switch {
+	case changed && err != nil:
 		k.log.Error(err, "cannot reload the certificates: the previous ones stay in use")
+	case changed && missingCRL != nil:
+		k.log.Error(missingCRL, "cannot reload the revocation list: the previous one stays in use")
 	}
 
 	k.warnOfExpiry()
@@ -130,10 +140,6 @@ func (k *Keeper) use(files contents) (err error) {
 		if next.policies[port], err = k.options.parse(port, files, k.now); err != nil {
 			return err
 		}
-	}
-
-	if err := k.checkCRLKept(files); err != nil {
-		return err
 	}
 
 	closed := k.enforce(next)
