@@ -34,15 +34,32 @@ func ParseRevoked(file []byte) (Revoked, error) {
 
 	all := Revoked{}
 	for _, der := range lists {
-		list, err := x509.ParseRevocationList(der)
-		if err != nil {
+		if err := all.add(der); err != nil {
 			return nil, err
-		}
-		for _, entry := range list.RevokedCertificateEntries {
-			all[entry.SerialNumber.String()] = true
 		}
 	}
 	return all, nil
+}
+
+// add adds the serial numbers of one list in DER.
+func (r Revoked) add(der []byte) error {
+	list, err := x509.ParseRevocationList(der)
+	if err == nil {
+		for _, entry := range list.RevokedCertificateEntries {
+			r[entry.SerialNumber.String()] = true
+		}
+		return nil
+	}
+
+	// OpenSSL writes version 1, which is encoded as 0, unless its configuration sets crlnumber.
+	old, oldErr := x509.ParseDERCRL(der) //nolint:staticcheck // its replacement rejects version 1
+	if oldErr != nil || old.TBSCertList.Version != 0 {
+		return err
+	}
+	for _, entry := range old.TBSCertList.RevokedCertificates {
+		r[entry.SerialNumber.String()] = true
+	}
+	return nil
 }
 
 // Check returns an error if any certificate in the chain is revoked.

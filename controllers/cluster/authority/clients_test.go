@@ -239,6 +239,33 @@ func TestRevocationListFollowsItsSecret(t *testing.T) {
 	}
 }
 
+// version1List is the output of `openssl ca -gencrl` without the setting crlnumber. It revokes the serial number 42.
+const version1List = `-----BEGIN X509 CRL-----
+MIGnME8wCgYIKoZIzj0EAwIwDTELMAkGA1UEAwwCY2EXDTI3MDEwNTE1NDk0NVoX
+DTI3MDEwNjE1NDk0NVowFDASAgEqFw0yNzAxMDEwMDAwMDBaMAoGCCqGSM49BAMC
+A0gAMEUCIF+82DFa7GK0dJkB+ucJXsWraWOZjMh3bUc4O6cE8AH+AiEA5h1B5zja
+eZG/BqqQ2Dv3F1iQvHmtLwB7DE+hweFEb6w=
+-----END X509 CRL-----
+`
+
+// A member of release 0.2.0 does not start with a version 1 list, so the operator must not pass one on.
+func TestVersion1ListDoesNotReachTheMembers(t *testing.T) {
+	w := newRunningWorld(t)
+	before := w.members[0][pki.FileClientCRL]
+	w.Cluster.Spec.TLS.RevocationListSecretName = "crl"
+	w.UserSecrets["crl"] = Data{keyCRL: []byte(version1List)}
+	w.settle()
+	w.wantRefusal("set crlnumber")
+	if !bytes.Equal(w.members[0][pki.FileClientCRL], before) {
+		t.Error("the members' revocation list has changed")
+	}
+
+	source := Data{pki.FileClientGrants: w.Directory[pki.FileClientGrants], pki.FileClientCRL: []byte(version1List)}
+	if _, err := parseSource(source); err == nil || !strings.Contains(err.Error(), "set crlnumber") {
+		t.Errorf("the list of another cluster: error = %v, want the advice to set crlnumber", err)
+	}
+}
+
 // Members of commit 3669cae2 pass every nonempty client.crl to pki.ParseRevoked, and later members reject an empty one.
 func TestNoRevocationsAreWrittenAsValidList(t *testing.T) {
 	for _, stored := range []string{"", pki.NoRevocationList} {

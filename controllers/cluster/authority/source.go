@@ -49,7 +49,7 @@ func parseSource(data Data) (source sourceRevocations, err error) {
 	if string(list) == pki.NoRevocationList {
 		return sourceRevocations{grants: &grants}, nil
 	}
-	if _, err := pki.ParseRevoked(list); err != nil {
+	if err := checkRevocationList(list); err != nil {
 		return source, fmt.Errorf("%s is missing or invalid: %w", pki.FileClientCRL, err)
 	}
 	return sourceRevocations{grants: &grants, list: listAsPEM(list)}, nil
