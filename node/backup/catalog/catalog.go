@@ -129,8 +129,7 @@ func (r Repository) RecentCatalog(ctx context.Context, cluster string) (*Catalog
 
 // catalog lists one cluster. It keeps at most earlierDeltas of the deltas that precede each branch's newest backup.
 func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas int) (*Catalog, error) {
-	c := &Catalog{Cluster: cluster, keys: r.Keys}
-	backups, err := r.listManifests(ctx, c)
+	c, backups, err := r.listBackups(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -142,11 +141,6 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 		c.predecessors = union(c.predecessors, m.Predecessors)
 	}
 
-	// A snapshot is uploaded before its manifest. List in the opposite order, or a new backup could appear to have no
-	// snapshot.
-	if err := r.listData(ctx, c, backups); err != nil {
-		return nil, err
-	}
 	deltas, err := r.listDeltas(ctx, c, backups, earlierDeltas)
 	if err != nil {
 		return nil, err

@@ -57,6 +57,8 @@ const minObjectCost = 64 << 10
 // sizes of all objects, opens all snapshots, and verifies the checksums of the newest objects until it has downloaded
 // readBytes.
 //
+// What another process prunes meanwhile is not a problem. If Check notices that, it updates the catalog's branches.
+//
 // Check needs no private key. It cannot detect that the newest delta is missing. It returns an error if the object
 // store fails.
 func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
@@ -66,7 +68,6 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 		if err := r.probeSnapshots(ctx, c); err != nil {
 			return Findings{}, err
 		}
-		c.addFindings(&findings, r.Now())
 		objects = append(objects, r.objectsOf(c)...)
 	}
 
@@ -81,18 +82,45 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 
 	// The download overrides the listing: an object that looked suspect, but was read intact, is no longer suspect.
 	lost := map[string]bool{}
+	unusable := map[string]error{}
 	for i, o := range selected {
 		lost[o.path] = errs[i] != nil
+		unusable[o.path] = errs[i]
+	}
+
+	deleted := map[string]bool{}
+	for _, c := range all {
+		later, err := r.recheck(ctx, c, unusable)
+		if err != nil {
+			return Findings{}, err
+		}
+		c.addFindings(&findings, later, r.Now())
+
+		// The caller may still have a route through the first listing. Pruned objects are not flagged there, so that a
+		// restore fails with ErrMissing instead of finding an unexplained gap.
+		gone := later.deletedSince(c)
+		for path := range gone {
+			deleted[path] = errors.Is(unusable[path], ErrMissing)
+			lost[path] = lost[path] && !deleted[path]
+		}
+		c.setSuspect(lost)
+		if len(gone) > 0 {
+			later.setSuspect(lost)
+			c.Branches = later.Branches
+		}
+	}
+
+	for i, o := range selected {
 		switch {
+		case deleted[o.path]:
+			findings.Objects--
+			findings.Read--
 		case errs[i] != nil:
 			findings.addUnusable(o.description, errs[i])
 		case o.suspect:
 			findings.Warnings = append(findings.Warnings,
 				fmt.Sprintf("%s was overwritten, but the bucket has kept its original version", o.description))
 		}
-	}
-	for _, c := range all {
-		c.setSuspect(lost)
 	}
 	return findings, nil
 }
@@ -101,19 +129,19 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 // this time, the manifest counts as missing.
 const manifestDelay = time.Hour
 
-// addFindings adds the problems and warnings that are evident from the listing alone.
-func (c *Catalog) addFindings(f *Findings, now time.Time) {
+// addFindings adds the problems and warnings that are evident from the listing alone. It reports an object as
+// missing only if later, the result of recheck, agrees.
+func (c *Catalog) addFindings(f *Findings, later *Catalog, now time.Time) {
 	if c.listErr != nil {
 		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.listErr))
 	}
 	for _, u := range c.unreadable {
 		f.addUnusable("manifest of backup "+u.name, u.err)
 	}
-	for _, b := range c.Branches {
-		f.Problems = append(f.Problems, b.missingDeltas()...)
-		if len(b.Backups) == 0 {
-			f.Problems = append(f.Problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed",
-				b.ID))
+	stillMissing := later.missingFromListing(now)
+	for _, problem := range c.missingFromListing(now) {
+		if slices.Contains(stillMissing, problem) {
+			f.Problems = append(f.Problems, problem)
 		}
 	}
 
@@ -126,19 +154,38 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 			c.untrustedDeltas, c.Cluster))
 	}
 	f.Warnings = append(f.Warnings, c.describeUnknown(time.Time{})...)
-	// An orphan is an object in the snapshot directory that belongs to no manifest.
-	for _, o := range c.orphans {
-		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
-			format.BackupOfData(o.Name), c.Cluster)
-		switch {
-		// A temporary file from an unfinished upload is not expected to have a manifest.
-		case !format.IsSnapshot(o.Name):
-		case now.Sub(o.Modified) > manifestDelay:
-			f.Problems = append(f.Problems, missing)
-		default:
-			f.Warnings = append(f.Warnings, missing+", unless that backup is still running")
+	f.Warnings = append(f.Warnings, c.missingManifests(now, false)...)
+}
+
+// missingFromListing describes the deltas, backups and manifests that the listing should contain, but does not.
+func (c *Catalog) missingFromListing(now time.Time) (problems []string) {
+	for _, b := range c.Branches {
+		problems = append(problems, b.missingDeltas()...)
+		if len(b.Backups) == 0 {
+			problems = append(problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed",
+				b.ID))
 		}
 	}
+	return append(problems, c.missingManifests(now, true)...)
+}
+
+// missingManifests describes the snapshots without a manifest: those older than manifestDelay if overdue is set, and
+// the others if not.
+func (c *Catalog) missingManifests(now time.Time, overdue bool) (sentences []string) {
+	for _, o := range c.orphans {
+		// A temporary file from an unfinished upload is not expected to have a manifest.
+		if !format.IsSnapshot(o.Name) || overdue != (now.Sub(o.Modified) > manifestDelay) {
+			continue
+		}
+
+		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
+			format.BackupOfData(o.Name), c.Cluster)
+		if !overdue {
+			missing += ", unless that backup is still running"
+		}
+		sentences = append(sentences, missing)
+	}
+	return sentences
 }
 
 // missingDeltas describes each delta that a later delta refers to as its predecessor, but that is not listed and was

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -34,7 +35,21 @@ type Verified struct {
 // It returns an error if that check finds a problem, and whenever VerifyBackup or Run would fail. The findings are
 // valid even after an error.
 func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scratch string) (Verified, error) {
-	r := restorer{from}
+	for attempt := 1; ; attempt++ {
+		v, err := restorer{from}.verifyOnce(ctx, p, scratch)
+		// If the restore misses an object that the check has not reported, another process has probably pruned the
+		// route. The next attempt then finds a new route, or else reports the object.
+		if len(v.Problems) > 0 || !errors.Is(err, catalog.ErrMissing) || attempt == verifyAttempts {
+			return v, err
+		}
+		from.Progress.Printf("starting again, because an object may have been pruned: %v", err)
+	}
+}
+
+// verifyAttempts limits how often Verify starts, because pruning may always be faster than a test restore.
+const verifyAttempts = 3
+
+func (r restorer) verifyOnce(ctx context.Context, p catalog.Point, scratch string) (Verified, error) {
 	route, restoreErr := r.FindRoute(ctx, p)
 
 	// Check the objects even if FindRoute has failed, because the findings may explain the failure. FindRoute sets
