@@ -183,11 +183,14 @@ var expectedFailures = table{
 
 	// Differences in settings.
 	{
-		tests:  []string{"common/TestAuthAlarm"},
+		tests: []string{
+			"common/TestAlarm",
+			"common/TestAuthAlarm",
+		},
 		kind:   difference,
-		cause:  "The test disarms NOSPACE while the data is still above the quota.",
+		cause:  "The test expects its disarm request to end NOSPACE, which follows only the size of the data.",
 		listed: "`--quota-backend-bytes`",
-		log:    `expect 1 alarm from disarm`,
+		log:    `alarm_disarm_-w_json\) \(\d+\): \{\}`,
 	},
 	{
 		tests: []string{
