@@ -202,7 +202,7 @@ func (l *Location) DirectoryOf(namespace, name string) *Location {
 }
 
 // S3Location is a prefix in a bucket.
-// +kubebuilder:validation:XValidation:rule="!has(self.endpoint) || !self.endpoint.matches('^https?://storage[.]googleapis[.]com([:/]|$)') || !has(self.serverSideEncryption) || self.serverSideEncryption.algorithm != 'aws:kms'",message="SSE-KMS has no effect on Google Cloud Storage: remove serverSideEncryption, and set a default Cloud KMS key on the bucket"
+// +kubebuilder:validation:XValidation:rule="!has(self.endpoint) || !self.endpoint.matches('^https?://storage[.]googleapis[.]com([:/]|$)') || !has(self.serverSideEncryption) || self.serverSideEncryption.algorithm != 'aws:kms' || (oldSelf.hasValue() && has(oldSelf.value().endpoint) && self.endpoint == oldSelf.value().endpoint && has(oldSelf.value().serverSideEncryption) && oldSelf.value().serverSideEncryption.algorithm == 'aws:kms')",optionalOldSelf=true,message="SSE-KMS has no effect on Google Cloud Storage: remove serverSideEncryption, and set a default Cloud KMS key on the bucket"
 type S3Location struct {
 	// Bucket is the name of an existing bucket.
 	// +kubebuilder:validation:MaxLength=222

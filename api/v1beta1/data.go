@@ -84,7 +84,7 @@ type EncryptionSpec struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=4096
 	// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
-	// +kubebuilder:validation:XValidation:rule="self.all(r, r.startsWith('age1pq1')) || !self.exists(r, r.startsWith('age1pq1'))",message="encryption.recipients mixes post-quantum keys (age1pq1...) with classic keys, which age does not allow: use only one kind"
+	// +kubebuilder:validation:XValidation:rule="self.all(r, r.startsWith('age1pq1')) || !self.exists(r, r.startsWith('age1pq1')) || (oldSelf.hasValue() && self == oldSelf.value())",optionalOldSelf=true,message="encryption.recipients mixes post-quantum keys (age1pq1...) with classic keys, which age does not allow: use only one kind"
 	// +listType=atomic
 	Recipients []string `json:"recipients"`
 	// IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read

@@ -111,8 +111,10 @@ spec:
                     - message: 'encryption.recipients mixes post-quantum keys (age1pq1...)
                         with classic keys, which age does not allow: use only one
                         kind'
+                      optionalOldSelf: true
                       rule: self.all(r, r.startsWith('age1pq1')) || !self.exists(r,
-                        r.startsWith('age1pq1'))
+                        r.startsWith('age1pq1')) || (oldSelf.hasValue() && self ==
+                        oldSelf.value())
                 required:
                 - recipients
                 type: object
@@ -352,9 +354,12 @@ spec:
                     - message: 'SSE-KMS has no effect on Google Cloud Storage: remove
                         serverSideEncryption, and set a default Cloud KMS key on the
                         bucket'
+                      optionalOldSelf: true
                       rule: '!has(self.endpoint) || !self.endpoint.matches(''^https?://storage[.]googleapis[.]com([:/]|$)'')
                         || !has(self.serverSideEncryption) || self.serverSideEncryption.algorithm
-                        != ''aws:kms'''
+                        != ''aws:kms'' || (oldSelf.hasValue() && has(oldSelf.value().endpoint)
+                        && self.endpoint == oldSelf.value().endpoint && has(oldSelf.value().serverSideEncryption)
+                        && oldSelf.value().serverSideEncryption.algorithm == ''aws:kms'')'
                   volume:
                     description: Volume is a directory on a volume.
                     properties:
@@ -721,9 +726,12 @@ spec:
                     - message: 'SSE-KMS has no effect on Google Cloud Storage: remove
                         serverSideEncryption, and set a default Cloud KMS key on the
                         bucket'
+                      optionalOldSelf: true
                       rule: '!has(self.endpoint) || !self.endpoint.matches(''^https?://storage[.]googleapis[.]com([:/]|$)'')
                         || !has(self.serverSideEncryption) || self.serverSideEncryption.algorithm
-                        != ''aws:kms'''
+                        != ''aws:kms'' || (oldSelf.hasValue() && has(oldSelf.value().endpoint)
+                        && self.endpoint == oldSelf.value().endpoint && has(oldSelf.value().serverSideEncryption)
+                        && oldSelf.value().serverSideEncryption.algorithm == ''aws:kms'')'
                   volume:
                     description: Volume is a directory on a volume.
                     properties:
