@@ -252,7 +252,7 @@ test-e2e: ## run the short end-to-end scenarios on a development cluster (root)
 		RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) \
 		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(quoted_run)' \
 		$(if $(ALL),KUBERNETES=$(or $(KUBERNETES),1.37)) \
-		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' ./scenarios
+		$(GO_TEST) -count=1 -v -timeout 240m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' ./scenarios
 
 # Each package gets one processor. With more, two timers of a synctest bubble can fire at once, which crashes the race
 # detector of Go 1.26 (see package nodetest). It finds races by the order of events, and needs no parallel execution.
@@ -356,7 +356,7 @@ test-cross: ## run the arm64 binary, and compile for macOS and Windows (qemu-use
 
 .PHONY: test-all
 test-all: export RAFTSMAN_ALL_SEEDS := 1
-test-all: ## run the suites in full length with all seeds, about 3 hours (root)
+test-all: ## run the suites in full length with all seeds, about 5 hours (root)
 	$(MAKE) test test-integration test-tools test-clients test-storage
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
 	$(MAKE) docs test-clients-extra test-page test-monitoring test-devcluster

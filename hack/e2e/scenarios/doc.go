@@ -9,7 +9,7 @@
 // Without options only the short scenarios run. e2e_test.go lists all of them.
 //
 //	RUN='roll|scale:'  the scenarios whose names match this regular expression
-//	ALL=yes            all scenarios, on Kubernetes 1.37; about 95 minutes
+//	ALL=yes            all scenarios, on Kubernetes 1.37; about 3 hours
 //	KUBERNETES=1.37    version of Kubernetes
 //	SHARD=1/3          the first third of the scenarios
 //	RESUME=yes         only the scenarios that have not passed with this build

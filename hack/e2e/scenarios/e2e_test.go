@@ -151,7 +151,7 @@ func (s *suite) scenarios() []scenario {
 //	RAFTSMAN_E2E=1 RAFTSMAN_E2E_KEEP=1 go test -v -count=1 -run 'TestEndToEnd/(install:|scale)' -timeout 30m .
 func TestEndToEnd(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
-		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 95 for all of them: " +
+		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 3 hours for all of them: " +
 			"`make test-e2e` runs them")
 	}
 
