@@ -295,7 +295,7 @@ func awaitRemainingMembers(want Spec, seen Observation, m *Membership, s Step) S
 //
 // Normally only healthy candidates are considered. If there are none, a candidate that merely keeps up is accepted,
 // provided that clients lose nothing by it: the current leader is unhealthy too, or the cluster is not open to clients
-// yet.
+// yet. For the same reason, a leader that serves well stays until its successor is connected to the other candidates.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
 	leaderServesWell := !leader.isImpaired() && leader.Report.Open
@@ -304,11 +304,16 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 	}
 
 	best, found := Pod{}, false
+	awaited := "a healthy voter that can become leader"
 	for _, p := range seen.Pods {
 		if p.Report == nil || p.Name == leader.Name || p.Terminating || p.isFailing() {
 			continue
 		}
 		if !slices.Contains(candidates, p.Report.MemberID) || !keepsUp(leader, p.Report.MemberID) {
+			continue
+		}
+		if other, cut := seen.cutOffFrom(p, candidates); cut && leaderServesWell {
+			awaited = fmt.Sprintf("%s and %s to connect to each other", other.Name, p.Name)
 			continue
 		}
 		if !found || seen.isBetterLeader(p, best) {
@@ -318,7 +323,7 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 
 	s.Reason = api.ReasonTransferringLeadership
 	if !found {
-		s.Action, s.Message = Wait{}, s.Message+"; waiting for a healthy voter that can become leader"
+		s.Action, s.Message = Wait{}, s.Message+"; waiting for "+awaited
 		return s
 	}
 	s.Action, s.Event = TransferLeadership{Leader: leader, To: best}, api.EventLeadershipTransferred
@@ -326,12 +331,25 @@ func transferLeadership(seen Observation, leader Pod, candidates []string, s Ste
 	return s
 }
 
+// cutOffFrom returns the Pod of one of the members that cannot send to the member in p, or that it cannot send to.
+//
+// A Pod that has just been restarted has a new IP address, which the members learn at different times. Until then, they
+// can send it neither their votes nor their clients' requests, although the leader may find all of them healthy.
+func (o Observation) cutOffFrom(p Pod, members []string) (Pod, bool) {
+	return find(o.Pods, func(other Pod) bool {
+		if other.Report == nil || !slices.Contains(members, other.Report.MemberID) {
+			return false
+		}
+		return slices.Contains(other.Report.Disconnected, p.Report.MemberID) ||
+			slices.Contains(p.Report.Disconnected, other.Report.MemberID)
+	})
+}
+
 // isBetterLeader reports whether the member in p is a better target for a leadership transfer than the member in other.
 // Both must have reports.
 //
-// The better target is the one with fewer missing connections. A Pod that has just been restarted has a new IP
-// address, which the members learn from DNS at different times. Until then, they can send it neither their votes nor
-// their clients' requests. In a tie, a Pod with the newest revision is better, because it will not be restarted again.
+// The better target is the one with fewer missing connections. In a tie, a Pod with the newest revision is better,
+// because it will not be restarted again.
 func (o Observation) isBetterLeader(p, other Pod) bool {
 	if a, b := o.countMissingConnections(p), o.countMissingConnections(other); a != b {
 		return a < b

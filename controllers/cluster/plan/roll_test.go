@@ -110,7 +110,41 @@ func TestLeadershipGoesToAMemberThatAllCanReach(t *testing.T) {
 
 	other.Report.Disconnected = nil
 	usual.Report.Disconnected = without(followers, []string{usual.Report.MemberID})
+	if s := transferLeadership(seen, leader, followers, Step{}); !s.Waiting() {
+		t.Errorf("%s can reach no other follower, but the step is: %s", usual.Name, s.Message)
+	}
+
+	leader.Report.Open = false // a transfer then does not wait
 	if got := target(); got.Name == usual.Name {
 		t.Errorf("target = %s, want another member, because it cannot reach the other followers", got.Name)
+	}
+}
+
+// If the two followers cannot reach each other, either one as leader would cut off the other's clients, and the restart
+// of the old leader would then end the quorum.
+func TestLeaderStaysUntilItsFollowersAreConnected(t *testing.T) {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+	w.startCluster()
+	seen := w.observe().seen
+	leader, _ := seen.Leader()
+	followers := without(leader.membership().Voters(), []string{leader.Report.MemberID})
+	a, _ := seen.podOfMember(followers[0])
+	b, _ := seen.podOfMember(followers[1])
+
+	a.Report.Disconnected = []string{b.Report.MemberID}
+	s := transferLeadership(seen, leader, followers, Step{})
+	if !s.Waiting() || !strings.Contains(s.Message, a.Name) || !strings.Contains(s.Message, b.Name) {
+		t.Errorf("the step is %T (%s), want a wait that names %s and %s", s.Action, s.Message, a.Name, b.Name)
+	}
+
+	// A member that leaves the cluster holds up nothing.
+	if s := transferLeadership(seen, leader, followers[:1], Step{}); s.Waiting() {
+		t.Errorf("%s does not stay, but the transfer waits: %s", b.Name, s.Message)
+	}
+
+	// Neither does the missing connection if the leader has no clients to lose.
+	leader.Report.Open = false
+	if s := transferLeadership(seen, leader, followers, Step{}); s.Waiting() {
+		t.Errorf("the cluster is not open to clients, but the transfer waits: %s", s.Message)
 	}
 }
