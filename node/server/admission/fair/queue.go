@@ -44,6 +44,9 @@ import (
 // ErrFull means that a request could not be admitted in time.
 var ErrFull = errors.New("no room")
 
+// errClosed means that the ticket was closed while its request waited.
+var errClosed = errors.New("the connection was closed")
+
 // Class determines the size of a user's share when the resource is short.
 type Class uint8
 
@@ -373,7 +376,7 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 		return err
 	}
 	if t.closed {
-		return context.Canceled
+		return errClosed
 	}
 	return q.Reject(r.Cost)
 }

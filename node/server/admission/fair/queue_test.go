@@ -194,3 +194,25 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 		}
 	}
 }
+
+// The ticket of an evicted connection is closed a moment before its socket. A client that is told in that moment that
+// its request was canceled would not retry, because that is what it sees when it has given up itself.
+func TestClosedTicketIsNoCancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New("test", 1000, "bytes")
+		q.Ticket(User{}).Add(1000)
+		request := Request{Cost: 600, Headroom: 100, Timeout: time.Minute}
+
+		evicted := q.Ticket(User{"a", Normal})
+		time.AfterFunc(time.Second, evicted.Done)
+		if err := evicted.Admit(t.Context(), request); !errors.Is(err, errClosed) {
+			t.Errorf("closed ticket: error = %v, want %v", err, errClosed)
+		}
+
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		if err := q.Ticket(User{"a", Normal}).Admit(ctx, request); !errors.Is(err, context.Canceled) {
+			t.Errorf("canceled request: error = %v, want %v", err, context.Canceled)
+		}
+	})
+}
