@@ -35,6 +35,7 @@ var keptMemory = regexp.MustCompile(strings.Join([]string{
 	`/cockroachdb/pebble/`,                 // memtables, the block cache and the metadata of tables
 	`/store/mvcc\.`,                        // the caches of versions and ranges
 	`\.applyLeases|\(\*Lessor\)\.granted`,  // the attackers' leases remain
+	`\.readLeasesAs|\(\*Lessor\)\.Reset`,   // the same leases, after a restart or a snapshot
 	`/store/kv\.ShrinkLeases`,              // the maps of those leases, after others have expired
 	`/disk/wal\.`,                          // the log's index and write buffer
 	`transport\.(readFrame|\(\*..coder\))`, // the newest log entries, and each peer's buffers
