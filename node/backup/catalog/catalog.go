@@ -62,7 +62,8 @@ type Catalog struct {
 	// untrusted lists the manifests, and untrustedDeltas counts the deltas, that are not signed by a trusted key.
 	untrusted       []format.Manifest
 	untrustedDeltas int
-	// orphans lists the snapshots and the temporary files in the data directory that belong to no manifest.
+	// orphans lists the snapshots and the temporary files in the data directory that belong to no manifest. The
+	// temporary files include tombstones (see tombstone.go).
 	orphans []objectstore.Object
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 )
 
@@ -129,6 +130,9 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 // this time, the manifest counts as missing.
 const manifestDelay = time.Hour
 
+// mayAwaitManifest reports whether a snapshot that was stored at the given time may belong to a running backup.
+func mayAwaitManifest(stored, now time.Time) bool { return now.Sub(stored) <= manifestDelay }
+
 // addFindings adds the problems and warnings that are evident from the listing alone. It reports an object as
 // missing only if later, the result of recheck, agrees.
 func (c *Catalog) addFindings(f *Findings, later *Catalog, now time.Time) {
@@ -154,7 +158,7 @@ func (c *Catalog) addFindings(f *Findings, later *Catalog, now time.Time) {
 			c.untrustedDeltas, c.Cluster))
 	}
 	f.Warnings = append(f.Warnings, c.describeUnknown(time.Time{})...)
-	f.Warnings = append(f.Warnings, c.missingManifests(now, false)...)
+	f.Warnings = append(f.Warnings, c.unfinishedOperations(now)...)
 }
 
 // missingFromListing describes the deltas, backups and manifests that the listing should contain, but does not.
@@ -166,26 +170,40 @@ func (c *Catalog) missingFromListing(now time.Time) (problems []string) {
 				b.ID))
 		}
 	}
-	return append(problems, c.missingManifests(now, true)...)
+	return append(problems, c.missingManifests(now)...)
 }
 
-// missingManifests describes the snapshots without a manifest: those older than manifestDelay if overdue is set, and
-// the others if not.
-func (c *Catalog) missingManifests(now time.Time, overdue bool) (sentences []string) {
+// missingManifests describes the snapshots that have lost their manifests. The other orphans are temporary files, or
+// belong to unfinishedOperations.
+func (c *Catalog) missingManifests(now time.Time) (problems []string) {
 	for _, o := range c.orphans {
-		// A temporary file from an unfinished upload is not expected to have a manifest.
-		if !format.IsSnapshot(o.Name) || overdue != (now.Sub(o.Modified) > manifestDelay) {
-			continue
+		if format.IsSnapshot(o.Name) && !c.hasTombstone(o) && !mayAwaitManifest(o.Modified, now) {
+			problems = append(problems, c.describeMissingManifest(o))
 		}
-
-		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
-			format.BackupOfData(o.Name), c.Cluster)
-		if !overdue {
-			missing += ", unless that backup is still running"
-		}
-		sentences = append(sentences, missing)
 	}
-	return sentences
+	return problems
+}
+
+// unfinishedOperations describes the snapshots that have no manifest because their backups are being deleted, or may
+// still be running.
+func (c *Catalog) unfinishedOperations(now time.Time) (warnings []string) {
+	for _, o := range c.orphans {
+		switch {
+		case !format.IsSnapshot(o.Name):
+		case c.hasTombstone(o):
+			warnings = append(warnings, fmt.Sprintf(
+				"the deletion of backup %s of cluster %s is running or was interrupted: its snapshot %s remains",
+				format.BackupOfData(o.Name), c.Cluster, o.Name))
+		case mayAwaitManifest(o.Modified, now):
+			warnings = append(warnings, c.describeMissingManifest(o)+", unless that backup is still running")
+		}
+	}
+	return warnings
+}
+
+func (c *Catalog) describeMissingManifest(snapshot objectstore.Object) string {
+	return fmt.Sprintf("the manifest of backup %s of cluster %s is missing",
+		format.BackupOfData(snapshot.Name), c.Cluster)
 }
 
 // missingDeltas describes each delta that a later delta refers to as its predecessor, but that is not listed and was

@@ -75,21 +75,17 @@ func (c *Catalog) hasBackup(name string) bool {
 
 // deleteNamed deletes the named backup's manifest, and then all of its objects in the data directory.
 func (r Repository) deleteNamed(ctx context.Context, cluster, name string) error {
-	if err := r.Store.Delete(ctx, format.ManifestPath(cluster, name)); err != nil {
-		return err
-	}
-
 	objects, err := r.Store.List(ctx, path.Join(cluster, format.DataDir))
 	if err != nil {
 		return err
 	}
+
+	var data []string
 	for _, o := range objects {
-		if format.BackupOfData(o.Name) != name {
-			continue
-		}
-		if err := r.Store.Delete(ctx, path.Join(cluster, format.DataDir, o.Name)); err != nil {
-			return err
+		if format.BackupOfData(o.Name) == name {
+			data = append(data, o.Name)
 		}
 	}
-	return nil
+	_, err = r.removeBackup(ctx, cluster, name, data...)
+	return err
 }

@@ -82,7 +82,7 @@
 //	waiting     writers.go detects a cluster that still writes to the location
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
 //	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
-//	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name
+//	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name, tombstone.go serves both
 //
 // After changing a rule, run the randomized model test in package backup (make backup-model). It checks these rules
 // against simulated clusters, rollbacks and storage faults.

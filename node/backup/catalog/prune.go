@@ -250,15 +250,19 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 	return nil
 }
 
-// delete deletes one object. If the store denies access to the object, delete records that in p.denied and returns no
-// error.
+// delete deletes one object. A denial is no error (see noteDenial).
 func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ error) {
 	err := p.Store.Delete(ctx, object)
+	return err == nil, p.noteDenial(err)
+}
+
+// noteDenial records err in p.denied and returns nil if the store has denied a deletion. It returns any other error.
+func (p *pruner) noteDenial(err error) error {
 	if isInaccessible(err) {
 		p.denied = cmp.Or(p.denied, err)
-		return false, nil
+		return nil
 	}
-	return err == nil, err
+	return err
 }
 
 // deleteDeltas deletes the cluster's deltas that the plan does not need, oldest first. It lists the archive again,
@@ -291,13 +295,11 @@ func (p *pruner) deleteDeltas(ctx context.Context, c *Catalog) error {
 // deleted.
 func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 	p.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
-	if deleted, err := p.delete(ctx, format.ManifestPath(m.ClusterID, m.Name)); !deleted {
-		return err
+	removed, err := p.removeBackup(ctx, m.ClusterID, m.Name, m.Data)
+	if removed {
+		p.pruned.Backups = append(p.pruned.Backups, m.Name)
 	}
-	p.pruned.Backups = append(p.pruned.Backups, m.Name)
-
-	_, err := p.delete(ctx, m.DataPath())
-	return err
+	return p.noteDenial(err)
 }
 
 // deleteOrphans deletes old snapshots and temporary files that belong to no manifest.
@@ -306,8 +308,14 @@ func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
 			continue
 		}
+
+		object := path.Join(c.Cluster, format.DataDir, o.Name)
+		if isTombstone(o) {
+			p.removeTombstone(ctx, object)
+			continue
+		}
 		p.Progress.Printf("deleting %s of cluster %s, which has no manifest", o.Name, c.Cluster)
-		if _, err := p.delete(ctx, path.Join(c.Cluster, format.DataDir, o.Name)); err != nil {
+		if _, err := p.delete(ctx, object); err != nil {
 			return err
 		}
 	}

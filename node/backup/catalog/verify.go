@@ -97,8 +97,8 @@ func (v *Verdicts) Apply(c *Catalog, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	maps.DeleteFunc(v.byObject, func(key objectKey, result verdict) bool {
-		mayAwaitManifest := !result.listed && now.Sub(result.stored) < manifestDelay
-		return !listed[key] && !mayAwaitManifest
+		isNew := !result.listed && mayAwaitManifest(result.stored, now)
+		return !listed[key] && !isNew
 	})
 }
 
