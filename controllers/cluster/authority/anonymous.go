@@ -103,7 +103,7 @@ func (s *State) describeAnonymous(in Input, t *plan.TLS) {
 // firstReleaseMember returns the name of a Pod whose member ignores pki.Grants.Source and AnonymousMetrics, or "".
 func (in Input) firstReleaseMember() string {
 	for _, p := range in.Seen.Pods {
-		if p.Report != nil && p.Report.Supports.Highest == "0.2" {
+		if p.RunsFirstRelease() {
 			return p.Name
 		}
 	}

@@ -15,12 +15,17 @@ import (
 //
 // An archive in Azure needs no check. The member runs, and reports the unsupported location as an archive failure.
 
-// earlyClusterVersion is the only cluster version that early builds support.
-const earlyClusterVersion = "0.2"
+// firstClusterVersion is the only cluster version that release 0.2 and its early builds support.
+const firstClusterVersion = "0.2"
+
+// RunsFirstRelease reports whether the Pod's member has answered, and runs release 0.2 or one of its early builds.
+func (p Pod) RunsFirstRelease() bool {
+	return p.Report != nil && p.Report.Supports.Highest == firstClusterVersion
+}
 
 // isEarlyBuild reports whether the Pod's member has answered, and is an early build.
 func (p Pod) isEarlyBuild() bool {
-	return p.Report != nil && p.Report.Incarnation == 0 && p.Report.Supports.Highest == earlyClusterVersion
+	return p.RunsFirstRelease() && p.Report.Incarnation == 0
 }
 
 // hasLeftEarlyBuild reports whether a member has run the image in the spec, and may thereby have converted its data
@@ -29,7 +34,7 @@ func (p Pod) isEarlyBuild() bool {
 func (o Observation) hasLeftEarlyBuild(want Spec) bool {
 	hasRunNewImage := func(p Pod) bool { return p.Image == want.Image && (p.Report != nil || p.HasBeenReady) }
 	showsLaterBuild := func(p Pod) bool { return p.Image == o.Persisted.Image && p.Report != nil && !p.isEarlyBuild() }
-	return o.Persisted.ClusterVersion == earlyClusterVersion &&
+	return o.Persisted.ClusterVersion == firstClusterVersion &&
 		slices.ContainsFunc(o.Pods, hasRunNewImage) &&
 		!slices.ContainsFunc(o.Pods, showsLaterBuild)
 }
