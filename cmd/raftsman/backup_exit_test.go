@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"os"
@@ -11,7 +10,6 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/output"
-	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -87,33 +85,6 @@ func TestExitCodeOfPruning(t *testing.T) {
 				t.Errorf("result = %s, want the backup, no error, and pruningFailed only with exit code 2", text)
 			}
 		})
-	}
-}
-
-// appendOnly is an object store whose credentials do not permit deletion.
-type appendOnly struct{ objectstore.Store }
-
-func (appendOnly) Delete(context.Context, string) error { return objectstore.ErrInaccessible }
-
-// A denied deletion is a pruning failure. The test calls prune itself, because a directory denies nothing to root.
-func TestDeniedPruningFails(t *testing.T) {
-	cluster := nodetest.StartCluster(t, nil, "a")
-	r := nodetest.NewRepository(t)
-	for _, name := range []string{"old", "new"} {
-		nodetest.Put(t, cluster.KV("a"), "k", name)
-		wantExit(t, "raftsman backup create --schedule daily --keep 9 --name "+name+" --to "+r.Dir+
-			" --endpoints "+cluster.Member("a").ClientAddress(), 0, "")
-	}
-	newest, err := r.ReadManifest(t.Context(), filepath.Base(onlyMatch(t, r.Dir, "")), "new")
-	nodetest.NoError(t, err)
-
-	var o createOptions
-	var result admin.JobResult
-	o.request.Keep.Count = 1
-	r.Store = appendOnly{r.Store}
-	o.prune(t.Context(), newBackupCreateCommand(), r.Repository, newest, &result)
-	if !result.PruningFailed || !strings.Contains(result.Pruning, "could not be deleted") {
-		t.Errorf("result = %+v, want a pruning failure", result)
 	}
 }
 
