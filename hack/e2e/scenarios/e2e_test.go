@@ -77,6 +77,7 @@ func (s *suite) scenarios() []scenario {
 		{"partition between two nodes: writes continue", s.partition, false},
 		{"leader's node partitioned: writes resume within 3 s", s.leaderNodeCutOff, false},
 		{"DNS down for a minute: writes continue", s.withoutDNS, false},
+		{"DNS cache of 30 s: a replaced Pod rejoins before it expires", s.slowDNSCache, false},
 		{"API server down for a minute: writes continue", s.withoutAPI, false},
 		{"size 1: the member returns with all data", s.sizeOne, false},
 		{"size 5: two killed at once, the leader among them", s.sizeFive, false},

@@ -138,7 +138,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	}
 	// An inquiry only asks for this member's identity or description, which any dialer may do.
 	if r == notRefused && !isInquiry(in.kind) {
-		r, err = t.checkIncarnation(in.Identity)
+		r, err = t.checkIncarnation(in.Identity, c.RemoteAddr())
 		if err != nil {
 			return hello{}, err
 		}
@@ -166,12 +166,13 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 //	6        no answer              the member has moved: accepted, unless 6 is too far in the future (ErrFrame)
 //
 // Accepting the copy would lock out the original, because the Raft core drops messages from an earlier incarnation.
-func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
+func (t *Transport) checkIncarnation(dialer Identity, source net.Addr) (refusal, error) {
 	if t.handshaker.records.of(dialer.Member).Incarnation == dialer.Incarnation {
 		return notRefused, nil
 	}
 
-	answering := t.incarnationAtKnownAddress(dialer.Member)
+	last, hints, _ := t.addresses(dialer.Member)
+	_, answering := t.findAt(t.ctx, dialer.Member, append(slices.Clone(hints), last))
 	if answering == dialer.Incarnation {
 		return notRefused, nil
 	}
@@ -187,6 +188,8 @@ func (t *Transport) checkIncarnation(dialer Identity) (refusal, error) {
 			"and its incarnation %d is in the future: check the clocks and its address in the membership: %w",
 			dialer.Member, dialer.Name, dialer.Incarnation, ErrFrame)
 	}
+
+	t.recordMove(dialer, source)
 	return notRefused, nil
 }
 
@@ -215,24 +218,22 @@ func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, r
 	}
 }
 
-// incarnationAtKnownAddress returns the incarnation with which member id answers at its addresses in the membership, or
-// at the last address that worked. It returns 0 if the member does not answer there, for example because it has moved
-// or is restarting.
-func (t *Transport) incarnationAtKnownAddress(id raft.MemberID) raft.Incarnation {
-	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
+// findAt returns the first of the addresses at which member id answers, and its incarnation there. The incarnation is 0
+// if the member answers at none, for example because it has moved or is restarting.
+func (t *Transport) findAt(ctx context.Context, id raft.MemberID, addresses []string) (string, raft.Incarnation) {
+	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
 	defer cancel()
 
-	last, hints, _ := t.addresses(id)
-	for _, address := range append(slices.Clone(hints), last) {
+	for _, address := range addresses {
 		if address == "" {
 			continue
 		}
 		if identity, err := t.RequestIdentity(ctx, address); err == nil && identity.Member == id {
-			return identity.Incarnation
+			return address, identity.Incarnation
 		}
 	}
 
-	return 0
+	return "", 0
 }
 
 // addSender records that the accepted connection c carries messages from the given member. While c is open, the

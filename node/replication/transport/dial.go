@@ -14,12 +14,13 @@ import (
 // and the handshake reveals who answers at each. dialPeer tries them in this order:
 //
 //	source of the address                     trusted   dialed with
+//	the source of a moved peer's connection   no        open
 //	where the peer last answered              yes       connect
 //	the membership ("hints")                  yes       connect
 //	discovery, which lists all members        yes       connect
 //	the peer's own hello, when it dialed us   no        open
 //
-// A trusted address is also called "known". The last kind is not trusted, because any dialer can state an address and
+// A trusted address is also called "known". The other two are not trusted, because any dialer can supply an address and
 // answer there. Trust matters because an answer can make this member isolate itself (see handleRefusal).
 
 // open dials address, performs the handshake, and verifies that the intended member answers there. If intended is 0,
@@ -109,6 +110,10 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 // dialPeer connects to member id, trying the addresses in the order of the table above. Along the way it records the
 // addresses of other members that answer. The error is a dialError.
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
+	if c, answer, ok := t.followMove(ctx, kind, id); ok {
+		return c, answer, nil
+	}
+
 	last, hints, reported := t.addresses(id)
 	search := peerSearch{
 		transport: t,
@@ -137,10 +142,8 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	}
 
 	if reported != "" && !search.tried[reported] {
-		// This address is not trusted, so the answer is neither recorded nor acted on.
-		c, answer, err := t.open(ctx, kind, reported, id)
+		c, answer, err := t.openUnknown(ctx, kind, reported, id)
 		if err == nil {
-			answer.unknownAddress = reported
 			return c, answer, nil
 		}
 		search.errs = append(search.errs, err)

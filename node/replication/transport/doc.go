@@ -12,6 +12,7 @@
 //	codec.go, measure.go, frame.go            the wire format of a message
 //	ping.go, contact.go                       the detection of dead and slow connections
 //	dial.go, accept.go, handshaker.go         the verification of the peer's identity
+//	unknown_address.go                        connections to addresses that only the peer has supplied
 //	peer_record.go, poll.go                   the detection of restored volumes, and the verification of reports
 //
 // # Terms
@@ -37,7 +38,8 @@
 // Host names are resolved at every dial. A member first tries the address at which the peer last answered, then the
 // peer's addresses in the membership, then all addresses from discovery, and finally the address that the peer has
 // reported for itself. The handshake reveals which member answers, so addresses are learned rather than configured.
-// After a failed dial, the member backs off for up to a second, or until that peer connects to it.
+// After a failed dial, the member backs off for up to a second, or until that peer connects to it. In Kubernetes, a
+// replaced Pod is dialed at the source of its own connection while DNS still has the old address.
 //
 // Every snapshot uses a separate connection, on which both sides send (see package snapshot). At the end, the receiver
 // sends one zero byte for success, or an error as its length (1 byte, not 0) and its text. A new snapshot connection
@@ -175,7 +177,8 @@
 //     incarnation at most an hour ahead of this member's clock. That incarnation is not recorded, and is replaced by
 //     the incarnation that does answer at a known address.
 //
-// A member that has moved to an unknown address is therefore not protected against rollbacks and copies.
+// A member that has moved to an unknown address is therefore not protected against rollbacks and copies. For a replaced
+// Pod, that lasts until DNS has its new address.
 //
 // # Questions (integers are little-endian)
 //

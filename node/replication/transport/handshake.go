@@ -77,8 +77,8 @@ type hello struct {
 	intended raft.MemberID
 	refusal  refusal
 
-	// unknownAddress is not sent. It is set in an answer if the dialed address came only from an earlier hello of the
-	// peer, and not from the membership or discovery. Such an answer is not trusted yet.
+	// unknownAddress is not sent. It is set in an answer if the dialed address came only from the peer itself, and not
+	// from the membership or discovery. Such an answer is not trusted yet.
 	unknownAddress string
 }
 

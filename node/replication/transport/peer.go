@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +45,7 @@ type peer struct {
 	isMember        bool     // whether the peer is in the membership
 	hints           []string // its addresses in the membership
 	reportedAddress string   // the address in its own hello, which is not trusted
+	movedTo         string   // where it has connected from while no known address answered; see recordMove
 
 	mu struct {
 		sync.Mutex
@@ -205,22 +205,6 @@ func (p *peer) signal(l lane) {
 	}
 }
 
-// verifyAddress handles a connection that was dialed at an address that only the peer itself has reported, which is
-// stored in answer.unknownAddress. This happens because a new member connects to the others before it has received the
-// membership. Once that address appears in the membership, verifyAddress trusts the connection: it records the address
-// and the peer's identity, and clears answer.unknownAddress.
-func (p *peer) verifyAddress(answer *hello) {
-	_, hints, _ := p.t.addresses(p.id)
-	if !slices.Contains(hints, answer.unknownAddress) {
-		return
-	}
-
-	p.t.setLastAddress(p.id, answer.unknownAddress, true)
-	p.t.handshaker.records.update(answer.Identity, ReportedState{})
-	p.incarnation.Store(uint64(answer.Incarnation))
-	answer.unknownAddress = ""
-}
-
 // messageBytes estimates the size of a message, for enforcing the queue limit.
 func messageBytes(m *raft.Message) int {
 	const perMessage, perProposal = 64, 16 // overhead in addition to the payloads
@@ -321,7 +305,10 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	for l, c := range conns {
 		context.AfterFunc(ctx, func() { c.Close() })
 		group.Go(func() error { return p.watch(lane(l), c) })
-		group.Go(func() error { return p.write(ctx, lane(l), c, answer) })
+		group.Go(func() error { return p.write(ctx, lane(l), c) })
+	}
+	if answer.unknownAddress != "" {
+		group.Go(func() error { return p.verifyAddress(ctx, answer) })
 	}
 	err := group.Wait()
 
@@ -344,7 +331,7 @@ func (p *peer) setConnected(up bool, answer hello) {
 
 // write sends the queued messages and the pings of lane l until the connection fails or ctx is canceled. Writes have no
 // deadline, because they may take long on a slow link. A connection that delivers nothing is detected by watch.
-func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) error {
+func (p *peer) write(ctx context.Context, l lane, c net.Conn) error {
 	enc := newEncoder()
 	var sent []raft.Message
 	ping := time.NewTimer(wait.Aligned(p.t.cfg.PingInterval))
@@ -366,10 +353,6 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 			idle = true
 		case <-p.wake[l]:
 			idle = false
-		}
-
-		if l == controlLane && answer.unknownAddress != "" {
-			p.verifyAddress(&answer)
 		}
 
 		msgs := p.takeQueue(l, sent)

@@ -68,6 +68,8 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Discover returns additional addresses at which members may answer. It may be nil.
 	Discover func(ctx context.Context) ([]string, error)
+	// DynamicAddresses is set if members get new IP addresses in ordinary operation, as Pods do. See recordMove.
+	DynamicAddresses bool
 	// Describe returns this member's reply to RequestDescription, which must be smaller than 1 MiB. If nil, such
 	// requests fail.
 	Describe func(ctx context.Context) ([]byte, error)
@@ -235,7 +237,6 @@ func (t *Transport) SetPeers(peers []Peer) {
 		}
 		p := t.ensureLocked(x.ID)
 		p.isMember, p.hints = true, slices.Clone(x.Addresses)
-		p.signal(controlLane) // the membership may now confirm its address; see verifyAddress
 	}
 
 	t.sweepLocked()
