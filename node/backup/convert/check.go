@@ -7,7 +7,6 @@ import (
 	"os"
 	"time"
 
-	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/vfs"
@@ -20,7 +19,7 @@ type CheckRequest struct {
 	// Path is a snapshot file, or the data directory of a stopped etcd member.
 	Path string
 	// DataDir is the data directory whose volume must have room for the converted data. It defaults to Path if Path is
-	// a directory. Otherwise, the free space is not checked.
+	// a directory. Otherwise, the free space is not checked. With a snapshot, it also provides the member list.
 	DataDir string
 	// Scratch is the directory for the trial import.
 	Scratch  string
@@ -46,20 +45,14 @@ type Findings struct {
 //
 // It returns an error if the files cannot be read, or if they cannot be converted regardless of their data.
 func Check(ctx context.Context, req CheckRequest) (Findings, error) {
-	database, state, err := describe(req.Path)
+	var f Findings
+	database, err := f.checkMember(req)
 	if err != nil {
 		return Findings{}, err
 	}
 	// database differs from Path only if Path is a data directory.
 	if req.DataDir == "" && database != req.Path {
 		req.DataDir = req.Path
-	}
-
-	f := Findings{Members: state.Members}
-	f.addProblem(state.Check())
-	if state.LastRequest > state.Applied && len(state.Members) > 1 {
-		f.Warnings = append(f.Warnings, "the log has writes that the database lacks, so the result depends on the "+
-			"other members. To be sure, start etcd again, stop the clients, write any key, and stop etcd with SIGTERM")
 	}
 
 	err = f.importOnTrial(ctx, database, req)
@@ -80,42 +73,33 @@ func (f *Findings) addProblem(err error) {
 	}
 }
 
-// describe returns the path of the database in a snapshot file or data directory, and what is known about its member.
-func describe(path string) (database string, state membership.EtcdState, err error) {
-	info, err := os.Stat(path)
+// checkMember checks everything but the data in req.Path, and returns the path of the database.
+func (f *Findings) checkMember(req CheckRequest) (database string, err error) {
+	info, err := os.Stat(req.Path)
 	if err != nil {
-		return "", state, err
+		return "", err
 	}
 	if !info.IsDir() {
-		state, err = describeSnapshot(path)
-		return path, state, err
+		return req.Path, f.checkSnapshot(req.Path, req.DataDir)
 	}
 
-	source, err := Read(path)
+	source, err := Read(req.Path)
 	if err != nil {
-		return "", state, err
+		return "", err
 	}
 	if source == nil {
-		return "", state, fmt.Errorf("%s has no etcd data to convert: specify the directory that contains "+
-			"member/snap/db, or a snapshot file", path)
-	}
-	return source.Files.Database(), source.State, nil
-}
-
-func describeSnapshot(path string) (state membership.EtcdState, err error) {
-	summary, err := etcdfile.ReadSummary(path)
-	if err != nil {
-		return state, err
-	}
-	if summary.CorruptAlarm {
-		return state, Refusal(path, errCorruptAlarm)
+		return "", fmt.Errorf("%s has no etcd data to convert: specify the directory that contains "+
+			"member/snap/db, or a snapshot file", req.Path)
 	}
 
-	records, err := decodeMembers(summary.Members)
-	if err == nil {
-		state.Members, err = toPeers(records)
+	state := source.State
+	f.Members = state.Members
+	f.addProblem(state.Check())
+	if state.LastRequest > state.Applied && len(state.Members) > 1 {
+		f.Warnings = append(f.Warnings, "the log has writes that the database lacks, so the result depends on the "+
+			"other members. To be sure, start etcd again, stop the clients, write any key, and stop etcd with SIGTERM")
 	}
-	return state, err
+	return source.Files.Database(), nil
 }
 
 // importOnTrial imports the database into a temporary directory, and records the size and the duration.

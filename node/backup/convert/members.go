@@ -65,6 +65,20 @@ func hasV2Keys(snapshot v2Snapshot, log *logSummary) bool {
 	return len(snapshot.Root.Children[v2KeysDir].Children) > 0 || slices.ContainsFunc(log.requests, isLaterWrite)
 }
 
+// publishedName returns the name that a log entry publishes for a member, if it is such an entry of etcd 3.5 or older.
+// Later versions keep the names in the database up to date.
+func publishedName(data message) (id uint64, name string, ok bool) {
+	const v2ValueField = 4
+	if string(data.bytes(v2MethodField)) != "PUT" {
+		return 0, "", false
+	}
+
+	var record memberRecord
+	_, err := fmt.Sscanf(string(data.bytes(v2PathField)), "/0/members/%x/attributes", &id)
+	ok = err == nil && json.Unmarshal(data.bytes(v2ValueField), &record) == nil
+	return id, record.Name, ok
+}
+
 // memberRecord is etcd's JSON record of a member.
 type memberRecord struct {
 	ID        uint64
@@ -76,11 +90,12 @@ type memberRecord struct {
 // listMembers returns the cluster's members as etcd would see them at its next start, sorted by ID.
 //
 // Since etcd 3.6, the database holds the member list. In earlier versions, the v2 store was authoritative, and the
-// database had only a copy, which a restore or --force-new-cluster did not update. For example, after etcdctl 3.4 has
-// restored a cluster with the members a, b and c as a cluster with the members a and d:
+// database had only a copy, which is often wrong:
 //
-//	database  a b c    b and c would never respond
-//	v2 store  a d
+//   - A restore or --force-new-cluster did not update it. After etcdctl 3.4 has restored the members a, b and c as a
+//     and d, the database still lists b and c, which would never respond.
+//   - etcd 3.5.1 to 3.5.19 never change a record in it. A promoted member remains a learner there, and a member that
+//     has moved keeps its first peer URL.
 //
 // The v2 store and the log therefore determine the members, as long as etcd still writes the v2 store.
 func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]membership.EtcdPeer, error) {
@@ -113,47 +128,131 @@ func decodeMembers(inDatabase []string) (map[uint64]memberRecord, error) {
 	return records, nil
 }
 
-// followV2Store returns the members in the v2 snapshot, updated with the committed membership changes in the log. For
-// each member's attributes, it prefers the database's record, which is newer.
+// followV2Store returns the members in the v2 snapshot, updated with the committed membership changes in the log.
 func followV2Store(
 	inDatabase map[uint64]memberRecord,
 	snapshot v2Snapshot,
 	log *logSummary,
 ) (map[uint64]memberRecord, error) {
+	members, err := snapshot.members()
+	if err != nil {
+		return nil, err
+	}
+	changes, err := committedChanges(log, snapshot.index)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, c := range changes {
+		// Every version of etcd writes a new member to the database, where it stays until it is removed.
+		id := c.member.ID
+		isRemoval := func(other memberChange) bool { return other.kind == changeRemove && other.member.ID == id }
+		_, isRecorded := inDatabase[id]
+		c.applyTo(members, isRecorded || slices.ContainsFunc(changes, isRemoval))
+	}
+
+	// A member publishes its name at each start, which is not a membership change.
+	for id, record := range members {
+		record.Name = cmp.Or(log.names[id], inDatabase[id].Name, record.Name)
+		members[id] = record
+	}
+	return members, nil
+}
+
+// members returns the members by ID. The v2 store has a directory /0/members/ID for each of them, with two JSON values.
+// The value "attributes" is missing until the member has started.
+func (s v2Snapshot) members() (map[uint64]memberRecord, error) {
 	members := map[uint64]memberRecord{}
-	// The v2 store has a directory /0/members/ID for each member.
-	for name, node := range snapshot.Root.Children["0"].Children["members"].Children {
+	for name, dir := range s.Root.Children["0"].Children["members"].Children {
 		id, err := strconv.ParseUint(name, 16, 64)
 		if err != nil {
 			return nil, err
 		}
 
-		record, found := inDatabase[id]
-		if !found {
-			record.ID = id
-			if err := json.Unmarshal([]byte(node.Children["raftAttributes"].Value), &record); err != nil {
+		record := memberRecord{ID: id}
+		for _, text := range []string{dir.Children["raftAttributes"].Value, dir.Children["attributes"].Value} {
+			if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &record); err != nil {
 				return nil, err
 			}
 		}
 		members[id] = record
 	}
+	return members, nil
+}
 
-	// Apply the committed membership changes that follow the snapshot. Each is a ConfChange, with a type (field 2) and
-	// a member ID (field 3). If etcd rejected an addition, the member is not in the database, and is skipped.
-	const removal = 1
+// These are the types of raftpb.ConfChange. The other two types add a voter or a learner, and the first of them also
+// promotes a learner.
+const (
+	changeRemove = 1
+	changeUpdate = 2
+)
+
+// memberChange is a membership change in etcd's log.
+type memberChange struct {
+	kind        uint64
+	member      memberRecord
+	isPromotion bool
+}
+
+// committedChanges returns the committed membership changes that follow the given index.
+func committedChanges(log *logSummary, after uint64) (changes []memberChange, err error) {
+	const typeField, memberField, contextField = 2, 3, 4 // of raftpb.ConfChange
+
 	for _, r := range log.requests {
-		if r.change == nil || r.index <= snapshot.index || r.index > max(log.commit, log.applied) {
+		if r.change == nil || r.index <= after || r.index > max(log.commit, log.applied) {
 			continue
 		}
 
-		id := message(r.change).number(3)
-		if message(r.change).number(2) == removal {
-			delete(members, id)
-		} else if record, found := inDatabase[id]; found {
-			members[id] = record
+		// The context is the member's JSON record. A removal has none.
+		encoded := message(r.change)
+		var context struct {
+			memberRecord
+			IsPromote bool
 		}
+		if text := encoded.bytes(contextField); len(text) > 0 {
+			if err := json.Unmarshal(text, &context); err != nil {
+				return nil, fmt.Errorf("log entry %d: %w", r.index, err)
+			}
+		}
+
+		context.ID = encoded.number(memberField)
+		changes = append(changes, memberChange{
+			kind:        encoded.number(typeField),
+			member:      context.memberRecord,
+			isPromotion: context.IsPromote,
+		})
 	}
-	return members, nil
+	return changes, nil
+}
+
+// applyTo changes members as etcd did. etcd validates a change only after it is committed, so the log also has the
+// changes that it rejected. Whether it accepted a further learner depends on its version and its flags, which only
+// wasMember reveals.
+func (c memberChange) applyTo(members map[uint64]memberRecord, wasMember bool) {
+	id := c.member.ID
+	record, exists := members[id]
+
+	var isURLTaken, hasLearner bool
+	for _, other := range members {
+		isWanted := func(u string) bool { return slices.Contains(c.member.PeerURLs, u) }
+		isURLTaken = isURLTaken || (other.ID != id && slices.ContainsFunc(other.PeerURLs, isWanted))
+		hasLearner = hasLearner || other.IsLearner
+	}
+	isAddition := c.kind != changeUpdate && !c.isPromotion
+	isOverLimit := c.member.IsLearner && hasLearner && !wasMember
+
+	switch {
+	case c.kind == changeRemove:
+		delete(members, id)
+	case c.isPromotion && exists:
+		record.IsLearner = false
+		members[id] = record
+	case c.kind == changeUpdate && exists && !isURLTaken:
+		record.PeerURLs = c.member.PeerURLs
+		members[id] = record
+	case isAddition && !exists && !isURLTaken && !isOverLimit:
+		members[id] = c.member
+	}
 }
 
 // toPeers converts the records, and sorts them by ID.

@@ -47,12 +47,13 @@ func TestListMembers(t *testing.T) {
 			log:        newLogWriter().change(1, addNode, 1).change(2, addNode, 4),
 			want:       []uint64{1, 4},
 		},
-		// The addition of member 4 is in the log, but not in the database, which shows that etcd has rejected it.
+		// etcd has rejected the addition of member 4, because it has the URL of member 3.
 		"changes after the snapshot, of which etcd has rejected one": {
 			inDatabase: []int{1, 2, 3},
 			snapshot:   snapshotOf(2, 1, 2),
-			log:        newLogWriter().change(3, addNode, 3).change(4, removeNode, 2).change(5, addNode, 4),
-			want:       []uint64{1, 3},
+			log: newLogWriter().change(3, addNode, 3).change(4, removeNode, 2).
+				changeTo(5, addNode, 4, recordOf(3)),
+			want: []uint64{1, 3},
 		},
 		// The last hard state has the commit index 2, which precedes the removal.
 		"a removal that is not committed": {
@@ -85,6 +86,73 @@ func TestListMembers(t *testing.T) {
 		}
 		if err != nil || !slices.Equal(got, test.want) {
 			t.Errorf("%s: listMembers = %v, %v, want %v", name, got, err, test.want)
+		}
+	}
+}
+
+// The records in the database of etcd 3.5.1 to 3.5.19 never change. Whatever they say, each member has the name, the
+// address and the vote that the v2 store and the log give it. In each case, member 2 has joined as a learner at host-2.
+func TestStaleRecordsAreIgnored(t *testing.T) {
+	const (
+		learner2  = `{"id":2,"peerURLs":["http://host-2:2380"],"isLearner":true}`
+		learner3  = `{"id":3,"peerURLs":["http://host-3:2380"],"isLearner":true}`
+		promotion = `{"id":2,"peerURLs":null,"isPromote":true}`
+	)
+	joined := func() *logWriter { return newLogWriter().change(1, addNode, 1).changeTo(2, addLearner, 2, learner2) }
+	promoted := func() *logWriter { return joined().changeTo(3, addNode, 2, promotion) }
+	publication := encode(1, "PUT", "/0/members/2/attributes", `{"name":"b"}`)
+
+	later := snapshotOf(9, 1, 2)
+	later.Root.Children["0"].Children["members"].Children["2"] = v2Node{Children: map[string]v2Node{
+		"raftAttributes": {Value: recordOf(7)},
+		"attributes":     {Value: `{"name":"b"}`},
+	}}
+
+	for name, test := range map[string]struct {
+		further  []string // records in the database
+		snapshot v2Snapshot
+		log      *logWriter
+		want     string // the members after the first
+	}{
+		"a learner":                 {log: joined(), want: "[{2 2 host-2:2380 true}]"},
+		"a promotion":               {log: promoted(), want: "[{2 2 host-2:2380 false}]"},
+		"an uncommitted promotion":  {log: promoted().commit(2), want: "[{2 2 host-2:2380 true}]"},
+		"a published name":          {log: promoted().entry(4, publication), want: "[{2 b host-2:2380 false}]"},
+		"changes before a snapshot": {snapshot: later, log: joined().snapshot(9), want: "[{2 b host-7:2380 false}]"},
+		"a move": {
+			log:  promoted().changeTo(4, updateNode, 2, recordOf(7)),
+			want: "[{2 2 host-7:2380 false}]",
+		},
+		"a move of a learner": {
+			log:  joined().changeTo(3, updateNode, 2, recordOf(7)),
+			want: "[{2 2 host-7:2380 true}]",
+		},
+		"a rejected move to the URL of another member": {
+			log:  promoted().changeTo(4, updateNode, 2, recordOf(1)),
+			want: "[{2 2 host-2:2380 false}]",
+		},
+		"a rejected move and promotion of a removed member": {
+			log:  joined().change(3, removeNode, 2).change(4, updateNode, 2).changeTo(5, addNode, 2, promotion),
+			want: "[]",
+		},
+		"a rejected second learner": {
+			log:  joined().changeTo(3, addLearner, 3, learner3),
+			want: "[{2 2 host-2:2380 true}]",
+		},
+		"an accepted second learner": {
+			further: []string{learner3},
+			log:     joined().changeTo(3, addLearner, 3, learner3),
+			want:    "[{2 2 host-2:2380 true} {3 3 host-3:2380 true}]",
+		},
+	} {
+		log, err := test.log.read(t, test.snapshot.index, 0)
+		if err != nil {
+			t.Fatalf("%s: read the log: %v", name, err)
+		}
+
+		members, err := listMembers(append(test.further, recordOf(1), learner2), test.snapshot, log)
+		if err != nil || fmt.Sprint(members[1:]) != test.want {
+			t.Errorf("%s: listMembers = %v, %v, want member 1 and %s", name, members, err, test.want)
 		}
 	}
 }

@@ -56,6 +56,8 @@ type logSummary struct {
 	requests []request
 	// applied is the index of the last entry that the member's database contains.
 	applied uint64
+	// names holds the last name that each member has published through the v2 API.
+	names map[uint64]string
 }
 
 // request is a log entry whose loss a client could notice.
@@ -75,7 +77,7 @@ func readLog(dir string, from, applied uint64) (*logSummary, error) {
 		return nil, err
 	}
 
-	s := &logSummary{firstIndex: files[0].index, applied: applied}
+	s := &logSummary{firstIndex: files[0].index, applied: applied, names: map[uint64]string{}}
 	var checksum uint32
 	for i, file := range files {
 		if err := s.readFile(file.path, &checksum, i == len(files)-1); err != nil {
@@ -267,6 +269,10 @@ func (s *logSummary) addEntry(entry message) {
 	// index.
 	for len(s.requests) > 0 && s.requests[len(s.requests)-1].index >= index {
 		s.requests = s.requests[:len(s.requests)-1]
+	}
+
+	if id, name, ok := publishedName(data); ok {
+		s.names[id] = name
 	}
 
 	switch {

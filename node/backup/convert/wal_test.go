@@ -33,6 +33,8 @@ const (
 
 	addNode    = 0
 	removeNode = 1
+	updateNode = 2
+	addLearner = 3
 )
 
 // encode returns a protobuf message whose fields, numbered from 1, have the given values. It skips nil values.
@@ -94,10 +96,16 @@ func (w *logWriter) entry(index int, data []byte) *logWriter {
 	return w.record(recordEntry, encode(entryNormal, logTerm, index, data))
 }
 
-// change appends a membership change, and commits it. kind is addNode or removeNode.
+// change appends a membership change with the member's usual record, and commits it.
 func (w *logWriter) change(index, kind, member int) *logWriter {
+	return w.changeTo(index, kind, member, recordOf(member))
+}
+
+// changeTo is like change, for any JSON record.
+func (w *logWriter) changeTo(index, kind, member int, record string) *logWriter {
 	const changeID = 1
-	return w.record(recordEntry, encode(entryConfChange, logTerm, index, encode(changeID, kind, member))).commit(index)
+	change := encode(changeID, kind, member, record)
+	return w.record(recordEntry, encode(entryConfChange, logTerm, index, change)).commit(index)
 }
 
 // commit appends a hard state with the given commit index.

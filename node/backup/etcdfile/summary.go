@@ -28,6 +28,8 @@ type Summary struct {
 	Revision kv.Revision
 	// Members holds the JSON record of each member. etcd 3.4 and 3.5 may leave records of removed members.
 	Members []string
+	// HasStorageVersion is set if the database is from etcd 3.6 or later.
+	HasStorageVersion bool
 	// Checksum is the CRC-32 of all lease, user and role records, and of the authentication settings.
 	Checksum uint32
 	// CorruptAlarm is set if the CORRUPT alarm is active.
@@ -58,6 +60,7 @@ func (s *Summary) read(f *File, tx *bbolt.Tx) error {
 	if applied := meta.Get([]byte(keyApplied)); len(applied) == 8 {
 		s.Applied = binary.BigEndian.Uint64(applied)
 	}
+	s.HasStorageVersion = meta.Get([]byte(keyStorageVersion)) != nil
 
 	records := func(name string, visit func(key, value []byte) error) error {
 		if b := tx.Bucket([]byte(name)); b != nil {

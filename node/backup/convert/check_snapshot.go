@@ -1,0 +1,73 @@
+package convert
+
+import (
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/membership"
+)
+
+// checkSnapshot checks the alarms in a snapshot file, and the member list that a conversion would use.
+//
+// A snapshot of etcd 3.5 or older has only the unreliable copy of that list (see listMembers). The true list is in the
+// data directory, whose log and v2 snapshots can be read while etcd runs.
+func (f *Findings) checkSnapshot(path, dataDir string) error {
+	database, err := etcdfile.ReadSummary(path)
+	if err != nil {
+		return err
+	}
+	if database.CorruptAlarm {
+		return Refusal(path, errCorruptAlarm)
+	}
+
+	snapshot, log, err := readRunningMember(dataDir, database.Applied)
+	if err != nil && !database.HasStorageVersion && len(database.Members) > 0 {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("the members were not checked, because a snapshot of etcd 3.5 or "+
+			"older lists them wrongly, and etcd's log cannot be read: %v", err))
+		return nil
+	}
+
+	if err == nil {
+		f.Members, err = listMembers(database.Members, snapshot, log)
+	} else {
+		f.Members, err = listRecordedMembers(database.Members)
+	}
+	f.addProblem(err)
+
+	state := membership.EtcdState{Members: f.Members}
+	f.addProblem(state.Check())
+	return nil
+}
+
+func listRecordedMembers(inDatabase []string) ([]membership.EtcdPeer, error) {
+	records, err := decodeMembers(inDatabase)
+	if err != nil {
+		return nil, err
+	}
+	return toPeers(records)
+}
+
+// readRunningMember reads the files of an etcd member, except for its database, which a running etcd has locked.
+func readRunningMember(dataDir string, applied uint64) (v2Snapshot, *logSummary, error) {
+	if dataDir == "" {
+		return v2Snapshot{}, nil, errors.New("run the check on a member, and specify its --data-dir")
+	}
+
+	files, err := datadir.FindEtcd(vfs.OS(), dataDir)
+	if err != nil {
+		return v2Snapshot{}, nil, err
+	}
+	if files == (datadir.EtcdFiles{}) {
+		return v2Snapshot{}, nil, fmt.Errorf("%s has no files of etcd: correct --data-dir", dataDir)
+	}
+
+	snapshot, _, err := readV2Snapshot(files.Snapshots)
+	if err != nil {
+		return v2Snapshot{}, nil, err
+	}
+	log, err := readLog(files.Log, snapshot.index, applied)
+	return snapshot, log, err
+}
