@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/go-logr/logr"
@@ -32,7 +33,12 @@ func (m *Member) findEtcd() (err error) {
 	}
 
 	// --force-new-cluster may be left over from an earlier recovery. Acting on it would split this member off from a
-	// healthy etcd cluster.
+	// healthy etcd cluster. After a restore there is no such cluster, so the flag does what it does in etcd.
+	if m.cfg.ForceNewCluster && m.etcd.State.NeverRan {
+		m.etcd.State.Members = slices.DeleteFunc(m.etcd.State.Members, func(x membership.EtcdPeer) bool {
+			return x.ID != m.etcd.State.Member
+		})
+	}
 	state := m.etcd.State
 	if m.cfg.ForceNewCluster && len(state.Members) > 1 {
 		return convert.Refusal(m.cfg.DataDir, errors.New("--force-new-cluster is set: remove it; "+

@@ -3,7 +3,7 @@
 //
 // A conversion is split across three packages:
 //
-//   - This package inspects etcd's files (Read), imports the database (Import), and offers a dry run (Check).
+//   - This package inspects etcd's files (Read, Digest), imports the database (Import), and offers a dry run (Check).
 //   - Package membership compares the state of all members, and drives the conversion. Start reading there, in
 //     conversion.go.
 //   - Package datadir records the progress on disk, and prevents etcd from starting afterwards.

@@ -69,9 +69,10 @@ func (b *Bootstrapper) takeAssignedID(
 	s := b.service
 
 	// A cluster may have added this address by mistake, or long ago. If this member is configured for a new cluster,
-	// that other cluster must not come to depend on its vote.
+	// that other cluster must not come to depend on its vote. A member with etcd's files has found the cluster through
+	// etcd's member list, which replaces --initial-cluster.
 	belongsToCluster := func(listed InitialMember) bool { return seen.answers[listed.Address].Cluster == cluster }
-	if !b.joinOnly() && !slices.ContainsFunc(b.InitialCluster, belongsToCluster) {
+	if !b.joinOnly() && b.Etcd == nil && !slices.ContainsFunc(b.InitialCluster, belongsToCluster) {
 		return newObstacle("this member is configured for a new cluster, but an existing cluster has added it: "+
 			"to join that cluster, restart this member with --initial-cluster-state=existing; "+
 			"otherwise run the command with the endpoints of that cluster, and restart this member",

@@ -17,6 +17,7 @@ import (
 //
 //	step                                    taken by     voters   etcd can start on
 //	wait until all answer as Raftsman       all          -        a b c
+//	compare the keys                        all          -        a b c
 //	import the database                     b            b        a b c
 //	add the others, and promote them        the leader   a b c    a b c
 //	lock etcd out                           all          a b c    -
@@ -27,6 +28,8 @@ import (
 // and computes the plan again (conversion_plan.go). The new cluster's ID is a hash of the answers. If that hash differs
 // from the ID of the cluster that the member already belongs to, the imported data is outdated, and the member deletes
 // it.
+//
+// conversion_founder.go chooses the database, and conversion_restore.go lets a majority convert a restored snapshot.
 //
 // Invariants:
 //   - The cluster opens only after every voter has locked etcd out, and only if their files still hash to the cluster's
@@ -70,6 +73,9 @@ func (b *Bootstrapper) Conversion() string {
 // error into an obstacle, and returns nil for nil.
 func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	s := b.service
+	if err := b.readDigest(ctx); err != nil {
+		return retryAfter(err)
+	}
 	seen := b.surveyEtcd(ctx)
 	if err := ctx.Err(); err != nil || b.IsOpen() {
 		return retryAfter(err)
@@ -79,8 +85,11 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	if slices.ContainsFunc(seen.all(), func(a answer) bool { return a.Open && a.Cluster == ownCluster }) {
 		return &obstacle{} // another member has already applied the entry that opens our cluster
 	}
+	if newest, _ := seen.newest(); b.wasAbsent(newest, seen) {
+		return b.joinLate(ctx, newest, seen)
+	}
 
-	plan, blocked := planConversion(s.Self, b.Etcd, seen)
+	plan, blocked := b.planNow(seen)
 	switch {
 	case blocked != nil:
 		return blocked
@@ -121,6 +130,11 @@ func (b *Bootstrapper) importOrWait(ctx context.Context, plan conversionPlan) *o
 	if len(plan.joined) > 0 {
 		return newObstacle("waiting for members to give up an earlier conversion: see their logs",
 			"members", plan.joined)
+	}
+
+	if len(plan.damaged) > 0 {
+		logging.Warn(s.Logger, "ignoring etcd's database on members whose keys are damaged: check their disks",
+			"members", plan.damaged)
 	}
 
 	// Stop shuts this member down with the given error, and cancels ctx. Block until then, so that no further step
@@ -181,7 +195,7 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 	if len(plan.lockedOut) < len(plan.voters) {
 		return newObstacle("waiting for the other members to lock etcd out: see their logs")
 	}
-	return retryAfter(s.OpenToClients(ctx))
+	return b.openConverted(ctx, plan)
 }
 
 // followConversion is the step for the other members of the new cluster. Their only task is to lock etcd out once the

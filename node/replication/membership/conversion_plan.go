@@ -14,9 +14,10 @@ import (
 // database to import. Only etcd's database is imported, not its log.
 //
 // Raftsman is started in place of etcd on every member. Each member then asks all others for the state of their etcd
-// files, and the replies (type answer) are collected in a survey. The member with the newest database becomes the
-// founder: it creates the new cluster, which the others join. The plan is a pure function of the answers, so all
-// members compute the same plan. If there is no plan, an obstacle explains why. conversion.go carries the plan out.
+// files, and the replies (type answer) are collected in a survey. The member with the newest intact database
+// becomes the founder: it creates the new cluster, which the others join. The plan is a pure function of the answers,
+// so all members compute the same plan. If there is no plan, an obstacle explains why. conversion.go carries the plan
+// out.
 
 // EtcdState describes the files of a stopped etcd member. All IDs and indexes are etcd's.
 type EtcdState struct {
@@ -79,9 +80,12 @@ const (
 type conversionPlan struct {
 	// cluster is the ID that the new cluster must have.
 	cluster raft.ClusterID
-	// voters are the new cluster's members, and founder is the voter with the newest database.
+	// voters are the new cluster's members, and founder is the voter whose database is imported.
 	voters  []raft.Member
 	founder raft.Member
+	// absent lists the members of a restored cluster that take no part. damaged names the voters whose keys are wrong.
+	absent  []EtcdPeer
+	damaged []string
 	// lockedOut lists the members on which etcd can no longer start. joined lists the names of the members that already
 	// belong to a Raftsman cluster.
 	lockedOut []raft.MemberID
@@ -89,21 +93,32 @@ type conversionPlan struct {
 }
 
 // planConversion returns the plan, or the obstacle that prevents one. own describes the etcd files of the member self.
-func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPlan, *obstacle) {
-	voters, blocked := findVoters(self, own, seen)
+// The absent members are left out, which is safe only in planRestore.
+func planConversion(self raft.Member, own *EtcdState, seen survey, absent []EtcdPeer) (conversionPlan, *obstacle) {
+	present := slices.DeleteFunc(slices.Clone(own.Members), func(x EtcdPeer) bool { return slices.Contains(absent, x) })
+	voters, blocked := findVoters(self, own, present, seen)
 	if blocked != nil {
 		return conversionPlan{}, blocked
 	}
 
-	founder := slices.MaxFunc(voters, func(a, b answer) int { return cmp.Compare(a.Etcd.Applied, b.Etcd.Applied) })
-	if blocked := cmp.Or(checkSameHistory(founder, voters), checkNothingLost(founder, voters)); blocked != nil {
+	newest := slices.MaxFunc(voters, func(a, b answer) int { return cmp.Compare(a.Etcd.Applied, b.Etcd.Applied) })
+	if blocked := cmp.Or(checkSameHistory(newest, voters), checkNothingLost(newest, voters)); blocked != nil {
+		return conversionPlan{}, blocked
+	}
+	founder, damaged, blocked := chooseFounder(newest, voters)
+	if blocked != nil {
 		return conversionPlan{}, blocked
 	}
 
-	plan := conversionPlan{cluster: convertedClusterID(voters)}
-	// voters is in the order of own.Members.
+	plan := conversionPlan{cluster: convertedClusterID(voters), absent: absent, damaged: damaged}
+	if founder.Member != newest.Member {
+		// Any earlier import of another member's database must be outdated.
+		plan.cluster = convertedClusterID(append(slices.Clip(voters), founder))
+	}
+
+	// voters is in the order of present.
 	for i, a := range voters {
-		x := newMember(a.Identity, own.Members[i].Address)
+		x := newMember(a.Identity, present[i].Address)
 		if len(voters) == 1 {
 			// A single etcd member may have any peer address in its list, so use the address that this member is
 			// configured with.
@@ -124,13 +139,13 @@ func planConversion(self raft.Member, own *EtcdState, seen survey) (conversionPl
 	return plan, nil
 }
 
-// findVoters returns the answer from each member in etcd's member list. An answer in Raftsman's protocol proves that
-// etcd has stopped on that member.
+// findVoters returns the answer from each of the wanted members in etcd's member list. An answer in Raftsman's protocol
+// proves that etcd has stopped on that member.
 //
 // All members must have the same member list. etcd's --force-new-cluster preserves the cluster ID and the survivor's
 // ID, so only the lists reveal that some members belong to the replaced cluster. A membership change that is in the
 // logs but not in any database is handled by checkNothingLost, like any other request.
-func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obstacle) {
+func findVoters(self raft.Member, own *EtcdState, wanted []EtcdPeer, seen survey) ([]answer, *obstacle) {
 	if !slices.ContainsFunc(own.Members, func(x EtcdPeer) bool { return x.ID == own.Member }) {
 		return nil, refusal("this member is not in etcd's member list, so it was removed or has never joined",
 			"stop it, and add it to the converted cluster with an empty data directory")
@@ -138,7 +153,7 @@ func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obsta
 
 	var voters []answer
 	var silent, addresses []string
-	for _, x := range own.Members {
+	for _, x := range wanted {
 		a, answered := seen.answers[x.Address]
 		at := x.Name + " at " + x.Address
 
@@ -170,11 +185,17 @@ func findVoters(self raft.Member, own *EtcdState, seen survey) ([]answer, *obsta
 	}
 
 	if len(silent) > 0 {
+		next := "replace etcd on these members. The handshake fails while a member runs etcd, and a member " +
+			"does not answer while it imports the data. If a member is gone for good, start etcd again " +
+			"on the others, and remove that member"
+		if own.NeverRan {
+			next = "restore the snapshot on these members, and start them. A majority goes on without the members " +
+				"that have never answered. Otherwise, restore the snapshot again on the machines that are left, " +
+				"and list only them in --initial-cluster"
+		}
+
 		o := newObstacle("waiting for all members of the etcd cluster to run Raftsman",
-			"waitingFor", silent,
-			"next", "replace etcd on these members. The handshake fails while a member runs etcd, and a member "+
-				"does not answer while it imports the data. If a member is gone for good, start etcd again "+
-				"on the others, and remove that member")
+			"waitingFor", silent, "next", next)
 		o.cause = seen.causes(addresses)
 		return nil, o
 	}

@@ -54,7 +54,7 @@ func stoppedEtcd(size int) survey {
 // planOfA returns the plan that member a computes, or the text of its obstacle.
 func planOfA(seen survey) (conversionPlan, string) {
 	self := raft.Member{ID: raftsmanIDOfA, PeerAddress: "own"}
-	plan, blocked := planConversion(self, seen.answers["a"].Etcd, seen)
+	plan, blocked := planConversion(self, seen.answers["a"].Etcd, seen, nil)
 	if blocked != nil {
 		return plan, blocked.String()
 	}
