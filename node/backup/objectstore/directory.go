@@ -68,9 +68,8 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	}
 	defer os.Remove(file.Name())
 
-	// Make the file group-readable, because Pods in another namespace may run with a different user ID.
 	copyErr := copyAndSync(file, content)
-	if err := errors.Join(copyErr, file.Chmod(0o640), file.Sync(), file.Close()); err != nil {
+	if err := errors.Join(copyErr, shareWithGroup(file), file.Sync(), file.Close()); err != nil {
 		return err
 	}
 
@@ -78,6 +77,17 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 		return err
 	}
 	return d.syncParents(path)
+}
+
+// shareWithGroup makes the file group-readable, because Pods in another namespace may run with a different user ID. It
+// accepts a file system that rejects the change. For example, the mount options of an SMB share fix the owner and the
+// mode of all files.
+func shareWithGroup(file *os.File) error {
+	err := file.Chmod(0o640)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
 }
 
 // syncIntervalBytes is the number of bytes that are written between two syncs.
@@ -125,7 +135,12 @@ func syncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+
+	err = dir.Sync()
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) { // some shares cannot sync a directory
+		err = nil
+	}
+	return errors.Join(err, dir.Close())
 }
 
 func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// SyncDir syncs a directory.
+var SyncDir = syncDir
+
 // MaxResumes is the number of requests without progress after which a download fails.
 const MaxResumes = maxResumes
 
