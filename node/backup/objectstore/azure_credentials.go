@@ -26,6 +26,10 @@ const (
 	azureConnectionName = "AZURE_STORAGE_CONNECTION_STRING"
 )
 
+// blobVersionsSince is the first version of Azure's API that can list and read blob versions. Terraform signs container
+// tokens with an earlier version.
+const blobVersionsSince = "2019-12-12"
+
 // azureSecret holds an account key or a shared access signature (SAS). If both are empty, requests use a Microsoft
 // Entra ID identity.
 type azureSecret struct{ key, sasToken string }
@@ -106,6 +110,10 @@ func (c *azureContainer) newClient(secret azureSecret) (*container.Client, error
 		if err != nil || !token.Has("sig") || !token.Has("sv") || strings.Contains(secret.sasToken, "://") {
 			return nil, fmt.Errorf("%s is not valid: correct the credentials, "+
 				"with only the part of a SAS URL that follows the question mark", azureSASName)
+		}
+		// Azure runs a request with the token's API version (sv) instead of the SDK's, unless api-version overrides it.
+		if cmp.Or(token.Get("api-version"), token.Get("sv")) < blobVersionsSince {
+			token.Set("api-version", blobVersionsSince)
 		}
 		signing := sasTransport{next: c.transport, token: token.Encode()}
 		return container.NewClientWithNoCredential(address, c.clientOptions(signing))

@@ -317,6 +317,35 @@ func TestAzureAccountWithoutVersions(t *testing.T) {
 	}
 }
 
+// Azure runs a request with the API version of its SAS token, unless the parameter api-version specifies another one.
+// Blob versions exist since 2019-12-12.
+func TestAzureListsVersionsWithAnOldSASToken(t *testing.T) {
+	t.Parallel()
+	for token, want := range map[string]string{
+		"sv=2018-11-09&sig=hunter2":                        "2019-12-12",
+		"sv=2015-04-05&sig=hunter2&api-version=2018-03-28": "2019-12-12",
+		"sv=2018-11-09&sig=hunter2&api-version=2022-11-02": "2022-11-02",
+		fakeSAS: "",
+	} {
+		signed, err := url.ParseQuery(token)
+		noError(t, err)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			query := r.URL.Query()
+			switch {
+			case query.Get("sv") != signed.Get("sv"):
+				reject(w, http.StatusForbidden, "AuthenticationFailed")
+			case strings.Join(query["api-version"], ",") != want:
+				reject(w, http.StatusBadRequest, "InvalidQueryParameterValue")
+			default:
+				blobServer(listedBlob("deleted", earlierVersion(1)))(w, r)
+			}
+		}))
+		t.Cleanup(server.Close)
+
+		wantDeleted(t, openAzureAt(t, server.URL, writeSecret(t, t.TempDir(), sasFile, token)), "deleted")
+	}
+}
+
 // The container can be listed, but the server rejects reading or deleting one blob. Only a permanent rejection is
 // reported as ErrInaccessible.
 func TestInaccessibleBlob(t *testing.T) {
