@@ -97,7 +97,9 @@ func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error)
 		return []string{"backups behind delete markers would not have been noticed, " +
 			"because the credentials lack the permission s3:ListBucketVersions"}, nil
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+		// The location itself could be listed. If the server mishandles only version listings, retries never succeed.
+		return nil, fmt.Errorf("%w: %w; the location lists no backup, but could not be searched for deleted ones; %s",
+			ErrUnreachable, err, startEmptyAnyway)
 	}
 	return nil, nil
 }

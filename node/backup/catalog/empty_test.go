@@ -146,10 +146,14 @@ func TestBackupsBehindDeleteMarkers(t *testing.T) {
 	must(t, err)
 	wantContains(t, warnings, "s3:ListBucketVersions")
 
-	// Any other failure is an error that can be retried.
-	f.Store = markerStore{Store: empty, err: syscall.ECONNRESET}
-	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
-		t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
+	// Any other failure is an error that can be retried. It may also be permanent, so it says how to start anyway.
+	for _, failure := range []error{syscall.ECONNRESET, errors.New("unrecognized option:Surprise")} {
+		f.Store = markerStore{Store: empty, err: failure}
+		_, err := f.CheckEmpty(t.Context())
+		if !errors.Is(err, ErrUnreachable) {
+			t.Errorf("CheckEmpty after a failed search: error = %v, want ErrUnreachable", err)
+		}
+		wantContains(t, err, "bootstrap.empty")
 	}
 }
 
