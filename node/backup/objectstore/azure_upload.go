@@ -50,13 +50,26 @@ func (c *azureContainer) PutIfAbsent(ctx context.Context, name string, content [
 func (c *azureContainer) putWhole(
 	ctx context.Context, name string, content, sum []byte, conditions *blob.AccessConditions,
 ) error {
-	client, err := c.blob(name, "")
-	if err == nil {
-		_, err = client.Upload(ctx, streaming.NopCloser(bytes.NewReader(content)), &blockblob.UploadOptions{
+	return c.write(ctx, name, isBusy, func(client *blockblob.Client) error {
+		_, err := client.Upload(ctx, streaming.NopCloser(bytes.NewReader(content)), &blockblob.UploadOptions{
 			TransactionalValidation: blob.TransferValidationTypeMD5(sum),
 			AccessConditions:        conditions,
 		})
-	}
+		return err
+	})
+}
+
+// write sends one request of an upload, and retries it after the errors that isTransient accepts.
+func (c *azureContainer) write(
+	ctx context.Context, name string, isTransient func(error) bool, send func(*blockblob.Client) error,
+) error {
+	err := c.retry(ctx, isTransient, func() error {
+		client, err := c.blob(name, "")
+		if err != nil {
+			return err
+		}
+		return send(client)
+	})
 	return c.explain("write", name, err)
 }
 
@@ -74,13 +87,17 @@ func (u *blockUpload) stage(ctx context.Context, p *part) error {
 	// All block IDs of a blob must have the same length.
 	id := base64.StdEncoding.EncodeToString(fmt.Appendf(nil, "%s-%05d", u.id, len(u.blocks)))
 
-	client, err := u.container.blob(u.name, "")
-	if err == nil {
-		options := &blockblob.StageBlockOptions{TransactionalValidation: blob.TransferValidationTypeMD5(p.md5)}
-		_, err = client.StageBlock(ctx, id, streaming.NopCloser(bytes.NewReader(p.Bytes())), options)
+	isTransient := mayPass
+	if len(u.blocks) == 0 { // unlike in S3, no request precedes the first part
+		isTransient = isBusy
 	}
+	err := u.container.write(ctx, u.name, isTransient, func(client *blockblob.Client) error {
+		options := &blockblob.StageBlockOptions{TransactionalValidation: blob.TransferValidationTypeMD5(p.md5)}
+		_, err := client.StageBlock(ctx, id, streaming.NopCloser(bytes.NewReader(p.Bytes())), options)
+		return err
+	})
 	if err != nil {
-		return u.container.explain("write", u.name, err)
+		return err
 	}
 
 	u.blocks = append(u.blocks, id)
@@ -88,11 +105,10 @@ func (u *blockUpload) stage(ctx context.Context, p *part) error {
 }
 
 func (u *blockUpload) commit(ctx context.Context) error {
-	client, err := u.container.blob(u.name, "")
-	if err == nil {
-		_, err = client.CommitBlockList(ctx, u.blocks, nil)
-	}
-	return u.container.explain("write", u.name, err)
+	return u.container.write(ctx, u.name, mayPass, func(client *blockblob.Client) error {
+		_, err := client.CommitBlockList(ctx, u.blocks, nil)
+		return err
+	})
 }
 
 // abort deletes the staged blocks, even if ctx is done. It returns the best available explanation for failure.

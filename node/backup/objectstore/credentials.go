@@ -18,16 +18,16 @@ import (
 )
 
 // credentialsIn returns the S3 credentials in dir, or the credentials from the environment if dir is "".
-func credentialsIn(dir string) *credentials.Credentials {
+func credentialsIn(dir string) credentials.Provider {
 	if dir != "" {
-		return credentials.New(credentialFiles(dir))
+		return credentialFiles(dir)
 	}
 
-	return credentials.New(&providerChain{providers: []credentials.Provider{
+	return &providerChain{providers: []credentials.Provider{
 		&credentials.EnvAWS{},
 		&credentials.FileAWSCredentials{},
 		&credentials.IAM{Client: identityClient()},
-	}})
+	}}
 }
 
 // identityClient returns an HTTP client for the services that issue temporary credentials, such as AWS STS and
@@ -44,31 +44,85 @@ func identityClient() *http.Client {
 type providerChain struct {
 	providers []credentials.Provider
 	current   credentials.Provider
+	// value holds the credentials that current has returned last.
+	value credentials.Value
+	// nextRenewal is the earliest time at which a failed renewal is repeated.
+	nextRenewal time.Time
 }
 
-func (e *providerChain) IsExpired() bool { return e.current == nil || e.current.IsExpired() }
+// renewalPause is the time between failed renewals. All requests wait for a renewal, which may take until its timeout.
+const renewalPause = 30 * time.Second
+
+func (e *providerChain) IsExpired() bool {
+	return e.current == nil || (e.current.IsExpired() && time.Now().After(e.nextRenewal))
+}
 
 func (e *providerChain) Retrieve() (credentials.Value, error) { return e.RetrieveWithCredContext(nil) }
 
+// RetrieveWithCredContext renews the credentials. Temporary credentials are due for renewal after 80% of their
+// lifetime. If the renewal fails, they stay in use until they really expire, so that a running upload can continue.
 func (e *providerChain) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	err := e.renew(c)
+	if err == nil {
+		return e.value, nil
+	}
+
+	remaining := time.Until(e.value.Expiration)
+	if remaining <= 0 {
+		e.current = nil
+		return credentials.Value{}, err
+	}
+	e.nextRenewal = time.Now().Add(min(renewalPause, remaining))
+	return e.value, nil
+}
+
+// renew sets current and value from the first provider that has credentials.
+func (e *providerChain) renew(c *credentials.CredContext) error {
 	var unusable error
 	for _, provider := range e.providers {
 		v, err := provider.RetrieveWithCredContext(c)
 		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
 			e.current = provider
-			return v, nil
+			e.value = v
+			return nil
 		}
 		unusable = cmp.Or(unusable, explainProvider(provider, err))
 	}
+	return cmp.Or(unusable, errors.New("no credentials found: "+provideCredentials))
+}
 
-	e.current = nil
-	missing := errors.New("no credentials found: specify a Secret or a directory that contains them, " +
-		"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an IAM role")
-	return credentials.Value{}, cmp.Or(unusable, missing)
+const provideCredentials = "specify a Secret or a directory that contains them, " +
+	"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the Pod or the machine an IAM role"
+
+// explainRole returns the error for a failed request for the credentials of an IAM role. The environment selects the
+// service, in the same order as in minio-go. The error does not wrap err, because a network error would then be blamed
+// on the object store's endpoint.
+func explainRole(err error) error {
+	reason := strings.TrimSuffix(err.Error(), ".")
+	if response, ok := errors.AsType[credentials.ErrorResponse](err); ok {
+		reason += " (" + response.STSError.Code + ")"
+	}
+
+	hasAgent := os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" ||
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != ""
+	switch {
+	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
+		return fmt.Errorf("no credentials from AWS STS for the role %s: %s; check that STS is reachable, "+
+			"and that the role's trust policy allows the ServiceAccount", os.Getenv("AWS_ROLE_ARN"), reason)
+	case hasAgent:
+		return fmt.Errorf("no credentials from the agent of EKS Pod Identity or ECS: %s; check that the agent is "+
+			"reachable and may assume the role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", reason)
+	}
+	return fmt.Errorf("no credentials found: %s (the request for the machine's role failed: %s)",
+		provideCredentials, reason)
 }
 
 // explainProvider returns an error if the provider found credentials but could not use them, and nil if it found none.
+// The provider for IAM roles is the last one, so its error is always worth reporting.
 func explainProvider(provider credentials.Provider, err error) error {
+	if _, isRole := provider.(*credentials.IAM); isRole && err != nil {
+		return explainRole(err)
+	}
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

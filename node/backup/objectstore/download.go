@@ -8,20 +8,10 @@ import (
 	"net/http"
 	"strings"
 	"time"
-
-	"raftsman.dev/node/replication/wait"
 )
 
 // This file implements Get for both S3 and Azure. A large backup takes a long time to download, so an interrupted
 // response is resumed with a range request instead of failing the restore.
-
-// A download fails after maxResumes consecutive requests that return no new data, or after maxOutage without new data.
-// The pause between requests starts at firstResumePause and doubles, so that the retries outlast a server restart.
-const (
-	maxResumes       = 8
-	maxOutage        = 5 * time.Minute
-	firstResumePause = 250 * time.Millisecond
-)
 
 // errReplaced aborts a download that would otherwise combine parts of two different objects.
 var errReplaced = errors.New("the object was replaced during the download: check who else writes to the bucket")
@@ -37,7 +27,7 @@ type objectServer interface {
 	// explain adds the operation, the object's URL and advice to a library error. It returns nil if err is nil.
 	explain(verb, name string, err error) error
 	url(name string) string
-	pauseBeforeResume() time.Duration
+	retry(ctx context.Context, isTransient func(error) bool, send func() error) error
 }
 
 // objectInfo identifies the content of an object.
@@ -53,8 +43,6 @@ type objectResponse struct {
 	contentRange string
 	body         io.ReadCloser
 }
-
-func (r *remote) pauseBeforeResume() time.Duration { return r.resumePause }
 
 // get implements Store.Get.
 //
@@ -89,7 +77,11 @@ func mayConcernObject(err error) bool {
 // openVersion opens the given version of an object. "" selects the current version. It returns library errors
 // unchanged.
 func openVersion(ctx context.Context, s objectServer, name, version string) (io.ReadCloser, error) {
-	first, err := s.request(ctx, name, version, 0, "")
+	var first objectResponse
+	err := s.retry(ctx, isBusy, func() (err error) {
+		first, err = s.request(ctx, name, version, 0, "")
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -116,14 +108,14 @@ type download struct {
 	err    error // once set, Read always returns it
 }
 
-func (d *download) Read(p []byte) (n int, err error) {
+func (d *download) Read(p []byte) (int, error) {
 	if d.err != nil || len(p) == 0 {
 		return 0, d.err
 	}
 
-	n, err = d.readBody(p)
+	n, _ := d.readBody(p) // a response that has failed returns no more bytes, and is then resumed
 	if n == 0 && !d.complete() {
-		n, d.err = d.resume(p, err)
+		n, d.err = d.resume(p)
 	}
 	if d.err == nil && d.complete() {
 		d.err = io.EOF
@@ -145,38 +137,25 @@ func (d *download) readBody(p []byte) (int, error) {
 	return n, err
 }
 
-// resume repeats the request until it returns new bytes, or shows that the object is complete. cause is the error that
-// ended the last response.
-func (d *download) resume(p []byte, cause error) (n int, err error) {
-	deadline := time.Now().Add(maxOutage)
-	pause := time.Duration(0)
+// resume repeats the request until it returns new bytes, or shows that the object is complete.
+func (d *download) resume(p []byte) (n int, _ error) {
+	cause := d.server.retry(d.ctx, mayPass, func() (err error) {
+		n, err = d.readRest(p)
+		return err
+	})
 
-	for attempt := 0; attempt < maxResumes && time.Now().Before(deadline); attempt++ {
-		if wait.Sleep(d.ctx, pause) != nil || d.ctx.Err() != nil {
-			return 0, d.server.explain("read", d.name, d.ctx.Err())
-		}
-		pause = max(2*pause, d.server.pauseBeforeResume())
-
-		n, cause = d.readRest(p)
-		if cause == nil {
-			return n, nil
-		}
-		if isPermanent(cause) {
-			return 0, d.server.explain("read", d.name, cause)
-		}
+	switch {
+	case cause == nil:
+		return n, nil
+	case d.ctx.Err() != nil:
+		return 0, d.server.explain("read", d.name, d.ctx.Err())
+	case isPermanent(cause):
+		return 0, d.server.explain("read", d.name, cause)
 	}
 
 	// Do not wrap the cause, because callers would interpret io.EOF or io.ErrUnexpectedEOF as a truncated object.
 	return 0, fmt.Errorf("read %s: the download stops after %d bytes and cannot be continued: %s; "+
 		"check the network and the server, and try again", d.server.url(d.name), d.offset, cause.Error())
-}
-
-// isPermanent reports whether retrying the request would produce the same error.
-func isPermanent(err error) bool {
-	status, _ := statusAndCode(err)
-	temporary := status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
-	rejected := status/100 == 4 && !temporary
-	return rejected || errors.Is(err, errReplaced)
 }
 
 // readRest requests the rest of the object, and reads from the new response.

@@ -3,7 +3,16 @@ package objectstore
 import (
 	"net/http"
 	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 )
+
+// minio-go's pauses between attempts are global, so ShortenWaits cannot remove them.
+func init() { minio.DefaultRetryUnit = time.Millisecond }
+
+// MaxAttempts is the number of times that the client libraries send a request.
+const MaxAttempts = maxAttempts
 
 // SyncDir syncs a directory.
 var SyncDir = syncDir
@@ -26,4 +35,15 @@ func (r *remote) shortenWaits(stallTimeout time.Duration) {
 // used.
 func SetIdentityClient(store Store, client *http.Client) {
 	store.(*azureContainer).identityClient = client
+}
+
+// RoleProvider returns the provider of IAM role credentials of an S3 store without explicit credentials.
+func RoleProvider(store Store) *credentials.IAM {
+	providers := store.(*bucket).provider.(*providerChain).providers
+	return providers[len(providers)-1].(*credentials.IAM)
+}
+
+// EndRenewalPause lets an S3 store repeat a failed renewal of its credentials at once.
+func EndRenewalPause(store Store) {
+	store.(*bucket).provider.(*providerChain).nextRenewal = time.Time{}
 }

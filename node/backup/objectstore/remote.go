@@ -18,7 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// maxAttempts is the number of times that a request is sent before its error is returned. Callers retry again later.
+// maxAttempts is the number of times that a request is sent by the client libraries. retry.go adds more attempts.
 const maxAttempts = 4
 
 // maxIdleConnections is the number of connections that are kept for reuse. It exceeds the number of concurrent

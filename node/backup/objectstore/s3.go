@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
@@ -26,6 +27,7 @@ var s3Parameters = []string{
 type bucket struct {
 	remote
 	client     *minio.Client
+	provider   credentials.Provider
 	lockMode   minio.RetentionMode
 	lockPeriod time.Duration // 0 without Object Lock
 	// encryption is nil if uploads rely on the bucket's default server-side encryption.
@@ -65,6 +67,7 @@ func (b *bucket) configure(query url.Values) (err error) {
 		return err
 	}
 
+	b.provider = credentialsIn(query.Get("credentials"))
 	b.client, err = b.newClient(query)
 	return err
 }
@@ -109,7 +112,7 @@ func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 	return minio.New(endpoint.Host, &minio.Options{
 		Secure:       secure,
 		Region:       query.Get("region"),
-		Creds:        credentialsIn(query.Get("credentials")),
+		Creds:        credentials.New(b.provider),
 		BucketLookup: lookup,
 		Transport:    transport,
 		MaxRetries:   maxAttempts,
@@ -207,8 +210,10 @@ func responseOf(err error) minio.ErrorResponse {
 
 // putWhole uploads an object in a single request. It returns minio-go's errors unchanged.
 func (b *bucket) putWhole(ctx context.Context, name string, content []byte, options minio.PutObjectOptions) error {
-	_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), options)
-	return err
+	return b.retry(ctx, isBusy, func() error {
+		_, err := b.client.PutObject(ctx, b.name, b.key(name), bytes.NewReader(content), int64(len(content)), options)
+		return err
+	})
 }
 
 // core returns minio-go's low-level API for individual requests.
@@ -284,6 +289,9 @@ func remedy(response minio.ErrorResponse) string {
 	}
 	if strings.Contains(strings.ToUpper(response.Code), "KMS") {
 		return "check that the KMS key is enabled, and that the credentials may use it"
+	}
+	if isBusy(response) {
+		return "the server is overloaded or unavailable: try again later"
 	}
 	return cmp.Or(remedies[response.Code], "check the bucket's settings, its free space, and the log of the server")
 }

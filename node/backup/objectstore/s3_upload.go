@@ -24,11 +24,14 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxByt
 		return b.explain("write", name, b.putWhole(ctx, name, first.Bytes(), b.putOptions()))
 	}
 
-	id, err := b.core().NewMultipartUpload(ctx, b.name, b.key(name), b.putOptions())
+	u := &upload{bucket: b, name: name}
+	err = b.retry(ctx, isBusy, func() (err error) {
+		u.id, err = b.core().NewMultipartUpload(ctx, b.name, b.key(name), b.putOptions())
+		return err
+	})
 	if err != nil {
 		return b.explain("write", name, err)
 	}
-	u := &upload{bucket: b, name: name, id: id}
 	if err := u.send(ctx, first, source); err != nil {
 		u.abort(ctx)
 		return u.findCause(ctx, err)
@@ -67,13 +70,14 @@ type upload struct {
 // request sends one of the upload's follow-up requests. Amazon S3 accepts the server-side encryption headers only in
 // the request that starts an upload, but MinIO enforces a policy that requires them on every request. The headers are
 // therefore only added after a request has been denied.
-func (u *upload) request(send func(encrypt.ServerSide) error) error {
-	err := send(u.encryption)
+func (u *upload) request(ctx context.Context, send func(encrypt.ServerSide) error) error {
+	attempt := func() error { return send(u.encryption) }
+	err := u.bucket.retry(ctx, mayPass, attempt)
 	mayLackHeaders := u.encryption == nil && u.bucket.encryption != nil
 	if mayLackHeaders && responseOf(err).Code == "AccessDenied" {
 		u.encryption = u.bucket.encryption
 		// If the second attempt is rejected too, the denial had another cause, so keep the original error.
-		if again := send(u.encryption); !isPermanent(again) {
+		if again := u.bucket.retry(ctx, mayPass, attempt); !isPermanent(again) {
 			err = again
 		}
 	}
@@ -87,7 +91,7 @@ func (u *upload) send(ctx context.Context, first *part, source partReader) error
 	}
 
 	b := u.bucket
-	return u.request(func(encryption encrypt.ServerSide) error {
+	return u.request(ctx, func(encryption encrypt.ServerSide) error {
 		options := minio.PutObjectOptions{ServerSideEncryption: encryption}
 		_, err := b.core().CompleteMultipartUpload(ctx, b.name, b.key(u.name), u.id, u.parts, options)
 		return err
@@ -99,7 +103,7 @@ func (u *upload) sendPart(ctx context.Context, p *part) error {
 	key := b.key(u.name)
 	number := len(u.parts) + 1
 
-	return u.request(func(encryption encrypt.ServerSide) error {
+	return u.request(ctx, func(encryption encrypt.ServerSide) error {
 		options := minio.PutObjectPartOptions{
 			Md5Base64:            base64.StdEncoding.EncodeToString(p.md5),
 			DisableContentSha256: true,

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,19 +53,11 @@ func TestUnreadableCredentialsAndCA(t *testing.T) {
 // identity. The error must explain what is wrong with that file.
 func TestUnusableAWSFiles(t *testing.T) {
 	// Rule out the other two sources.
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
-			t.Setenv(name, "")
-		}
-	}
-	noIdentity := httptest.NewServer(http.NotFoundHandler())
-	defer noIdentity.Close()
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", noIdentity.URL)
-	home := t.TempDir()
-	t.Setenv("HOME", home)
+	home := clearAWSEnvironment(t)
+	noIdentity := startRoleService(t, http.NotFound)
 
 	list := func() error {
-		_, err := open(t, unusedServer).List(t.Context(), "")
+		_, err := noIdentity.attach(open(t, unusedServer)).List(t.Context(), "")
 		return err
 	}
 	wantError(t, list(), "no credentials found")
