@@ -7,7 +7,8 @@
 //
 //	endpoint     URL of the server; default https://s3.amazonaws.com
 //	region       default: requested from the server
-//	pathStyle    "true" puts the bucket into the path instead of the host name
+//	pathStyle    "true" puts the bucket into the path instead of the host name; default: the host name for Amazon
+//	             and Google, and for a server that rejects the path
 //	ca           file with the PEM CA certificates of the server; default: the system's, or Mozilla's if it has none
 //	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN,
 //	             which are read for every request; default: environment variables of these names,

@@ -100,7 +100,7 @@ func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 	}
 	secure := endpoint.Scheme == "https"
 
-	lookup, err := parsePathStyle(query.Get("pathStyle"))
+	pathStyle, err := parsePathStyle(query.Get("pathStyle"))
 	if err != nil {
 		return nil, err
 	}
@@ -109,24 +109,33 @@ func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 		return nil, err
 	}
 
-	return minio.New(endpoint.Host, &minio.Options{
-		Secure:       secure,
-		Region:       query.Get("region"),
-		Creds:        credentials.New(b.provider),
-		BucketLookup: lookup,
-		Transport:    transport,
-		MaxRetries:   maxAttempts,
+	dialects := &dialectTransport{next: transport, host: endpoint.Hostname(), pathStyle: pathStyle}
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Secure:             secure,
+		Region:             query.Get("region"),
+		Creds:              credentials.New(b.provider),
+		BucketLookupViaURL: dialects.addressing,
+		Transport:          dialects,
+		MaxRetries:         maxAttempts,
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	// minio-go would replace any AWS endpoint with its dual-stack name, which bypasses the private DNS name of a VPC
+	// endpoint. Keep that only as the default, because it also works in IPv6-only networks.
+	client.SetS3EnableDualstack(query.Get("endpoint") == "" || strings.Contains(endpoint.Host, "dualstack"))
+	return client, nil
 }
 
-func parsePathStyle(style string) (minio.BucketLookupType, error) {
+func parsePathStyle(style string) (bool, error) {
 	switch style {
 	case "true":
-		return minio.BucketLookupPath, nil
+		return true, nil
 	case "false", "":
-		return minio.BucketLookupAuto, nil
+		return false, nil
 	}
-	return 0, fmt.Errorf("pathStyle is %q: set it to true or false", style)
+	return false, fmt.Errorf("pathStyle is %q: set it to true or false", style)
 }
 
 func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
@@ -276,6 +285,7 @@ var remedies = map[string]string{
 	"RequestTimeTooSkewed":         "correct the clock of this machine",
 	"AuthorizationHeaderMalformed": "correct the region",
 	"PermanentRedirect":            "correct the region or the endpoint",
+	wrongRegionCode:                "set region to the bucket's region",
 	"QuotaExceeded":                "free space in the bucket, or keep fewer backups",
 	"XMinioStorageFull":            "free space in the bucket, or keep fewer backups",
 	"InsufficientStorage":          "free space in the bucket, or keep fewer backups",
@@ -289,6 +299,9 @@ func remedy(response minio.ErrorResponse) string {
 	}
 	if strings.Contains(strings.ToUpper(response.Code), "KMS") {
 		return "check that the KMS key is enabled, and that the credentials may use it"
+	}
+	if slices.Contains(pathStyleRejections, response.Code) {
+		return "remove pathStyle, and use an endpoint without the bucket's name"
 	}
 	if isBusy(response) {
 		return "the server is overloaded or unavailable: try again later"

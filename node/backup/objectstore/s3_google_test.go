@@ -24,12 +24,20 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// openGoogle returns a store that uses the Google Cloud Storage endpoint, but connects to handler. The host name
-// matters, because minio-go treats this endpoint specially.
+// openGoogle returns a store that uses the Google Cloud Storage endpoint, but connects to handler.
 func openGoogle(t *testing.T, further url.Values, handler http.HandlerFunc) objectstore.Store {
+	parameters := url.Values{"endpoint": {"https://storage.googleapis.com"}, "region": {"auto"}}
+	maps.Copy(parameters, further)
+	return openRedirected(t, parameters, handler)
+}
+
+// openRedirected returns a store that connects to handler, whatever host name it uses. The name matters, because
+// minio-go treats some endpoints specially. The test must not be parallel, because a global variable is replaced.
+func openRedirected(t *testing.T, further url.Values, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewTLSServer(handler)
 	t.Cleanup(server.Close)
 
+	redirected := false
 	original := minio.DefaultTransport
 	defer func() { minio.DefaultTransport = original }()
 	minio.DefaultTransport = func(secure bool) (*http.Transport, error) {
@@ -40,18 +48,20 @@ func openGoogle(t *testing.T, further url.Values, handler http.HandlerFunc) obje
 		transport.DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
 		}
+		redirected = true
 		return transport, nil
 	}
 
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	parameters := url.Values{
-		"endpoint":    {"https://storage.googleapis.com"},
-		"region":      {"auto"},
 		"ca":          {tempFile(t, ca)},
 		"credentials": {writeCredentials(t, t.TempDir(), accessKey, secretKey)},
 	}
 	maps.Copy(parameters, further)
 	store := open(t, "s3://bucket?"+parameters.Encode())
+	if !redirected {
+		t.Fatal("the store does not use minio.DefaultTransport, so it would connect to the real service")
+	}
 	objectstore.ShortenWaits(store, time.Minute)
 	return store
 }
