@@ -22,7 +22,8 @@ parameters:
 
   endpoint     URL of the server (default https://s3.amazonaws.com)
   region       region of the bucket (default: the server is asked)
-  pathStyle    true puts the bucket into the path instead of the host name
+  pathStyle    true puts the bucket into the path instead of the host name (default: the host name
+               for Amazon, Google, and a server that rejects the path)
   ca           file with the PEM CA certificates of the server
   credentials  directory with the files AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default:
                environment variables of these names, ~/.aws/credentials, or the identity of the
