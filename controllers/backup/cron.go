@@ -52,6 +52,18 @@ func skipOldRuns(schedule cron.Schedule, last, now time.Time) time.Time {
 	return last
 }
 
+// cronJobSyntax makes the library read a schedule as a CronJob does. By default, it differs in three ways:
+//
+//	schedule       in a CronJob                           by default
+//	0 3 1 * 0      on each 1st, and on each Sunday        on a 1st that is a Sunday
+//	*/60 * * * *   hourly                                 rejected
+//	0 3 * * 1/2    on Monday, Wednesday and Friday        on Sunday too
+//
+// The library's preset RobfigCompat would also skip a backup when daylight saving time begins, and would turn the
+// mistake "@every 0s" into a backup every second.
+const cronJobSyntax = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+	cron.DowOrDom | cron.LenientSteps | cron.DowStepToSaturday
+
 // parseSchedule parses the spec's schedule in its time zone. The error is used as the status message.
 func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 	zone, err := time.LoadLocation(spec.TimeZone)
@@ -62,7 +74,7 @@ func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 		return nil, fmt.Errorf("schedule %q includes a time zone: set timeZone instead", spec.Schedule)
 	}
 
-	schedule, err := cron.ParseStandard(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
+	schedule, err := cron.NewParser(cronJobSyntax).Parse(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
 	if err != nil {
 		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday",
 			spec.Schedule, err)

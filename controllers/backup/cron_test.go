@@ -252,6 +252,48 @@ func TestRepeatedHour(t *testing.T) {
 	}
 }
 
+// A schedule means what it means in a CronJob. The expected numbers come from robfig/cron 3.0.1, which Kubernetes uses.
+// The last schedules are invalid in a CronJob, but earlier releases have accepted them, so they keep their meaning.
+func TestRunsPerYearMatchCronJob(t *testing.T) {
+	for schedule, want := range map[string]int{
+		"0 3 1 * 0":     63,
+		"0 3 1-7 * MON": 124,
+		"0 3 */2 * 0":   211,
+		"0 3 30 2 0":    4,
+		"0 3 1 * *":     12,
+		"0 3 1 * ?":     12,
+		"0 3 * * 0":     52,
+		"0 3 */1 * 0":   52,
+		"0 3 * * 1/2":   157,
+		"0 3 * * */7":   52,
+		"0 */24 * * *":  365,
+		"*/60 3 * * *":  365,
+		"@weekly":       52,
+
+		"0 3 * * 7":       52,
+		"0 3 * * 5-7":     157,
+		"0 3 * * FRI-MON": 209,
+		"0 23-1 1 * *":    36,
+	} {
+		t.Run(schedule, func(t *testing.T) {
+			got := 0
+			for at := utc(t, "2026-12-31 23:59"); ; got++ {
+				var err error
+				_, at, err = runs(api.RaftBackupScheduleSpec{Schedule: schedule}, at, at)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if at.Year() > 2027 {
+					break
+				}
+			}
+			if got != want {
+				t.Errorf("runs in 2027 = %d, want %d", got, want)
+			}
+		})
+	}
+}
+
 func TestInvalidSchedules(t *testing.T) {
 	now := utc(t, "2026-06-15 12:00")
 	for _, c := range []struct{ schedule, zone, message string }{
