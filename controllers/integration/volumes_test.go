@@ -40,14 +40,14 @@ func (s *suite) createStorageClasses(ctx context.Context) error {
 }
 
 // provisionVolume simulates the provisioner and the resizer for one claim. The claim is bound at once, and expanded a
-// little later.
+// little later. A claim with a condition is left to the test that has set the condition.
 func (w *simulation) provisionVolume(ctx context.Context, c *corev1.PersistentVolumeClaim) {
 	size := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	has := c.Status.Capacity[corev1.ResourceStorage]
 	w.mu.Lock()
 	isDue := c.Status.Phase != corev1.ClaimBound || w.rng.IntN(4) == 0
 	w.mu.Unlock()
-	if c.DeletionTimestamp != nil || has.Cmp(size) >= 0 || !isDue {
+	if c.DeletionTimestamp != nil || has.Cmp(size) >= 0 || !isDue || len(c.Status.Conditions) > 0 {
 		return
 	}
 
@@ -185,6 +185,35 @@ func TestVolumeExpansionRefused(t *testing.T) {
 
 	c.waitReady(t)
 	c.checkSettledMembers(t, 5)
+}
+
+// The status quotes a storage driver that fails to expand a volume. If the driver gives up, the status says so, and the
+// edit can be reverted.
+func TestVolumeExpansionFails(t *testing.T) {
+	const cause = "the pool has no space"
+	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	setStatus := func(status string) {
+		c.kubectl(t, "patch", "pvc/data-demo-1", "--subresource=status", "--type=merge", "-p", `{"status":`+status+`}`)
+	}
+
+	setStatus(`{"conditions":[{"type":"ControllerResizeError","status":"True","message":"` + cause + `"}]}`)
+	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi}}")
+	r := c.waitNotReady(t, api.ReasonExpandingVolumes, "has failed, and Kubernetes is retrying: "+cause)
+	checkConditionNotTrue(t, r, api.ConditionStalled)
+
+	setStatus(`{"allocatedResourceStatuses":{"storage":"ControllerResizeInfeasible"}}`)
+	if !strings.Contains(c.kubectl(t, "get", "pvc/data-demo-1", "-o", "yaml"), "ControllerResizeInfeasible") {
+		return // before Kubernetes 1.32, the API server drops this field
+	}
+	r = c.waitFor(t, "VolumeExpansionRefused", func(r *api.RaftCluster) bool {
+		return condition(r, api.ConditionStalled).Reason == api.ReasonVolumeExpansionRefused
+	})
+	checkContains(t, "Stalled message", condition(r, api.ConditionStalled).Message, cause, "storage.size to 1Gi again")
+
+	c.setSpec(t, "{replicas: 3, storage: {size: 1Gi}}")
+	c.waitReady(t)
 }
 
 // The status reports a member's filling disk before writes are rejected, without being rewritten for every change in

@@ -498,6 +498,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, label)
 		}
 		addSizes(&claim, &c)
+		claim.Expansion = o.expansionFailure(ctx, &c)
 		s.claims[pod] = &c
 		s.Seen.Claims = append(s.Seen.Claims, claim)
 	}

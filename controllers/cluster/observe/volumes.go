@@ -96,6 +96,42 @@ func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 	}
 }
 
+// expansionFailure returns why the storage driver has failed to expand c, or the zero value if it has not failed.
+func (o Observer) expansionFailure(ctx context.Context, c *corev1.PersistentVolumeClaim) plan.ExpansionFailure {
+	size := RequestedSize(c)
+	if c.Status.Phase != corev1.ClaimBound || c.Status.Capacity.Storage().Cmp(size) >= 0 {
+		return plan.ExpansionFailure{}
+	}
+
+	// After a user has lowered the request, the status describes the previous size until the driver notices the change.
+	if tried, known := c.Status.AllocatedResources[corev1.ResourceStorage]; known && tried.Cmp(size) > 0 {
+		return plan.ExpansionFailure{}
+	}
+
+	state := c.Status.AllocatedResourceStatuses[corev1.ResourceStorage]
+	failure := plan.ExpansionFailure{
+		Infeasible: state == corev1.PersistentVolumeClaimControllerResizeInfeasible ||
+			state == corev1.PersistentVolumeClaimNodeResizeInfeasible,
+	}
+	for _, cond := range c.Status.Conditions {
+		isError := cond.Type == corev1.PersistentVolumeClaimControllerResizeError ||
+			cond.Type == corev1.PersistentVolumeClaimNodeResizeError
+		if isError && cond.Status == corev1.ConditionTrue {
+			failure.Error = Truncate(cond.Message, maxQuote)
+			return failure
+		}
+	}
+
+	// Before Kubernetes 1.32, and with an older resizer, only an event has the error. Every attempt begins with a
+	// normal event, so consider only the events that end an attempt.
+	outcomes := []string{"VolumeResizeFailed", "VolumeResizeSuccessful", "FileSystemResizeRequired"}
+	events := slices.DeleteFunc(listEvents(ctx, o.Live, c.Namespace, string(c.UID)), func(e corev1.Event) bool {
+		return !slices.Contains(outcomes, e.Reason)
+	})
+	failure.Error = lastWarning(events)
+	return failure
+}
+
 // volumeAttributes returns the VolumeAttributesClass state of c, which is a claim or a claim template.
 func volumeAttributes(c *corev1.PersistentVolumeClaim) plan.VolumeAttributes {
 	a := plan.VolumeAttributes{

@@ -1,15 +1,18 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // claimReader is a fake reader that returns the same claim for every name, and empty lists.
@@ -72,5 +75,66 @@ func TestArchiveOnUnsharedVolume(t *testing.T) {
 		if want := mode == corev1.ReadWriteOnce; strings.Contains(reason, "claim backups") != want {
 			t.Errorf("%s: reason = %q, want it to mention the claim = %t", mode, reason, want)
 		}
+	}
+}
+
+// The storage driver's error is found wherever Kubernetes records it, but only while it concerns the requested size.
+func TestExpansionFailure(t *testing.T) {
+	storage := func(size string) corev1.ResourceList {
+		return corev1.ResourceList{corev1.ResourceStorage: quantity.MustParse(size)}
+	}
+	failed := event(1, "Warning", "VolumeResizeFailed", "from an event")
+	retry := event(2, "Normal", "Resizing", "")
+	succeeded := event(3, "Normal", "VolumeResizeSuccessful", "")
+
+	for name, c := range map[string]struct {
+		capacity, allocated string
+		condition           corev1.PersistentVolumeClaimConditionType
+		state               corev1.ClaimResourceStatus
+		events              []corev1.Event
+		want                plan.ExpansionFailure
+	}{
+		"in progress": {condition: corev1.PersistentVolumeClaimResizing, events: []corev1.Event{retry}},
+		"the controller retries": {
+			condition: corev1.PersistentVolumeClaimControllerResizeError,
+			state:     corev1.PersistentVolumeClaimControllerResizeInProgress,
+			want:      plan.ExpansionFailure{Error: "from a condition"},
+		},
+		"the node gives up": {
+			condition: corev1.PersistentVolumeClaimNodeResizeError,
+			state:     corev1.PersistentVolumeClaimNodeResizeInfeasible,
+			want:      plan.ExpansionFailure{Error: "from a condition", Infeasible: true},
+		},
+		"the request was lowered": {
+			allocated: "9Gi",
+			condition: corev1.PersistentVolumeClaimControllerResizeError,
+			state:     corev1.PersistentVolumeClaimControllerResizeInfeasible,
+		},
+		"only an event": {
+			events: []corev1.Event{failed, retry},
+			want:   plan.ExpansionFailure{Error: "from an event"},
+		},
+		"an earlier expansion": {events: []corev1.Event{failed, succeeded}},
+		"complete":             {capacity: "2Gi", events: []corev1.Event{failed}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			claim := &corev1.PersistentVolumeClaim{}
+			claim.UID = "claim"
+			claim.Spec.Resources.Requests = storage("2Gi")
+			claim.Status = corev1.PersistentVolumeClaimStatus{
+				Phase:                     corev1.ClaimBound,
+				Capacity:                  storage(cmp.Or(c.capacity, "1Gi")),
+				AllocatedResources:        storage(cmp.Or(c.allocated, "2Gi")),
+				AllocatedResourceStatuses: map[corev1.ResourceName]corev1.ClaimResourceStatus{"storage": c.state},
+				Conditions: []corev1.PersistentVolumeClaimCondition{
+					{Type: c.condition, Status: corev1.ConditionTrue, Message: "from a condition"},
+				},
+			}
+
+			o := Observer{Live: &eventReader{byUID: map[string][]corev1.Event{"claim": c.events}}}
+			if got := o.expansionFailure(t.Context(), claim); got != c.want {
+				t.Errorf("failure = %+v, want %+v", got, c.want)
+			}
+		})
 	}
 }

@@ -335,6 +335,8 @@ type Claim struct {
 	Refusal string
 	// RefusedByQuota is true if a ResourceQuota caused that rejection.
 	RefusedByQuota bool
+	// Expansion is set if the API server has accepted a larger size, but the storage driver has failed to provide it.
+	Expansion ExpansionFailure
 	// Attributes is the state of the claim's VolumeAttributesClass.
 	Attributes VolumeAttributes
 }

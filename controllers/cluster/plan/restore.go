@@ -206,7 +206,8 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 			return s
 		}
 		if growsAutomatically && j == nil && claim.awaitsExpansion() {
-			return s.withWait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
+			return s.withWait("%s: waiting for the expansion of volume %s to %s%s",
+				s.Message, claim.Name, &claim.Size, withReason(claim.Expansion.Error))
 		}
 	}
 

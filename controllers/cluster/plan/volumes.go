@@ -27,6 +27,14 @@ import (
 // A Foreign claim existed before the cluster, and may belong to another program, so it is never changed. A step's
 // Operation appears in the status. bootstrapOr replaces it with Bootstrap while the cluster is being created.
 
+// ExpansionFailure describes the storage driver's last attempt to expand a volume, if that attempt has failed.
+type ExpansionFailure struct {
+	// Error is the storage driver's error message, if any.
+	Error string
+	// Infeasible is true if the storage driver has rejected the size for good. Otherwise, it keeps retrying.
+	Infeasible bool
+}
+
 // claimsInUse returns the claims of the StatefulSet's Pods, including Pods that are stopped for hibernation or for a
 // Job. Retained claims of removed members are not in use.
 func (o Observation) claimsInUse(want Spec) []Claim {
@@ -203,16 +211,25 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 		return expansionRefusedStep(want, c), true
 	}
 
+	expanding := slices.DeleteFunc(seen.claimsInUse(want), func(c Claim) bool {
+		return !c.Bound || c.Size.Cmp(want.Storage) < 0 || c.Capacity.Cmp(want.Storage) >= 0
+	})
+	if c, rejected := find(expanding, func(c Claim) bool { return c.Expansion.Infeasible }); rejected {
+		return expansionInfeasibleStep(want, c), true
+	}
+
 	s := Step{Action: Wait{}, Reason: api.ReasonExpandingVolumes, Operation: api.OperationExpandVolumes}
-	for _, c := range seen.claimsInUse(want) {
-		expanding := c.Bound && c.Size.Cmp(want.Storage) >= 0 && c.Capacity.Cmp(want.Storage) < 0
-		switch {
-		case expanding && c.FileSystemResizePending:
+	if c, failed := find(expanding, func(c Claim) bool { return c.Expansion.Error != "" }); failed {
+		return s.wait("the expansion of volume %s to %s has failed, and Kubernetes is retrying: %s",
+			c.Name, want.Storage.String(), c.Expansion.Error)
+	}
+	if len(expanding) > 0 {
+		c := expanding[0]
+		if c.FileSystemResizePending {
 			return s.wait("volume %s has been expanded to %s, but its file system has not: "+
 				"if this does not change, restart Pod %s", c.Name, want.Storage.String(), c.Pod)
-		case expanding:
-			return s.wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
 		}
+		return s.wait("waiting for the expansion of volume %s to %s", c.Name, want.Storage.String())
 	}
 
 	// No volume is growing any more. The rest depends on the StatefulSet.
@@ -233,17 +250,26 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 	return s, set.Terminating
 }
 
-// expansionRefusedStep returns the step that tells the user why claim c cannot be expanded, and what to do about it.
+// expansionRefusedStep returns the step that reports why the API server rejects the expansion of claim c.
 func expansionRefusedStep(want Spec, c Claim) Step {
-	has := c.Size
-	revert := fmt.Sprintf("set storage.size to %s again", has.String())
-	if !want.MaxStorage.IsZero() {
-		revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
-	}
-
 	remedy := "set allowVolumeExpansion: true in its StorageClass if the driver supports it"
 	if c.RefusedByQuota {
 		remedy = "raise the quota for all volumes"
+	}
+	return cannotExpandStep(want, c.Name, c.Size, remedy, c.Refusal)
+}
+
+// expansionInfeasibleStep returns the step that reports why the storage driver rejects the expansion of claim c.
+func expansionInfeasibleStep(want Spec, c Claim) Step {
+	cause := "the storage driver rejects the size" + withReason(c.Expansion.Error)
+	return cannotExpandStep(want, c.Name, c.Capacity, "remove the cause in the storage system", cause)
+}
+
+// cannotExpandStep returns the step that tells the user why a volume keeps the size has, and what to do about it.
+func cannotExpandStep(want Spec, name string, has resource.Quantity, remedy, cause string) Step {
+	revert := fmt.Sprintf("set storage.size to %s again", has.String())
+	if !want.MaxStorage.IsZero() {
+		revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
 	}
 
 	return Step{
@@ -251,7 +277,7 @@ func expansionRefusedStep(want Spec, c Claim) Step {
 		Reason:  api.ReasonVolumeExpansionRefused,
 		Stalled: api.ReasonVolumeExpansionRefused,
 		Message: fmt.Sprintf("volume %s stays at %s, because it cannot be expanded to %s: %s, or %s (%s)",
-			c.Name, has.String(), want.Storage.String(), remedy, revert, c.Refusal),
+			name, has.String(), want.Storage.String(), remedy, revert, cause),
 	}
 }
 
