@@ -5,6 +5,7 @@ package charts
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -301,23 +302,50 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestValuesForOpenShift: the documented values remove all user and group IDs, and keep the other restrictions.
-func TestValuesForOpenShift(t *testing.T) {
-	page, err := os.ReadFile("../docs/guides/platforms.md")
+// TestIDsOnOpenShift: on OpenShift, the Pods have no default user or group ID, even if the chart is a subchart. They
+// keep the other restrictions, and IDs that the user has chosen. The null values of earlier guides still work.
+func TestIDsOnOpenShift(t *testing.T) {
+	const openShift = "--api-versions=security.openshift.io/v1"
+	parent := t.TempDir()
+	chart := []byte("{apiVersion: v2, name: parent, version: 1.0.0}")
+	nulls := filepath.Join(t.TempDir(), "values.yaml")
+	err := errors.Join(
+		os.CopyFS(filepath.Join(parent, "charts", "raftsman"), os.DirFS("raftsman")),
+		os.WriteFile(filepath.Join(parent, "Chart.yaml"), chart, 0o600),
+		os.WriteFile(nulls, []byte("podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}"), 0o600),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
-	values := filepath.Join(t.TempDir(), "values.yaml")
-	if err := os.WriteFile(values, regexp.MustCompile(`(?m)^podSecurityContext:.*`).Find(page), 0o600); err != nil {
-		t.Fatal(err)
-	}
 
-	out := template(t, "--values="+values, "--set=crds.enabled=false")
-	if id := regexp.MustCompile(`(runAsUser|runAsGroup|fsGroup):.*`).FindString(out); id != "" {
-		t.Errorf("a Pod still has %s", id)
-	}
-	if !strings.Contains(out, "runAsNonRoot: true") {
-		t.Error("the Pods have lost runAsNonRoot")
+	for name, c := range map[string]struct {
+		args []string
+		want string // the IDs of each Pod
+	}{
+		"Kubernetes":  {[]string{"raftsman", operatorImage}, "fsGroup: 65532 runAsGroup: 65532 runAsUser: 65532"},
+		"OpenShift":   {[]string{"raftsman", operatorImage, openShift}, ""},
+		"a subchart":  {[]string{parent, "--set=raftsman.image.repository=localhost/raftsman", openShift}, ""},
+		"null values": {[]string{"raftsman", operatorImage, "--values=" + nulls}, ""},
+		"a chosen ID": {
+			[]string{"raftsman", operatorImage, openShift, "--set=podSecurityContext.runAsUser=1001"},
+			"runAsUser: 1001",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out, err := helm(t, append([]string{"template", "a"}, c.args...)...)
+			if err != nil {
+				t.Fatalf("helm template: %v\n%s", err, out)
+			}
+
+			const pods = 2 // the operator and its test
+			ids := regexp.MustCompile(`(runAsUser|runAsGroup|fsGroup): .+`).FindAllString(out, -1)
+			if got, want := strings.Join(ids, " "), strings.TrimSpace(strings.Repeat(c.want+" ", pods)); got != want {
+				t.Errorf("IDs = %q, want %q", got, want)
+			}
+			if got := strings.Count(out, "runAsNonRoot: true"); got != pods {
+				t.Errorf("%d Pods have runAsNonRoot, want %d", got, pods)
+			}
+		})
 	}
 }
 

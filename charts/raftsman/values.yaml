@@ -158,7 +158,7 @@ podLabels: {}
 # Annotations for the operator Pods.
 podAnnotations: {}
 # Security context for the operator Pods. The defaults for this value and securityContext comply with the restricted Pod
-# Security Standard.
+# Security Standard. On OpenShift, the chart omits each ID that is 65532.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

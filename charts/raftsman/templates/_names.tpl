@@ -53,6 +53,22 @@ runtime, the first part of a name is a registry if it has a dot or a port, or is
 {{- end -}}
 {{- end -}}
 
+{{/*
+OpenShift assigns the IDs and rejects the chart's default, so that default is left out there. Users could not reliably remove it
+themselves, because some Helm versions ignore a null for a value of a subchart.
+*/}}
+{{- define "raftsman.podSecurityContext" -}}
+{{- $context := .Values.podSecurityContext | default dict -}}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
+{{- range $id := list "runAsUser" "runAsGroup" "fsGroup" -}}
+{{- if eq (get $context $id | int64) 65532 -}}
+{{- $context = omit $context $id -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $context -}}
+{{- end -}}
+
 {{- define "raftsman.selector" -}}
 app.kubernetes.io/name: raftsman
 app.kubernetes.io/instance: {{ .Release.Name }}

@@ -23,7 +23,7 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+        {{- include "raftsman.podSecurityContext" . | nindent 8 }}
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator

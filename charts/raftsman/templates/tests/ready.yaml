@@ -16,7 +16,7 @@ spec:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   securityContext:
-    {{- toYaml .Values.podSecurityContext | nindent 4 }}
+    {{- include "raftsman.podSecurityContext" . | nindent 4 }}
   containers:
     - name: ready
       image: {{ include "raftsman.image" . | quote }}
