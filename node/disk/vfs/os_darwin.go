@@ -54,3 +54,5 @@ func (f osFile) allocate(current, size int64) error {
 
 // DropCache ignores the hint, because macOS has no posix_fadvise.
 func (osFile) DropCache() {}
+
+func (osFile) IsCopyOnWrite() bool { return false }

@@ -40,3 +40,13 @@ func (f osFile) allocate(_, size int64) error {
 }
 
 func (f osFile) DropCache() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+
+// zfsMagic is the statfs type of ZFS. Package unix lacks it, because ZFS is not part of Linux.
+const zfsMagic = 0x2fc12fc1
+
+func (f osFile) IsCopyOnWrite() bool {
+	var s unix.Statfs_t
+	err := call("fstatfs", f.Name(), func() error { return unix.Fstatfs(int(f.Fd()), &s) })
+	kind := uint32(s.Type) // the field is signed on some architectures
+	return err == nil && (kind == unix.BTRFS_SUPER_MAGIC || kind == zfsMagic)
+}

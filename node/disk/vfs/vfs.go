@@ -23,8 +23,11 @@ type File interface {
 	Sync() error
 	// Truncate sets the file's size. Bytes beyond that size are lost, and new bytes read as zeros.
 	Truncate(size int64) error
-	// Preallocate allocates disk space, and extends the file with zeros to at least the given size.
+	// Preallocate allocates disk space, and extends the file with zeros to at least the given size. With copy-on-write,
+	// later writes may need more space nevertheless.
 	Preallocate(size int64) error
+	// IsCopyOnWrite reports whether the file system is known to allocate a new block whenever a block is overwritten.
+	IsCopyOnWrite() bool
 	Size() (int64, error)
 	// DropCache hints that the file is unlikely to be read again, so that the operating system may evict its durable
 	// pages from the page cache. The content does not change.

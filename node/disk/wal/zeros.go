@@ -28,6 +28,13 @@ func (l *Log) writeZerosAhead(written int) error {
 		return nil
 	}
 
+	// On ZFS and Btrfs, overwriting the zeros would allocate new blocks again, so they save nothing. On Btrfs, they
+	// would even use up the preallocation, which covers only the first write to each block.
+	if l.file.IsCopyOnWrite() {
+		l.zeroed = l.size
+		return nil
+	}
+
 	nextPage := (l.offset + pageBytes - 1) / pageBytes * pageBytes
 	l.zeroed = min(nextPage+zerosAheadBytes, l.size)
 

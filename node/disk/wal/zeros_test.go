@@ -13,24 +13,26 @@ import (
 // The first write to a preallocated block makes the next sync commit the file system's journal, which is slow. The log
 // therefore writes 512 KiB of zeros ahead of its records, so that few syncs of small writes touch new blocks. Large
 // writes get hardly any zeros, because the zeros double the bytes written. The zeros never overwrite an entry, even
-// after a restart in the middle of a segment.
+// after a restart in the middle of a segment. A copy-on-write file system gains nothing from zeros, and gets none.
 func TestZerosAhead(t *testing.T) {
 	const writes = 200
 
 	for name, c := range map[string]struct {
-		sizes      []int
-		maxCommits int
-		maxBytes   float64 // bytes written per byte of payload
+		sizes       []int
+		copyOnWrite bool
+		maxCommits  int
+		maxBytes    float64 // bytes written per byte of payload
 	}{
 		// One batch of zeros serves about 50 writes. Each byte is written twice, and some zeros are wasted or repeated
 		// at the restart.
 		"small": {sizes: []int{10_000}, maxCommits: writes / 10, maxBytes: 2.7},
 		// Every sync may touch new blocks, but there must be almost no zeros.
-		"mostly large": {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
+		"mostly large":  {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
+		"copy-on-write": {sizes: []int{10_000}, copyOnWrite: true, maxCommits: writes, maxBytes: 1.1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := vfstest.NewMem()
-			journal := &journalFS{ends: map[string]int64{}}
+			journal := &journalFS{ends: map[string]int64{}, copyOnWrite: c.copyOnWrite}
 			var want model
 			payload := 0
 
@@ -69,6 +71,8 @@ func TestZerosAhead(t *testing.T) {
 // a new block.
 type journalFS struct {
 	vfs.FS
+	copyOnWrite bool
+
 	ends    map[string]int64 // the last written block of each file
 	pending bool
 	commits int
@@ -100,6 +104,8 @@ func (f journalFile) WriteAt(b []byte, at int64) (int, error) {
 	}
 	return f.File.WriteAt(b, at)
 }
+
+func (f journalFile) IsCopyOnWrite() bool { return f.journal.copyOnWrite }
 
 func (f journalFile) Sync() error {
 	if f.journal.pending {

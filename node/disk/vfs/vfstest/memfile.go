@@ -77,6 +77,8 @@ func (f *memFile) Truncate(size int64) error {
 // DropCache does nothing, because Mem has no cache.
 func (f *memFile) DropCache() {}
 
+func (f *memFile) IsCopyOnWrite() bool { return false }
+
 func (f *memFile) Preallocate(size int64) error {
 	if err := f.lock("preallocate"); err != nil {
 		return err
