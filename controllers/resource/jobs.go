@@ -24,8 +24,21 @@ import (
 // This file builds the Jobs for backups, restores and quorum-loss recovery. Each Job runs a raftsman command in the
 // member image. Its Pod inherits most settings from spec.podTemplate, and spec.jobPodTemplate overrides them.
 
-// jobRetries is how often Kubernetes retries a failed Job, after 10, 20 and 40 s. All the commands are safe to retry.
-const jobRetries = 3
+// JobRetries is how often Kubernetes retries a failed Job, after 10, 20 and 40 s. All the commands are safe to retry.
+const JobRetries = 3
+
+// ignoreDisruptions returns a policy under which a Pod that is drained, preempted or lost with its node does not use up
+// a retry. Otherwise, an upgrade that drains one node after the other could fail a Job that has no fault.
+func ignoreDisruptions() *batchv1.PodFailurePolicy {
+	disrupted := batchv1.PodFailurePolicyOnPodConditionsPattern{
+		Type:   corev1.DisruptionTarget,
+		Status: corev1.ConditionTrue,
+	}
+	return &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{{
+		Action:          batchv1.PodFailurePolicyActionIgnore,
+		OnPodConditions: []batchv1.PodFailurePolicyOnPodConditionsPattern{disrupted},
+	}}}
+}
 
 // RestoreJobName returns the name of the cluster's restore Job.
 func RestoreJobName(c *api.RaftCluster) string { return c.Name + "-restore" }
@@ -144,7 +157,8 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 	j := &batchv1.Job{
 		ObjectMeta: meta(c, name),
 		Spec: batchv1.JobSpec{
-			BackoffLimit:         new(int32(jobRetries)),
+			BackoffLimit:         new(int32(JobRetries)),
+			PodFailurePolicy:     ignoreDisruptions(),
 			PodReplacementPolicy: new(batchv1.Failed),
 			Template: corev1.PodTemplateSpec{
 				ObjectMeta: metav1.ObjectMeta{

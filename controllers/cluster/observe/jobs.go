@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/resource"
 )
 
 // maxJobProblem is the maximum length, in bytes, of a Job's error message in a condition.
@@ -64,12 +65,27 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 		readAttempt(&pods.Items[i], seen)
 	}
 	readConditions(j, seen)
+	if !seen.Succeeded && countNodePressureEvictions(pods.Items) > resource.JobRetries {
+		seen.Failed = true
+	}
 
 	if !seen.Succeeded && !seen.Failed {
 		seen.Blocked = blockedReason(ctx, live, j, pods.Items)
 	}
 	seen.Problem = Truncate(seen.Problem, maxJobProblem)
 	return seen, nil
+}
+
+// countNodePressureEvictions returns how many of a Job's Pods the kubelet has evicted for lack of disk space or memory.
+// A pod failure policy cannot tell these evictions from a drain, so Kubernetes retries them without limit. However, the
+// Job may be their cause, and would then fill one node after the other.
+func countNodePressureEvictions(pods []corev1.Pod) (count int) {
+	for i := range pods {
+		if status := &pods[i].Status; status.Phase == corev1.PodFailed && status.Reason == "Evicted" {
+			count++
+		}
+	}
+	return count
 }
 
 // readConditions records in seen whether the conditions of j report the Job as complete or failed.

@@ -19,6 +19,12 @@ metadata:
 spec:
   activeDeadlineSeconds: 600
   backoffLimit: 3
+  podFailurePolicy:
+    rules:
+    - action: Ignore
+      onPodConditions:
+      - status: "True"
+        type: DisruptionTarget
   podReplacementPolicy: Failed
   template:
     metadata:
@@ -158,6 +164,12 @@ metadata:
     uid: 00000000-0000-0000-0000-000000000003
 spec:
   backoffLimit: 3
+  podFailurePolicy:
+    rules:
+    - action: Ignore
+      onPodConditions:
+      - status: "True"
+        type: DisruptionTarget
   podReplacementPolicy: Failed
   template:
     metadata:
@@ -256,6 +268,12 @@ metadata:
     uid: 00000000-0000-0000-0000-000000000004
 spec:
   backoffLimit: 3
+  podFailurePolicy:
+    rules:
+    - action: Ignore
+      onPodConditions:
+      - status: "True"
+        type: DisruptionTarget
   podReplacementPolicy: Failed
   template:
     metadata:
