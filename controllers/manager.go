@@ -145,6 +145,9 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		}
 	}
 
+	config = rest.CopyConfig(config)
+	config.Wrap(act.WithoutDelayedDisruptions)
+
 	m, err := ctrl.NewManager(config, manager.Options{
 		Scheme:                  scheme,
 		Logger:                  o.Log,

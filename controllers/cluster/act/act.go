@@ -183,13 +183,16 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 }
 
 // wrapChanged adds the description what to err. If err is a conflict or a missing object, the result also matches
-// ErrChanged. It returns nil if err is nil.
+// ErrChanged. If the API server is overloaded, or a PodDisruptionBudget currently allows no eviction, the result
+// matches ErrTemporary. It returns nil if err is nil.
 func wrapChanged(what string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case apierrors.IsConflict(err) || apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %s: %w", ErrChanged, what, err)
+	case apierrors.IsTooManyRequests(err):
+		return fmt.Errorf("%w: %s: %w", ErrTemporary, what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }
@@ -331,11 +334,6 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: only},
 	})
-
-	// The API server returns 429 Too Many Requests if the PodDisruptionBudget currently allows no eviction.
-	if apierrors.IsTooManyRequests(err) {
-		return fmt.Errorf("%w: evict Pod %s: %w", ErrTemporary, pod.Name, err)
-	}
 	return wrapChanged("evict Pod "+pod.Name, err)
 }
 

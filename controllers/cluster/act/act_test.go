@@ -310,6 +310,7 @@ func TestErrorsMatchRetrySentinel(t *testing.T) {
 		want   error
 	}{
 		{"the budget allows no eviction", evictPod, apierrors.NewTooManyRequests("budget", 0), ErrTemporary},
+		{"the API server is overloaded", deletePod, apierrors.NewTooManyRequests("overload", 1), ErrTemporary},
 		{"the UID precondition fails", deletePod, apierrors.NewConflict(pods, "demo-1", io.EOF), ErrChanged},
 		{"admission rejects an object", applyObjects, forbidden, ErrInvalid},
 		{"an expansion fails after its dry run", expandClaim, forbidden, ErrTemporary},
