@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"raftsman.dev/api/textfile"
 )
 
 // ErrGrantEnded means that the operator has revoked the access for which a certificate was issued.
@@ -53,7 +55,7 @@ type Grants struct {
 // ParseGrants parses the contents of FileClientGrants, which may be empty. Any error comes from json.Unmarshal.
 func ParseGrants(file []byte) (g Grants, err error) {
 	if len(file) > 0 {
-		err = json.Unmarshal(file, &g)
+		err = json.Unmarshal(textfile.Clean(file), &g)
 	}
 	return g, err
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -57,7 +56,7 @@ func NewCA(name string, now time.Time, lifetime time.Duration) (*CA, error) {
 // ParseCA parses a CA's certificate and key. It fails if they do not match, or if the certificate is not a CA
 // certificate.
 func ParseCA(pair KeyPair) (*CA, error) {
-	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
+	parsed, err := ParseKeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		return nil, err
 	}

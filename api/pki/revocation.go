@@ -1,10 +1,8 @@
 package pki
 
 import (
-	"bytes"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
 )
 
@@ -21,20 +19,17 @@ type Revoked map[string]bool
 // ParseRevoked parses one revocation list in DER, or several in PEM. It returns an error if any list is truncated or
 // corrupt, because skipping that list would admit the certificates that it revokes.
 func ParseRevoked(file []byte) (Revoked, error) {
-	var lists [][]byte
-	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
-		lists = append(lists, block.Bytes)
+	blocks, err := decodePEM(file)
+	if err != nil {
+		return nil, err
 	}
-	if lists == nil {
-		lists = [][]byte{file}
-	}
-	if bytes.Count(file, []byte("-----BEGIN")) > len(lists) { // pem.Decode skips invalid blocks
-		return nil, errors.New("truncated or corrupt PEM data")
+	if len(blocks) == 0 {
+		blocks = []*pem.Block{{Bytes: file}}
 	}
 
 	all := Revoked{}
-	for _, der := range lists {
-		if err := all.add(der); err != nil {
+	for _, block := range blocks {
+		if err := all.add(block.Bytes); err != nil {
 			return nil, err
 		}
 	}

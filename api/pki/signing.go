@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 )
 
 // The PEM block types for keys (RFC 7468).
@@ -32,30 +33,48 @@ func NewSigningKey() (privatePEM, publicPEM []byte, err error) {
 	return pem.EncodeToMemory(&pem.Block{Type: privateKeyBlock, Bytes: der}), EncodePublicKey(public), nil
 }
 
-// ParseSigningKey returns the first private key in PEM text. It fails if there is none, or if that key is not an
-// unencrypted Ed25519 key in PKCS #8.
+// ParseSigningKey returns the private key in PEM text. It fails if a block is damaged, or unless there is exactly one
+// unencrypted private key in PKCS #8, which must be an Ed25519 key.
 func ParseSigningKey(text []byte) (ed25519.PrivateKey, error) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == privateKeyBlock {
-			return parsePrivateKey(block.Bytes)
-		}
+	blocks, err := decodePEM(text)
+	if err != nil {
+		return nil, err
 	}
-	return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "openssl genpkey -algorithm ed25519"`)
+
+	blocks = slices.DeleteFunc(blocks, func(block *pem.Block) bool { return block.Type != privateKeyBlock })
+	switch len(blocks) {
+	case 0:
+		return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "openssl genpkey -algorithm ed25519"`)
+	case 1:
+		return parsePrivateKey(blocks[0].Bytes)
+	}
+	return nil, fmt.Errorf("found %d private keys: keep only the key that signs new backups", len(blocks))
 }
 
 // ParsePublicKeys returns the public keys of all PEM blocks in text, in order. For a private key, it returns the
-// matching public key. Instead of PEM blocks, the text may contain keys in the form that PublicKeyLine returns. It
-// fails if there is no key, or if a block is not an Ed25519 key.
+// matching public key. The text may also contain keys in the form that PublicKeyLine returns, which follow in the
+// result. It fails if there is no key, if a key is damaged, or if a block is not an Ed25519 key.
 func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
-	if block, _ := pem.Decode(text); block == nil {
-		text = publicKeyLine.ReplaceAll(text, []byte("\n-----BEGIN PUBLIC KEY-----\n$0\n-----END PUBLIC KEY-----\n"))
+	blocks, err := decodePEM(text)
+	if err != nil {
+		return nil, err
 	}
 
 	var keys []ed25519.PublicKey
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for i, block := range blocks {
 		key, err := parsePublicKey(block)
 		if err != nil {
-			return nil, fmt.Errorf("PEM block %d: %w", len(keys)+1, err)
+			return nil, fmt.Errorf("PEM block %d: %w", i+1, err)
+		}
+		keys = append(keys, key)
+	}
+
+	outsideBlocks := wholeBlock.ReplaceAll(uncommented(text), nil)
+	for _, line := range publicKeyLine.FindAllString(string(outsideBlocks), -1) {
+		der, decodeErr := base64.StdEncoding.DecodeString(line)
+		key, err := parsePublicKey(&pem.Block{Type: publicKeyBlock, Bytes: der})
+		if decodeErr != nil || err != nil {
+			return nil, fmt.Errorf("the public key %s is truncated or corrupt: copy it again", line)
 		}
 		keys = append(keys, key)
 	}
@@ -72,8 +91,12 @@ func EncodePublicKey(key ed25519.PublicKey) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: publicKeyBlock, Bytes: der})
 }
 
-// publicKeyLine matches a result of PublicKeyLine. The fixed prefix is the PKIX header of an Ed25519 key.
-var publicKeyLine = regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`)
+// publicKeyLine matches a result of PublicKeyLine, even a truncated one. The fixed prefix is the PKIX header of an
+// Ed25519 key.
+var publicKeyLine = regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]*=?`)
+
+// wholeBlock matches a PEM block.
+var wholeBlock = regexp.MustCompile(`(?s)-----BEGIN.*?-----END`)
 
 // PublicKeyLine returns the base64 line between the BEGIN and END lines of EncodePublicKey. The custom resources store
 // keys in this form.

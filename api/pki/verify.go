@@ -1,12 +1,12 @@
 package pki
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 )
@@ -19,14 +19,25 @@ func EncodeCertificates(all ...*x509.Certificate) (text []byte) {
 	return text
 }
 
-// ParseCertificates parses all certificates in a PEM file, which must contain at least one. A truncated certificate at
-// the end is an error, because the file may still be in the process of being written.
+// companionBlock matches the types of the blocks that tools store in one file with certificates.
+var companionBlock = regexp.MustCompile(`(KEY|PARAMETERS|CRL|REQUEST)$`)
+
+// ParseCertificates parses all certificates in a PEM file, which must contain at least one. The file may also hold
+// keys, parameters, revocation lists and requests. Any other block is an error, and so is a damaged block.
 func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
-	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(data) {
-		data = rest
-		if block.Type != "CERTIFICATE" {
+	blocks, err := decodePEM(data)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, block := range blocks {
+		if companionBlock.MatchString(block.Type) {
 			continue
 		}
+		if block.Type != "CERTIFICATE" {
+			return nil, fmt.Errorf(`PEM block %d has the type %q, not "CERTIFICATE"`, i+1, block.Type)
+		}
+
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			return nil, fmt.Errorf("certificate %d: %w", len(all)+1, err)
@@ -34,9 +45,6 @@ func ParseCertificates(data []byte) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 
-	if bytes.Contains(data, []byte("-----BEGIN")) {
-		return nil, errors.New("truncated or corrupt PEM data")
-	}
 	if len(all) == 0 {
 		return nil, errors.New("no certificate found")
 	}

@@ -1,9 +1,11 @@
 package ports
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -65,9 +67,10 @@ func serverTLS(dir string) (*tls.Config, error) {
 	}
 
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, corev1.TLSCertKey),
-			filepath.Join(dir, corev1.TLSPrivateKeyKey))
-		return &pair, err
+		cert, certErr := os.ReadFile(filepath.Join(dir, corev1.TLSCertKey))
+		key, keyErr := os.ReadFile(filepath.Join(dir, corev1.TLSPrivateKeyKey))
+		pair, err := pki.ParseKeyPair(cert, key)
+		return &pair, cmp.Or(certErr, keyErr, err)
 	}
 
 	if _, err := config.GetCertificate(nil); err != nil {

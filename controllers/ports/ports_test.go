@@ -21,6 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	"raftsman.dev/api/pki"
+	"raftsman.dev/hack/textforms"
 )
 
 // reviewer is a fake API server that knows two users: "reader", who may get the metrics, and "other", who may not. Each
@@ -138,6 +139,23 @@ func TestProbesOnFullPort(t *testing.T) {
 	fmt.Fprint(idle[0], "GET /healthz HTTP/1.0\r\n\r\n")
 	if _, err := idle[0].Read(make([]byte, 1)); err == nil {
 		t.Error("the oldest connection is still served, want it closed")
+	}
+}
+
+func TestCertificateDirectoryInEveryForm(t *testing.T) {
+	dir := t.TempDir()
+	pair, err := pki.NewCA("metrics", time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for form, cert := range textforms.All(pair.Cert) {
+		certErr := os.WriteFile(filepath.Join(dir, "tls.crt"), cert, 0o600)
+		keyErr := os.WriteFile(filepath.Join(dir, "tls.key"), textforms.All(pair.Key)[form], 0o600)
+		_, err := serverTLS(dir)
+		if err := errors.Join(certErr, keyErr, err); err != nil {
+			t.Errorf("%s: %v", form, err)
+		}
 	}
 }
 

@@ -7,8 +7,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/hack/textforms"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/nodetest"
@@ -95,7 +98,12 @@ func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
 	}{
 		"a path instead of the CA's PEM data": {
 			config: etcdclient.Config{CA: []byte("/path/to/ca.crt")},
-			want:   "the CA contains no PEM certificate",
+			want:   "the CA cannot be used: no certificate found",
+		},
+		"an empty CA file": {etcdclient.Config{CA: []byte{}}, "the CA cannot be used"},
+		"a damaged first CA": {
+			config: etcdclient.Config{CA: slices.Concat(cert[1:], authority.Cert)},
+			want:   "PEM block 1 is truncated or corrupt",
 		},
 		"a certificate without a key":    {etcdclient.Config{Cert: cert}, badKeyPair},
 		"a key without a certificate":    {etcdclient.Config{Key: key}, badKeyPair},
@@ -122,9 +130,49 @@ func TestEtcdClientWithMutualTLS(t *testing.T) {
 	}
 	nodetest.Expect(t, nil)(config.Members(t.Context()))
 
+	for form, ca := range textforms.All(authority.Cert) {
+		saved := config
+		saved.CA = ca
+		saved.Cert = textforms.All(cert)[form]
+		saved.Key = textforms.All(key)[form]
+		if _, err := saved.Members(t.Context()); err != nil {
+			t.Errorf("files in the form %q: %v", form, err)
+		}
+	}
+
 	config.CA = nodetest.NewAuthority(t, "other").Cert
 	_, err := config.Members(t.Context())
 	checkErrorContains(t, "Members with another CA", err, "unknown authority")
+}
+
+// Credentials work with any padding that a Secret may add. A password that really has padding keeps its meaning.
+func TestEtcdClientLogsInWithSavedCredentials(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	at := clientEndpoint(cluster.Cluster, "a")
+
+	for form, password := range textforms.All([]byte(nodetest.Password)) {
+		if !utf8.Valid(password) {
+			continue // neither an environment variable nor a request can hold UTF-16
+		}
+
+		user := textforms.All([]byte("root"))[form]
+		client, err := etcdclient.Config{User: string(user), Password: string(password)}.Dial(at)
+		if err != nil {
+			t.Errorf("credentials in the form %q: %v", form, err)
+			continue
+		}
+		nodetest.NoError(t, client.Close())
+	}
+
+	root := dialEtcdClient(t, etcdclient.Config{User: "root", Password: nodetest.Password}, at)
+	nodetest.Expect(t, nil)(root.UserChangePassword(t.Context(), "u", " padded\n"))
+	dialEtcdClient(t, etcdclient.Config{User: "u", Password: " padded\n"}, at)
+
+	for _, wrong := range []string{"padded", "wrong\n", "\n"} {
+		_, err := etcdclient.Config{User: "u", Password: wrong}.Dial(at)
+		checkErrorContains(t, "Dial with the password "+wrong, err, "authentication failed")
+	}
 }
 
 // Only root may request a snapshot. The snapshot arrives in several messages, and has the announced size.

@@ -2,7 +2,6 @@ package authority
 
 import (
 	"crypto/sha256"
-	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -37,14 +36,10 @@ func (c certificate) verify(cas []byte, now time.Time) error {
 }
 
 func (c certificate) verifyFor(usage x509.ExtKeyUsage, cas []byte, now time.Time) error {
-	chain, err := pki.ParseCertificates(c.Cert)
-	if err != nil {
+	if _, err := pki.ParseKeyPair(c.Cert, c.Key); err != nil {
 		return err
 	}
-	if _, err := tls.X509KeyPair(c.Cert, c.Key); err != nil {
-		return err
-	}
-	return pki.VerifyChain(chain, parse(cas), now, usage)
+	return pki.VerifyChain(parse(c.Cert), parse(cas), now, usage)
 }
 
 // canWait reports whether the replacement of c can be postponed until the new CA is established. That is the case while

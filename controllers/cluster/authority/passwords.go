@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"raftsman.dev/api/textfile"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
@@ -110,5 +111,14 @@ func (s *State) describePasswords(in Input, t *plan.TLS) {
 	if len(errs) > 0 {
 		reportSecretErrors(t, errs...)
 		t.Passwords.Problem = t.Status.Problem
+	}
+
+	// Applications that read the same Secret send every byte of it, so trimming the password would lock them out.
+	for _, user := range slices.Sorted(maps.Keys(usable)) {
+		if textfile.Value(usable[user]) != string(usable[user]) {
+			t.Warn(fmt.Sprintf("the password of %s includes a newline, a surrounding space or a byte order mark, "+
+				"which clients must send too: if that is unintended, correct Secret %s",
+				user, in.Cluster.Passwords()[user].SecretName))
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/pki"
+	"raftsman.dev/api/textfile"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
@@ -46,13 +47,13 @@ func parseSource(data Data) (source sourceRevocations, err error) {
 	grants.AnonymousMetrics = nil
 
 	list := data[pki.FileClientCRL]
-	if string(list) == pki.NoRevocationList {
+	if textfile.Value(list) == pki.NoRevocationList {
 		return sourceRevocations{grants: &grants}, nil
 	}
 	if err := checkRevocationList(list); err != nil {
 		return source, fmt.Errorf("%s is missing or invalid: %w", pki.FileClientCRL, err)
 	}
-	return sourceRevocations{grants: &grants, list: listAsPEM(list)}, nil
+	return sourceRevocations{grants: &grants, list: listAsPEM(cleaned(list))}, nil
 }
 
 // listAsPEM returns a valid revocation list in PEM, in which it can be concatenated with other lists.

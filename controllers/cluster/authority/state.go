@@ -3,7 +3,9 @@ package authority
 import (
 	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -101,7 +103,31 @@ func Decode(data Data) *State {
 	if memberErr != nil || clientErr != nil {
 		return nil
 	}
+
+	for _, c := range []*certificate{&s.Member, &s.Server} {
+		if _, err := pki.ParseKeyPair(c.Cert, c.Key); err != nil {
+			c.Cert = intactBlocks(c.Cert, `^CERTIFICATE$`)
+			c.Key = intactBlocks(c.Key, `PRIVATE KEY$`)
+		}
+	}
+	for _, list := range []*[]byte{&s.RevocationList, &s.SourceRevocationList} {
+		if _, err := pki.CleanPEM(*list); err != nil {
+			*list = intactBlocks(*list, `CRL$`)
+		}
+	}
 	return s
+}
+
+// intactBlocks returns the blocks of one kind that release 0.2.0 has read from a file. That release stored a user's
+// file even if other blocks were damaged. What it has served must stay in use until the user corrects the Secret.
+func intactBlocks(file []byte, typePattern string) (intact []byte) {
+	wanted := regexp.MustCompile(typePattern)
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if wanted.MatchString(block.Type) {
+			intact = append(intact, pem.EncodeToMemory(block)...)
+		}
+	}
+	return intact
 }
 
 func (s *State) clone() *State {

@@ -135,7 +135,7 @@ func (in Input) revocationList() ([]byte, error) {
 	case err != nil:
 		err = fmt.Errorf("%s: %w", keyCRL, err)
 	default:
-		return data[keyCRL], nil
+		return cleaned(data[keyCRL]), nil
 	}
 	return nil, in.unusable(name, "spec.tls.revocationListSecretName", err)
 }
@@ -146,7 +146,7 @@ func checkRevocationList(file []byte) error {
 	if _, err := pki.ParseRevoked(file); err != nil {
 		return err
 	}
-	for block, rest := pem.Decode(listAsPEM(file)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(listAsPEM(cleaned(file))); block != nil; block, rest = pem.Decode(rest) {
 		if _, err := x509.ParseRevocationList(block.Bytes); err != nil {
 			return errors.New("the list has version 1, but the operator needs version 2 " +
 				"(with OpenSSL, set crlnumber in the CA's configuration)")
@@ -203,7 +203,13 @@ func (in Input) readUserSecret(field, name string, data Data, check func(c certi
 		return userSecret{name: name, err: in.unusable(name, "spec.tls."+field, err)}
 	}
 
-	return userSecret{name: name, certificate: c, cas: cas}
+	return userSecret{name: name, certificate: certificate{Cert: cleaned(c.Cert), Key: cleaned(c.Key)}, cas: cas}
+}
+
+// cleaned returns a file in the form that the members of every release can read. The file must have been validated.
+func cleaned(file []byte) []byte {
+	clean, _ := pki.CleanPEM(file)
+	return clean
 }
 
 func (in Input) memberIdentity() pki.Identity {

@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/base64"
@@ -8,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -17,6 +19,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -25,12 +28,12 @@ import (
 // key, unless the user provides one, and reports its public half for the status.
 
 // syncSigningKey returns the status of the backup signing key. If create is true, it may write: it generates a key if
-// the Secret is missing and the user provides none, and updates the metadata of an existing Secret. initialized reports
-// whether the cluster has finished its bootstrap or restore.
+// the Secret is missing and the user provides none, and updates the metadata of an existing Secret.
 //
 // It never changes the data of an existing Secret or deletes it, whatever its owner and contents, because stored
 // backups depend on that key. After an API server error, the status keeps the last known public key.
-func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.SigningStatus {
+func (s *Set) syncSigningKey(ctx context.Context, create bool, seen plan.Observation) api.SigningStatus {
+	initialized := seen.Persisted.Initialized
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
@@ -57,10 +60,27 @@ func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.
 	}
 
 	key, err := publicKeyOf(secret)
-	if err != nil {
+	if err := cmp.Or(err, checkReadableByMembers(secret, seen)); err != nil {
 		return api.SigningStatus{Problem: err.Error()}
 	}
 	return api.SigningStatus{PublicKey: key}
+}
+
+// checkReadableByMembers rejects a key that the members' image cannot read. Members and Jobs mount the user's Secret as
+// it is, and release 0.2 finds only what pem.Decode finds.
+func checkReadableByMembers(secret *corev1.Secret, seen plan.Observation) error {
+	isFirstRelease := func(p plan.Pod) bool { return p.Report != nil && p.Report.Supports.Highest == "0.2" }
+	if !slices.ContainsFunc(seen.Pods, isFirstRelease) {
+		return nil
+	}
+
+	for block, rest := pem.Decode(secret.Data[resource.SigningKeyFile]); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "PRIVATE KEY" {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w of Secret %s with release 0.2: save it in UTF-8 without a byte order mark or indentation, "+
+		"or upgrade the members", ErrInvalidKey, secret.Name)
 }
 
 // ErrInvalidKey is wrapped by the error for a Secret that contains no valid signing key.

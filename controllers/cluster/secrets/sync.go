@@ -79,7 +79,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
 
 	r.addErrors(errs)
-	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen), seen.Persisted.Initialized)
+	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen), seen)
 	return r
 }
 

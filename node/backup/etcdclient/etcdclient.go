@@ -4,7 +4,6 @@ package etcdclient
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -13,10 +12,14 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/api/textfile"
 )
 
 // RequestTimeout is the time limit for a unary request.
@@ -26,7 +29,7 @@ const RequestTimeout = 5 * time.Second
 type Config struct {
 	// Endpoints are the members' client URLs.
 	Endpoints []string
-	// CA, Cert and Key are PEM-encoded. All are optional.
+	// CA, Cert and Key are PEM-encoded. All are optional. An empty file is invalid, because it must not turn TLS off.
 	CA, Cert, Key  []byte
 	User, Password string
 }
@@ -58,27 +61,39 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	if c.User != "" {
 		config.DialTimeout = RequestTimeout
 	}
-	return clientv3.New(config)
+
+	client, err := clientv3.New(config)
+
+	// Credentials from a file often end with a newline. It may belong to the password, so it is sent at first.
+	config.Username = textfile.Value([]byte(c.User))
+	config.Password = textfile.Value([]byte(c.Password))
+	isPadded := config.Username != c.User || config.Password != c.Password
+	isComplete := config.Username != "" && config.Password != "" // otherwise the client would not log in at all
+	if errors.Is(err, rpctypes.ErrAuthFailed) && isPadded && isComplete {
+		return clientv3.New(config)
+	}
+	return client, err
 }
 
 // TLS returns the TLS configuration, or nil if there is neither a CA nor a client certificate. It returns an error if a
 // certificate or key is invalid.
 func (c Config) TLS() (*tls.Config, error) {
-	hasCA := len(c.CA) > 0
-	hasCertificate := len(c.Cert) > 0 || len(c.Key) > 0
+	hasCA := c.CA != nil
+	hasCertificate := c.Cert != nil || c.Key != nil
 	if !hasCA && !hasCertificate {
 		return nil, nil
 	}
 
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if hasCA {
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(c.CA) {
-			return nil, errors.New("the CA contains no PEM certificate: correct it")
+		cas, err := pki.ParseCertificates(c.CA)
+		if err != nil {
+			return nil, fmt.Errorf("the CA cannot be used: %w: specify PEM certificates", err)
 		}
+		config.RootCAs = pki.NewPool(cas)
 	}
 	if hasCertificate {
-		pair, err := tls.X509KeyPair(c.Cert, c.Key)
+		pair, err := pki.ParseKeyPair(c.Cert, c.Key)
 		if err != nil {
 			return nil, fmt.Errorf("the client certificate and its key cannot be used: %w", err)
 		}

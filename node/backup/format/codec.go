@@ -1,6 +1,7 @@
 package format
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
+
+	"raftsman.dev/api/textfile"
 )
 
 // Keys holds the keys that encrypt, decrypt, sign and verify backup objects. The zero value disables encryption and
@@ -39,8 +42,9 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 		return nil, nil
 	}
 
+	text := textfile.Clean([]byte(strings.Join(k.Recipients, "\n")))
 	//nolint:staticcheck // age-keygen before 1.4 generates X25519 keys by default, and these must keep working
-	all, err := age.ParseRecipients(strings.NewReader(strings.Join(k.Recipients, "\n")))
+	all, err := age.ParseRecipients(bytes.NewReader(text))
 	if err != nil {
 		// Omit the parser's error, because it would print a private key that was passed by mistake.
 		return nil, errors.New("a recipient is not an age public key: use a key that begins with age1, " +
@@ -164,9 +168,11 @@ func (k Keys) decrypt(in io.Reader) (io.Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it is encrypted: %w: %w", err, ErrKey)
 	}
-	identities, err := age.ParseIdentities(strings.NewReader(string(text)))
+	identities, err := age.ParseIdentities(bytes.NewReader(textfile.Clean(text)))
 	if err != nil {
-		return nil, fmt.Errorf("it is encrypted, and %s contains no age private keys: %w", k.IdentityFile, ErrKey)
+		// Omit the parser's error, because it may quote a part of a private key.
+		return nil, fmt.Errorf("it is encrypted, and %s contains no age private keys, or a line that is neither "+
+			"such a key nor a comment: %w", k.IdentityFile, ErrKey)
 	}
 
 	decrypted, err := age.Decrypt(in, identities...)

@@ -15,6 +15,9 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/api/textfile"
 )
 
 // credentialsIn returns the S3 credentials in dir, or the credentials from the environment if dir is "".
@@ -187,7 +190,7 @@ func (f credentialFiles) read(name string) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return strings.TrimSpace(string(text)), err
+	return textfile.Value(text), err
 }
 
 // readCAs returns the CA certificates in file, or the default CAs if file is "".
@@ -201,11 +204,15 @@ func readCAs(file string) (*x509.CertPool, error) {
 		return nil, unreadable("CA", err)
 	}
 
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
+	if len(pem) == 0 {
 		return nil, fmt.Errorf("no PEM certificate in %s: create the Secret with the key ca.crt, or the file", file)
 	}
-	return pool, nil
+
+	cas, err := pki.ParseCertificates(pem)
+	if err != nil {
+		return nil, fmt.Errorf("cannot use the CA in %s: %w: correct the file or its Secret", file, err)
+	}
+	return pki.NewPool(cas), nil
 }
 
 // defaultCAs returns the system's CA certificates. If there are none, as in Raftsman's container image, it returns

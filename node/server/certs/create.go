@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -205,8 +206,10 @@ func syncPath(path string) error {
 // OperatorConfig returns the TLS config for connecting to the admin ports of the cluster that the operator certificate
 // in f identifies. It fails if a file cannot be read or parsed.
 func OperatorConfig(f Files) (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
-	if err != nil {
+	cert, certErr := os.ReadFile(f.Cert)
+	key, keyErr := os.ReadFile(f.Key)
+	pair, err := pki.ParseKeyPair(cert, key)
+	if err := cmp.Or(certErr, keyErr, err); err != nil {
 		return nil, fmt.Errorf("load the operator's certificate %s: %w", f.Cert, err)
 	}
 

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/pki"
+	"raftsman.dev/api/textfile"
 )
 
 // policy specifies who may connect to one port, according to one version of the TLS files. It is immutable. There are
@@ -60,7 +60,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		return nil, fmt.Errorf("%s: %w: use a PEM file with the certificate, followed by its intermediate certificates",
 			cert, err)
 	}
-	if p.pair, err = tls.X509KeyPair(c[f.Cert], c[f.Key]); err != nil {
+	if p.pair, err = pki.ParseKeyPair(c[f.Cert], c[f.Key]); err != nil {
 		return nil, fmt.Errorf("%s: %w: use the unencrypted PEM private key of %s",
 			o.describe(port, KeyFile, f.Key), err, f.Cert)
 	}
@@ -166,7 +166,7 @@ func (o Options) revoked(c contents) (pki.Revoked, error) {
 		flag, path = "--tls-dir:", o.path(pki.FileClientCRL)
 		file, exists := c[path]
 		switch {
-		case o.Dir == "", !exists, string(bytes.TrimSpace(file)) == pki.NoRevocationList:
+		case o.Dir == "", !exists, textfile.Value(file) == pki.NoRevocationList:
 			return nil, nil
 		case len(file) == 0:
 			return nil, fmt.Errorf("--tls-dir: %s is empty: %s", path, restoreRevocationList)
@@ -202,7 +202,7 @@ func (o Options) fallback(c contents) ([]tls.Certificate, error) {
 		return nil, nil
 	}
 
-	pair, err := tls.X509KeyPair(c[cert], c[key])
+	pair, err := pki.ParseKeyPair(c[cert], c[key])
 	if err != nil {
 		return nil, fmt.Errorf("--tls-dir: %s: %w: use a PEM certificate, with its private key in %s", cert, err, key)
 	}
@@ -224,7 +224,7 @@ func (o Options) mode(port Port, c contents) (pki.Mode, error) {
 		return pki.ModeRequire, nil
 	}
 
-	mode := pki.Mode(bytes.TrimSpace(text))
+	mode := pki.Mode(textfile.Value(text))
 	valid := []pki.Mode{pki.ModeDisable, pki.ModeAllow, pki.ModeRequire}
 	if !slices.Contains(valid, mode) {
 		return "", fmt.Errorf("--tls-dir: %s holds %.20q: write one of %v", path, mode, valid)

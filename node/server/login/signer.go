@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"raftsman.dev/api/pki"
 )
 
 // defaultTTL is the default lifetime for both kinds of token, as in etcd.
@@ -70,7 +72,7 @@ func newSigner(cfg Config) (s signer, err error) {
 func (s *signer) setKeys(private, public []byte) error {
 	switch s.method.(type) {
 	case *jwt.SigningMethodHMAC:
-		if len(private) > 0 {
+		if len(private) > 0 { // as in etcd, every byte of the file is a part of the key
 			s.private, s.public = private, private
 		}
 		return nil
@@ -91,17 +93,25 @@ func parseKeys[A, B any](
 	parsePublic func([]byte) (B, error),
 ) (err error) {
 	if private != nil {
-		if s.private, err = parsePrivate(private); err != nil {
+		if s.private, err = parsePEM(private, parsePrivate); err != nil {
 			return fmt.Errorf("priv-key is not a PEM private key for %s: %w", s.method.Alg(), err)
 		}
 		s.public = s.private.(crypto.Signer).Public()
 	}
 	if public != nil {
-		if s.public, err = parsePublic(public); err != nil {
+		if s.public, err = parsePEM(public, parsePublic); err != nil {
 			return fmt.Errorf("pub-key is not a PEM public key for %s: %w", s.method.Alg(), err)
 		}
 	}
 	return nil
+}
+
+func parsePEM[T any](file []byte, parse func([]byte) (T, error)) (key T, err error) {
+	clean, err := pki.CleanPEM(file)
+	if err != nil {
+		return key, err
+	}
+	return parse(clean)
 }
 
 // checkKeys signs and verifies a test message, so that unsuitable keys are detected at startup instead of at the first
