@@ -127,7 +127,7 @@ func (e environment) applyFile() error {
 		return fmt.Errorf("--config-file %s must be YAML with lines such as `name: a`; "+
 			"load a file with ETCD_* variables into the environment instead: %w", e.file, err)
 	}
-	return e.applySection("", settings)
+	return errors.Join(e.checkWriting(content), e.applySection("", settings))
 }
 
 func (e environment) applySection(prefix string, settings map[string]any) error {
