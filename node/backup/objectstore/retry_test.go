@@ -138,12 +138,25 @@ func testUploadGivesUp(t *testing.T, open fakeOpener) {
 		wantAdvice string
 	}{
 		"busy": {
-			status: http.StatusServiceUnavailable, code: "ServerBusy",
-			wantWrites: objectstore.MaxResumes * objectstore.MaxAttempts, wantAdvice: "try again",
+			status:     http.StatusServiceUnavailable,
+			code:       "ServerBusy",
+			wantWrites: objectstore.MaxResumes * objectstore.MaxAttempts,
+			wantAdvice: "try again",
 		},
-		"full": {accepted: 1, status: http.StatusInsufficientStorage, code: "Full", wantWrites: 2, wantAdvice: "Full"},
-
-		"rejected":    {accepted: 1, status: http.StatusForbidden, code: "Denied", wantWrites: 2, wantAdvice: "Denied"},
+		"full": {
+			accepted:   1,
+			status:     http.StatusInsufficientStorage,
+			code:       "Full",
+			wantWrites: 2,
+			wantAdvice: "Full",
+		},
+		"rejected": {
+			accepted:   1,
+			status:     http.StatusForbidden,
+			code:       "Denied",
+			wantWrites: 2,
+			wantAdvice: "Denied",
+		},
 		"unreachable": {wantWrites: objectstore.MaxAttempts, wantAdvice: "and reachable"},
 	} {
 		var writes atomic.Int64
