@@ -56,12 +56,12 @@ func (c Cache) catalogue() []bundle {
 		inModule("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
 		earlierEtcd("etcd-3.5"),
 		earlierEtcd("etcd-3.6"),
-		{name: "etcd-3.4", programs: []string{"etcd-3.4", "etcdctl-3.4"}, source: condaForge{
-			packages:  []string{"etcd"},
-			version:   "3.4.16",
-			suffix:    "-3.4",
-			otherwise: "set RAFTSMAN_PROGRAMS to a directory that has etcd-3.4 and etcdctl-3.4",
-		}},
+		prebuiltEtcd("3.4", "3.4.16"),
+		// Users run patches that are years old, and etcd has changed its files within each series.
+		prebuiltEtcd("3.4.3", "3.4.3"),
+		earlierEtcd("etcd-3.5.16"),
+		earlierEtcd("etcd-3.6.0"),
+		earlierEtcd("etcd-3.7.0"),
 		inModule("coredns", "./coredns"),
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),
@@ -82,6 +82,17 @@ func (c Cache) catalogue() []bundle {
 		}),
 		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
+}
+
+// prebuiltEtcd returns the programs etcd-LABEL and etcdctl-LABEL of a release.
+func prebuiltEtcd(label, version string) bundle {
+	server, client := "etcd-"+label, "etcdctl-"+label
+	return bundle{name: server, programs: []string{server, client}, source: condaForge{
+		packages:  []string{"etcd"},
+		version:   version,
+		suffix:    "-" + label,
+		otherwise: fmt.Sprintf("set RAFTSMAN_PROGRAMS to a directory that has %s and %s", server, client),
+	}}
 }
 
 func (c Cache) addonModule() string { return c.Source + "/addons" }
