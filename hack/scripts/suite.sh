@@ -59,6 +59,8 @@ case ${1:-} in
     programs=(etcd etcdctl etcdutl)
     selected=$(go test -C hack/e2e/suites/dropin . -vet=off -list "${pattern%%/*}.*")
     [[ $selected != *TestEarlier* ]] || programs+=(etcd-3.4 etcd-3.5 etcd-3.6)
+    [[ $selected != *TestEarlier* && $selected != *TestRandom* ]] ||
+      programs+=(etcd-3.4.3 etcd-3.5.16 etcd-3.6.0 etcd-3.7.0)
     go run -C hack/devcluster . tool "${programs[@]}" > /dev/null
 
     build

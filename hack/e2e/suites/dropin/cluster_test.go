@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -122,13 +124,25 @@ func growCluster(t *testing.T, program string, size int, flags ...string) *clust
 			m.start(program)
 		} else {
 			id := c.members[0].addLearner(m)
-			m.flags = []string{joinFlag}
-			m.start(program)
+			m.join(program)
 			c.members[0].promote(id)
 		}
 		m.awaitServing()
 	}
 	return c
+}
+
+// join starts a member that has been added. It may ask any listed member for the membership, so all must know of it.
+func (m *member) join(program string) {
+	m.cluster.t.Helper()
+	for _, other := range m.listed {
+		if other != m {
+			other.awaitServing()
+		}
+	}
+
+	m.flags = []string{joinFlag}
+	m.start(program)
 }
 
 // enableTLS requires certificates on the client and peer ports. As with most of etcd's installers, one CA signs a
@@ -403,14 +417,33 @@ func (m *member) header() *pb.ResponseHeader {
 	return response.Header
 }
 
+// addLearner adds a learner. Like the following functions, it allows for an attempt that succeeds without a response.
 func (m *member) addLearner(learner *member) (id uint64) {
 	m.cluster.t.Helper()
-	m.cluster.await(learner.name+" is added as a learner", func(ctx context.Context) error {
-		response, err := m.client.MemberAddAsLearner(ctx, []string{learner.peerURL()})
-		if err == nil {
-			id = response.Member.ID
+	return m.add(learner, m.client.MemberAddAsLearner)
+}
+
+func (m *member) add(
+	added *member,
+	request func(context.Context, []string) (*clientv3.MemberAddResponse, error),
+) (id uint64) {
+	m.cluster.t.Helper()
+	m.cluster.await(added.name+" is added", func(ctx context.Context) error {
+		if _, err := request(ctx, []string{added.peerURL()}); ignore(err, rpctypes.ErrPeerURLExist) != nil {
+			return err
 		}
-		return err
+
+		list, err := m.client.MemberList(ctx)
+		if err != nil {
+			return err
+		}
+		for _, x := range list.Members {
+			if slices.Contains(x.PeerURLs, added.peerURL()) {
+				id = x.ID
+				return nil
+			}
+		}
+		return errors.New("it is not listed")
 	})
 	return id
 }
@@ -419,7 +452,7 @@ func (m *member) promote(id uint64) {
 	m.cluster.t.Helper()
 	m.cluster.await("the learner is promoted", func(ctx context.Context) error {
 		_, err := m.client.MemberPromote(ctx, id)
-		return err
+		return ignore(err, rpctypes.ErrMemberNotLearner)
 	})
 }
 
@@ -427,8 +460,15 @@ func (m *member) removeMember(id uint64) {
 	m.cluster.t.Helper()
 	m.cluster.await("the member is removed", func(ctx context.Context) error {
 		_, err := m.client.MemberRemove(ctx, id)
-		return err
+		return ignore(err, rpctypes.ErrMemberNotFound)
 	})
+}
+
+func ignore(err, harmless error) error {
+	if errors.Is(err, harmless) {
+		return nil
+	}
+	return err
 }
 
 // saveSnapshot returns the path of a new snapshot.

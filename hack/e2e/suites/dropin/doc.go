@@ -12,10 +12,11 @@
 //   - convert_test.go and refuse_test.go replace the binary of a real etcd cluster. Either the conversion keeps all
 //     data, or it is refused, etcd's files are unchanged, and it succeeds after the documented remedy.
 //   - random_test.go converts clusters under load, and kills members before and during the conversion. A seed
-//     determines the settings and the faults of a round, but not their exact timing.
+//     determines etcd's version, the settings, the past membership changes (past_test.go) and the faults of a round,
+//     but not their exact timing.
 //
-// The tests whose names begin with TestEarlier need etcd 3.4, 3.5 and 3.6. The first comes from conda-forge and needs
-// micromamba, and the other two are built from source.
+// TestRandomConversions and the tests whose names begin with TestEarlier need earlier releases of etcd. Those of 3.4
+// come from conda-forge and need micromamba, and the others are built from source.
 //
 // All processes run in a network namespace without a route to the outside. Each member has an address of its own in
 // 10.0.0.0/8, because Raftsman skips some precautions if its peers are on 127.0.0.1.

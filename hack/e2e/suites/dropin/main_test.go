@@ -37,6 +37,11 @@ const (
 	etcd34   = "etcd-3.4"
 	etcd35   = "etcd-3.5"
 	etcd36   = "etcd-3.6"
+
+	earlyEtcd34 = "etcd-3.4.3"
+	earlyEtcd35 = "etcd-3.5.16"
+	earlyEtcd36 = "etcd-3.6.0"
+	earlyEtcd37 = "etcd-3.7.0"
 )
 
 // TestMain runs the tests in a child process with its own mount, process and network namespaces, which end with it.

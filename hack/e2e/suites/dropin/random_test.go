@@ -74,6 +74,7 @@ type round struct {
 	tally  *tally
 	load   *load
 
+	etcd      string         // the program that is replaced
 	signal    syscall.Signal // stops etcd
 	allAtOnce bool
 }
@@ -85,23 +86,24 @@ func newRound(t *testing.T, seed uint64, counts *tally) *round {
 	r := &round{
 		random:    random,
 		tally:     counts,
+		etcd:      pick(random, earlyEtcd34, earlyEtcd35, earlyEtcd35, earlyEtcd36, earlyEtcd37, etcd),
 		signal:    pick(random, syscall.SIGTERM, syscall.SIGKILL),
 		allAtOnce: pick(random, false, false, true),
 	}
 
 	size := pick(random, 1, 1, 3, 3, 3, 3, 3, 3, 3, 5)
-	grown := pick(random, false, false, false, true)
+	grown := pick(random, false, true)
 	flags := []string{
 		"--snapshot-count=" + pick(random, "10", "100", "10000"),
 		"--backend-batch-interval=" + pick(random, "1ms", "100ms", "100ms", "10s"),
 	}
-	t.Logf("%d members with %s, growing lists: %v, stopped with %s, all at once: %v",
-		size, flags, grown, r.signalName(), r.allAtOnce)
+	t.Logf("%d members of %s with %s, growing lists: %v, stopped with %s, all at once: %v",
+		size, r.etcd, flags, grown, r.signalName(), r.allAtOnce)
 
 	if grown {
-		r.cluster = growCluster(t, etcd, size, flags...)
+		r.cluster = growCluster(t, r.etcd, size, flags...)
 	} else {
-		r.cluster = startCluster(t, etcd, size, flags...)
+		r.cluster = startCluster(t, r.etcd, size, flags...)
 	}
 	return r
 }
@@ -114,6 +116,11 @@ func (r *round) signalName() string {
 }
 
 func (r *round) run() {
+	r.tally.add("rounds with "+r.etcd, 1)
+	for range pick(r.random, 0, 1, 2, 3) {
+		r.changeMembers()
+	}
+
 	if pick(r.random, false, true) {
 		r.compact()
 	}
@@ -140,6 +147,22 @@ func (r *round) run() {
 	r.load.stop()
 	r.requireConverted(watch)
 	r.tally.add("acknowledged writes that were checked", r.ledger.size())
+}
+
+// changeMembers adds one event to the cluster's past.
+func (r *round) changeMembers() {
+	m := pick(r.random, r.members...)
+	events := map[string]func(){"moves": func() { m.move(r.etcd) }}
+	if len(r.members) > 1 {
+		events["rejected moves"] = m.tryTakenURL
+		events["replacements by a learner"] = func() { m.replace(r.etcd, true) }
+		events["replacements by a voter"] = func() { m.replace(r.etcd, false) }
+	}
+
+	event := pick(r.random, slices.Sorted(maps.Keys(events))...)
+	r.t.Logf("%s: %s", event, m.name)
+	events[event]()
+	r.tally.add("past "+event, 1)
 }
 
 func count(happened bool) int {
@@ -276,7 +299,7 @@ func (r *round) tryPuttingEtcdBack() {
 
 	r.tally.add("times that etcd was put back", 1)
 	r.tally.add("times that etcd was put back after the import had begun", count(r.findLine(importMessage) != ""))
-	r.start(etcd)
+	r.start(r.etcd)
 	r.awaitServing()
 	r.swapAll()
 }
@@ -304,7 +327,7 @@ func (r *round) followRemedy() {
 	r.load.stop()
 	r.endRaftsman(syscall.SIGTERM, r.members)
 
-	r.applyLogs(etcd)
+	r.applyLogs(r.etcd)
 	r.start(raftsman)
 	if r.awaitOutcome() {
 		r.t.Fatalf("the conversion is refused again after the remedy: %s", r.findLine(refusalMessage))
