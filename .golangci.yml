@@ -35,6 +35,8 @@ linters:
       forbid:
         - pattern: ^time\.Sleep$
           msg: wait for a condition, or for a timer and a context
+        - pattern: ^grpc\.(With)?Initial(Conn|Stream)?WindowSize$
+          msg: use the Static options, because grpc-go plans to let these windows grow
         # The exclusions below limit the messages that begin with "core package" to those packages.
         - pattern: ^time\.(Now|Since|Until|After|AfterFunc|Tick|NewTimer|NewTicker)$
           msg: "core package: take the time as an argument"

@@ -182,7 +182,7 @@ func TestUnreadResponsesStayWithinMemory(t *testing.T) {
 			leaseWithLongKeys(t, p, lease)
 
 			// The small flow control windows keep the responses in the member.
-			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
+			client.send(t, p.Dial(grpc.WithStaticStreamWindowSize(1<<16), grpc.WithStaticConnWindowSize(1<<16)))
 			for i := range 1000 {
 				key := fmt.Sprintf("small/%d", i)
 				nodetest.Put(t, kv, key, "value")
@@ -268,7 +268,7 @@ func TestUnreadResponsesThatGrewStayWithinMemory(t *testing.T) {
 
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
-	unread := p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+	unread := p.Dial(grpc.WithStaticStreamWindowSize(1<<16), grpc.WithStaticConnWindowSize(1<<16))
 
 	grow := slowClient{
 		method:  pb.KV_Put_FullMethodName,

@@ -67,7 +67,7 @@ func TestUnreadFragmentsCountAsRequestMemory(t *testing.T) {
 		times:   1,
 	}
 	conn, err := grpc.NewClient(cluster.Member("a").ClientAddress(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(1<<16))
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(1<<16))
 	nodetest.NoError(t, err)
 	defer conn.Close()
 

@@ -226,12 +226,11 @@ func (p *Port) createGRPCServers() {
 	}
 
 	options := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(cfg.Guard.Unary, p.authorizer.Unary),
 		grpc.ChainStreamInterceptor(cfg.Guard.Stream, p.authorizer.Stream),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.InitialWindowSize(streamWindow),
-		grpc.InitialConnWindowSize(connWindow),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
 	}
 
 	limits := grpclimit.Config{
@@ -240,19 +239,20 @@ func (p *Port) createGRPCServers() {
 		MaxMessageBytes: cfg.Limits.MaxMessageBytes(),
 		Traffic:         traffic,
 		Status:          cfg.Guard.Finish,
+
+		UnaryInterceptors: []grpc.UnaryServerInterceptor{cfg.Guard.Unary, p.authorizer.Unary},
 	}
 	// Forwarded requests skip the observer and the gate, because they have passed both on the forwarding member.
-	forClients := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(p.observer.Unary, p.gate.Unary),
-		grpc.ChainStreamInterceptor(p.observer.Stream, p.gate.Stream),
-	}
+	unaryForClients := []grpc.UnaryServerInterceptor{p.observer.Unary, p.gate.Unary}
+	forClients := []grpc.ServerOption{grpc.ChainStreamInterceptor(p.observer.Stream, p.gate.Stream)}
 	p.template = serverTemplate{
 		limits:   limits,
 		options:  slices.Concat(forClients, options),
 		services: map[*grpc.ServiceDesc]any{},
 	}
+	p.template.limits.UnaryInterceptors = slices.Concat(unaryForClients, limits.UnaryInterceptors)
 
-	// The template keeps its own copy of limits. The server for forwarded requests differs only in its credentials.
+	// The template keeps its own copy of limits. The server for forwarded requests has other credentials.
 	limits.Credentials = intercept.MemberCredentials()
 	pings := grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 		MinTime:             minPingInterval,

@@ -163,7 +163,7 @@ func (s *soak) greedy(m *member) {
 // readNothing sends requests without reading the responses, until the member closes the connection.
 func (s *soak) readNothing(m *member, method string, request proto.Message) {
 	c, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
-		grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+		grpc.WithStaticStreamWindowSize(1<<16), grpc.WithStaticConnWindowSize(1<<16))
 	if err != nil {
 		s.g.t.Error(err)
 		return

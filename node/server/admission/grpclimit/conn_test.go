@@ -48,7 +48,7 @@ func newServer(memory int64) *Server {
 			}
 			return err
 		},
-	}, grpc.InitialWindowSize(testLimit))
+	}, grpc.StaticStreamWindowSize(testLimit))
 }
 
 // server is a test server with admission control that listens on an in-memory network.

@@ -16,6 +16,8 @@
 //   - The codec leaves large requests encoded until they have memory and a processor, because two bytes can encode a
 //     message that takes 150 bytes when decoded. A unary handler must start before its request has arrived, so that it
 //     can reject the request. TestDecodedSizeIsCharged, TestConcurrentLargeRequests.
+//   - A unary method can be served as a client stream, whose handler does not wait for the client's half-close.
+//     TestUnaryCallNeedsNoHalfClose.
 //   - The server does not pool buffers. A pool would keep the frames of finished requests, uncharged, for two garbage
 //     collections. TestFramesAreNotPooled.
 //   - The deprecated decompressor API lets gzip requests stay compressed until they have memory and a processor. The

@@ -110,6 +110,18 @@ func (s *stream) awaitRequest() error {
 	}
 }
 
+// noteComplete records that the request of a unary call has arrived, so that a client that does not half-close the
+// stream is not taken for stalled. It does nothing if s is nil.
+func (s *stream) noteComplete() {
+	if s == nil {
+		return
+	}
+
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	s.incomplete = false
+}
+
 // charge charges a DATA frame that contains the given number of message bytes. announced is the size of the whole
 // message, if the frame starts one. The reader calls charge before gRPC sees the frame.
 //
