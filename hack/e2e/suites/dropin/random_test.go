@@ -307,7 +307,7 @@ func (r *round) tryPuttingEtcdBack() {
 // awaitOutcome waits until all members serve, or until one refuses the conversion.
 func (r *round) awaitOutcome() (refused bool) {
 	var refusal string
-	wait := members.Wait{Limit: waitLimit, Attempt: 200 * time.Millisecond}
+	wait := members.Wait{Limit: waitLimit, Attempt: attemptLimit}
 	wait.Require(r.t, "the conversion is complete or refused", func(ctx context.Context) error {
 		refusal = r.findLine(refusalMessage)
 		if refusal != "" {
