@@ -315,6 +315,11 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 
 	to := mountLocation(pod, b.Spec.Target.DirectoryOf(c.Namespace, c.Name), false)
 	addArgs(pod, "--to="+to)
+	if v := b.Spec.Target.Volume; v != nil && v.ClaimName == ArchiveClaim(c) {
+		if member := memberPod(c, d); !differsOnlyInUser(&member, pod) {
+			skipRecursiveChown(pod)
+		}
+	}
 	addArgs(pod, "--signing-key="+mountSigningKey(pod, c))
 	addClient(pod, c)
 	addRecipients(pod, "--recipient=", b.Spec.Encryption)

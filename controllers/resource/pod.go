@@ -44,9 +44,6 @@ func splitContainers(all []corev1.Container, name string) (named corev1.Containe
 
 // podSecurity returns the default Pod security context. It meets the restricted Pod Security Standard, and uses fixed
 // IDs unless the platform assigns them.
-//
-// It leaves fsGroupChangePolicy at Always. A member's files are private to its user, so if the user ID changes, the
-// kubelet must make them accessible to the group. With OnRootMismatch, it would do that only if fsGroup changed too.
 func podSecurity(d Defaults) *corev1.PodSecurityContext {
 	s := &corev1.PodSecurityContext{
 		RunAsNonRoot:   new(true),

@@ -56,6 +56,9 @@ type Defaults struct {
 	// Isolated is set, per cluster, if another NetworkPolicy already restricts connections to the members. See
 	// observe.WithIsolation.
 	Isolated bool
+	// RecursiveChown is set, per cluster, if the kubelet must keep changing the group of all files when a member
+	// starts. See NeedsRecursiveChown.
+	RecursiveChown bool
 }
 
 // All returns the RaftCluster's objects in the order in which they are applied. It returns an error if an object cannot

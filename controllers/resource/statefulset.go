@@ -28,6 +28,9 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	if c.Archives() {
 		addArchive(&spec, c)
 	}
+	if ArchiveClaim(c) != "" && !d.RecursiveChown {
+		skipRecursiveChown(&spec)
+	}
 	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
 		addArgs(&spec, abandonedFlag+strings.Join(ids, ","))
 	}

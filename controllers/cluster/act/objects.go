@@ -38,6 +38,9 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 
 	c = c.DeepCopy()
 	c.Spec.Image = step.Image
+	if a.Defaults, err = observe.WithRecursiveChown(ctx, a.Objects, c, a.Defaults); err != nil {
+		return err
+	}
 	sizes := resource.Sizes{Replicas: step.Replicas, MinAvailable: step.MinAvailable, Storage: step.Storage}
 	objects, err := resource.All(c, a.Defaults, sizes)
 	if err != nil {

@@ -56,6 +56,9 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 	if o.Defaults, err = WithIsolation(ctx, o.Objects, desired, o.Defaults); err != nil {
 		return err
 	}
+	if o.Defaults, err = WithRecursiveChown(ctx, o.Objects, desired, o.Defaults); err != nil {
+		return err
+	}
 	objects, err := resource.All(desired, o.Defaults, sizes)
 	if err != nil {
 		return err
