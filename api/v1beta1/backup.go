@@ -222,7 +222,9 @@ type S3Location struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	Region string `json:"region,omitempty"`
-	// PathStyle enables path-style addressing, which puts the bucket name in the URL path instead of the host name.
+	// PathStyle enables path-style addressing, which puts the bucket name in the URL path instead of the host name. If
+	// false, Amazon S3 and Google Cloud Storage get the name in the host name. Other servers get it in the path, unless
+	// they respond that they require the host name.
 	// +optional
 	PathStyle bool `json:"pathStyle,omitempty"`
 	// CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults

@@ -310,9 +310,10 @@ spec:
                             - retention
                             type: object
                           pathStyle:
-                            description: PathStyle enables path-style addressing,
-                              which puts the bucket name in the URL path instead of
-                              the host name.
+                            description: |-
+                              PathStyle enables path-style addressing, which puts the bucket name in the URL path instead of the host name. If
+                              false, Amazon S3 and Google Cloud Storage get the name in the host name. Other servers get it in the path, unless
+                              they respond that they require the host name.
                             type: boolean
                           prefix:
                             description: Prefix is the key prefix for all objects
