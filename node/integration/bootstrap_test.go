@@ -488,11 +488,33 @@ func testSecondClusterStopsWhenTheFirstReturns(t *testing.T) {
 	}
 
 	g.Network.SetLink("c", "a", memnet.Link{})
-	for range 2 { // also after a supervisor has restarted it
+	requireStop := func() {
+		t.Helper()
 		if err := nodetest.AwaitFailure(t, g.Member("a")); !strings.Contains(err.Error(), "split brain") {
 			t.Fatalf("a stopped with error %v, want \"split brain\"", err)
 		}
 		g.Stop("a")
-		g.start("a")
 	}
+	requireStop()
+
+	// A supervisor restarts it in vain, even while the first cluster is down.
+	g.Stop("b", "c")
+	_, err := g.TryStart(g.configs["a"])
+	advice := regexp.MustCompile(`split brain: .* delete the file (\S+)`).FindStringSubmatch(fmt.Sprint(err))
+	if advice == nil {
+		t.Fatalf("restart of a: error = %v, want \"split brain\" and a file to delete", err)
+	}
+
+	// The user can keep the second cluster, but must also remove its member from the first cluster.
+	nodetest.NoError(t, os.Remove(advice[1]))
+	g.start("a")
+	g.AwaitReady("a")
+	g.start("bc")
+	requireStop()
+
+	// A recovery creates another cluster, to which the finding does not apply.
+	g.Stop("b", "c")
+	g.makeOnlyMember("a")
+	g.start("a")
+	g.AwaitReady("a")
 }

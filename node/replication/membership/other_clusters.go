@@ -109,11 +109,15 @@ func (b *Bootstrapper) loadEstablished() error {
 }
 
 // checkOtherClusters runs before the member serves clients. It isolates the member if its cluster was replaced, and
-// returns any error from checkNoSecondCluster.
+// returns any error from checkNoSplitBrain or checkNoSecondCluster.
 func (b *Bootstrapper) checkOtherClusters(ctx context.Context) error {
 	s := b.service
 	if s.Managed {
 		return nil
+	}
+
+	if err := b.checkNoSplitBrain(); err != nil {
+		return err
 	}
 
 	// A restore creates a single-member cluster. If --initial-cluster lists further members, check that they do not

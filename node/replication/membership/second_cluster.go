@@ -2,12 +2,14 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/version"
 )
 
 // A member that is alone in its cluster is a quorum by itself. If it was meant to belong to another cluster, its
@@ -94,14 +96,46 @@ func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 		}
 
 		if first := b.clusterOfPredecessor(b.survey(ctx)); first != 0 {
-			b.Stop(fmt.Errorf("split brain: this member has created cluster %v, but cluster %v has a voter with the "+
-				"same name and address, whose data directory was probably lost. To rejoin that cluster, move %s away "+
-				"and start the member again: its log then shows the next step. "+
-				"To keep both clusters, remove the member %s from the other cluster",
-				s.Local.Cluster(), first, b.DataDir, s.Self.Name))
+			b.Stop(b.recordSplitBrain(first))
 			return
 		}
 	}
+}
+
+// recordSplitBrain keeps this member from starting again, and returns the error with which it must stop. Without the
+// record, a supervisor would restart the member, and it would serve its data until the first cluster dials it again.
+func (b *Bootstrapper) recordSplitBrain(first raft.ClusterID) error {
+	s := b.service
+	if s.Store.Version() == version.First { // cluster version 0.2 has no such record
+		return b.splitBrainError(first.String(), "")
+	}
+
+	marker, err := s.Local.dir.MarkSplitBrain(s.Local.Cluster(), first)
+	return errors.Join(b.splitBrainError(first.String(), marker), err)
+}
+
+// checkNoSplitBrain returns an error if an earlier run has called recordSplitBrain.
+func (b *Bootstrapper) checkNoSplitBrain() error {
+	s := b.service
+	first, marker, err := s.Local.dir.SplitBrain(s.Local.Cluster())
+	if err != nil || first == "" {
+		return err
+	}
+	return b.splitBrainError(first, marker)
+}
+
+// splitBrainError explains a split brain. marker is the file that keeps the member from starting, or "".
+func (b *Bootstrapper) splitBrainError(first, marker string) error {
+	s := b.service
+	toKeep := "remove the member " + s.Self.Name + " from the other cluster"
+	if marker != "" {
+		toKeep += ", and delete the file " + marker
+	}
+
+	return fmt.Errorf("split brain: this member has created cluster %v, but cluster %s has a voter with the "+
+		"same name and address, whose data directory was probably lost. To rejoin that cluster, move %s away "+
+		"and start the member again: its log then shows the next step. To keep both clusters, %s",
+		s.Local.Cluster(), first, b.DataDir, toKeep)
 }
 
 // clusterOfPredecessor returns the cluster in which, according to a quorum, another voter has this member's name and
