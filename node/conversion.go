@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/membership"
 )
 
@@ -52,6 +54,28 @@ func (m *Member) findEtcd() (err error) {
 	m.cfg.Log.Info("found etcd's data: the cluster serves clients again once all members have converted it",
 		"members", len(state.Members), "revision", state.Revision, "appliedIndex", state.Applied)
 	return nil
+}
+
+// lowSpace implements membership.BootstrapConfig.LowSpace. The text does not have the free space, because an obstacle
+// is logged only if its text stays the same.
+func (m *Member) lowSpace() string {
+	free, _, err := m.cfg.FS.Free(datadir.MemberDir(m.cfg.DataDir))
+	if err != nil {
+		return "the free space is unknown (" + err.Error() + ")"
+	}
+
+	// The import may have made the member low on space for a moment, and it then stays so below this bound.
+	if needed := m.disk.Space.RecoveryBound(); free < needed {
+		return fmt.Sprintf("the volume of %s has less than the reserve of %d MiB free", m.cfg.DataDir, needed>>20)
+	}
+	return ""
+}
+
+// warnOfLowSpace reports a shortage at the start, when the other members may still run etcd and serve clients.
+func (m *Member) warnOfLowSpace() {
+	if problem := m.lowSpace(); problem != "" {
+		logging.Warn(m.cfg.Log, "the conversion will wait for more room on this member's volume", "error", problem)
+	}
 }
 
 // importEtcd imports the etcd database into the data directory of a stopped member.

@@ -36,8 +36,8 @@ import (
 //     ID. Those files can no longer change, so the cluster contains every write that etcd acknowledged.
 //   - A member deletes its imported data only if it has not locked etcd out. In that case its cluster has never been
 //     open.
-//   - A member locks etcd out only after all voters have the data. After an earlier failure, the user can still roll
-//     back to etcd.
+//   - A member locks etcd out only after all voters have the data, and room for further writes. After an earlier
+//     failure, the user can still roll back to etcd.
 
 // ConversionRefused is the prefix of every error and log message that reports that the data cannot be converted.
 const ConversionRefused = "cannot convert etcd's data"
@@ -98,9 +98,9 @@ func (b *Bootstrapper) convert(ctx context.Context) *obstacle {
 	case ownCluster != plan.cluster:
 		return b.abandon(ctx, plan)
 	case s.Runner.Status().Leads():
-		return b.leadConversion(ctx, plan)
+		return b.leadConversion(ctx, plan, seen)
 	}
-	return b.followConversion(ctx, plan)
+	return b.followConversion(ctx, plan, seen)
 }
 
 // surveyEtcd requests the descriptions of all members in etcd's member list. A single-member cluster does not dial
@@ -168,7 +168,7 @@ func abandonConversion(dir *datadir.Dir) error {
 
 // leadConversion is the step for the leader of the new cluster. Successive calls add the other members as learners,
 // promote them, lock etcd out on this member, wait until the others have done the same, and open the cluster.
-func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) *obstacle {
+func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan, seen survey) *obstacle {
 	s := b.service
 	now := s.Runner.Status()
 	if !now.ConfigSettled() {
@@ -190,7 +190,7 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 
 	// The membership is complete. plan.lockedOut lists the voters that have locked etcd out.
 	if !slices.Contains(plan.lockedOut, s.Self.ID) {
-		return b.lockOutEtcd()
+		return b.lockOutEtcd(plan, seen)
 	}
 	if len(plan.lockedOut) < len(plan.voters) {
 		return newObstacle("waiting for the other members to lock etcd out: see their logs")
@@ -200,12 +200,12 @@ func (b *Bootstrapper) leadConversion(ctx context.Context, plan conversionPlan) 
 
 // followConversion is the step for the other members of the new cluster. Their only task is to lock etcd out once the
 // membership is complete. Otherwise they wait for the leader, and report an obstacle after an election timeout.
-func (b *Bootstrapper) followConversion(ctx context.Context, plan conversionPlan) *obstacle {
+func (b *Bootstrapper) followConversion(ctx context.Context, plan conversionPlan, seen survey) *obstacle {
 	s := b.service
 	isLockedOut := slices.Contains(plan.lockedOut, s.Self.ID)
 	mustLockOut := func(now *runner.Status) bool { return !isLockedOut && plan.isComplete(now.Membership) }
 	if mustLockOut(s.Runner.Status()) {
-		return b.lockOutEtcd()
+		return b.lockOutEtcd(plan, seen)
 	}
 
 	hasNextStep := func(now *runner.Status) bool { return mustLockOut(now) || now.Leads() || b.IsOpen() }
@@ -215,7 +215,11 @@ func (b *Bootstrapper) followConversion(ctx context.Context, plan conversionPlan
 	return newObstacle("waiting for the leader to continue the conversion of etcd's data: see its log")
 }
 
-func (b *Bootstrapper) lockOutEtcd() *obstacle {
+func (b *Bootstrapper) lockOutEtcd(plan conversionPlan, seen survey) *obstacle {
+	if blocked := plan.checkSpace(seen); blocked != nil {
+		return blocked
+	}
+
 	s := b.service
 	if err := s.Local.changeDir((*datadir.Dir).LockOutEtcd); err != nil {
 		return retryAfter(err)
