@@ -141,6 +141,7 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 //
 //	actual members   what happened                    sign
 //	a b c            a has lost its disk              b and c dial a's address
+//	a b c            the same, and b and c run etcd   etcd dials a's address
 //	b c              the cluster was recovered on b   a has moved its data aside (--abandoned-clusters)
 func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 	// A member that has just started reports Delayed, because members of an existing cluster may not have dialed it
@@ -155,6 +156,10 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 				"To join that cluster, add one of its members to --initial-cluster. To create a new cluster, "+
 				"delete the directory with the former data",
 				"member", a.Name, "directory", a.FormerData)
+		}
+
+		if a.EtcdCaller != "" {
+			return etcdClusterExists(a)
 		}
 
 		for _, caller := range a.Callers {
@@ -172,6 +177,17 @@ func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
 		return &obstacle{}
 	}
 	return nil
+}
+
+// etcdClusterExists returns the obstacle for an empty member that etcd has dialed. It lasts until that member restarts,
+// because etcd's silence would only show that etcd is being replaced.
+func etcdClusterExists(a answer) *obstacle {
+	o := newObstacle("not bootstrapping a cluster: an etcd cluster has a member at the address of an empty member. "+
+		"Check that member's --data-dir. If its data is lost, remove it from the etcd cluster, convert the others, "+
+		"and add it again. If the etcd cluster is permanently gone, restart the empty member",
+		"peer", a.EtcdCaller, "dialed", a.Name, "directory", a.DataDir, "guide", "docs/guides/convert.md")
+	o.needsPerson = true
+	return o
 }
 
 // problemOf returns the reason why a listed member cannot join the new cluster, or "" if it can.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/version"
@@ -89,7 +90,14 @@ func (b *Bootstrapper) watchForFirstCluster(ctx context.Context) {
 		return // a restore or a recovery is meant to replace the original cluster
 	}
 
+	var etcdFault logging.Fault
 	for len(s.Members().Members) == 1 && wait.Sleep(ctx, wait.Aligned(s.ElectionTimeout)) == nil {
+		// etcd cannot be surveyed, and one connection is not enough to stop a member that may have data by now.
+		if caller := b.EtcdCaller(); caller != "" {
+			etcdFault.Report(s.Logger, "an etcd cluster has a member at this address, so this cluster may be a "+
+				"split brain", "peer", caller, "next", "check --data-dir, or remove that member from the etcd cluster")
+		}
+
 		// Callers are members of another cluster that have tried to send Raft messages to this address.
 		if len(s.Transport.Callers()) == 0 {
 			continue

@@ -121,6 +121,9 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		return hello{}, err
 	}
 	in, err := readHello(c)
+	if errors.Is(err, errEtcd) {
+		t.recordEtcdCaller(c.RemoteAddr())
+	}
 	if err != nil {
 		return hello{}, err
 	}

@@ -134,6 +134,9 @@ func readHello(r io.Reader) (hello, error) {
 	if err := binary.Read(r, binary.LittleEndian, &head); err != nil {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
+	if isEtcdRequest(read.Bytes()) {
+		return hello{}, errEtcd
+	}
 	// Check the magic first. If the other side speaks another protocol, the lengths are garbage, and waiting for that
 	// many bytes could last until the timeout.
 	if string(head.Magic[:]) != handshakeMagic {

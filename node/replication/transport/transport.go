@@ -165,6 +165,8 @@ type Transport struct {
 	polling    sync.Mutex          // see pollForDialer
 	requests   *handover.Listener
 
+	etcdCaller atomic.Pointer[string] // see EtcdCaller
+
 	messages, writes atomic.Uint64
 	mu               struct {
 		sync.Mutex

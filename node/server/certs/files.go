@@ -86,6 +86,8 @@ type Options struct {
 	// OrdinaryPeers accepts an ordinary certificate, which has no pki.Identity, as a member's certificate, as etcd
 	// does.
 	OrdinaryPeers bool
+	// NoticesOldPeers enables Keeper.OldPeer.
+	NoticesOldPeers bool
 	// PeerNames restricts which certificates are accepted as members' certificates.
 	PeerNames Names
 	// AnyPeerAddress accepts a caller on the peer and admin ports even if its certificate was issued for other hosts.

@@ -86,7 +86,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	server := tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c.protocols = hello.SupportedProtos
 		offered = hello.SupportedVersions
-		return p.server, nil
+		return k.configFor(c, p, offered), nil
 	}})
 
 	accepted, err := k.completeTLS(context.Background(), c, server, p)

@@ -31,6 +31,7 @@ type Keeper struct {
 	now     func() time.Time
 	settle  pause // waits for settleTime; tests replace it
 	log     logr.Logger
+	oldPeer atomic.Pointer[string] // see OldPeer
 
 	reloading sync.Mutex              // serializes reloads; acquired before mu
 	current   atomic.Pointer[version] // replaced under mu, so that no connection escapes a new policy
