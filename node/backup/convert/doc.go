@@ -14,6 +14,6 @@
 //	member/wal/*.wal    the Raft log, which contains every acknowledged write (wal.go)
 //	member/snap/*.snap  snapshots of the v2 store, which holds the member list up to etcd 3.5 (members.go)
 //
-// Only the database is imported. The log is read to detect whether the database lacks any writes, but it is never
-// replayed, because that would require reproducing the exact behavior of every etcd version.
+// Only the database is imported. The log is read to detect whether the database lacks any writes (applied.go), but it
+// is never replayed, because that would require reproducing the exact behavior of every etcd version.
 package convert

@@ -104,15 +104,18 @@ func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]m
 		return nil, err
 	}
 
-	// etcd still writes the v2 store if its snapshot is as new as the last snapshot in the log, and if the log
-	// continues it without a gap.
-	v2StoreIsCurrent := snapshot.index >= log.snapshot && snapshot.index+1 >= log.firstIndex
-	if v2StoreIsCurrent {
+	if snapshot.isCurrent(log) {
 		if records, err = followV2Store(records, snapshot, log); err != nil {
 			return nil, fmt.Errorf("read a member of the v2 store: %w", err)
 		}
 	}
 	return toPeers(records)
+}
+
+// isCurrent reports whether etcd still writes the v2 store. It does if its snapshot is as new as the last snapshot in
+// the log, and if the log continues it without a gap.
+func (s v2Snapshot) isCurrent(log *logSummary) bool {
+	return s.index >= log.snapshot && s.index+1 >= log.firstIndex
 }
 
 // decodeMembers decodes the member records from the database, and returns them by ID.

@@ -68,10 +68,15 @@ func (s *Source) read() error {
 			"to convert only the v3 data, start etcd again, save a snapshot, and restore it on all members")
 	}
 
+	applied, err := findApplied(s.Files.Database(), snapshot, log)
+	if err != nil {
+		return err
+	}
+
 	s.State = membership.EtcdState{
 		Member:      log.member,
 		Cluster:     log.cluster,
-		Applied:     database.Applied,
+		Applied:     applied,
 		LastRequest: log.lastRequest(),
 		Last:        max(log.lastIndex, log.lastRequest()),
 		Checksum:    database.Checksum,

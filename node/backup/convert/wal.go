@@ -56,6 +56,8 @@ type logSummary struct {
 	requests []request
 	// applied is the index of the last entry that the member's database contains.
 	applied uint64
+	// tailBytes is the total size of the v3 writes after applied.
+	tailBytes int
 	// names holds the last name that each member has published through the v2 API.
 	names map[uint64]string
 }
@@ -67,6 +69,8 @@ type request struct {
 	isV2 bool
 	// change is the encoded membership change, or nil.
 	change []byte
+	// data is the encoded v3 write. It is nil for other requests, and beyond maxTailBytes.
+	data []byte
 }
 
 // readLog reads the log in dir, starting with the file that contains the index from. applied is the applied index in
@@ -281,7 +285,12 @@ func (s *logSummary) addEntry(entry message) {
 	case writesV2Key(data):
 		s.requests = append(s.requests, request{index: index, isV2: true})
 	case index > s.applied && changesDatabase(data):
-		s.requests = append(s.requests, request{index: index})
+		write := request{index: index}
+		s.tailBytes += len(data)
+		if s.tailBytes <= maxTailBytes {
+			write.data = bytes.Clone(data)
+		}
+		s.requests = append(s.requests, write)
 	}
 }
 
