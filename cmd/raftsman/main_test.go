@@ -145,6 +145,9 @@ func TestStartAsUnit(t *testing.T) {
 
 	message := make([]byte, 64)
 	n, _, readErr := socket.ReadFrom(message)
+	for strings.HasPrefix(string(message[:n]), "EXTEND_TIMEOUT_USEC=") { // on a slow machine
+		n, _, readErr = socket.ReadFrom(message)
+	}
 	stop()
 	if err := <-done; err != nil {
 		t.Fatalf("raftsman node: error = %v, want nil", err)

@@ -161,8 +161,12 @@ type Config struct {
 	// CPU time and may reveal data to anyone who can connect to that port.
 	Pprof bool
 
-	// Started, if set, is called by node.Run each time the member has opened its ports, whether or not it has a quorum.
+	// Started, if set, is called by node.Run each time the member has started, and has either caught up with its
+	// cluster or cannot do so until other members are started. With Managed, it is called once the ports are open.
 	Started func()
+	// Starting, if set, is called by node.Run about every second while the member does work that may take long: opening
+	// its data, importing etcd's data, or catching up with a leader.
+	Starting func()
 
 	// Program is the program name to use in commands that messages recommend. The default is "raftsman".
 	Program string
