@@ -16,6 +16,8 @@ import (
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/server/clientport"
+	"raftsman.dev/node/server/health"
 )
 
 // A conversion turns an etcd cluster into a Raftsman cluster in place: each member is started on its etcd data
@@ -82,6 +84,12 @@ func (m *Member) warnOfLowSpace() {
 func importEtcd(ctx context.Context, stopped *Member, order *membership.ImportOrder) error {
 	cfg := stopped.cfg
 	cfg.Log.Info("importing etcd's database: this member has the newest one", "revision", stopped.etcd.State.Revision)
+	defer reportStarting(cfg)()
+
+	stopProbes, err := serveImportProbes(cfg)
+	if err != nil {
+		return err
+	}
 
 	target := newcluster.Target{
 		DataDir:     cfg.DataDir,
@@ -89,11 +97,37 @@ func importEtcd(ctx context.Context, stopped *Member, order *membership.ImportOr
 		PeerAddress: order.PeerAddress,
 		Cluster:     order.Cluster,
 	}
-	err := stopped.etcd.Import(ctx, target, progress.New(progressLog{cfg.Log}))
+	err = stopped.etcd.Import(ctx, target, progress.New(progressLog{cfg.Log}))
+	stopErr := stopProbes()
 	if err != nil && ctx.Err() == nil { // if a signal interrupted the import, the next start repeats it
 		return convert.Refusal(cfg.DataDir, err)
 	}
-	return nil
+	return stopErr
+}
+
+var errImporting = errors.New("the member is importing etcd's database")
+
+// serveImportProbes serves the probes on the client and metrics ports until stop is called. Without them, a liveness
+// probe would kill a long import, which would then begin again.
+func serveImportProbes(cfg Config) (stop func() error, err error) {
+	m := newMember(cfg)
+	if err := m.prepare(); err != nil {
+		return nil, err
+	}
+	// Callers of the other ports must fail at once, instead of waiting for an answer.
+	if err := errors.Join(m.ports.Peer.Close(), m.ports.Admin.Close()); err != nil {
+		return nil, errors.Join(err, m.Stop(context.Background()))
+	}
+
+	probes := health.MigratingMember(errImporting, clientport.Versions())
+	pages := newPages(probes)
+	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
+	stopClientPort := clientport.ServePages(m.ports.Client, pages)
+
+	return func() error {
+		stopClientPort()
+		return m.Stop(context.Background())
+	}, nil
 }
 
 // progressLog is an io.Writer that logs the output of a progress.Reporter.
