@@ -12,7 +12,7 @@ import (
 )
 
 func putAt(revision kv.Revision, key, value string) kv.KeyValue {
-	return kv.KeyValue{Key: []byte(key), Value: []byte(value), CreateRevision: 2, ModRevision: revision, Version: 1}
+	return kv.KeyValue{Key: []byte(key), Value: []byte(value), ModRevision: revision, Version: 1}
 }
 
 // databaseOf returns the path of a database that is compacted at revision 6, and has only the given versions.
@@ -38,7 +38,9 @@ func TestDigestsDifferOnlyInWhatClientsSee(t *testing.T) {
 		must(t, err)
 		return d
 	}
-	old, replaced, newest := putAt(3, "a", "old"), putAt(7, "b", "replaced"), putAt(8, "b", "newest")
+	old := putAt(3, "a", "old")
+	replaced := putAt(7, "b", "replaced")
+	newest := putAt(8, "b", "newest")
 	leased := newest
 	leased.Lease = 1
 	original := digestOf(old, replaced, newest)
