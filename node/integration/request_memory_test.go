@@ -5,7 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -77,14 +80,60 @@ func TestLargeWritesWait(t *testing.T) {
 	all.Wait()
 }
 
-// A JSON request for which there is no memory gets the error after which clients retry.
+// A JSON request for which other requests have left no memory gets the error after which clients retry.
 func TestJSONRequestWithoutMemoryIsRetriable(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
-	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
+	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/put"
+	put := `{"key":"aw==","value":"` + strings.Repeat("A", 300_000) + `"}`
+	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, put)
+	checkContains(t, "response of an idle member", page.Text, "revision")
 
-	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, `{"compare":[`+strings.Repeat(`{},`, 20_000)+`{}]}`)
-	checkContains(t, "response", page.Text, "too many requests")
+	// The body of each request takes more than half of the memory, and stays incomplete. One must be rejected.
+	answers := make(chan string, 2)
+	for range cap(answers) {
+		conn, err := net.Dial("tcp", cluster.Member("a").ClientAddress())
+		nodetest.NoError(t, err)
+		t.Cleanup(func() { _ = conn.Close() })
+
+		go func() {
+			_, _ = fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"+
+				"Content-Length: %d\r\n\r\n%s", len(put), put[:len(put)-1])
+			answer := make([]byte, 4096)
+			n, _ := conn.Read(answer)
+			answers <- string(answer[:n])
+		}()
+	}
+	checkContains(t, "response", <-answers, "too many requests")
+}
+
+// An idle member never answers "too many requests", because a retry would get the same answer forever. The sizes cover
+// transactions that can be decoded, that cannot, and whose JSON text fits only as long as it is not decoded.
+func TestOversizedTransactionIsNotRetriable(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, withRequestMemory(8<<20), "a")
+	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
+	final := regexp.MustCompile("too many operations|the request needs more than|exceeds --max-request-bytes")
+
+	for _, count := range []int{129, 5000, 10_000, 15_000, 18_000, 19_000, 20_000, 22_000, 50_000, 200_000} {
+		puts := slices.Repeat([]*pb.RequestOp{nodetest.OpPut("k", "")}, count)
+		_, err := cluster.KV("a").Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts})
+		if !errors.Is(err, rpctypes.ErrGRPCTooManyOps) {
+			t.Errorf("%d operations: error = %v, want %v", count, err, rpctypes.ErrGRPCTooManyOps)
+		}
+
+		_, err = cluster.KV("a").Txn(nodetest.Context(t), &pb.TxnRequest{
+			Success: []*pb.RequestOp{nodetest.OpTxn(puts, nil)},
+		})
+		if !final.MatchString(fmt.Sprint(err)) {
+			t.Errorf("%d nested operations: error = %v, want %v", count, err, final)
+		}
+
+		body := `{"compare":[` + strings.Repeat(`{},`, count) + `{}]}`
+		if page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, body); !final.MatchString(page.Text) {
+			t.Errorf("%d comparisons in JSON: response = %s, want %v", count, page.Text, final)
+		}
+	}
 }
 
 // allocated returns how many bytes the process allocates while f runs.

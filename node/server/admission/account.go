@@ -170,13 +170,20 @@ func (a *Account) headroomOfArriving(bytes int64) int64 {
 	return headroomArriving
 }
 
-// AwaitRequest reserves memory for decoding a request, and waits for up to RequestTimeout. It immediately rejects a
-// request that needs more than the largest allowed response. The error matches ErrFull or is the context's error.
-func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
-	if bytes > a.controller.MaxResponseBytes() {
-		return a.LogRejection(a.controller.memory.Reject(bytes))
+// AwaitRequest reserves more memory for decoding a request that already holds some, and waits for up to RequestTimeout.
+// The error matches ErrFull if a retry may succeed. It is a *TooLargeError if the request as a whole needs more than
+// the largest allowed response, and may also be the context's error.
+func (a *Account) AwaitRequest(ctx context.Context, held, bytes int64) error {
+	limit := a.controller.MaxResponseBytes()
+	r := fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes), Timeout: RequestTimeout}
+
+	switch {
+	case held+bytes <= limit:
+		return a.await(ctx, r)
+	case bytes <= limit && a.tryGrow(r): // it is served if there happens to be room, but nobody has to make room
+		return nil
 	}
-	return a.await(ctx, fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes), Timeout: RequestTimeout})
+	return a.LogRejection(&TooLargeError{Request: true, Limit: limit})
 }
 
 // AwaitMessage reserves memory for an outgoing stream message, and waits for up to ResponseTimeout. The error matches

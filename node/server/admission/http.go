@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -49,8 +48,7 @@ type (
 type HTTPCall struct {
 	Account  *Account      // the account of the request's connection
 	received chan struct{} // signaled when the handler has received a message of a streaming request
-	rejected atomic.Bool
-	slot     *Slot // used only by the handler's goroutine
+	slot     *Slot         // used only by the handler's goroutine
 
 	// messageBytes is the memory cost of the current message in the body. The body of a streaming request has many
 	// messages, and AwaitReceived resets the field to 0 after each. Only the goroutine that reads the body uses it.
@@ -60,6 +58,7 @@ type HTTPCall struct {
 	unsent      []int64 // bytes charged for each response that is not yet written, oldest first
 	bodyBytes   int64   // bytes charged for the request body
 	bufferBytes int64   // bytes charged for gRPC's read buffers; see ChargeMessages
+	rejection   error   // see Rejection
 	ended       bool
 }
 
@@ -167,17 +166,41 @@ func (r *HTTPCall) NoteWritten() {
 	}
 }
 
-// Rejected reports whether a part of the request was rejected for lack of memory. It returns false if r is nil.
-func (r *HTTPCall) Rejected() bool { return r != nil && r.rejected.Load() }
+// Rejection returns the error with which a part of the request was rejected for lack of memory. It returns nil if there
+// was none, or if r is nil.
+func (r *HTTPCall) Rejection() error {
+	if r == nil {
+		return nil
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rejection
+}
+
+// BodyBytes returns the memory that is charged for the request body, or 0 if r is nil.
+func (r *HTTPCall) BodyBytes() int64 {
+	if r == nil {
+		return 0
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.bodyBytes
+}
 
 // charge waits for the given number of bytes, and adds them to *part, which is r.bodyBytes or r.bufferBytes.
 func (r *HTTPCall) charge(ctx context.Context, part *int64, bytes int64) error {
-	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
-		r.rejected.Store(errors.Is(err, ErrFull))
-		return err
-	}
+	err := r.Account.AwaitRequest(ctx, r.BodyBytes(), bytes)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if errors.Is(err, ErrFull) || errors.As(err, new(*TooLargeError)) {
+		r.rejection = err
+	}
+	if err != nil {
+		return err
+	}
 	if r.ended {
 		r.Account.Release(bytes)
 		return http.ErrBodyReadAfterClose
@@ -221,7 +244,7 @@ func (b *body) decodedGrowth(p []byte) int64 {
 	return lists*jsonListBytes + count('{')*MessageBytes + count(',')*ElementBytes
 }
 
-// Read implements io.Reader. The error matches ErrFull if there is no memory for the bytes.
+// Read implements io.Reader. If there is no memory for the bytes, the error comes from Account.AwaitRequest.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.httpCall.messageBytes += bodyCopies*int64(n) + b.decodedGrowth(p[:n])

@@ -57,14 +57,14 @@ func TestHTTPRequestsAreCharged(t *testing.T) {
 // bodies fit in the 4 MiB of request memory as text.
 func TestDecodedJSONIsCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for body, want := range map[string]error{
+		for body, want := range map[string]bool{
 			// Many list elements, or deep nesting, exceed the memory once they are decoded.
-			`{"compare":[` + strings.Repeat(`{},`, 20_000):      ErrFull,
-			`{"peerURLs":[` + strings.Repeat(`"",`, 100_000):    ErrFull,
-			strings.Repeat(`{"success":[{"request_txn":`, 2000): ErrFull,
+			`{"compare":[` + strings.Repeat(`{},`, 20_000):      true,
+			`{"peerURLs":[` + strings.Repeat(`"",`, 100_000):    true,
+			strings.Repeat(`{"success":[{"request_txn":`, 2000): true,
 			// A long key does not grow when it is decoded, and neither does a stream of lease renewals.
-			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): nil,
-			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
+			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): false,
+			strings.Repeat(`{"ID":1}`, 20_000):                    false,
 		} {
 			q := newController(4<<20, 1)
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
@@ -73,8 +73,8 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 			readBody := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })
 			Handler(readBody).ServeHTTP(httptest.NewRecorder(), r)
 
-			if !errors.Is(err, want) {
-				t.Errorf("read body %.30s: error = %v, want %v", body, err, want)
+			if errors.As(err, new(*TooLargeError)) != want || (err != nil) != want {
+				t.Errorf("read body %.30s: error = %v, want a *TooLargeError: %v", body, err, want)
 			}
 			if q.Used() != ConnectionBytes {
 				t.Errorf("body %.30s: Used after the request = %d, want %d", body, q.Used(), ConnectionBytes)

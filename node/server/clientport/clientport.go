@@ -237,6 +237,7 @@ func (p *Port) createGRPCServers() {
 		Controller:      cfg.Admission,
 		Credentials:     acceptedTLS{insecure.NewCredentials()},
 		MaxMessageBytes: cfg.Limits.MaxMessageBytes(),
+		MaxTxnOps:       cfg.Limits.TxnOps,
 		Traffic:         traffic,
 		Status:          cfg.Guard.Finish,
 

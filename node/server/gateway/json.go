@@ -8,7 +8,6 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -17,6 +16,7 @@ import (
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
+	"raftsman.dev/node/server/etcderr"
 )
 
 // This file is the JSON gateway proper. etcd's generated handlers translate each JSON request into a gRPC call, and
@@ -78,8 +78,8 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 }
 
 // writeError is a runtime.ErrorHandlerFunc. The generated handlers report every unreadable body as an invalid request,
-// and writeError corrects two cases. A body for which the member had no memory gets "too many requests", so that the
-// client retries. An oversized body gets the same code as an oversized gRPC message, as in etcd.
+// and writeError corrects two cases. A body for which the member had no memory gets an error that tells the client
+// whether to retry. An oversized body gets the same code as an oversized gRPC message, as in etcd.
 func writeError(
 	ctx context.Context,
 	mux *runtime.ServeMux,
@@ -92,8 +92,8 @@ func writeError(
 		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: "+
 			"send a smaller request")
 	}
-	if admission.HTTPCallOf(ctx).Rejected() {
-		err = rpctypes.ErrGRPCRequestTooManyRequests
+	if rejection := admission.HTTPCallOf(ctx).Rejection(); rejection != nil {
+		err = etcderr.ToStatus(rejection)
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/gorilla/websocket"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/etcderr"
 )
 
 const (
@@ -92,8 +92,8 @@ func (s *socket) serve(ctx context.Context) {
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	if errors.Is(err, admission.ErrFull) {
-		err = rpctypes.ErrGRPCRequestTooManyRequests
+	if errors.Is(err, admission.ErrFull) || errors.As(err, new(*admission.TooLargeError)) {
+		err = etcderr.ToStatus(err)
 	}
 
 	// Both writes fail if the client has gone.

@@ -40,6 +40,7 @@ type call struct {
 	stream   *stream             // nil if the call came through the HTTP server
 	httpCall *admission.HTTPCall // nil unless the call came through the HTTP server
 	maxBytes int                 // maximum request size
+	txnOps   int                 // see Config.MaxTxnOps
 
 	response     admission.ResponseMemory
 	floodLimiter admission.FloodLimiter
@@ -65,7 +66,7 @@ func (c *call) Value(key any) any {
 }
 
 func (s *Server) newCall(ctx context.Context) *call {
-	c := &call{Context: ctx, maxBytes: s.cfg.MaxMessageBytes}
+	c := &call{Context: ctx, maxBytes: s.cfg.MaxMessageBytes, txnOps: s.cfg.MaxTxnOps}
 	c.stream, _ = ctx.Value(streamKey{}).(*stream)
 	if c.stream != nil {
 		c.account = c.stream.conn.account
@@ -114,7 +115,8 @@ func EndStream(ctx context.Context, limit error) {
 // reserveDecoded reserves additional memory for decoding the last request. It returns the same errors as
 // admission.Account.AwaitRequest.
 func (c *call) reserveDecoded(bytes int64) error {
-	if err := c.account.AwaitRequest(c, bytes); err != nil {
+	held := c.response.RequestBytes + c.httpCall.BodyBytes()
+	if err := c.account.AwaitRequest(c, held, bytes); err != nil {
 		return err
 	}
 

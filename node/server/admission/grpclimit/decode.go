@@ -1,6 +1,8 @@
 package grpclimit
 
 import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
@@ -86,7 +88,7 @@ func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (er
 	if len(encoded) > smallRequestBytes {
 		if growth := decodedGrowth(encoded, m.ProtoReflect().Descriptor()); growth > includedGrowth {
 			if err := grow(growth); err != nil {
-				return err
+				return c.explainRejection(err, encoded, m)
 			}
 		}
 	}
@@ -95,6 +97,30 @@ func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (er
 		return status.Errorf(codes.Internal, "decode the request: %v", err) // the same code that gRPC uses
 	}
 	return nil
+}
+
+// explainRejection returns the error for a request that got no memory to be decoded. If it is a transaction that the
+// handler would reject anyway, it gets the handler's error, because neither a retry nor more memory would help.
+func (c *call) explainRejection(err error, encoded []byte, m proto.Message) error {
+	if _, isTxn := m.(*pb.TxnRequest); !isTxn || c.txnOps == 0 {
+		return err
+	}
+
+	// Each field of a transaction is a list, and the limit applies to each list.
+	lengths := map[protoreflect.FieldNumber]int{}
+	fields := encodedFields{encoded, m.ProtoReflect().Descriptor().Fields()}
+	for len(fields.rest) > 0 {
+		field, _, _ := fields.next()
+		if field == nil {
+			continue
+		}
+
+		lengths[field.Number()]++
+		if lengths[field.Number()] > c.txnOps {
+			return rpctypes.ErrGRPCTooManyOps
+		}
+	}
+	return err
 }
 
 // decodedGrowth estimates how many bytes a message grows by when it is decoded. It is iterative, because recursing into
