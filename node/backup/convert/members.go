@@ -199,7 +199,12 @@ type memberChange struct {
 
 // committedChanges returns the committed membership changes that follow the given index.
 func committedChanges(log *logSummary, after uint64) (changes []memberChange, err error) {
-	const typeField, memberField, contextField = 2, 3, 4 // of raftpb.ConfChange
+	// These are fields of raftpb.ConfChange.
+	const (
+		typeField    = 2
+		memberField  = 3
+		contextField = 4
+	)
 
 	for _, r := range log.requests {
 		if r.change == nil || r.index <= after || r.index > max(log.commit, log.applied) {
