@@ -8,6 +8,7 @@
 //	revert   reverts keys to an earlier state, for `raftsman revert` and `kubectl raft revert`
 //	kube     reads and changes a RaftCluster and reaches its members from outside Kubernetes, for `kubectl raft`
 //	help     groups commands and flags in --help, and builds the errors for unknown commands
+//	input    the rules for all flag values: spaces, empty values, and one parser for each kind of value
 //	output   the --output flag, exit codes, confirmation prompts, and the formatting of sizes and durations
 //	process  sets up logging, the memory limit and signal handling for a member or the operator
 //	release  the version number shared by all programs

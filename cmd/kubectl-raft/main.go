@@ -20,6 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/release"
@@ -84,9 +85,11 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 	root.Version = release.Version
 	root.SilenceUsage = true
 	root.SilenceErrors = true
+	root.PersistentPreRunE = trimNames
 	root.CompletionOptions.DisableDefaultCmd = true // kubectl's own completion script calls the plugin
 
 	flags.AddFlags(root.PersistentFlags())
+	input.AllowEmpty(root.PersistentFlags(), "cache-dir") // as in kubectl, this turns the cache off
 	hideRareFlags(root)
 
 	help.AddCommands(root, "Diagnostic",
@@ -113,6 +116,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 	reportUnknownCommands(root)
 	help.Instead(root, "version", "run `kubectl raft --version`")
 	help.Install(root)
+	input.Install(root)
 	return root
 }
 
@@ -135,6 +139,25 @@ func reportUnknownCommands(root *cobra.Command) {
 		}
 		return errors.Join(err, help.Unknown(cmd, args[0]))
 	}
+}
+
+// trimNames removes the spaces around the arguments, in place, and rejects an empty argument. The arguments before --
+// are names of clusters or members, and an empty name would select the only cluster of the namespace.
+func trimNames(cmd *cobra.Command, args []string) error {
+	if cmd.Name() == cobra.ShellCompRequestCmd { // its last argument is the word to complete, which may be empty
+		return nil
+	}
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 {
+		args = args[:dash]
+	}
+
+	for i := range args {
+		args[i] = strings.TrimSpace(args[i])
+		if args[i] == "" {
+			return fmt.Errorf("an argument is empty: use %s", cmd.UseLine())
+		}
+	}
+	return nil
 }
 
 // hideRareFlags omits most of the standard kubectl flags from the help, so that the command's own flags stand out.

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/controllers/resource"
@@ -68,23 +69,18 @@ func (o *stateFlags) String() (flags string) {
 
 // source converts the flags to the options for restoring from c's backups.
 func (o *stateFlags) source(cmd *cobra.Command, c kube.Cluster) (*api.RestoreOptions, error) {
-	// Reject empty values, so that an unset variable in a script does not silently select the latest state. Reject a
-	// negative revision too.
-	for _, name := range []string{"to-time", "to-revision", "backup", "branch"} {
-		f := cmd.Flags().Lookup(name)
-		if f.Changed && (f.Value.String() == f.DefValue || o.revision < 0) {
-			return nil, fmt.Errorf("--%s is %q: set it to the state that you want", name, f.Value)
-		}
+	if cmd.Flags().Changed("to-revision") && o.revision < 1 { // 0 would select the latest state
+		return nil, fmt.Errorf("--to-revision is %d: set it to the state that you want", o.revision)
 	}
 
 	r := api.RestoreOptions{Revision: o.revision, BackupName: api.RelativePath(o.backup), Branch: o.branch}
 	if o.time != "" {
-		at, err := time.Parse(time.RFC3339, o.time)
+		at, err := input.ParseTime(o.time)
 		if err != nil {
-			return nil, fmt.Errorf("--to-time is %q: include a time zone, as in 2026-12-24T14:05:00Z or "+
-				"2026-12-24T15:05:00+01:00", o.time)
+			return nil, fmt.Errorf("--to-time is %q: %w", o.time, err)
 		}
 		r.Time = at.UTC().Format(time.RFC3339) // truncated to the second
+		o.time = r.Time                        // String must not print a spelling that has spaces
 	}
 	return c.Source(cmd.Context(), r)
 }

@@ -16,6 +16,7 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/release"
@@ -62,6 +63,7 @@ func newRootCommand() *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true // the image has no shell
 	help.Instead(cmd, "version", "run `raftsman-operator --version`")
 	help.Install(cmd)
+	input.Install(cmd)
 	return cmd
 }
 
@@ -72,6 +74,7 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f.StringSliceVar(&o.PullSecrets, "member-image-pull-secrets", nil,
 		"comma-separated image pull Secrets for RaftClusters that do not specify any; "+
 			"the Secrets must exist in the RaftCluster's namespace")
+	input.AllowEmpty(f, "member-image-pull-secrets") // the chart passes it if a Secret in its values has no name
 	f.BoolVar(&o.LeaderElect, "leader-elect", false,
 		"enable leader election, so that only one operator replica is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")

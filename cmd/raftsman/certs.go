@@ -47,8 +47,6 @@ keep an encrypted copy of the original directory.`,
 		switch {
 		case !f.Changed("from"):
 			err = certs.Create(*dir, *cluster, *hosts, now, *lifetime)
-		case *from == "": // an unset variable in a script must not create new CAs
-			err = errors.New("--from is empty: specify the directory in which `raftsman certs` has created the CAs")
 		case f.Changed("cluster"):
 			err = errors.New("--from keeps the name of the cluster: remove --cluster")
 		case !f.Changed("hosts"): // renewing only for the default, localhost, would lock clients out

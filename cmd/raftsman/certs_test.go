@@ -82,7 +82,7 @@ func TestCertsProtectsTheCAs(t *testing.T) {
 	wantError(t, "raftsman certs --from first --dir first --hosts d", "never overwritten")
 	wantError(t, "raftsman certs --from first --dir next", "needs --hosts")
 	wantError(t, "raftsman certs --from first --dir next --hosts d --cluster other", "remove --cluster")
-	wantError(t, "raftsman certs --from= --dir next --hosts d", "--from is empty")
+	wantError(t, "raftsman certs --from= --dir next --hosts d", `"--from" flag: it must not be empty`)
 	runCerts(t, "--from first --dir next --hosts d")
 
 	if after := nodetest.DescribeDir(t, "first"); after != before {

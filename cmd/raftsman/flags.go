@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/format"
@@ -71,10 +72,11 @@ func (*urlsFlag) Type() string { return "URLs" }
 // earlier value.
 type allowListFlag []string
 
-// Set rejects an empty list, which would allow everything. An unset variable in a template could produce one.
+// Set rejects a list of empty names, which would allow everything. Unset variables in a template could produce one.
+// checkEmptyFlags handles an empty text.
 func (f *allowListFlag) Set(text string) error {
 	*f = config.SplitList(text)
-	if len(*f) == 0 {
+	if len(*f) == 0 && text != "" {
 		return errors.New("list the allowed names, or remove the flag")
 	}
 	return nil
@@ -98,6 +100,11 @@ func registerPeerURL(cmd *cobra.Command, address *string) {
 }
 
 func (f *peerURLFlag) Set(text string) error {
+	if text == "" { // the default
+		*f.address = ""
+		return nil
+	}
+
 	urls, err := config.ParseURLs(text)
 	if err != nil {
 		return err
@@ -130,7 +137,7 @@ func (f *millisecondsFlag) Set(text string) error {
 		text += "ms"
 	}
 
-	d, err := time.ParseDuration(text)
+	d, err := input.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return errors.New("specify a positive number of milliseconds, such as 1000, or a duration, such as 1s")
 	}
@@ -149,6 +156,7 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&t.DataDir, "data-dir", "", "data directory for the member; must be empty or not exist")
 	f.StringVar(&t.Name, "name", "", "name of the member")
+	input.Verbatim(f, "name") // as for `raftsman node`, which must start with the same name
 	registerPeerURL(cmd, &t.PeerAddress)
 
 	for _, name := range []string{"initial-cluster", "initial-cluster-token"} {
@@ -202,10 +210,7 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 
 	// Reject etcdctl's form --user NAME:PASSWORD, which exposes the password.
 	passwordMisplaced := c.user != "" && (cfg.Password == "" || strings.Contains(c.user, ":"))
-	switch {
-	case len(c.endpoints) == 0:
-		return cfg, errors.New("--endpoints must not be empty")
-	case passwordMisplaced:
+	if passwordMisplaced {
 		return cfg, fmt.Errorf("--user takes only a name, and needs its password in the environment variable %s",
 			passwordVariable)
 	}

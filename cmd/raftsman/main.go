@@ -107,6 +107,7 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 	help.Instead(root, "delete", "use `raftsman del` for a key, or `raftsman backup delete` for a backup")
 	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")
 	help.Install(root)
+	installInputRules(root)
 	return root
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/go-logr/logr"
@@ -16,6 +18,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node"
@@ -108,6 +111,9 @@ not need it. Otherwise, the member fails to start.`
 		// Many Patroni playbooks still set enable-v2. Since 3.6, etcd ignores it as a variable and as a file key.
 		cmd.Flags().Lookup("enable-v2").Value = &etcdValue{harmless: always}
 	}
+
+	input.AllowEmpty(cmd.Flags(), emptyInEtcd...)
+	installInputRules(cmd)
 	return cmd
 }
 
@@ -115,6 +121,7 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "default",
 		"member name; must be unique in the cluster")
+	input.Verbatim(f, "name") // it must match the name in the data directory, which may have spaces
 	f.StringVar(&o.cfg.DataDir, "data-dir", "",
 		"directory for the member's log and store (default NAME.raftsman, or NAME.etcd under the name etcd)")
 	f.StringVar(&o.configFile, "config-file", "",
@@ -369,6 +376,9 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	if err := errors.Join(err, rejectEtcdFlags(cmd, nil)); err != nil {
 		return node.Config{}, err
 	}
+	if err := o.checkEmptyFlags(cmd.Flags()); err != nil {
+		return node.Config{}, err
+	}
 
 	cfg := o.cfg
 	if cfg.DataDir == "" {
@@ -379,7 +389,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 	cfg.DisableGateway = !o.gateway
 
-	log, err := process.NewLog(o.level)
+	log, err := process.NewLog(cmp.Or(o.level, "info"))
 	if err != nil {
 		return cfg, err
 	}
@@ -397,14 +407,12 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 100ms")
 	}
 
-	if cfg.Login.Token == "" {
-		return cfg, errors.New("--auth-token is empty, which in etcd turns logins with passwords off: " +
-			"remove the flag, and create the users with --no-password")
-	}
-
 	compactionIsSet := flags.Changed("auto-compaction-mode") || flags.Changed("auto-compaction-retention")
 	if cfg.Managed && !compactionIsSet {
 		o.retention = managedRetention
+	}
+	if period, err := input.ParseDuration(o.retention); err == nil && period >= 24*time.Hour {
+		o.retention = period.String() // ParseRetention has no unit for days
 	}
 	cfg.AutoCompaction, err = compactor.ParseRetention(o.mode, o.retention)
 	if err != nil {

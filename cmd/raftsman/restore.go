@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/disk/datadir"
@@ -68,20 +69,25 @@ Start the member with ` + "`raftsman node`" + `, and add more members with empty
 	f.BoolVar(&o.target.Closed, "managed", false,
 		"let the operator open the cluster to clients, and overwrite an earlier restore of --cluster-id whose "+
 			"member never ran")
+	// The operator passes all of these flags, even if they are not set in the RaftCluster.
+	input.AllowEmptyAfter(f, "managed", "from-cluster", "branch", "backup", "file", "time")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
 }
 
 func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result admin.JobResult, err error) {
 	if o.time != "" {
-		if o.request.Point.Time, err = time.Parse(time.RFC3339, o.time); err != nil {
-			return result, fmt.Errorf(
-				"--time is %q: include a time zone, as in 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00",
-				o.time)
+		if o.request.Point.Time, err = input.ParseTime(o.time); err != nil {
+			return result, fmt.Errorf("--time is %q: %w", o.time, err)
 		}
 	}
 
+	// Revision 0 selects the latest state, which only the operator requests in this way.
+	if cmd.Flags().Changed("revision") && o.request.Point.Revision == 0 && !o.target.Closed {
+		return result, errors.New("--revision is 0: specify a revision, or remove the flag to restore the latest state")
+	}
+
 	if text, isSet := os.LookupEnv(admin.QuietPeriodVariable); isSet {
-		if o.request.QuietPeriod, err = time.ParseDuration(text); err != nil || o.request.QuietPeriod < 0 {
+		if o.request.QuietPeriod, err = input.ParseDuration(text); err != nil || o.request.QuietPeriod < 0 {
 			return result, fmt.Errorf("%s is %q: set it to a duration, such as 90s", admin.QuietPeriodVariable, text)
 		}
 	}

@@ -140,7 +140,9 @@ func TestUnsafeSettingsAreRejected(t *testing.T) {
 		"--listen-client-urls=unix://",
 		"--listen-client-urls=unixs://socket",
 		"--listen-client-urls=http://[::1]:1 --cert-file=c --key-file=k",
-		"--peer-cert-allowed-cn=",
+		"--peer-cert-allowed-cn=,",
+		"--peer-cert-allowed-cn= --peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca",
+		"--peer-cert-allowed-hostname= --tls-dir=d",
 		"--listen-metrics-urls=http://[::1]:1,https://[::1]:2 --cert-file=c --key-file=k --trusted-ca-file=ca",
 
 		// Variables that only the start script of Bitnami's image would handle.

@@ -18,10 +18,25 @@ type command struct {
 	flags []flag
 }
 
+// valueRules describes the rules of package cmd/internal/input.
+const valueRules = `## Values
+
+Spaces around a value are ignored, except in key prefixes, separators, member names and the names of existing files.
+An empty value is an error, so that an unset variable in a script cannot select a default. The exceptions are key
+prefixes, and the [etcd flags](etcd-settings.md) that may be empty in etcd, for which a member logs a warning.
+
+| Value | Examples |
+| --- | --- |
+| duration | 90s, 1h30m, 7d, 2w |
+| time, always with a zone | 2027-01-05T09:00:00Z, "2027-01-05 10:00:00+01:00", "2027-01-05 09:00 UTC" |
+| number of bytes | 1048576, 500MB, 1.5GiB, 8Gi |
+| list | a,b or "a, b" |`
+
 // programFlags lists the flags of commands, as their help prints them.
 func (p *page) programFlags(commands []command) {
 	p.paragraph("This page lists the command-line flags for each command. Flags that several commands have in\n" +
 		"common are described under [Shared flags](#shared-flags).")
+	p.paragraph(valueRules)
 
 	shared := sharedFlags(commands)
 	for _, c := range commands {

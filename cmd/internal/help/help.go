@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"raftsman.dev/cmd/internal/input"
 )
 
 // Width is the maximum line length of help output. Flag descriptions and paragraphs are wrapped automatically. Indented
@@ -196,6 +198,7 @@ func listFlags(flags *pflag.FlagSet) string {
 
 	flags.VisitAll(func(f *pflag.Flag) {
 		shown := *f
+		shown.Value = input.Unwrap(f.Value)
 		if f.Value.Type() == "bool" {
 			shown.Value = struct{ pflag.Value }{f.Value} // hides the method IsBoolFlag, which triggers the suffix
 		}

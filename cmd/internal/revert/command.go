@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 )
 
@@ -62,6 +63,7 @@ func (o *Options) Register(cmd *cobra.Command) {
 	f.Int64Var(&o.since, "since-revision", 0,
 		fmt.Sprintf("list changes starting at this revision (default: the last %d revisions)", searchedRevisions))
 	f.Int64Var(&o.limit, "limit", 10, "number of recent changes to list")
+	input.Verbatim(f, "prefix")
 
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return o.validate(cmd) }
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	api "raftsman.dev/api/usage"
+	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
 )
 
@@ -52,6 +53,7 @@ func (o *Options) Register(cmd *cobra.Command) {
 	f.IntVar(&o.request.Depth, "depth", 3, fmt.Sprintf("number of key levels to show, at most %d", api.MaxDepth))
 	f.IntVar(&o.request.Top, "top", 10, fmt.Sprintf("number of prefixes to show under each parent prefix, at most %d",
 		api.MaxTop))
+	input.Verbatim(f, "prefix", "separator")
 	o.format.Register(cmd)
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {

@@ -1,0 +1,127 @@
+// Package input applies the same rules to the values of all flags, in all programs:
+//
+//   - Spaces around a value, and around the elements of a list, are removed.
+//   - An empty value is an error. It usually comes from an unset variable in a script, and would otherwise select the
+//     default: `restore --time "$UNSET"` would restore the latest state.
+//   - Each kind of value has one parser: durations, times, sizes, numbers and lists.
+//
+// A new flag follows these rules automatically. Verbatim and AllowEmpty declare the exceptions.
+package input
+
+import (
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// The keys of the flag annotations in which this package stores the exceptions.
+const (
+	verbatimKey   = "verbatim"
+	allowEmptyKey = "allow empty" // lists the boolean flags that must be true
+)
+
+var errEmpty = errors.New("it must not be empty: specify a value, or remove the flag")
+
+// Verbatim exempts flags from all rules, because their values are data, such as a key prefix. Call it before Install.
+func Verbatim(flags *pflag.FlagSet, names ...string) { annotate(flags, names, verbatimKey) }
+
+// AllowEmpty lets flags have an empty value.
+func AllowEmpty(flags *pflag.FlagSet, names ...string) { annotate(flags, names, allowEmptyKey) }
+
+// AllowEmptyAfter lets flags have an empty value if the boolean flag condition precedes them on the command line.
+func AllowEmptyAfter(flags *pflag.FlagSet, condition string, names ...string) {
+	annotate(flags, names, allowEmptyKey, condition)
+}
+
+func annotate(flags *pflag.FlagSet, names []string, key string, values ...string) {
+	for _, name := range names {
+		_ = flags.SetAnnotation(name, key, values) // fails only for an unknown flag
+	}
+}
+
+// Install applies the rules to the flags of cmd and of its subcommands. The rules cover every source of a value: the
+// command line, and variables or files that are applied with FlagSet.Set. It may be called again after adding flags.
+func Install(cmd *cobra.Command) {
+	for _, flags := range []*pflag.FlagSet{cmd.Flags(), cmd.PersistentFlags()} {
+		flags.VisitAll(func(f *pflag.Flag) { wrap(flags, f) })
+	}
+	for _, sub := range cmd.Commands() {
+		Install(sub)
+	}
+}
+
+func wrap(flags *pflag.FlagSet, f *pflag.Flag) {
+	_, isVerbatim := f.Annotations[verbatimKey]
+	_, isWrapped := f.Value.(wrapper)
+	if isVerbatim || isWrapped {
+		return
+	}
+
+	checked := &value{Value: f.Value, flag: f, flags: flags}
+	f.Value = checked
+	if elements, ok := checked.Value.(pflag.SliceValue); ok {
+		f.Value = &sliceValue{value: checked, SliceValue: elements}
+	}
+}
+
+// Unwrap returns the value with which a flag was registered. pflag formats the help by the type of that value.
+func Unwrap(v pflag.Value) pflag.Value {
+	if w, ok := v.(wrapper); ok {
+		return w.unwrap()
+	}
+	return v
+}
+
+type wrapper interface{ unwrap() pflag.Value }
+
+// value checks and normalizes a text before it passes the text to the flag's own value.
+type value struct {
+	pflag.Value
+	flag  *pflag.Flag
+	flags *pflag.FlagSet
+}
+
+// sliceValue is a value whose elements remain accessible.
+type sliceValue struct {
+	*value
+	pflag.SliceValue
+}
+
+func (v *value) unwrap() pflag.Value { return v.Value }
+
+func (v *value) Set(text string) error {
+	text, err := normalize(v.flag.Name, v.Type(), v.trim(text))
+	if err != nil {
+		return err
+	}
+	if text == "" && !v.mayBeEmpty() {
+		return errEmpty
+	}
+	return v.Value.Set(text)
+}
+
+// trim removes the surrounding spaces, unless they are part of the name of an existing file. Otherwise, a member that
+// etcd or an earlier release has run with --data-dir "data " would start empty in another directory.
+func (v *value) trim(text string) string {
+	trimmed := strings.TrimSpace(text)
+	if trimmed == text || v.Type() != "string" {
+		return trimmed
+	}
+
+	if _, err := os.Lstat(text); err == nil {
+		return text
+	}
+	return trimmed
+}
+
+func (v *value) mayBeEmpty() bool {
+	conditions, allowed := v.flag.Annotations[allowEmptyKey]
+	for _, name := range conditions {
+		isTrue, _ := v.flags.GetBool(name)
+		allowed = allowed && isTrue
+	}
+	return allowed
+}

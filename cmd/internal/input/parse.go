@@ -1,0 +1,131 @@
+package input
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"raftsman.dev/node/config/list"
+)
+
+// normalize rewrites a trimmed value in the syntax that pflag expects for its type.
+func normalize(name, flagType, text string) (string, error) {
+	if text == "" {
+		return "", nil
+	}
+
+	switch flagType {
+	case "duration":
+		d, err := ParseDuration(text)
+		return d.String(), err
+	case "time":
+		t, err := ParseTime(text)
+		return t.Format(time.RFC3339Nano), err
+	case "stringSlice":
+		return strings.Join(list.Split(text), ","), nil
+	case "stringToString":
+		return normalizePairs(text), nil
+	case "int", "int32", "int64", "uint", "uint32", "uint64":
+		return normalizeNumber(text, strings.Contains(name, "bytes"))
+	}
+	return text, nil
+}
+
+// normalizePairs removes the spaces from a list such as "a = 1, b = 2".
+func normalizePairs(text string) string {
+	pairs := list.Split(text)
+	for i, pair := range pairs {
+		if key, value, ok := strings.Cut(pair, "="); ok {
+			pairs[i] = strings.TrimSpace(key) + "=" + strings.TrimSpace(value)
+		}
+	}
+	return strings.Join(pairs, ",")
+}
+
+// normalizeNumber removes leading zeros, because pflag would read revision 0100 as the octal number 64. A size may have
+// a unit.
+func normalizeNumber(text string, isSize bool) (string, error) {
+	if number, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return strconv.FormatInt(number, 10), nil
+	}
+	if _, err := strconv.ParseInt(text, 0, 64); err == nil || !isSize {
+		return text, nil
+	}
+
+	// The library would read 1,5G as 15 GB, and 1.5 as 1 byte.
+	isAmbiguous := strings.Contains(text, ",") || strings.Trim(text, "0123456789.") == ""
+	size, err := humanize.ParseBytes(text)
+	if err != nil || isAmbiguous {
+		return "", errors.New("specify a number of bytes, or a size such as 500MB or 1.5GiB")
+	}
+	return strconv.FormatUint(size, 10), nil
+}
+
+// daysOrWeeks matches the parts of a duration whose units Go does not have.
+var daysOrWeeks = regexp.MustCompile(`[0-9.]+[dw]`)
+
+// inHours converts a match of daysOrWeeks to hours. It leaves an invalid number for time.ParseDuration to reject.
+func inHours(part string) string {
+	days, err := strconv.ParseFloat(part[:len(part)-1], 64)
+	if err != nil {
+		return part
+	}
+
+	if strings.HasSuffix(part, "w") {
+		days *= 7
+	}
+	return strconv.FormatFloat(days*24, 'f', -1, 64) + "h"
+}
+
+// ParseDuration parses a duration in Go's syntax, with the additional units d (24 hours) and w (7 days). The error
+// lists the units.
+func ParseDuration(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(daysOrWeeks.ReplaceAllStringFunc(strings.TrimSpace(text), inHours))
+	if err != nil {
+		return 0, errors.New("specify a duration with the units ms, s, m, h, d or w, such as 90s, 1h30m or 7d")
+	}
+	return d, nil
+}
+
+// timeExamples completes the errors of ParseTime.
+const timeExamples = "as in 2026-12-24T14:05:00Z or 2026-12-24T15:05:00+01:00"
+
+// The parts of the times that date, Git, PostgreSQL and Go print. Zone abbreviations other than UTC and GMT are
+// missing because they are ambiguous, and time.Parse would read an unknown abbreviation as UTC.
+var (
+	clockLayouts = []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04"}
+	zoneLayouts  = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC", " GMT", " -0700 MST"}
+)
+
+// ParseTime parses a time in RFC 3339 or one of its common variants, such as 2027-01-05 09:00:00+00:00. The time must
+// have a zone, because the user's zone may differ from the zone of the machine. The error names what is wrong.
+func ParseTime(text string) (time.Time, error) {
+	text = strings.ToUpper(strings.TrimSpace(text))
+	problem := errors.New("specify the date and the time of day, and include a time zone, " + timeExamples)
+
+	for _, clock := range clockLayouts {
+		if _, err := time.Parse(clock, text); err == nil {
+			return time.Time{}, errors.New("include a time zone, " + timeExamples)
+		}
+
+		for _, zone := range zoneLayouts {
+			t, err := time.Parse(clock+zone, text)
+			if err == nil && t.IsZero() { // callers would take it for "not set"
+				return t, errors.New("this is the placeholder for an unset time: specify a time, " + timeExamples)
+			}
+			if err == nil {
+				return t, nil
+			}
+
+			if cause, ok := errors.AsType[*time.ParseError](err); ok && strings.HasSuffix(cause.Message, "of range") {
+				problem = fmt.Errorf("%s: specify a time, %s", strings.TrimPrefix(cause.Message, ": "), timeExamples)
+			}
+		}
+	}
+	return time.Time{}, problem
+}
