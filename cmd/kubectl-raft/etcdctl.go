@@ -78,8 +78,8 @@ func (o *etcdctlOptions) run(cmd *cobra.Command, c kube.Cluster, args []string) 
 	etcdctl := exec.CommandContext(ctx, program, args...)
 	etcdctl.Env = append(os.Environ(), environment...)
 	etcdctl.Stdin = cmd.InOrStdin()
-	etcdctl.Stdout = cmd.OutOrStdout()
-	etcdctl.Stderr = cmd.ErrOrStderr()
+	etcdctl.Stdout = output.Unescaped(cmd.OutOrStdout())
+	etcdctl.Stderr = output.Unescaped(cmd.ErrOrStderr())
 	etcdctl.Cancel = func() error { return etcdctl.Process.Signal(os.Interrupt) }
 	etcdctl.WaitDelay = 5 * time.Second
 

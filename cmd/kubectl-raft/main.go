@@ -36,6 +36,7 @@ func main() {
 
 	root := newRootCommand(connect)
 	root.SetArgs(arguments(os.Args))
+	output.EscapeOutput(root)
 	os.Exit(output.Finish(os.Stderr, "kubectl raft", root.ExecuteContext(ctx)))
 }
 

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/grpc/connectivity"
 
+	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/node/backup/etcdclient"
 )
@@ -167,7 +168,7 @@ func newKeyRequest(cmd *cobra.Command, args []string) (keyRequest, error) {
 
 // printf writes a result to standard output.
 func (r keyRequest) printf(format string, args ...any) error {
-	if _, err := fmt.Fprintf(r.cmd.OutOrStdout(), format, args...); err != nil {
+	if _, err := fmt.Fprintf(output.Data(r.cmd.OutOrStdout()), format, args...); err != nil {
 		return fmt.Errorf("the request has succeeded, but its result cannot be printed: %w", err)
 	}
 	return nil

@@ -24,6 +24,7 @@ import (
 func main() {
 	root, err := commandFor(os.Args[0], os.Args[1:])
 	if err == nil {
+		output.EscapeOutput(root)
 		err = root.Execute()
 	}
 	if err != nil && isEtcd(os.Args[0]) {

@@ -1,5 +1,5 @@
 // Package output provides the conventions that the interactive commands share: the --output flag, exit codes,
-// confirmation prompts, and the formatting of sizes and durations.
+// confirmation prompts, the escaping of control characters, and the formatting of sizes and durations.
 package output
 
 import (
@@ -96,7 +96,7 @@ func Finish(w io.Writer, program string, err error) int {
 		return int(code)
 	}
 
-	fmt.Fprintf(w, "%s: %v\n", program, err)
+	fmt.Fprintf(w, "%s: %s\n", program, escape(err.Error(), layout))
 	return 1
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"raftsman.dev/cmd/internal/output"
 )
 
 // This file prints the status of a cluster as text. A verdict states whether the cluster serves clients.
@@ -123,7 +125,7 @@ func (c *Cluster) writeTable(w io.Writer) {
 
 		rows[0] = append(rows[0], column.title)
 		for i, m := range c.Members {
-			rows[1+i] = append(rows[1+i], cmp.Or(column.value(m), "-"))
+			rows[1+i] = append(rows[1+i], cmp.Or(output.Cell(column.value(m)), "-"))
 		}
 	}
 	writeRows(w, rows)

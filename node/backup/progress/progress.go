@@ -40,9 +40,14 @@ type Reporter struct {
 	}
 }
 
-// New returns a Reporter that writes to out.
+// New returns a Reporter that writes to out. If out is a filter with the method Unwrap, all text passes through the
+// filter, but the control sequences of the bar go to the terminal behind it.
 func New(out io.Writer) *Reporter {
 	r := &Reporter{out: out}
+	if filter, ok := out.(interface{ Unwrap() io.Writer }); ok {
+		out = filter.Unwrap()
+	}
+
 	file, isFile := out.(*os.File)
 	if isFile && term.IsTerminal(int(file.Fd())) && os.Getenv("TERM") != "dumb" {
 		r.terminal = file
@@ -124,7 +129,7 @@ func (r *Reporter) newestLocked() reading { return r.mu.running[len(r.mu.running
 // printLocked replaces the bar with line, and redraws the bar below it.
 func (r *Reporter) printLocked(line string) {
 	if r.mu.drawn {
-		line = eraseLine + line
+		fmt.Fprint(r.terminal, eraseLine)
 		r.mu.drawn = false
 	}
 	fmt.Fprintln(r.out, line)
@@ -142,7 +147,8 @@ func (r *Reporter) drawLocked() {
 	}
 
 	// Leave the last column empty, because some terminals wrap when it is written.
-	fmt.Fprint(r.out, eraseLine+r.newestLocked().bar(columns-1))
+	fmt.Fprint(r.terminal, eraseLine)
+	fmt.Fprint(r.out, r.newestLocked().bar(columns-1))
 	r.mu.drawn = true
 }
 

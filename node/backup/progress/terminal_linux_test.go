@@ -2,6 +2,7 @@ package progress
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -85,6 +86,27 @@ func TestTerminalShowsMessagesAboveTheBar(t *testing.T) {
 	m.Done()
 	r.Printf("the end")
 	screen.await("a note\ndownloading: 2.0 MiB in [^\n]+\nthe end\n")
+}
+
+// upperCase is a filter that would destroy the carriage return of eraseLine.
+type upperCase struct{ out io.Writer }
+
+func (u upperCase) Unwrap() io.Writer { return u.out }
+
+func (u upperCase) Write(p []byte) (int, error) {
+	return io.WriteString(u.out, strings.ToUpper(strings.ReplaceAll(string(p), "\r", "?")))
+}
+
+func TestOnlyTextPassesThroughFilter(t *testing.T) {
+	t.Setenv("TERM", "xterm")
+	screen, terminal := openTerminal(t, 21)
+	r := New(upperCase{terminal})
+
+	m := r.Count("loading", "keys", 10)
+	defer m.Done()
+	m.Add(5)
+	r.Printf("a note")
+	screen.await("A NOTE\nLOADING: 50% 5 OF 10")
 }
 
 func TestNarrowTerminalShowsOnlyText(t *testing.T) {
