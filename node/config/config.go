@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/config/list"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/certs"
@@ -339,12 +339,4 @@ func (c *Config) Ticks(d time.Duration) int {
 }
 
 // SplitList splits a comma-separated flag value. It trims spaces and drops empty elements.
-func SplitList(s string) []string {
-	var all []string
-	for _, part := range strings.Split(s, ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			all = append(all, part)
-		}
-	}
-	return all
-}
+func SplitList(s string) []string { return list.Split(s) }
