@@ -99,7 +99,8 @@ func (t *tail) contains(r request) bool {
 	}
 
 	decoded := r.decode()
-	switch txn := asTxn(decoded); {
+	txn := asTxn(decoded)
+	switch {
 	case txn != nil:
 		return !t.changesKeys(txn)
 	case decoded.GetLeaseGrant() != nil:

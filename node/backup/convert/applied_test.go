@@ -33,7 +33,14 @@ func appliedIn(t *testing.T, w *logWriter) uint64 {
 
 	wanted := containsKey(spans)
 	for _, key := range []string{"b", "d"} {
-		v := kv.KeyValue{Key: []byte(key), Value: []byte("v"), CreateRevision: 2, ModRevision: 4, Version: 3, Lease: 1}
+		v := kv.KeyValue{
+			Key:            []byte(key),
+			Value:          []byte("v"),
+			CreateRevision: 2,
+			ModRevision:    4,
+			Version:        3,
+			Lease:          1,
+		}
 		if wanted != nil && wanted(v.Key) {
 			tail.database.Keys = append(tail.database.Keys, v)
 		}
@@ -123,7 +130,8 @@ func TestDatabaseContainsRequestsThatWouldChangeNothing(t *testing.T) {
 }
 
 func TestTransactionIsContainedIfItsBranchChangesNothing(t *testing.T) {
-	const less, equal, notEqual, greater = pb.Compare_LESS, pb.Compare_EQUAL, pb.Compare_NOT_EQUAL, pb.Compare_GREATER
+	const less, greater = pb.Compare_LESS, pb.Compare_GREATER
+	const equal, notEqual = pb.Compare_EQUAL, pb.Compare_NOT_EQUAL
 	write := asTxn(putWithLease(0)).GetSuccess()
 	read := []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("b")}}}}
 

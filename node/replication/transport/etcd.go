@@ -2,12 +2,12 @@ package transport
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"net"
 )
 
-// errEtcd is returned by readHello if the dialer is a member of an etcd cluster that expects a peer at this address.
-var errEtcd = fmt.Errorf("%w: the other side runs etcd", ErrHandshake)
+// errEtcd is wrapped by readHello if the dialer is a member of an etcd cluster that expects a peer at this address.
+var errEtcd = errors.New("the other side runs etcd")
 
 // isEtcdRequest reports whether the first bytes of a connection begin one of the HTTP requests that carry etcd's Raft
 // messages. A request for another path may come from a probe or a monitoring tool.

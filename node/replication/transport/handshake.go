@@ -135,7 +135,7 @@ func readHello(r io.Reader) (hello, error) {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 	if isEtcdRequest(read.Bytes()) {
-		return hello{}, errEtcd
+		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, errEtcd)
 	}
 	// Check the magic first. If the other side speaks another protocol, the lengths are garbage, and waiting for that
 	// many bytes could last until the timeout.
