@@ -154,7 +154,7 @@ func TestCertificateDirectoryInEveryForm(t *testing.T) {
 		keyErr := os.WriteFile(filepath.Join(dir, "tls.key"), textforms.All(pair.Key)[form], 0o600)
 		_, err := serverTLS(dir)
 		if err := errors.Join(certErr, keyErr, err); err != nil {
-			t.Errorf("%s: %v", form, err)
+			t.Errorf("%s: error = %v, want nil", form, err)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestKeyFilesInEveryForm(t *testing.T) {
 		for form, file := range textforms.All(clean) {
 			must(path, os.WriteFile(path, file, 0o600))
 			if _, err := newSigner(Config{Token: "jwt,sign-method=ES256" + private + public}); err != nil {
-				t.Errorf("%s: %v", form, err)
+				t.Errorf("%s: error = %v, want nil", form, err)
 			}
 		}
 		must(path, os.WriteFile(path, clean, 0o600))
