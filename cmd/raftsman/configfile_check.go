@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// The configuration file is read with etcd's YAML library, so that it means what it means to etcd. That library changes
-// or drops some of the text without an error. This file finds those places in the file's syntax tree:
+// The configuration file is read with etcd's YAML library, which changes or drops some of the text without an error.
+// This file finds those places in the file's syntax tree:
 //
 //	name: 01                          is the name 1
 //	a key appears twice               the first value is dropped
@@ -91,7 +91,7 @@ func (e environment) checkText(key string, node *syntax.Node) error {
 		return nil
 	}
 
-	// Let the library convert the value for a string field, as etcd does.
+	// Let the library convert the value to text.
 	var read string
 	isUnchanged := yaml.Unmarshal([]byte(node.Value), &read) != nil || read == node.Value || read == ""
 	if isUnchanged {

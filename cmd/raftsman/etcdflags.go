@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"raftsman.dev/node/config"
 )
 
 // Users start Raftsman with command lines that were written for etcd. This file lists which etcd flags Raftsman
@@ -115,12 +117,12 @@ var etcdFlags = []struct {
 	{
 		"host-whitelist",
 		"programs may use any host name, and web pages only the hosts of --advertise-client-urls",
-		func(value string) bool { return value == "*" },
+		isAnyHost,
 	},
 	{
 		"cors",
-		"not supported: protect the client port with --trusted-ca-file, or put a proxy in front of it",
-		never,
+		"not supported: web pages from other origins need a proxy in front of the client port",
+		isAnyHost,
 	},
 	{
 		`auto-tls peer-auto-tls`,
@@ -183,6 +185,10 @@ func never(string) bool { return false }
 // isOff reports whether value disables a feature. It also accepts "off", which --proxy uses, and "no", which start
 // scripts use.
 func isOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }
+
+// isAnyHost reports whether a list of hosts or origins is equivalent to etcd's default, "*". Templates often spell
+// out that default.
+func isAnyHost(value string) bool { return slices.Contains(config.SplitList(value), "*") }
 
 func hasWord(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
 

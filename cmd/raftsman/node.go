@@ -386,7 +386,9 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 			return cfg, err
 		}
 	}
-	cfg.AdvertiseClient = config.SplitList(o.advertise)
+	for _, u := range config.SplitList(o.advertise) {
+		cfg.AdvertiseClient = append(cfg.AdvertiseClient, config.CanonicalURL(u))
+	}
 	cfg.DisableGateway = !o.gateway
 
 	log, err := process.NewLog(cmp.Or(o.level, "info"))
@@ -403,10 +405,6 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 
 	flags := cmd.Flags()
-	if flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
-		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 100ms")
-	}
-
 	compactionIsSet := flags.Changed("auto-compaction-mode") || flags.Changed("auto-compaction-retention")
 	if cfg.Managed && !compactionIsSet {
 		o.retention = managedRetention

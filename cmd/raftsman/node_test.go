@@ -92,7 +92,7 @@ func runNode(t *testing.T, dir string) {
 func TestInvalidFlagsAreRejected(t *testing.T) {
 	for args, wantText := range map[string]string{
 		"extra": `accepts only flags, but got the argument "extra"`,
-		"--name=a --data-dir=" + t.TempDir() + " --watch-progress-notify-interval=0": "at least 100ms",
+		"--name=a --data-dir=" + t.TempDir() + " --watch-progress-notify-interval=1ms": "at least 100ms",
 	} {
 		cmd := newNodeCommand()
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true

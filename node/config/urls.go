@@ -35,10 +35,21 @@ func (u URL) String() string {
 	return "http://" + u.Address
 }
 
+// CanonicalURL returns a URL without surrounding spaces, and with its scheme in lower case. etcd does the same.
+func CanonicalURL(text string) string {
+	text = strings.TrimSpace(text)
+	scheme, rest, hasScheme := strings.Cut(text, ":")
+	if !hasScheme {
+		return text
+	}
+	return strings.ToLower(scheme) + ":" + rest
+}
+
 // ParseURL parses http://host:port or https://host:port. The host may be empty. The error shows the expected form.
 func ParseURL(text string) (URL, error) {
 	invalid := fmt.Errorf("write %q as http://host:port, or as https://host:port with TLS", text)
 
+	text = CanonicalURL(text)
 	u, err := url.Parse(text)
 	if err != nil {
 		return URL{}, invalid
@@ -59,7 +70,7 @@ func ParseURL(text string) (URL, error) {
 // form the file name: unix:///run/etcd.sock is an absolute path, and unix://localhost:2379 is a file in the working
 // directory.
 func parseSocketURL(text string) (URL, error) {
-	scheme, _, _ := strings.Cut(text, ":")
+	scheme, _, _ := strings.Cut(CanonicalURL(text), ":")
 	if scheme != "unix" && scheme != "unixs" {
 		return ParseURL(text)
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/go-logr/logr"
@@ -18,17 +19,20 @@ import (
 // LogLevelUsage is the help text of the --log-level flag.
 const LogLevelUsage = "minimum log level: debug, info, warn or error; panic and fatal are treated as error"
 
-// NewLog returns a logger that writes one JSON object per line to standard error. It fails for an unknown level.
+// NewLog returns a logger that writes one JSON object per line to standard error. It accepts the levels of etcd, in
+// upper or lower case, and fails for any other.
 func NewLog(level string) (logr.Logger, error) {
 	levels := map[string]slog.Level{
-		"debug": slog.Level(-1),
-		"info":  slog.LevelInfo,
-		"warn":  slog.LevelWarn,
-		"error": slog.LevelError,
-		"panic": slog.LevelError,
-		"fatal": slog.LevelError,
+		"debug":   slog.Level(-1),
+		"info":    slog.LevelInfo,
+		"warn":    slog.LevelWarn,
+		"warning": slog.LevelWarn,
+		"error":   slog.LevelError,
+		"dpanic":  slog.LevelError,
+		"panic":   slog.LevelError,
+		"fatal":   slog.LevelError,
 	}
-	at, ok := levels[level]
+	at, ok := levels[strings.ToLower(level)]
 	if !ok {
 		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal",
 			level)

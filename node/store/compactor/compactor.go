@@ -30,15 +30,18 @@ func ParseRetention(mode, retention string) (Retention, error) {
 	if mode != "periodic" && mode != "revision" {
 		return Retention{}, fmt.Errorf("--auto-compaction-mode is %q: it must be periodic or revision", mode)
 	}
-	if retention == "" || retention == "0" {
+
+	number, err := strconv.ParseInt(retention, 10, 64)
+	duration, durationErr := time.ParseDuration(retention)
+	isZero := (err == nil && number == 0) || (durationErr == nil && duration == 0)
+	if retention == "" || isZero {
 		return Retention{}, nil
 	}
 
-	number, err := strconv.ParseInt(retention, 10, 64)
 	if mode == "periodic" {
 		period := time.Duration(number) * time.Hour
 		if err != nil {
-			period, err = time.ParseDuration(retention)
+			period, err = duration, durationErr
 		}
 		if err != nil || period < time.Second || number > 1<<20 {
 			return Retention{}, fmt.Errorf("--auto-compaction-retention is %q: in mode periodic it must be a "+
