@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/grpclog"
@@ -320,7 +319,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 			"use TLS there (docs/guides/containers.md)")
 	}
 	cfg.Bind = listen.System(socketMode)
-	cfg.Started = func() { notifySystemd(cfg.Log) }
+	notifySystemd(&cfg)
 
 	memory, err := process.LimitMemory(cfg.Log)
 	if err != nil {
@@ -360,14 +359,6 @@ func ignoreHangupWithoutTerminal() {
 func runsInContainer() bool {
 	_, err := os.Stat("/sbin/docker-init")
 	return os.Getpid() == 1 || err == nil
-}
-
-// notifySystemd sends READY=1 to systemd if NOTIFY_SOCKET is set. Unlike etcd, a member does not wait for a quorum
-// first, because `systemctl start` on the first member would then hang until the others are running.
-func notifySystemd(log logr.Logger) {
-	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-		log.Error(err, "cannot report the start to systemd: check NOTIFY_SOCKET")
-	}
 }
 
 // parse builds the member's configuration from the flags, the environment variables and the configuration file.
