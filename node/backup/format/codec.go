@@ -47,8 +47,8 @@ func (k Keys) recipients() ([]age.Recipient, error) {
 	all, err := age.ParseRecipients(bytes.NewReader(text))
 	if err != nil {
 		// Omit the parser's error, because it would print a private key that was passed by mistake.
-		return nil, errors.New("a recipient is not an age public key: use a key that begins with age1, " +
-			"as printed by age-keygen")
+		return nil, errors.New("a recipient is not an age public key, or has a typo: " +
+			"copy the key that begins with age1 from the output of age-keygen -y")
 	}
 
 	// age refuses to encrypt to both kinds, because the classic key would defeat the post-quantum key's protection.
