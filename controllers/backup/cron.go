@@ -74,7 +74,7 @@ func parseSchedule(spec api.RaftBackupScheduleSpec) (cron.Schedule, error) {
 		return nil, fmt.Errorf("schedule %q includes a time zone: set timeZone instead", spec.Schedule)
 	}
 
-	schedule, err := cron.NewParser(cronJobSyntax).Parse(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
+	schedule, err := cron.MustNewParser(cronJobSyntax).Parse(fmt.Sprintf("CRON_TZ=%s %s", zone, spec.Schedule))
 	if err != nil {
 		return nil, fmt.Errorf("schedule %q is invalid: %w; write it as minute, hour, day, month and weekday",
 			spec.Schedule, err)
