@@ -98,13 +98,18 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	}
 
 	hasBackup := func(b *Branch) bool { return b.fits(Point{Backup: p.Backup}) }
+	hasArchive := func(b *Branch) bool { return len(b.OwnDeltas()) > 0 }
 	switch {
 	case len(fitting) == 0 && p.Backup != "" && !slices.ContainsFunc(scope, hasBackup):
 		return nil, fmt.Errorf("%s has no backup %s that can be used: %w",
 			r.Store, p.Backup, whyUnusable(all, p.Backup))
 	case len(fitting) == 0 && r.mayStillArchive(scope, p.Time):
 		return nil, fmt.Errorf("%s does not have the requested time yet: an idle cluster uploads only once a minute, "+
-			"so try again in a minute if the cluster is running, or choose one of these: %s", r.Store, describe(scope))
+			"so try again in a minute if the cluster is running and archives its changes, or choose one of these: %s",
+			r.Store, describe(scope))
+	case len(fitting) == 0 && !p.Time.IsZero() && !slices.ContainsFunc(scope, hasArchive):
+		return nil, fmt.Errorf("%s has no archive, which a restore by time needs: choose a backup or its revision: %s",
+			r.Store, describe(scope))
 	case len(fitting) == 0:
 		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))

@@ -93,6 +93,14 @@ func TestRouteToARecentTime(t *testing.T) {
 	})
 }
 
+// Without an archive, not even the time that is shown beside a backup can be restored, so the error must not offer it.
+func TestRouteToATimeWithoutAnArchive(t *testing.T) {
+	f := newFixture(t)
+	f.addBackup("base", "", 100, day)
+
+	f.wantRoutes(map[Point]string{{Time: format.Second(100)}: "has no archive, which a restore by time needs"})
+}
+
 // After a rollback, the newest state is in the later branch, even though the earlier branch has higher revisions.
 func TestRouteAfterARollback(t *testing.T) {
 	f := newFixture(t)
