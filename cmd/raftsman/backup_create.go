@@ -117,8 +117,11 @@ func (o *createOptions) validate() error {
 
 	keep := o.request.Keep
 	keepsWithoutSchedule := keep != catalog.Keep{} && o.request.Schedule == ""
-	if keep.Count < 0 || keep.MaxAge < 0 || keepsWithoutSchedule {
-		return errors.New("--keep and --keep-for must be positive, and need --schedule")
+	if keep.Count < 0 || keep.MaxAge < 0 {
+		return errors.New("--keep and --keep-for must not be negative")
+	}
+	if keepsWithoutSchedule {
+		return errors.New("--keep and --keep-for need --schedule, which names the series of backups to prune")
 	}
 
 	encrypted := len(o.repository.keys.Recipients) > 0

@@ -88,6 +88,11 @@ func TestExitCodeOfPruning(t *testing.T) {
 	}
 }
 
+// A script that alerts on the exit code must notice a location that was mistyped or emptied.
+func TestExitCodeOfListWithoutBackups(t *testing.T) {
+	wantExit(t, "raftsman backup list --from "+t.TempDir(), 2, "has no backup")
+}
+
 // The manifest records the limits, from which the leader learns what to keep if the schedule stops.
 func TestBackupRecordsItsLimits(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -29,7 +29,7 @@ A branch is one history of a cluster. A cluster begins another one if its volume
 cluster that was restored or recovered from it.
 
 The command compares the size of every object, and the checksums of the newest ones. ` + "`raftsman backup verify`" + `
-reads all of them. If the command reports a problem, the exit code is 2.`,
+reads all of them. If the command reports a problem or finds no usable backup, the exit code is 2.`,
 		Args: noArguments,
 	}
 
@@ -61,7 +61,7 @@ reads all of them. If the command reports a problem, the exit code is 2.`,
 			fmt.Fprintln(cmd.OutOrStdout(), reason)
 		}
 		if len(all) == 0 {
-			return nil
+			return output.ExitPartial
 		}
 
 		if err := printLineages(cmd.OutOrStdout(), lineages); err != nil {
@@ -69,7 +69,7 @@ reads all of them. If the command reports a problem, the exit code is 2.`,
 		}
 		printFindings(cmd, findings)
 		warnIfUnverified(cmd, r)
-		if len(findings.Problems) > 0 {
+		if len(findings.Problems) > 0 || len(lineages) == 0 {
 			return output.ExitPartial
 		}
 		return nil

@@ -52,7 +52,7 @@ v2 API.`,
 	}
 
 	cmd.Flags().StringVar(&request.DataDir, "data-dir", "",
-		"etcd's data directory, whose free space is checked (default: DIR; not checked for a snapshot)")
+		"etcd's data directory, for the free space and the member list of a snapshot (default: DIR)")
 	return cmd
 }
 

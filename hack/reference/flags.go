@@ -24,6 +24,7 @@ const valueRules = `## Values
 Spaces around a value are ignored, except in key prefixes, separators, member names and the names of existing files.
 An empty value is an error, so that an unset variable in a script cannot select a default. The exceptions are key
 prefixes, and the [etcd flags](etcd-settings.md) that may be empty in etcd, for which a member logs a warning.
+A value that begins with two dashes is an error too, because it is usually the next flag after a missing value.
 
 | Value | Examples |
 | --- | --- |

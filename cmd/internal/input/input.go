@@ -3,6 +3,7 @@
 //   - Spaces around a value, and around the elements of a list, are removed.
 //   - An empty value is an error. It usually comes from an unset variable in a script, and would otherwise select the
 //     default: `restore --time "$UNSET"` would restore the latest state.
+//   - So is a value that looks like a flag. In `--schedule $UNSET --recipient=KEY`, it would drop the encryption.
 //   - Each kind of value has one parser: durations, times, sizes, numbers and lists.
 //
 // A new flag follows these rules automatically. Verbatim and AllowEmpty declare the exceptions.
@@ -23,7 +24,10 @@ const (
 	allowEmptyKey = "allow empty" // lists the boolean flags that must be true
 )
 
-var errEmpty = errors.New("it must not be empty: specify a value, or remove the flag")
+var (
+	errEmpty   = errors.New("it must not be empty: specify a value, or remove the flag")
+	errMissing = errors.New("it looks like another flag: specify the missing value, or remove the flag")
+)
 
 // Verbatim exempts flags from all rules, because their values are data, such as a key prefix. Call it before Install.
 func Verbatim(flags *pflag.FlagSet, names ...string) { annotate(flags, names, verbatimKey) }
@@ -93,6 +97,10 @@ type sliceValue struct {
 func (v *value) unwrap() pflag.Value { return v.Value }
 
 func (v *value) Set(text string) error {
+	if strings.HasPrefix(text, "--") {
+		return errMissing
+	}
+
 	text, err := normalize(v.flag.Name, v.Type(), v.trim(text))
 	if err != nil {
 		return err

@@ -59,6 +59,8 @@ func TestOrdinarySpellings(t *testing.T) {
 		{"max-bytes", "0x10", "16"},
 		{"max-bytes", "-1", "-1"},
 		{"path", " a b ", "a b"},
+		{"path", "-", "-"},
+		{"path", "./--a", "./--a"},
 	} {
 		if got, err := set(test.flag, test.text); err != nil || got.String() != test.want {
 			t.Errorf("--%s %q = %v with the error %v, want %s", test.flag, test.text, got, err, test.want)
@@ -79,6 +81,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{"time", "2027-02-30T09:00:00Z", "day out of range"},
 		{"time", "0001-01-01T00:00:00Z", "unset time"},
 		{"list", " , ", "must not be empty"},
+		{"path", "--verify", "looks like another flag"},
 		{"number", "1k", `"--number"`},
 		{"max-bytes", "1,5G", "such as 500MB"},
 		{"max-bytes", "1.5", "such as 500MB"},

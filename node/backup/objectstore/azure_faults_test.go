@@ -41,7 +41,11 @@ func writeSecret(t *testing.T, dir, name, value string) string {
 
 func openAzureAt(t *testing.T, endpoint, credentials string) objectstore.Store {
 	t.Helper()
-	parameters := url.Values{"storageAccount": {"example"}, "endpoint": {endpoint}, "credentials": {credentials}}
+	parameters := url.Values{"storageAccount": {"example"}, "endpoint": {endpoint}}
+	if credentials != "" {
+		parameters.Set("credentials", credentials)
+	}
+
 	store := open(t, "azblob://backups?"+parameters.Encode())
 	objectstore.ShortenWaits(store, time.Minute)
 	return store

@@ -51,6 +51,7 @@ func TestOpenRejectsInvalidLocations(t *testing.T) {
 		"s3://b?lockMode=governance":   "set lockMode",
 		"s3://b?lockMode=a&lockDays=1": "set lockMode",
 		"s3://b?sse=kms":               "set it to AES256 or aws:kms",
+		"s3://b?sse=":                  "is empty",
 		"s3://b?kmsKeyID=a":            "set sse to aws:kms",
 		"s3://b?sse=AES256&kmsKeyID=a": "set sse to aws:kms",
 

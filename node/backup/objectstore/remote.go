@@ -82,6 +82,8 @@ func parseParameters(rawQuery string, known []string) (url.Values, error) {
 			return nil, fmt.Errorf("the parameter %q is unknown: use %s", name, strings.Join(known, ", "))
 		case len(values) > 1:
 			return nil, fmt.Errorf("the parameter %q is repeated: specify it only once", name)
+		case values[0] == "": // an unset variable would otherwise select AWS as the endpoint, or drop the encryption
+			return nil, fmt.Errorf("the parameter %q is empty: specify a value, or remove it", name)
 		}
 	}
 	return query, nil
