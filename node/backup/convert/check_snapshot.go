@@ -3,6 +3,7 @@ package convert
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/disk/datadir"
@@ -25,8 +26,7 @@ func (f *Findings) checkSnapshot(path, dataDir string) error {
 
 	snapshot, log, err := readRunningMember(dataDir, database.Applied)
 	if err != nil && !database.HasStorageVersion && len(database.Members) > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("the members were not checked, because a snapshot of etcd 3.5 or "+
-			"older lists them wrongly, and etcd's log cannot be read: %v", err))
+		f.checkUnreliableMembers(database.Members, err)
 		return nil
 	}
 
@@ -40,6 +40,18 @@ func (f *Findings) checkSnapshot(path, dataDir string) error {
 	state := membership.EtcdState{Members: f.Members}
 	f.addProblem(state.Check())
 	return nil
+}
+
+// checkUnreliableMembers reports that a snapshot's member list may be wrong. logErr says why the true list is unknown.
+// A learner in the list may prevent the conversion, so the check must then fail.
+func (f *Findings) checkUnreliableMembers(inDatabase []string, logErr error) {
+	f.Warnings = append(f.Warnings, fmt.Sprintf("the members were not checked, because a snapshot of etcd 3.5 or "+
+		"older lists them wrongly, and etcd's log cannot be read: %v", logErr))
+
+	members, _ := listRecordedMembers(inDatabase) // the warning covers records that cannot be decoded
+	if slices.ContainsFunc(members, func(m membership.EtcdPeer) bool { return m.Learner }) {
+		f.addProblem(fmt.Errorf("a member is a learner, unless etcd 3.5 has promoted it: %w", logErr))
+	}
 }
 
 func listRecordedMembers(inDatabase []string) ([]membership.EtcdPeer, error) {

@@ -113,7 +113,12 @@ func TestEarlierStaleRecords(t *testing.T) {
 				c.write()
 
 				snapshot := first.saveSnapshot()
-				c.requireCheckSays("the members were not checked", snapshot)
+				if name == "promoted" {
+					c.requireCheck(snapshot, "specify its --data-dir")
+				} else {
+					c.requireCheckSays("the members were not checked", snapshot)
+				}
+
 				want := fmt.Sprintf("member %s at %s:2380", moved.name, moved.ip)
 				c.requireCheckSays(want, snapshot, "--data-dir="+first.dir)
 
