@@ -69,8 +69,7 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool, seen plan.Observa
 // checkReadableByMembers rejects a key that the members' image cannot read. Members and Jobs mount the user's Secret as
 // it is, and release 0.2 finds only what pem.Decode finds.
 func checkReadableByMembers(secret *corev1.Secret, seen plan.Observation) error {
-	isFirstRelease := func(p plan.Pod) bool { return p.Report != nil && p.Report.Supports.Highest == "0.2" }
-	if !slices.ContainsFunc(seen.Pods, isFirstRelease) {
+	if !slices.ContainsFunc(seen.Pods, plan.Pod.RunsFirstRelease) {
 		return nil
 	}
 
