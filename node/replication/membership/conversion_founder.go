@@ -15,8 +15,7 @@ import (
 //	96         x   y   x    a and c outvote b
 //	100        -   y   z    a stopped earlier; this tie does not matter, because b is already outvoted
 //
-// Here c is the founder. Without the first row, nobody could tell whether b or c is right, and the conversion is
-// refused.
+// Here c is the founder. Without the first row, b and c would be tied, and the conversion would be refused.
 
 // EtcdDigest holds checksums of the keys in the database of an etcd member.
 type EtcdDigest struct {

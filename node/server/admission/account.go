@@ -180,7 +180,7 @@ func (a *Account) AwaitRequest(ctx context.Context, held, bytes int64) error {
 	switch {
 	case held+bytes <= limit:
 		return a.await(ctx, r)
-	case bytes <= limit && a.tryGrow(r): // it is served if there happens to be room, but nobody has to make room
+	case bytes <= limit && a.tryGrow(r): // it may use free memory, but must not evict other connections
 		return nil
 	}
 	return a.LogRejection(&TooLargeError{Request: true, Limit: limit})

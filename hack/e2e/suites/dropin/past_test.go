@@ -40,7 +40,7 @@ func (m *member) id() (id uint64) {
 	return id
 }
 
-// move gives a running member an address that nobody has had, as etcd's documentation describes.
+// move gives a running member a previously unused address, as etcd's documentation describes.
 func (m *member) move(program string) {
 	c := m.cluster
 	c.t.Helper()

@@ -195,8 +195,8 @@ func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
 	}
 }
 
-// The ticket of an evicted connection is closed a moment before its socket. A client that is told in that moment that
-// its request was canceled would not retry, because that is what it sees when it has given up itself.
+// The ticket of an evicted connection is closed a moment before its socket. A request that fails in between must not
+// get the code Canceled, because clients do not retry it.
 func TestClosedTicketIsNoCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1000, "bytes")
