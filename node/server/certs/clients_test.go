@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -83,4 +84,23 @@ func TestRejectionWithoutCertificateIsNoClientProblem(t *testing.T) {
 		}
 	}
 	f.wantClientProblem("")
+}
+
+// The limit on the reported users must drop the certificates that expire last.
+func TestEarliestExpiriesOfManyUsers(t *testing.T) {
+	f := newFixture(t)
+	for days := 2 * maxReportedUsers; days > 0; days-- {
+		leaf := pki.Leaf{CommonName: fmt.Sprint("user-", days), Client: true}
+		must(f.connectFrom(2, Client, f.issue(leaf, time.Duration(days)*24*time.Hour)))
+	}
+
+	reported := f.clientCertificates()
+	if len(reported) != maxReportedUsers {
+		t.Fatalf("reported users = %d, want %d", len(reported), maxReportedUsers)
+	}
+	for i, c := range reported {
+		if want := fmt.Sprint("user-", i+1); c.user != want {
+			t.Errorf("reported user %d = %s, want %s", i, c.user, want)
+		}
+	}
 }

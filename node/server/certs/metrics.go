@@ -10,7 +10,11 @@ import (
 func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 	r.Flag("raftsman_tls_reload_failed",
 		"1 while the certificate files cannot be used, and previous ones stay in use.",
-		func() bool { return k.Status().Problem != "" })
+		func() bool {
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			return k.mu.problem != ""
+		})
 
 	byPort := func(name string, kind metrics.Type, help string, read func(Stats) (value float64, exists bool)) {
 		m := metrics.Metric{Name: name, Type: kind, Labels: []string{"port"}, Help: help}
