@@ -20,6 +20,7 @@ func (p plugin) newRevertCommand() *cobra.Command {
 		Short: revert.Summary,
 		Long:  revert.Help + " It authenticates with the NAME-client Secret.",
 		Example: `  kubectl raft revert demo --prefix /shop/
+  kubectl raft revert demo --prefix /shop/ --to-time 10m
   kubectl raft revert demo --prefix /shop/ --to-revision 8811
   kubectl raft revert demo --prefix /shop/ --from demo-before --deleted-only`,
 		Args: argsBetween(1, 1),

@@ -26,6 +26,7 @@ func newRevertCommand() *cobra.Command {
 		Short: revert.Summary,
 		Long:  revert.Help + " It needs permissions only for the prefix, and also works on etcd.",
 		Example: `  raftsman revert --prefix /shop/
+  raftsman revert --prefix /shop/ --to-time 10m
   raftsman revert --prefix /shop/ --to-revision 8811
   raftsman revert --prefix /shop/ --from 127.0.0.1:12379 --deleted-only`,
 		Args: noArguments,

@@ -32,6 +32,7 @@ func TestRevertOnEtcd(t *testing.T) {
 	nodetest.Expect(t, nil)(client.Put(nodetest.Context(t), "k", "v")) // waits until etcd is serving
 
 	runRevertCases(t, client.ActiveConnection())
+	revertStore{T: t, conn: client.ActiveConnection()}.requireNoTimes("etcd and Raftsman 0.2 do not record them")
 }
 
 // envMeasured is the environment variable that passes a command line to a child process of TestRevertOfManyKeys.

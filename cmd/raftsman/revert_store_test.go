@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"math"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -78,8 +79,12 @@ func (s revertStore) revert(out *strings.Builder, flags string) int {
 	return output.Finish(out, "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
 }
 
-// requireRevert runs the command, and checks its exit code and that its output contains all the parts. It also checks
-// that the output contains no terminal escape sequence and no value. Tests use "secret" as the value for that purpose.
+// timeColumn matches the time before a listed change, which is missing on etcd.
+var timeColumn = regexp.MustCompile(`(?m)^  \S+Z \(\w+ ago\) +`)
+
+// requireRevert runs the command, and checks its exit code and that its output contains all the parts. A part may omit
+// the timeColumn. It also checks that the output contains no terminal escape sequence and no value. Tests use "secret"
+// as the value for that purpose.
 func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 	s.Helper()
 	var out strings.Builder
@@ -87,8 +92,9 @@ func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 		s.Fatalf("%s: exit code %d, want %d:\n%s", flags, got, code, &out)
 	}
 
+	withoutTimes := timeColumn.ReplaceAllString(out.String(), "  ")
 	for _, part := range parts {
-		if !strings.Contains(out.String(), part) {
+		if !strings.Contains(out.String(), part) && !strings.Contains(withoutTimes, part) {
 			s.Fatalf("%s: output:\n%s\nwant it to contain %q", flags, &out, part)
 		}
 	}

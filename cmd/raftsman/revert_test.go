@@ -334,7 +334,7 @@ func TestRevertFlags(t *testing.T) {
 		"--prefix p --all-keys":                     "either",
 		"--prefix p --to-revision 0":                "at least 1",
 		"--prefix p --to-revision -1":               "at least 1",
-		"--prefix p --yes":                          "set --to-revision or --from",
+		"--prefix p --yes":                          "set --to-time, --to-revision or --from",
 		"--prefix p --to-revision 5 --from a:1":     "remove --to-revision",
 		"--prefix p --to-revision 5 --keep-after 5": "must be above",
 		"--prefix p --to-revision 5 --limit 1":      "only to the list",

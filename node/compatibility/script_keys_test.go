@@ -169,3 +169,23 @@ func (s *script) duplicates() {
 	s.add("a floor above its own sequence", from(2, 70, 500), from(2, 200, 0))
 	s.rows()
 }
+
+// times covers the times of revisions. The rows show which times the store has recorded.
+func (s *script) times() {
+	const start = 1_800_000_000
+	at := func(second int64, c command.Command) command.Command {
+		c.Time = start + second
+		return c
+	}
+	write := txn(put("a", "1"))
+
+	s.add("a write without a time", write)
+	s.add("two writes in one second", at(0, write), at(0, write))
+	s.add("commands that write no revision", at(1, grant(7, 60)), at(2, txn(get("a", ""))))
+	s.add("a later second", at(20, txn(attach("b", 7))))
+	s.add("the latest command that counts as the newest time", at(10, write))
+	s.add("a clock that is further behind", at(9, write))
+	s.add("a write without a time after one with a time", write)
+	s.add("a revocation", at(30, revoke(7)))
+	s.rows()
+}

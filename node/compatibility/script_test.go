@@ -25,6 +25,7 @@ var scripts = map[string]func(*script){
 	"leases":      (*script).leases,
 	"alarms":      (*script).alarms,
 	"duplicates":  (*script).duplicates,
+	"times":       (*script).times,
 	"users":       (*script).users,
 	"permissions": (*script).permissions,
 	"work":        (*script).work,

@@ -176,6 +176,7 @@ func (h *host) newReplica(restored raft.Restored) error {
 		Store:    h.store,
 		Restored: restored,
 		Env:      h,
+		UnixTime: h.unixTime,
 		Tuning: replica.Tuning{
 			RequestTicks:         100,
 			RetryTicks:           20,

@@ -14,6 +14,9 @@ const (
 	First Version = 0x00_02
 	// Highest is the version of this release.
 	Highest Version = 0x00_03
+
+	// RevisionTimes is the version from which commands carry a time, and the store records the time of each revision.
+	RevisionTimes Version = 0x00_03
 )
 
 // String formats the version, for example as "0.2".

@@ -17,9 +17,12 @@ import (
 // Summary and Help are the short and long descriptions for commands that call Options.Run.
 const (
 	Summary = "Undo accidental writes or deletes under a key prefix, without downtime"
-	Help    = `Revert the keys under a prefix to an earlier state, without downtime. Without --to-revision or
---from, the command only lists the latest changes under the prefix. A series of single-key deletes
-is shown as one line.
+	Help    = `Revert the keys under a prefix to an earlier state, without downtime. Without --to-time,
+--to-revision or --from, the command only lists the latest changes under the prefix, with their
+times. A series of single-key deletes is shown as one line.
+
+--to-time undoes the changes from the start of that second on. A change has the time at which a
+member received it, by that member's clock. etcd records no times.
 
 The command prints a plan and asks for confirmation. A revert is not atomic: clients see the keys
 change in several transactions. A key that needs reverting is skipped and reported if it has a
@@ -42,6 +45,7 @@ type Options struct {
 	prefix      string
 	allKeys     bool
 	toRevision  int64
+	toTime      time.Time
 	keepAfter   int64
 	deletedOnly bool
 	dryRun      bool
@@ -56,6 +60,8 @@ func (o *Options) Register(cmd *cobra.Command) {
 	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
 	f.BoolVar(&o.allKeys, "all-keys", false, "include all keys in the store, instead of a --prefix")
 	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to revert to, which is the last revision before the mistake")
+	f.TimeVar(&o.toTime, "to-time", time.Time{}, []string{time.RFC3339},
+		"time to revert to, such as 2026-12-24T14:05:00Z, or 10m for ten minutes ago")
 	f.Int64Var(&o.keepAfter, "keep-after", 0, "keep changes made after this revision (default: the current revision)")
 	f.BoolVar(&o.deletedOnly, "deleted-only", false, "only recreate deleted keys; do not modify existing keys")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the plan without changing anything")
@@ -76,14 +82,20 @@ func (o *Options) validate(cmd *cobra.Command) error {
 		}
 	}
 
-	reverts := o.toRevision > 0 || f.Changed("from")
+	fromHistory := o.toRevision > 0 || f.Changed("to-time")
+	reverts := fromHistory || f.Changed("from")
 	switch {
 	case o.allKeys == (o.prefix != ""): // an unset variable in a script must not select the whole store
 		return errors.New("set either a non-empty --prefix, or --all-keys")
-	case o.toRevision > 0 && f.Changed("from"):
-		return errors.New("--from uses the current state of that cluster: remove --to-revision")
+	case fromHistory && f.Changed("from"):
+		return errors.New("--from uses the current state of that cluster: remove --to-revision or --to-time")
+	case o.toRevision > 0 && f.Changed("to-time"):
+		return errors.New("set either --to-time or --to-revision")
+	case o.toTime.After(time.Now()):
+		return fmt.Errorf("--to-time is in the future: it is now %s, so check the time zone",
+			time.Now().UTC().Format(time.RFC3339))
 	case !reverts && (o.confirmed || o.deletedOnly || o.keepAfter > 0):
-		return errors.New("the state to revert to is missing: set --to-revision or --from")
+		return errors.New("the state to revert to is missing: set --to-time, --to-revision or --from")
 	case reverts && (f.Changed("since-revision") || f.Changed("limit")):
 		return errors.New("--since-revision and --limit apply only to the list of changes: remove them")
 	case o.keepAfter > 0 && o.keepAfter <= o.toRevision:
@@ -106,7 +118,12 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 	}
 
 	out := &printer{Writer: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(), lastProgress: time.Now()}
-	next := newHints(cmd, cluster)
+	next := newHints(cmd, cluster, o.toTime)
+	if !o.toTime.IsZero() {
+		if err := o.resolveTime(ctx, target, out, &next); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
 	if o.toRevision == 0 && from == nil {
 		return o.list(ctx, target, out, next)
 	}
@@ -150,6 +167,24 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 		return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 	}
 	return p.apply(ctx)
+}
+
+// resolveTime sets o.toRevision according to o.toTime. The command that resumes the revert gets that revision, because
+// a relative time would mean another state by then.
+func (o *Options) resolveTime(ctx context.Context, target *store, out *printer, next *hints) error {
+	revision, err := target.chooseRevision(ctx, o.toTime, out, *next)
+	if err != nil {
+		return err
+	}
+	if o.keepAfter > 0 && o.keepAfter <= revision {
+		return fmt.Errorf("--keep-after must be above revision %d: the changes between them are undone", revision)
+	}
+
+	// A member whose clock is behind may have written a revision before that time since target was opened.
+	target.revision = max(target.revision, revision)
+	o.toRevision = revision
+	next.resume += fmt.Sprint(" --to-revision ", revision)
+	return nil
 }
 
 // openCopy opens the cluster given by --from, and rejects it if it is the target itself or has no keys.

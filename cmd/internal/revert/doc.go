@@ -1,5 +1,6 @@
 // Package revert reverts the keys under a prefix to an earlier state while the cluster keeps serving. It uses only
-// Range, Txn and Watch requests within that prefix, so it needs no other permissions, and it also works on etcd.
+// Range, Txn and Watch requests within that prefix, so it needs no other permissions, and it also works on etcd. Only
+// the times of changes come from a method that etcd lacks (package times).
 //
 // # Three states
 //

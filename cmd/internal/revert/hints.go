@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -27,8 +28,8 @@ type hints struct {
 	fromCopy string
 }
 
-// newHints builds the hints from the flags that the user set on cmd.
-func newHints(cmd *cobra.Command, cluster Cluster) hints {
+// newHints builds the hints from the flags that the user set on cmd. toTime is the value of --to-time.
+func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 	// Each flag is copied to the commands for which it makes sense. clone creates a restored copy of the cluster, and
 	// copyFlags are added to base for the revert from that copy.
 	resume := append([]string{cmd.CommandPath()}, cluster.Args...)
@@ -40,6 +41,7 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 		words := flagWords(f)
 		switch {
 		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit": // never repeated
+		case f.Name == "to-time": // the caller appends the revision instead
 		case f.Name == "namespace": // already in cluster.Args
 		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"): // the state to revert to
 			resume = append(resume, words...)
@@ -59,6 +61,9 @@ func newHints(cmd *cobra.Command, cluster Cluster) hints {
 	state := "--to-time TIME"
 	if f := cmd.Flags().Lookup("to-revision"); f.Changed {
 		state = "--to-revision " + f.Value.String()
+	}
+	if !toTime.IsZero() {
+		state = "--to-time " + toTime.UTC().Format(time.RFC3339)
 	}
 
 	revert := strings.Join(slices.Concat(base, copyFlags), " ")

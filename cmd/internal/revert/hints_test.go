@@ -33,7 +33,7 @@ func TestHints(t *testing.T) {
   raft clone -n shop db COPY --context prod --token TOKEN --to-time TIME
   raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN --deleted-only --from COPY`,
 	}
-	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}); got != want {
+	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}, o.toTime); got != want {
 		t.Errorf("newHints = %+v, want %+v", got, want)
 	}
 }

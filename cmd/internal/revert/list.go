@@ -3,10 +3,12 @@ package revert
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -240,19 +242,39 @@ func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) 
 		return nil
 	}
 
+	var revisions []int64
+	for _, c := range slices.Concat(h.latest, h.largest) {
+		revisions = append(revisions, c.revision)
+	}
+	written, err := s.timesOf(ctx, revisions...)
+	if err != nil && !errors.Is(err, errNoTimes) {
+		return err
+	}
+
 	slices.Reverse(h.latest)
-	printChanges(out, "The latest changes:", h.latest)
-	printChanges(out, "The largest changes before them:", h.largest)
+	printChanges(out, "The latest changes:", h.latest, written)
+	printChanges(out, "The largest changes before them:", h.largest, written)
+	if err != nil {
+		fmt.Fprintf(out, "Note: %v.\n", err)
+	}
 	fmt.Fprintf(out, "To undo a change and all later changes, set --to-revision to its revision minus 1:\n"+
 		"  %s --to-revision REVISION\n", next.base)
 	return nil
 }
 
-func printChanges(out *printer, title string, changes []change) {
+// printChanges prints each change with the time of its first revision, unless written is nil.
+func printChanges(out *printer, title string, changes []change, written map[int64]writeTime) {
 	if len(changes) > 0 {
 		fmt.Fprintln(out, title)
 	}
+
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, c := range changes {
-		fmt.Fprintf(out, "  %v\n", c)
+		if written != nil {
+			fmt.Fprintf(table, "  %v\t%v\n", written[c.revision], c)
+		} else {
+			fmt.Fprintf(table, "  %v\n", c)
+		}
 	}
+	table.Flush()
 }

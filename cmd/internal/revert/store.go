@@ -46,6 +46,7 @@ type Cluster struct {
 // store gives access to a cluster's keys under one prefix.
 type store struct {
 	name       string
+	conn       grpc.ClientConnInterface
 	kv         pb.KVClient
 	watch      pb.WatchClient
 	prefix     string
@@ -62,6 +63,7 @@ type store struct {
 func open(ctx context.Context, c Cluster, prefix string) (*store, error) {
 	s := &store{
 		name:   c.Name,
+		conn:   c.Conn,
 		kv:     pb.NewKVClient(c.Conn),
 		watch:  pb.NewWatchClient(c.Conn),
 		prefix: prefix,

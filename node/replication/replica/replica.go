@@ -21,6 +21,8 @@ type Config struct {
 	Restored raft.Restored
 	Env      Env
 	Tuning   Tuning
+	// UnixTime returns the wall clock's time in seconds, for command.Command.Time. Any goroutine may call it.
+	UnixTime func() int64
 }
 
 // Tuning holds the settings that affect performance and timeouts, but never the data.
@@ -72,6 +74,7 @@ type Replica struct {
 	log         *wal.Log
 	env         Env
 	tuning      Tuning
+	unixTime    func() int64
 	proposals   *proposalTracker
 	writer      Writer
 	applier     Applier
@@ -157,6 +160,7 @@ func New(cfg Config) (*Replica, error) {
 		log:           cfg.Log,
 		env:           cfg.Env,
 		tuning:        cfg.Tuning,
+		unixTime:      cfg.UnixTime,
 		proposals:     proposals,
 		writer:        Writer{log: cfg.Log},
 		applier:       Applier{store: cfg.Store, proposals: proposals},
@@ -244,6 +248,7 @@ func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	}
 
 	cmd.Version = max(cmd.Version, r.applier.store.Version())
+	cmd.Time = r.unixTime()
 	return r.proposals.register(cmd, kind, space.Prefers(kind), now+r.tuning.RequestTicks)
 }
 

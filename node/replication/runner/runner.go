@@ -152,6 +152,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		Restored: restored,
 		Env:      replicaEnv{r},
 		Tuning:   cfg.Tuning,
+		UnixTime: func() int64 { return time.Now().Unix() },
 	})
 	if err != nil {
 		return nil, err

@@ -72,8 +72,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	pb.RegisterLeaseServer(s, &leaseServer{services: services, limits: limits, leader: leader})
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	concurrency.Register(s, queueStore{kvServer: keys, Users: services.Auth})
-	registerUsage(s, &usageServer{services: services})
-	registerUpgrade(s, services)
+	registerOwnMethods(s, services)
 	return leader.close
 }
 

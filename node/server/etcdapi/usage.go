@@ -1,14 +1,12 @@
 package etcdapi
 
 import (
-	"encoding/json"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/admission"
@@ -27,24 +25,10 @@ type usageServer struct {
 	scanning atomic.Bool
 }
 
-func registerUsage(registrar grpc.ServiceRegistrar, s *usageServer) {
-	method := grpc.StreamDesc{
-		StreamName:    usage.Method,
-		ServerStreams: true,
-		Handler:       func(_ any, stream grpc.ServerStream) error { return s.serve(stream) },
-	}
-	service := &grpc.ServiceDesc{
-		ServiceName: usage.Service,
-		HandlerType: (*any)(nil),
-		Streams:     []grpc.StreamDesc{method},
-	}
-	registrar.RegisterService(service, s)
-}
-
 // serve handles a usage request. It scans this member's local state, so it needs no quorum.
 func (s *usageServer) serve(stream grpc.ServerStream) error {
 	ctx := stream.Context()
-	request, err := receiveUsageRequest(stream)
+	request, err := receiveJSON[usage.Request](stream)
 	if err != nil {
 		return err
 	}
@@ -62,7 +46,7 @@ func (s *usageServer) serve(stream grpc.ServerStream) error {
 		return err
 	}
 
-	return sendUsage(stream, usage.Message{Result: &result})
+	return sendJSON(stream, usage.Message{Result: &result})
 }
 
 // scan visits all key versions under the requested prefix, and adds up their sizes in a tree of prefixes. It is subject
@@ -83,7 +67,7 @@ func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usa
 	slot := grpclimit.Account(ctx).BackgroundReadSlot(ctx)
 	defer slot.Release()
 
-	step := scanStep(slot, func(steps int64) error { return sendUsage(stream, usage.Message{Scanned: steps}) })
+	step := scanStep(slot, func(steps int64) error { return sendJSON(stream, usage.Message{Scanned: steps}) })
 	root, err := prefixes.Tree(request, func(add func([]byte, usage.Size)) error {
 		return view.Versions(request.Prefix, step, func(version kv.KeyValue, newest bool) {
 			add(version.Key, sizeOf(version, newest))
@@ -124,28 +108,4 @@ func scanStep(slot *admission.Slot, progress func(steps int64) error) func() err
 		}
 		return slot.Step()
 	}
-}
-
-func receiveUsageRequest(stream grpc.ServerStream) (request usage.Request, err error) {
-	var encoded wrapperspb.BytesValue
-	if err := stream.RecvMsg(&encoded); err != nil {
-		return request, err
-	}
-
-	err = json.Unmarshal(encoded.GetValue(), &request)
-	if err == nil {
-		err = request.Validate()
-	}
-	if err != nil {
-		return request, status.Errorf(codes.InvalidArgument, "raftsman: invalid request: %.200v", err)
-	}
-	return request, nil
-}
-
-func sendUsage(stream grpc.ServerStream, m usage.Message) error {
-	encoded, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return stream.SendMsg(wrapperspb.Bytes(encoded))
 }

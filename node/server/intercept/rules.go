@@ -5,6 +5,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/api/times"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -73,6 +74,7 @@ var rules = map[string]rule{
 
 	usage.FullMethod:         {rootOnly, audited},
 	admin.FinalizeFullMethod: {rootOnly, audited},
+	times.FullMethod:         {anyUser, notAudited},
 
 	pb.Auth_Authenticate_FullMethodName:         {anyCaller, audited},
 	pb.Auth_AuthStatus_FullMethodName:           {anyCaller, audited},

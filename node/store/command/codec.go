@@ -39,6 +39,9 @@ const (
 	KindVersions   = 8
 )
 
+// flagTime is added to the kind of a command if a time follows the kind.
+const flagTime = 128
+
 // The kinds of operations in a transaction.
 const (
 	opRange  = 1
@@ -82,7 +85,12 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	dst = c.Limits.append(dst)
 
 	kind := c.Kind()
-	dst = append(dst, kind)
+	if c.Time > 0 && c.Version >= version.RevisionTimes {
+		dst = binary.AppendUvarint(append(dst, kind|flagTime), uint64(c.Time))
+	} else {
+		dst = append(dst, kind)
+	}
+
 	switch kind {
 	case KindTxn:
 		dst = appendTxn(dst, &c.Txn)
@@ -261,7 +269,7 @@ func LeasesRevokedBy(b []byte) []int64 {
 	d.Bytes()   // the caller's name
 	d.Uvarint() // the caller's number
 	decodeLimits(&d)
-	if d.Byte() != KindRevoke {
+	if d.Byte()&^flagTime != KindRevoke {
 		return nil
 	}
 
@@ -322,9 +330,15 @@ func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	return c, nil
 }
 
-// decodeBody decodes the kind of a command and the part that depends on it.
+// decodeBody decodes the kind of a command, its time, and the part that depends on the kind.
 func (c *Command) decodeBody(d *codec.Decoder) {
-	switch d.Byte() {
+	kind := d.Byte()
+	if kind&flagTime != 0 {
+		c.Time = int64(d.Uvarint())
+		d.Require(c.Time > 0 && c.Version >= version.RevisionTimes)
+	}
+
+	switch kind &^ flagTime {
 	case KindTxn:
 		c.Txn = decodeTxn(d, 0)
 	case KindOpen:

@@ -112,6 +112,30 @@ func TestGoldenForms(t *testing.T) {
 	}
 }
 
+// A command has a time only from version.RevisionTimes on, because release 0.2.0 could not decode it.
+func TestGoldenTime(t *testing.T) {
+	revoke := Command{Version: version.RevisionTimes, Time: 1_800_000_000, Revoke: &Revocation{Leases: []int64{5}}}
+	encoded := revoke.AppendTo(nil)
+	if got, want := hex.EncodeToString(encoded), "03000000000000000000008480a4a7da060000010a"; got != want {
+		t.Errorf("the command is encoded as %s, want %s (the format must not change)", got, want)
+	}
+	if got, err := Decode(encoded); err != nil || !reflect.DeepEqual(got, revoke) {
+		t.Errorf("Decode = %+v, %v; want %+v", got, err, revoke)
+	}
+	if got := LeasesRevokedBy(encoded); !reflect.DeepEqual(got, revoke.Revoke.Leases) {
+		t.Errorf("LeasesRevokedBy = %v, want %v", got, revoke.Revoke.Leases)
+	}
+
+	encoded[0] = byte(version.First)
+	if _, err := Decode(encoded); !errors.Is(err, ErrMalformed) {
+		t.Errorf("Decode of a time at version %v: error = %v, want ErrMalformed", version.First, err)
+	}
+	revoke.Version = version.First
+	if got, err := Decode(revoke.AppendTo(nil)); err != nil || got.Time != 0 {
+		t.Errorf("Decode at version %v: time = %d, error = %v; want 0 and nil", version.First, got.Time, err)
+	}
+}
+
 // Decode rejects every proper prefix of a command, and a command with trailing bytes.
 func TestTruncatedCommandIsMalformed(t *testing.T) {
 	c := sample()

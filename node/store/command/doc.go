@@ -13,7 +13,7 @@
 // All members must interpret the log identically. Any change here, except to the disk space estimates, therefore
 // requires a new cluster version (see package version).
 //
-// # Encoding (cluster version 0.2)
+// # Encoding
 //
 // Numbers are unsigned varints, except that (s) denotes a signed varint and (1) a single byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, followed by its elements. Transactions are nested at most 256
@@ -47,6 +47,9 @@
 //	           block of S2, at most 16 times smaller than its content; key, value, lease (s)
 //	3 delete   flags (1): 1 return the previous versions; key, end
 //	4 txn      a transaction
+//
+// From cluster version 0.3 on, 128 may be added to the kind of a command. A Unix time in seconds, above 0, then follows
+// the kind; see Command.Time.
 //
 // The "free pass" flag exempts deleted ranges, and the first two scans of each key, from the work limit. S2 is a
 // compression format. Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.

@@ -96,12 +96,16 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.Revision}, nil
 	}
 
+	before := b.meta.Revision
 	err = b.authorize(&c)
 	if err == nil {
 		err = b.checkAlarms(&c)
 	}
 	if err == nil {
 		res, err = b.execute(&c, e)
+	}
+	if b.meta.Revision > before {
+		b.recordTime(before, c.Time)
 	}
 
 	// A rejection, such as a missing lease, follows from the state. It is the same on all members, so it is a result.

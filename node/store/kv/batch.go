@@ -21,10 +21,11 @@ type batch struct {
 	leaseCounts leaseCounts // deltas to Store.leaseCounts
 	auth        *auth.State
 	authRow     auth.Encoder
-	origin      *Origin // set if the batch begins a new cluster
-	answerBytes int     // total size of the entries' responses
-	planner     planner // of the current transaction
-	row, buf    []byte  // scratch
+	timeSpans   []timeSpan // the spans that the batch has ended
+	origin      *Origin    // set if the batch begins a new cluster
+	answerBytes int        // total size of the entries' responses
+	planner     planner    // of the current transaction
+	row, buf    []byte     // scratch
 }
 
 // begin resets the batch to the store's current state.
@@ -43,6 +44,7 @@ func (b *batch) end() {
 	clear(b.windows)
 	b.answerBytes = 0
 	b.origin = nil
+	b.timeSpans = b.timeSpans[:0]
 }
 
 // maxBatchBytes is the approximate size of writes and responses at which a batch ends after the current entry. A
@@ -68,6 +70,10 @@ func (b *batch) fill(rows *engine.Writer) {
 	}
 	if b.origin != nil {
 		rows.Set(rowOrigin(), b.origin.append(nil))
+	}
+
+	for _, span := range b.timeSpans {
+		rows.Set(span.row())
 	}
 
 	b.fillLeases(rows)

@@ -84,7 +84,10 @@ func (s *Store) purgeSome(events int) (int, error) {
 	m := s.meta
 	m.Purged = s.purgeable(m)
 
-	step, err := s.keys.Purge(&m.State, events, func(rows *engine.Writer) { rows.Set(rowApplied(), m.append(nil)) })
+	step, err := s.keys.Purge(&m.State, events, func(rows *engine.Writer) error {
+		rows.Set(rowApplied(), m.append(nil))
+		return dropTimeSpans(s.gen.db, rows, s.meta.DroppedBefore(), m.DroppedBefore())
+	})
 	if err != nil {
 		return 0, err
 	}

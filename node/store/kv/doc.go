@@ -16,6 +16,7 @@
 //	lease.go, lease_counts.go  grant, revocation and checkpoint; the limits on the number of leases
 //	version.go                 the cluster version, and the versions that the members support
 //	compact.go                 the compaction command, and garbage collection (GC)
+//	times.go                   the time at which each revision was written
 //	read.go, range.go          reads outside the log; limit, filters and order of a range; stream.go reads in chunks
 //	import.go, generation.go   receiving a snapshot from another member, and switching to it
 //	restore.go                 Loader: fills an empty store from a backup or etcd; limits.go checks the data first
@@ -24,7 +25,7 @@
 //	damage.go, salvage.go      detecting corruption; copying the readable data
 //	disk_space.go, metrics.go  sizes and metrics
 //
-// # Row formats (cluster version 0.2)
+// # Row formats
 //
 // The state consists of rows (key-value pairs) in a storage engine. Package mvcc describes the rows that hold keys. The
 // other rows follow (rows.go), with the row's key on the left and the fields of its value on the right. (8) means a
@@ -34,7 +35,8 @@
 //	m a                  cluster version, list of the members with their versions as in package command,
 //	                     applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
 //	                     2 a list of alarms follows, each a member and a type (1), 4 an index follows, and the
-//	                     leases that were granted before it are non-renewable; state hash (4), membership.
+//	                     leases that were granted before it are non-renewable, 8 the Unix time (s) of the newest
+//	                     revision follows (from cluster version 0.3 on); state hash (4), membership.
 //	                     Written with every commit
 //	m o                  origin of a cluster that did not begin empty: its first revision, the revision of its data
 //	                     before that, then the IDs of its ancestors
@@ -43,6 +45,8 @@
 //	n <origin (8)>       deduplication window of one proposing member: incarnation, floor, then words (8). Bit i of
 //	                     word j is set if sequence number (floor/64+j)*64+i was applied. Bits below the floor are 0,
 //	                     and those commands count as applied
+//	t <revision (8)>     Unix time (s), or 0, of the revisions after the previous row t up to this revision (from
+//	                     cluster version 0.3 on)
 //	u                    all users and roles, in the format of package auth; missing before their first change
 //
 // Any change to a row format requires a new cluster version. The command that raises the version converts the rows.
@@ -89,6 +93,7 @@
 //   - A compaction: "h" and the compacted revision (8, big-endian), both length-prefixed.
 //   - A change of users or roles: the key and the value of row u, both length-prefixed.
 //   - A change of the alarms: "ma" and the new list of alarms, in the same way.
+//   - A new time: the key and the value of the row t that it adds, in the same way.
 //   - A command.VersionChange: "V", and the cluster version with the list of members, in the same way.
 //
 // After its changes, every command adds its outcome: flags (1): 1 succeeded, 2 duplicate; its error code (1), see

@@ -14,7 +14,8 @@ import (
 )
 
 // A row is a key-value pair of the storage engine. These are the first key bytes of this package's rows: metadata, the
-// deduplication windows (the IDs of each member's recently applied commands), leases, and users and roles.
+// deduplication windows (the IDs of each member's recently applied commands), leases, the times of revisions, and users
+// and roles.
 //
 // They must all sort before mvcc.KindValue ('v'), the prefix of the rows with large values. Those rows are written in
 // ascending order, and need not be rewritten. However, a Pebble level 0 compaction also includes adjacent tables that
@@ -26,6 +27,7 @@ const (
 	prefixMeta   = 'm'
 	prefixWindow = 'n'
 	prefixLease  = 'l'
+	prefixTime   = 't'
 	prefixAuth   = 'u'
 )
 
@@ -84,6 +86,8 @@ func checkRow(key, value []byte, supported version.Range) error {
 		_, err = decodeAuth(key, value)
 	case key[0] == prefixLease:
 		_, err = decodeLease(key, value)
+	case key[0] == prefixTime:
+		_, err = decodeTimeSpan(key, value)
 	default:
 		err = mvcc.CheckRow(key, value)
 	}
@@ -103,6 +107,7 @@ type meta struct {
 	openToClients bool
 	alarms        []command.Alarm // immutable
 	renewableFrom uint64          // leases that were granted before this log index are non-renewable; see raise.go
+	time          int64           // of the newest revision, or 0 if it is unknown; see times.go
 }
 
 func newMeta() meta { return meta{State: mvcc.NewState(), version: version.First} }
@@ -112,6 +117,7 @@ const (
 	flagOpen          = 1
 	flagAlarms        = 2
 	flagRenewableFrom = 4
+	flagTime          = 8
 )
 
 // hashKey adds a put or deletion to the state hash: the key and its new version, or zeros for a deletion.
@@ -145,12 +151,15 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigIndex)
 	b = m.AppendTo(b)
-	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0, m.renewableFrom > 0))
+	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0, m.renewableFrom > 0, m.time > 0))
 	if len(m.alarms) > 0 {
 		b = command.AppendAlarms(b, m.alarms)
 	}
 	if m.renewableFrom > 0 {
 		b = binary.AppendUvarint(b, m.renewableFrom)
+	}
+	if m.time > 0 {
+		b = binary.AppendVarint(b, m.time)
 	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	return append(b, m.Membership...)
@@ -169,13 +178,16 @@ func decodeMeta(b []byte, supported version.Range) (meta, error) {
 	m.Term = d.Uvarint()
 	m.ConfigIndex = d.Uvarint()
 	m.State = mvcc.DecodeState(&d)
-	f := d.Flags(flagOpen | flagAlarms | flagRenewableFrom)
+	f := d.Flags(flagOpen | flagAlarms | flagRenewableFrom | flagTime)
 	m.openToClients = f&flagOpen != 0
 	if f&flagAlarms != 0 {
 		m.alarms = command.DecodeAlarms(&d)
 	}
 	if f&flagRenewableFrom != 0 {
 		m.renewableFrom = d.Uvarint()
+	}
+	if f&flagTime != 0 {
+		m.time = d.Varint()
 	}
 	m.StateHash = d.Uint32()
 	m.Membership = bytes.Clone(d.Rest())

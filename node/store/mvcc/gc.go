@@ -66,10 +66,13 @@ func (s *State) IsPurged(upTo Revision) bool {
 	return upTo < 1 || (s.swept.revision > upTo+1 && s.dropped.revision > upTo)
 }
 
+// DroppedBefore returns the revision that the drop phase has reached. It is never above the compacted revision.
+func (s *State) DroppedBefore() Revision { return s.dropped.revision }
+
 // Purge commits one GC step towards state.Purged. Each phase visits about the given number of events, and uses bounded
 // memory. state must be a copy of the newest state, and is updated in place. fill adds the caller's own rows to the
 // commit.
-func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purge, error) {
+func (s *Store) Purge(state *State, events int, fill func(*engine.Writer) error) (Purge, error) {
 	step := purgeStep{
 		db:    s.db,
 		state: state,
@@ -87,7 +90,9 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 	}
 
 	step.index.fill(&step.rows)
-	fill(&step.rows)
+	if err := fill(&step.rows); err != nil {
+		return Purge{}, err
+	}
 	if err := step.rows.Commit(); err != nil {
 		return Purge{}, err
 	}

@@ -96,7 +96,7 @@ func (s *testStore) compact(at Revision) {
 	s.state.Compacted = at
 	s.state.Purged = at - 1
 	for !s.state.IsPurged(at - 1) {
-		_, err := s.Purge(&s.state, 100, func(*engine.Writer) {})
+		_, err := s.Purge(&s.state, 100, func(*engine.Writer) error { return nil })
 		must(s.t, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/api/times"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -40,7 +41,7 @@ func deal(t *testing.T, seed uint64, only string, decks int) (all []*volley) {
 
 // TestEveryMethodIsAttacked compares one deck with the descriptors from which a member registers its services.
 func TestEveryMethodIsAttacked(t *testing.T) {
-	want := []string{usage.FullMethod, admin.FinalizeFullMethod}
+	want := []string{usage.FullMethod, times.FullMethod, admin.FinalizeFullMethod}
 	for _, service := range []grpc.ServiceDesc{
 		pb.KV_ServiceDesc,
 		pb.Watch_ServiceDesc,

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/api/times"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -31,6 +32,7 @@ type method struct {
 var methods = sync.OnceValue(func() []method {
 	all := []method{
 		{path: usage.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()},
+		{path: times.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()},
 		{path: admin.FinalizeFullMethod, input: (&emptypb.Empty{}).ProtoReflect().Descriptor()},
 	}
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"raftsman.dev/api/times"
 	"raftsman.dev/api/usage"
 )
 
@@ -127,6 +128,10 @@ func (d draw) request(m method, n int) proto.Message {
 	case usage.FullMethod:
 		request := usage.Request{Separator: "/", Depth: int(d.number()), Top: int(d.number())}
 		text, _ := json.Marshal(request) // it has only strings and numbers
+		return wrapperspb.Bytes(text)
+	case times.FullMethod:
+		request := times.Request{Revisions: []int64{d.someRevision(), d.number()}, Before: d.number()}
+		text, _ := json.Marshal(request) // it has only numbers
 		return wrapperspb.Bytes(text)
 	}
 

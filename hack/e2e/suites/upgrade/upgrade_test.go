@@ -109,16 +109,19 @@ func (u *upgradeTest) upgradeInPlace(t *testing.T, rollBack bool) {
 	u.whileWriting(t, func() { u.roll(t, order[1:], u.current) })
 	u.requireEqualStates(t, u.oldVersion)
 
+	u.requireListed(t, "times are not available")
 	if rollBack {
 		u.whileWriting(t, func() { u.backUp(t, u.current, 0, u.location, "upgraded") })
 		u.requireLatestRestores(t, u.old)
 		u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.old) })
+		u.requireListed(t, "times are not available")
 		u.requireEqualStates(t, u.oldVersion)
 		u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.current) })
 	}
 
 	u.whileWriting(t, func() { run(t, u.current, "finalize-upgrade", "--endpoints="+u.Members[0].Client) })
 	u.requireEqualStates(t, version.Highest.String())
+	u.requireListed(t, " ago) ")
 	if rollBack {
 		u.requireRefusal(t, u.old, "run Raftsman "+version.Highest.String())
 		u.requireEqualStates(t, version.Highest.String())
@@ -209,6 +212,15 @@ func (u *upgradeTest) requireRefusal(t *testing.T, program, advice string) {
 		t.Errorf("the member exits with %q, which does not contain %q", last, advice)
 	}
 	u.restartWith(t, 0, previous)
+}
+
+// requireListed checks that the current release's list of the latest changes contains a text.
+func (u *upgradeTest) requireListed(t *testing.T, text string) {
+	t.Helper()
+	listed := run(t, u.current, "revert", "--all-keys", "--endpoints="+u.Members[0].Client)
+	if !strings.Contains(listed, text) {
+		t.Errorf("raftsman revert prints:\n%s\nwant it to contain %q", listed, text)
+	}
 }
 
 func (u *upgradeTest) requireAllWrites(t *testing.T, c *cluster) {

@@ -1,0 +1,139 @@
+package kv
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/version"
+)
+
+// The store records the second in which each revision was written, so that a user can undo a mistake by its time. The
+// time is part of the command (command.Command.Time), so all members record the same times, even when they replay the
+// log, and a time costs no log entry of its own.
+//
+// Consecutive revisions with the same time form a span. The newest span is still growing, and its time is in the
+// applied row. Each earlier span has a row, whose key is the span's last revision, so one seek finds any revision's
+// time:
+//
+//	revision   1   2    3    4    5    6
+//	time       0   100  100  100  107  107     0 means unknown
+//	row        t1            t4        applied row
+//
+// Garbage collection drops a span together with the events of its last revision.
+
+// lateSeconds is how far a command's time may be behind the newest time and still count as that time. Commands reach
+// the log slightly out of order, and one may wait for a leader until its request times out after 7 s. A larger step
+// back is recorded as it is. Otherwise a clock that was once a year ahead would stop the store's time for a year.
+const lateSeconds = 10
+
+// timeSpanWork is the work of reading a span, in the units of command.KeyWork.
+const timeSpanWork = 1
+
+// timeSpan is a sequence of revisions with the same time. It begins after the previous span.
+type timeSpan struct {
+	last Revision
+	time int64
+}
+
+func rowTime(last Revision) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixTime}, uint64(last))
+}
+
+func (s timeSpan) row() (key, value []byte) {
+	return rowTime(s.last), binary.AppendVarint(nil, s.time)
+}
+
+func decodeTimeSpan(key, value []byte) (timeSpan, error) {
+	d := codec.NewDecoder(value)
+	time := d.Varint()
+	if len(key) != 9 || !d.Done() {
+		return timeSpan{}, fmt.Errorf("time row %x: %w", key, ErrCorrupt)
+	}
+	return timeSpan{last: Revision(binary.BigEndian.Uint64(key[1:])), time: time}, nil
+}
+
+// recordTime records the time of the revisions after before, which a command has just written. A command has no time if
+// its member had not yet applied the raise of the cluster version. Its revisions then extend the newest span.
+func (b *batch) recordTime(before Revision, time int64) {
+	isLate := b.meta.time-lateSeconds <= time && time <= b.meta.time
+	if time == 0 || isLate || b.meta.version < version.RevisionTimes {
+		return
+	}
+
+	ended := timeSpan{last: before, time: b.meta.time}
+	b.timeSpans = append(b.timeSpans, ended)
+	b.meta.time = time
+
+	key, value := ended.row()
+	b.meta.hashRow(&b.buf, key, value)
+}
+
+// dropTimeSpans deletes the rows of the spans whose last revision is at least from, and below to.
+func dropTimeSpans(r engine.Reader, rows *engine.Writer, from, to Revision) error {
+	if from >= to {
+		return nil
+	}
+	return engine.EachRow(r.NewIter, "the times of revisions", rowTime(from), rowTime(to), func(key, _ []byte) error {
+		rows.Delete(key)
+		return nil
+	})
+}
+
+// eachTimeSpan calls f for the span that contains the revision from and for all later spans, until f returns false.
+func (v *View) eachTimeSpan(from Revision, f func(timeSpan) bool) error {
+	visit := func(key, value []byte) error {
+		span, err := decodeTimeSpan(key, value)
+		switch {
+		case err != nil:
+			return err
+		case !f(span):
+			return engine.ErrStop
+		}
+		return v.AddWork(timeSpanWork)
+	}
+
+	err := engine.EachRow(v.Rows().NewIter, "the times of revisions", rowTime(from), []byte{prefixTime + 1}, visit)
+	if err == nil {
+		f(timeSpan{last: v.meta.Revision, time: v.meta.time})
+	}
+	return engine.WithoutStop(err)
+}
+
+// TimeOf returns the Unix time at which a revision was written. It returns 0 if that time was not recorded, or if the
+// view cannot be read at that revision.
+func (v *View) TimeOf(revision Revision) (time int64, err error) {
+	if revision < max(v.Compacted(), 1) || revision > v.Revision() {
+		return 0, nil
+	}
+
+	err = v.eachTimeSpan(revision, func(s timeSpan) bool {
+		time = s.time
+		return false
+	})
+	return time, err
+}
+
+// RevisionBefore returns the revision before the first readable revision that was written at or after a Unix time. The
+// result may be compacted, and is the newest revision if nothing has been written since that time.
+//
+// outOfOrder is the first revision after last that has an earlier time nevertheless, or 0. To find it, RevisionBefore
+// reads all spans, of which there is at most one for each second of the history while the clocks agree.
+func (v *View) RevisionBefore(time int64) (last, outOfOrder Revision, err error) {
+	first := max(v.Compacted(), 1) // the first revision of the next span
+	last = first - 1
+
+	err = v.eachTimeSpan(first, func(s timeSpan) bool {
+		switch {
+		case s.time >= time:
+		case last == first-1: // all spans so far are before the time
+			last = s.last
+		default:
+			outOfOrder = first
+		}
+		first = s.last + 1
+		return outOfOrder == 0
+	})
+	return last, outOfOrder, err
+}
