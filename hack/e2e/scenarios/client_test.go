@@ -173,7 +173,13 @@ func (c cluster) etcdctl(ctx context.Context, endpoint string, args ...string) (
 // secret returns the data of the cluster's Secret NAME-suffix.
 func (c cluster) secret(t *testing.T, suffix string) map[string][]byte {
 	t.Helper()
-	data, err := c.k.Secret(t.Context(), c.namespace, c.name+"-"+suffix)
+	return c.secretNamed(t, c.name+"-"+suffix)
+}
+
+// secretNamed returns the data of a Secret in the cluster's namespace.
+func (c cluster) secretNamed(t *testing.T, name string) map[string][]byte {
+	t.Helper()
+	data, err := c.k.Secret(t.Context(), c.namespace, name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,10 +29,10 @@
 //	Azure Blob Storage                       RUN=Azure; needs npm
 //	recovery from a lost quorum              RUN=recovery RECOVERIES=10
 //	ports, certificates, permissions         RUN='scan|access|rotation'; add a new HTTP path to ../lib/scan/http.go
-//	users of spec.access, the shared CA      RUN=chart.with
+//	users of spec.access, the shared CA      RUN='chart.with|copied'
 //	production.yaml, labels, cluster chart   RUN=production
 //	conditions, network policies, Helm       RUN='backup:|monitoring|production|certificates'
 //	metrics, alerts, dashboards              RUN=monitoring
-//	the kubectl plugin                       RUN=plugin
+//	the kubectl plugin                       RUN='plugin|undo'
 //	what members and Jobs get, the CRDs      RUN=upgrade.from
 package scenarios

@@ -70,11 +70,18 @@ var (
 	docReissue             = section{"guides/tls.md", "2. Reissue the certificates"}
 )
 
+// The sections of the guide to access.
+var (
+	docCopySecret = section{"guides/access.md", "Copy the Secret with kubernetes-replicator"}
+	docDenied     = section{"guides/access.md", "Find out which key or prefix was denied (permission denied)"}
+)
+
 // The sections of the guide that undoes a mistake.
 var (
 	docUndoWho      = section{"guides/undo.md", "Find out who deleted the keys"}
 	docUndoFind     = section{"guides/undo.md", "Find the revision"}
 	docUndo         = section{"guides/undo.md", "Revert"}
+	docUndoByTime   = section{"guides/undo.md", "Revert to a point in time"}
 	docUndoCheck    = section{"guides/undo.md", "Check the result"}
 	docUndoCopy     = section{"guides/undo.md", "Restore a copy"}
 	docUndoFromCopy = section{"guides/undo.md", "Revert from the copy"}
@@ -103,10 +110,11 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	run = append(run,
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
 		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue,
-		docAzureCredentials, docAzureArchive, docAzureRestore)
+		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime)
 
 	// These sections share a page with the sections above, but no scenario takes its commands from them.
 	notRun := []section{
+		{"guides/access.md", "Use a username and password"},
 		{"guides/tls.md", "Enable client TLS without downtime"},
 		{"guides/tls.md", "Rotate the operator's CAs"},
 		{"guides/tls.md", "If a private key is compromised"},

@@ -97,6 +97,8 @@ func (s *suite) scenarios() []scenario {
 		{"status lost: the RaftCluster is restored from a manifest while its members run", s.statusLost, false},
 		{"access: a Pod with a projected certificate may use its prefix until its entry is removed", s.access, false},
 		{"access by Secret: the same with an operator that is not a signer", s.accessBySecret, false},
+		{"copied Secret: a client in another namespace is warned about before its expiry", s.copiedSecret, false},
+		{"undo by time: a deleted prefix comes back after the leader was killed", s.undoByTime, false},
 		{
 			"backup: scheduled under load, the namespace is deleted, and a second between two writes is restored",
 			s.backedUp,

@@ -55,6 +55,27 @@ func (c cluster) undoFromHistory(t *testing.T) {
 	c.revertByDocs(t, docUndoCheck, "There is nothing to revert.", "8811", before)
 }
 
+// undoByTime follows docs/guides/undo.md: it deletes undoneKeys, kills the leader, and reverts to the listed time.
+func (s *suite) undoByTime(t *testing.T) {
+	c := s.newCluster(t, "undo", name, "{replicas: 3}")
+	c.awaitReady(t, 3)
+	s.client(t)
+	for _, key := range undoneKeys {
+		c.put(t, key, "1")
+	}
+
+	// A revert undoes a whole second, so the puts must be in an earlier second than the delete.
+	<-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	revision := c.makeMistake(t)
+	c.killLeader(t)
+	c.awaitReady(t, 3)
+
+	listed := c.revertByDocs(t, docUndoFind, " ago) ")
+	deleted := regexp.MustCompile(`(\S+Z) \(\w+ ago\) +revision \d+ deleted`).FindStringSubmatch(listed)[1]
+	c.revertByDocs(t, docUndoByTime, fmt.Sprint("was at revision ", revision-1), "2026-12-24T14:05:41Z", deleted)
+	c.requireUndone(t)
+}
+
 // undoFromCopy follows docs/guides/undo.md: it deletes undoneKeys, and brings them back from a restored copy.
 func (c cluster) undoFromCopy(t *testing.T) {
 	c.putArchived(t, undoneKeys...)
@@ -69,7 +90,11 @@ func (c cluster) undoFromCopy(t *testing.T) {
 		t.Error("the copy was taken for an unrelated cluster")
 	}
 	c.runDocs(t, docUndoCleanUp)
+	c.requireUndone(t)
+}
 
+func (c cluster) requireUndone(t *testing.T) {
+	t.Helper()
 	present := c.keys(t, "/shop/")
 	for _, key := range undoneKeys {
 		if !present[key] {

@@ -67,6 +67,10 @@ func (c Cache) catalogue() []bundle {
 		inModule("pause", "./pause"),
 		addon("network-policies", "2 minutes on two cores"),
 		addon("cert-manager", "3 minutes on two cores"),
+		single("kubernetes-replicator", goBuild{
+			module: c.Source + "/kubernetes-replicator",
+			pkg:    "github.com/mittwald/kubernetes-replicator",
+		}),
 		single("kwok", goInstall{parent: "sigs.k8s.io/kwok/cmd", version: kwokVersion, takes: kwokBuildTime}),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
 		single("azurite-blob", npm{project: c.Source + "/azurite"}),
