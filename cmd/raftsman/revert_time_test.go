@@ -29,7 +29,8 @@ func (s revertStore) listedTime(revision int64) string {
 	var out strings.Builder
 	s.revert(&out, "--prefix p/")
 
-	line := regexp.MustCompile(fmt.Sprintf(`(\S+Z) \(\w+ ago\) +revision %d `, revision)).FindStringSubmatch(out.String())
+	pattern := regexp.MustCompile(fmt.Sprintf(`(\S+Z) \(\w+ ago\) +revision %d `, revision))
+	line := pattern.FindStringSubmatch(out.String())
 	if line == nil {
 		s.Fatalf("output:\n%s\nwant a time for revision %d", &out, revision)
 	}
