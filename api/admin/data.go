@@ -23,6 +23,8 @@ type Archive struct {
 	// Until while the cluster is idle. RestorableRevision is the revision at that time, or 0 if it is unknown.
 	RestorableTime     time.Time `json:"restorableTime,omitzero"`
 	RestorableRevision int64     `json:"restorableRevision,omitempty"`
+	// EarliestTime is the earliest time of Branch that a restore can specify, or zero if the leader knows of none.
+	EarliestTime time.Time `json:"earliestTime,omitzero"`
 	// ReplayBytes is the uncompressed size of the changes that a restore of Revision would replay on top of its base
 	// backup. It is nil if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`

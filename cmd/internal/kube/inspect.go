@@ -150,7 +150,8 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		if size := c.Status.Archive.ReplaySize; size != nil {
 			replayBytes = new(size.Value())
 		}
-		s.Archive = status.DescribeArchive(c.Status.Archive.Revision, lag, replayBytes)
+		earliest := cmp.Or(c.Status.Archive.EarliestRestorableTime, &metav1.Time{})
+		s.Archive = status.DescribeArchive(earliest.Time, c.Status.Archive.Revision, lag, replayBytes)
 	}
 
 	tls := c.Status.TLS

@@ -537,7 +537,8 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 
 	a := leader.Archive
 	if !a.Until.IsZero() {
-		c.Archive = DescribeArchive(a.Revision, time.Duration(a.RPOSeconds*float64(time.Second)), a.ReplayBytes)
+		age := time.Duration(a.RPOSeconds * float64(time.Second))
+		c.Archive = DescribeArchive(a.EarliestTime, a.Revision, age, a.ReplayBytes)
 	}
 
 	switch {
@@ -558,9 +559,12 @@ func (c *Cluster) WarnOfPruning(problem string) {
 }
 
 // DescribeArchive returns the status line for an archive whose newest change has the given revision and age.
-// replayBytes is nil if it is unknown.
-func DescribeArchive(revision int64, age time.Duration, replayBytes *int64) string {
+// The earliest restorable time is zero if it is unknown, and replayBytes is nil.
+func DescribeArchive(earliest time.Time, revision int64, age time.Duration, replayBytes *int64) string {
 	text := fmt.Sprintf("contains the changes up to %s ago, revision %d", output.Duration(age), revision)
+	if !earliest.IsZero() {
+		text += "; restorable from " + earliest.UTC().Format(time.RFC3339)
+	}
 	if replayBytes == nil {
 		return text
 	}

@@ -9034,6 +9034,14 @@ spec:
                       Branch is the ID of the history that the leader archives. It changes if the target holds another history of this
                       cluster, for example after the volumes of all members were restored from snapshots.
                     type: string
+                  earliestRestorableTime:
+                    description: |-
+                      EarliestRestorableTime is the earliest time to which the current branch can be restored. Later times can have
+                      gaps, and other branches can have earlier times: kubectl raft list-backups shows both. It is absent while the
+                      leader knows of no such time, for example for a while after old backups were pruned.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
                   idle:
                     description: |-
                       Idle is true while archiving works and all writes are archived. LatestRestorableTime does not advance while the

@@ -88,14 +88,18 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 		return a
 	}
 	a.LatestRestorableTime = new(statusTime(reported.RestorableTime))
+	if !reported.EarliestTime.IsZero() {
+		a.EarliestRestorableTime = new(statusTime(reported.EarliestTime))
+	}
 
 	// The archive is idle if uploads work, nothing was archived since the last status, and the newest write is
-	// restorable. The leader keeps advancing the restorable time even then, so freeze that time in the status.
+	// restorable. The leader keeps advancing the restorable time even then, so freeze that time in the status,
+	// until it is pruned.
 	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
 	uploadsWork := reported.Problem == "" && !reported.NeedsBackup && punctual
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
 	a.Idle = uploadsWork && unchanged && reported.RestorableRevision == leader.Revision
-	if a.Idle && before.Idle {
+	if a.Idle && before.Idle && !before.LatestRestorableTime.Before(a.EarliestRestorableTime) {
 		a.LatestRestorableTime = before.LatestRestorableTime
 	}
 	return a

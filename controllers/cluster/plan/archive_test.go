@@ -89,3 +89,27 @@ func TestReplaySizeIsRoundedOrOmitted(t *testing.T) {
 		}
 	}
 }
+
+// The latest time of an idle archive is frozen, but it must not stay at a time that pruning has deleted.
+func TestRestorableTimesOfAnIdleArchive(t *testing.T) {
+	began := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	var status *api.ArchiveStatus
+	report := func(earliest, now time.Time) {
+		archive := &admin.Archive{EarliestTime: earliest, RestorableTime: now, Until: now}
+		status = archiveStatus(Spec{}, status, &admin.Status{Archive: archive}, now)
+	}
+
+	frozen := began.Add(time.Minute)
+	for _, now := range []time.Time{began, frozen, began.Add(time.Hour)} {
+		report(began, now)
+	}
+	if !status.EarliestRestorableTime.Time.Equal(began) || !status.LatestRestorableTime.Time.Equal(frozen) {
+		t.Errorf("status = %+v, want the times %v to %v", status, began, frozen)
+	}
+
+	pruned, now := began.AddDate(0, 0, 8), began.AddDate(0, 0, 16)
+	report(pruned, now)
+	if !status.EarliestRestorableTime.Time.Equal(pruned) || !status.LatestRestorableTime.Time.Equal(now) {
+		t.Errorf("after pruning: status = %+v, want the times %v to %v", status, pruned, now)
+	}
+}

@@ -154,6 +154,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	u.status.SchedulesHaveLimits = c.SchedulesHaveLimits()
 	u.status.leaderPrunes = c.LeaderPrunes()
 	u.switchTo(placement, next)
+	u.resetEarliest(c, placement.Branch)
 	u.verification.start(ctx, u.repository, placement.Branch)
 	return nil
 }

@@ -48,9 +48,10 @@ type uploader struct {
 	verification verification
 
 	// branch is the number of the branch that the uploader writes to, or 0 before the first listing.
-	branch int
-	cursor // provides revision, previous, nextMark and uploaded
-	base   baseState
+	branch   int
+	cursor   // provides revision, previous, nextMark and uploaded
+	base     baseState
+	earliest earliestState
 	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after that revision.
 	tooLarge kv.Revision
 
@@ -92,6 +93,7 @@ func (u *uploader) relist() { u.nextListing = time.Time{} }
 // reportStatus publishes the archive status. uploadErr is the error from the last upload.
 func (u *uploader) reportStatus(uploadErr error) {
 	u.status.NeedsBackup = u.base.missing
+	u.status.EarliestTime = u.earliestTime()
 	u.status.ReplayBytes = nil
 	if u.branch != 0 && !u.base.missing {
 		u.status.ReplayBytes = new(u.base.replay.Bytes)
@@ -137,6 +139,7 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 
 	u.pollBackup()
 	u.pollVerification()
+	u.checkEarliestIfDue(ctx)
 	if time.Now().After(u.nextListing) {
 		if err := u.list(ctx); err != nil {
 			return false, err

@@ -431,9 +431,8 @@ func (r Range) String() string {
 		return fmt.Sprintf("revision %d (a backup of %s)", r.First, format.Time(r.From))
 	}
 
-	// A time selects the state at the start of its second, so the second in which the backup began is too early.
 	from := r.From
-	if next := format.Second(from.Unix() + 1); !next.After(r.Until) {
+	if next := firstSecondAfter(from); !next.After(r.Until) {
 		from = next
 	}
 	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format.Time(from), format.Time(r.Until))

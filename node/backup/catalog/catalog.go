@@ -37,6 +37,8 @@ type Catalog struct {
 	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted. Pruning uses it
 	// to tell whether a plan would delete any delta.
 	firstDeltas map[int]format.Delta
+	// firstMarks holds the earliest time that a trusted delta of each branch number records, as a Unix time.
+	firstMarks map[int]int64
 	// ancestors lists the clusters that this cluster was restored or recovered from, nearest first.
 	ancestors []string
 	// abandoned lists the clusters that a user has replaced with this cluster, in an in-place restore or a recovery.
@@ -268,8 +270,8 @@ func (r Repository) addOtherData(ctx context.Context, c *Catalog, o objectstore.
 //	listed     d1 d2 d3 d4 (newest backup) d5 d6
 //	returned         d3 d4                 d5 d6
 //
-// It also sets untrustedDeltas, firstDeltas and partial in c. In the example, the first delta is d1, and partial is
-// true.
+// It also sets untrustedDeltas, firstDeltas, firstMarks and partial in c. In the example, the first delta is d1, and
+// partial is true.
 func (r Repository) listDeltas(
 	ctx context.Context, c *Catalog, backups []format.Manifest, keep int,
 ) ([]format.Delta, error) {
@@ -293,11 +295,18 @@ func (r Repository) listDeltas(
 	// has grown to twice the limit, which bounds the memory without sorting after every delta.
 	earlier := map[int][]format.Delta{}
 	c.firstDeltas = map[int]format.Delta{}
+	c.firstMarks = map[int]int64{}
 	err := r.eachDelta(ctx, c, func(d format.Delta) {
 		first, found := c.firstDeltas[d.Branch]
 		isFirst := !found || format.CompareDeltas(d, first) < 0
 		if isFirst && r.Keys.TrustsDelta(d) {
 			c.firstDeltas[d.Branch] = d
+		}
+
+		firstMark, found := c.firstMarks[d.Branch]
+		hasFirstMark := d.From != 0 && (!found || d.From < firstMark)
+		if hasFirstMark && r.Keys.TrustsDelta(d) {
+			c.firstMarks[d.Branch] = d.From
 		}
 
 		if !d.Precedes(newest[d.Branch]) {

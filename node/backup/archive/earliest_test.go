@@ -1,0 +1,91 @@
+package archive_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/nodetest"
+)
+
+// slowListings is a location whose listings take as long as those of a large archive, and are therefore rare.
+type slowListings struct{ objectstore.Store }
+
+func (s slowListings) Each(ctx context.Context, dir string, visit func(objectstore.Object)) error {
+	<-time.After(3 * time.Second)
+	return s.Store.Each(ctx, dir, visit)
+}
+
+// wantEarliest checks that the leader reports an earliest time near want, and that a restore accepts that time.
+func (m *soloMember) wantEarliest(want time.Time) {
+	m.t.Helper()
+	earliest := m.archiver.Status().EarliestTime
+	if earliest.Sub(want).Abs() > 2*uploadInterval {
+		m.t.Errorf("EarliestTime = %v, want about %v", earliest, want)
+	}
+	if _, err := m.repository.FindRoute(m.t.Context(), catalog.Point{Time: earliest}); err != nil {
+		m.t.Errorf("restore to the earliest time: %v", err)
+	}
+}
+
+// A new cluster reports its earliest time together with its latest time, and keeps it after later listings.
+func TestEarliestTimeOfANewArchive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		m := startLeader(t, nodetest.NewRepository(t), archive.DefaultPolicy())
+		m.wantEarliest(began)
+
+		m.archiveKiB(1)
+		advance(3 * time.Minute)
+		m.wantEarliest(began)
+	})
+}
+
+// A backup from before the archive was enabled cannot be restored by time.
+func TestEarliestTimeAfterAnOlderBackup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		m := startSoloWith(t, repository, archive.Config{Interval: uploadInterval, Policy: archive.DefaultPolicy()})
+		m.backUp("manual", "")
+		m.put("v", "k")
+		m.retainBytes.Store(0)
+		m.put("v", "k")
+		m.compact()
+		advance(time.Hour)
+
+		began := time.Now()
+		m.term.Store(1)
+		advance(3 * time.Minute)
+		m.wantEarliest(began)
+	})
+}
+
+// The leader must not report a time that someone else has deleted, although its next listing is far away.
+func TestEarliestTimeAfterADeletion(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		repository.Store = slowListings{repository.Store}
+		m := startLeader(t, repository, archive.DefaultPolicy())
+		advance(time.Minute)
+
+		m.archiveKiB(1)
+		m.backUp("second", "")
+		m.archiveKiB(1)
+		backups := m.branch().Backups
+		nodetest.Expect(t, nil)(repository.Delete(t.Context(), clusterID, backups[0].Name))
+
+		advance(time.Minute + uploadInterval)
+		if earliest := m.archiver.Status().EarliestTime; !earliest.IsZero() && earliest.Before(backups[1].Started) {
+			t.Errorf("EarliestTime = %v, want none before the remaining backup of %v", earliest, backups[1].Started)
+		}
+		advance(5 * time.Minute)
+		m.wantEarliest(backups[1].Started)
+	})
+}
