@@ -177,7 +177,7 @@ func (p plugin) newBackupCommand() *cobra.Command {
 		Short: "Take an on-demand backup",
 		Long: `Create a RaftBackup and wait for it to complete. The backup uses the settings of the cluster's
 RaftBackupSchedule, or spec.backup if there is no schedule. The retention policy of a schedule never
-deletes an on-demand backup.`,
+deletes an on-demand backup. See also list-backups and delete-backup.`,
 		Example: `  kubectl raft backup demo
   kubectl raft backup demo --claim backups --name before-upgrade`,
 		Args: argsBetween(1, 1),

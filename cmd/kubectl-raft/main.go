@@ -104,6 +104,8 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 	help.AddCommands(root, "Management",
 		p.newEtcdctlCommand(),
 		p.newBackupCommand(),
+		p.newListBackupsCommand(),
+		p.newDeleteBackupCommand(),
 		p.newRevertCommand(),
 		p.newCloneCommand(),
 		p.newRestoreCommand(),

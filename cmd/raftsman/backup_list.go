@@ -110,12 +110,17 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	}
 
 	restorable := int64(0)
-	for _, r := range b.Ranges() {
+	ranges := b.Ranges()
+	for i, r := range ranges {
+		if i > 0 && len(b.Deltas) > 0 { // without an archive, only the backups are expected to be restorable
+			fmt.Fprintf(out, "    gap: the states after %s and before %s cannot be restored\n",
+				formatTime(ranges[i-1].Until), formatTime(r.From))
+		}
 		fmt.Fprintf(out, "    restorable: %v\n", r)
 		restorable = r.Last
 	}
 	if len(b.Deltas) > 0 {
-		fmt.Fprintln(out, "    --time selects the start of a second: use --revision for later writes in that second")
+		fmt.Fprintln(out, "    a time selects the start of its second: restore to a revision for later writes in it")
 	}
 	if b.End.Revision > restorable {
 		fmt.Fprintf(out, "    not restorable: the later states up to revision %d\n", b.End.Revision)

@@ -125,9 +125,9 @@ func override[T any](base, changes T) T {
 	return base
 }
 
-// job returns a Job that runs the member image with args. inherited comes from inheritedByJobs. The command writes an
-// admin.JobResult as its container's termination message.
-func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string, args ...string) *batchv1.Job {
+// jobTemplate returns the template of a Pod that runs the member image once, with args. inherited comes from
+// inheritedByJobs.
+func jobTemplate(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, args ...string) corev1.PodTemplateSpec {
 	spec := pod(c, d, withJobTemplate(c, inherited), api.JobContainer)
 	spec.RestartPolicy = corev1.RestartPolicyNever
 	// Keep the Pod from ever becoming ready. It has the labels of the member template, so a user's Service or
@@ -136,8 +136,7 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 
 	scratch := mount(&spec, "scratch", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}, false)
 	container := &spec.Containers[0]
-	resultFile := cmp.Or(container.TerminationMessagePath, corev1.TerminationMessagePathDefault)
-	container.Args = append(args, "--result-file="+resultFile)
+	container.Args = args
 	container.Env = append(container.Env, corev1.EnvVar{Name: "TMPDIR", Value: scratch})
 	container.TerminationMessagePolicy = cmp.Or(container.TerminationMessagePolicy,
 		corev1.TerminationMessageFallbackToLogsOnError)
@@ -154,19 +153,28 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 	all[api.LabelComponent] = "job"
 	all[api.LabelAuxiliary] = "job"
 
+	return corev1.PodTemplateSpec{
+		ObjectMeta: metav1.ObjectMeta{
+			Labels:      all,
+			Annotations: annotations(c, merged(members.Annotations, own.Annotations)),
+		},
+		Spec: spec,
+	}
+}
+
+// job returns a Job for a result of jobTemplate. The command writes an admin.JobResult as its container's termination
+// message.
+func job(c *api.RaftCluster, name string, template corev1.PodTemplateSpec) *batchv1.Job {
+	resultFile := cmp.Or(template.Spec.Containers[0].TerminationMessagePath, corev1.TerminationMessagePathDefault)
+	addArgs(&template.Spec, "--result-file="+resultFile)
+
 	j := &batchv1.Job{
 		ObjectMeta: meta(c, name),
 		Spec: batchv1.JobSpec{
 			BackoffLimit:         new(int32(JobRetries)),
 			PodFailurePolicy:     ignoreDisruptions(),
 			PodReplacementPolicy: new(batchv1.Failed),
-			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{
-					Labels:      all,
-					Annotations: annotations(c, merged(members.Annotations, own.Annotations)),
-				},
-				Spec: spec,
-			},
+			Template:             template,
 		},
 	}
 	j.Labels[api.LabelComponent] = "job"
@@ -178,8 +186,8 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 func memberJob(
 	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID, subdirectory string,
 ) *batchv1.Job {
-	j := job(c, d, inherited, name, command,
-		"--initial-advertise-peer-urls=https://"+PeerAddress(c, member), "--cluster-id="+clusterID)
+	j := job(c, name, jobTemplate(c, d, inherited, command,
+		"--initial-advertise-peer-urls=https://"+PeerAddress(c, member), "--cluster-id="+clusterID))
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
 
@@ -294,32 +302,45 @@ func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	return j
 }
 
-// BackupJob returns the Job that takes backup b and, for a scheduled backup, prunes old backups according to keep.
-// b.Spec.Target must be set.
-func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
+// backupTemplate returns the template of a Pod that runs a backup command, with the resources for the backup b.
+func backupTemplate(c *api.RaftCluster, d Defaults, b api.RaftBackupSpec, args ...string) corev1.PodTemplateSpec {
 	inherited := inheritedByJobs(c)
-	inherited.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
+	inherited.Containers[0].Resources = backupResources(b, c.Spec.Resources)
 	inherited.PriorityClassName = ""
 
-	j := job(c, d, inherited, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
-	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
-	j.Annotations[api.AnnotationPublicKey] = string(c.Status.Signing.PublicKey)
-	pod := &j.Spec.Template.Spec
+	template := jobTemplate(c, d, inherited, args...)
+	container := &template.Spec.Containers[0]
 
 	// Prefer the image in the status, which is known to support the cluster version. The image in the spec may be
 	// rejected, broken, or still waiting for its rollout.
-	pod.Containers[0].Image = cmp.Or(c.Status.Image, Image(c, d))
-	if own := b.Spec.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
-		pod.Containers[0].Resources = own
+	container.Image = cmp.Or(c.Status.Image, Image(c, d))
+	if own := b.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
+		container.Resources = own
 	}
+	return template
+}
 
-	to := mountLocation(pod, b.Spec.Target.DirectoryOf(c.Namespace, c.Name), false)
-	addArgs(pod, "--to="+to)
-	if v := b.Spec.Target.Volume; v != nil && v.ClaimName == ArchiveClaim(c) {
+// mountTarget mounts a backup target for writing, and returns the location of the cluster's directory in it.
+func mountTarget(pod *corev1.PodSpec, c *api.RaftCluster, d Defaults, target *api.Location) string {
+	location := mountLocation(pod, target.DirectoryOf(c.Namespace, c.Name), false)
+	if v := target.Volume; v != nil && v.ClaimName == ArchiveClaim(c) {
 		if member := memberPod(c, d); !differsOnlyInUser(&member, pod) {
 			skipRecursiveChown(pod)
 		}
 	}
+	return location
+}
+
+// BackupJob returns the Job that takes backup b and, for a scheduled backup, prunes old backups according to keep.
+// b.Spec.Target must be set.
+func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
+	template := backupTemplate(c, d, b.Spec, "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
+	j := job(c, BackupJobName(b), template)
+	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
+	j.Annotations[api.AnnotationPublicKey] = string(c.Status.Signing.PublicKey)
+	pod := &j.Spec.Template.Spec
+
+	addArgs(pod, "--to="+mountTarget(pod, c, d, b.Spec.Target))
 	addArgs(pod, "--signing-key="+mountSigningKey(pod, c))
 	addClient(pod, c)
 	addRecipients(pod, "--recipient=", b.Spec.Encryption)

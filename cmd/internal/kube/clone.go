@@ -60,11 +60,19 @@ func (c Cluster) Source(ctx context.Context, r api.RestoreOptions) (*api.Restore
 	}
 
 	r.From = own.Target.DirectoryOf(c.Namespace, c.Name)
-	if own.Signing != nil {
-		r.PublicKeys = append(r.PublicKeys, own.Signing.PreviousPublicKeys...)
-	}
-	r.PublicKeys = append(r.PublicKeys, c.Status.Signing.PublicKey)
+	r.PublicKeys = append(r.PublicKeys, c.publicKeys()...)
 	return &r, nil
+}
+
+// publicKeys returns the keys that verify the cluster's backups, or nil if its signing key is unknown.
+func (c Cluster) publicKeys() (keys []api.PublicKey) {
+	if c.Status.Signing.PublicKey == "" {
+		return nil
+	}
+	if own := c.Spec.Backup; own != nil && own.Signing != nil {
+		keys = slices.Clone(own.Signing.PreviousPublicKeys)
+	}
+	return append(keys, c.Status.Signing.PublicKey)
 }
 
 // NewClone builds a single-member RaftCluster that restores r, which must come from Source. The clone inherits the

@@ -25,6 +25,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
@@ -200,9 +201,11 @@ func (c *Client) operatorPods(ctx context.Context) ([]corev1.Pod, error) {
 }
 
 // events returns the events about the RaftCluster itself.
-func (c Cluster) events(ctx context.Context) ([]corev1.Event, error) {
+func (c Cluster) events(ctx context.Context) ([]corev1.Event, error) { return c.eventsOf(ctx, c.UID) }
+
+func (c Cluster) eventsOf(ctx context.Context, object types.UID) ([]corev1.Event, error) {
 	var list corev1.EventList
-	about := client.MatchingFields{"involvedObject.uid": string(c.UID)}
+	about := client.MatchingFields{"involvedObject.uid": string(object)}
 	err := c.client.Objects.List(ctx, &list, client.InNamespace(c.Namespace), about)
 	return list.Items, err
 }

@@ -44,9 +44,31 @@ func (s *suite) backedUp(t *testing.T) {
 	c.runDocs(t, docArchive)
 
 	point := c.backUpAndPrune(t, r)
+	c.listAndDeleteByDocs(t)
 	c.undoFromHistory(t)
 	c.failNightlyBackup(t)
 	c.deleteAndRestore(t, point, docCredentials, docRestore)
+}
+
+// listAndDeleteByDocs follows docs/guides/backup.md to delete the on-demand backup, and to find the earliest restorable
+// time, which the status and the list of backups must agree on.
+func (c cluster) listAndDeleteByDocs(t *testing.T) {
+	t.Helper()
+	c.say("%s", c.runDocs(t, docDeleteBackup))
+
+	c.until(t, "the status has the earliest time of the list", func(context.Context) error {
+		out := c.runDocs(t, docRestorable)
+		if strings.Contains(out, "before-upgrade") {
+			t.Fatalf("the deleted backup is still listed:\n%s", out)
+		}
+
+		earliest := c.get(t).Status.Archive.EarliestRestorableTime
+		if earliest == nil || !strings.Contains(out, "("+earliest.UTC().Format(time.RFC3339)+" to ") {
+			return fmt.Errorf("the status has %v, and the commands print:\n%s", earliest, out)
+		}
+		c.say("%s", out)
+		return nil
+	})
 }
 
 // restorePoint is a second between the writes of the keys "before" and "after".

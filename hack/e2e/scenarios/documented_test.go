@@ -70,6 +70,12 @@ var (
 	docReissue             = section{"guides/tls.md", "2. Reissue the certificates"}
 )
 
+// The sections about stored backups.
+var (
+	docRestorable   = section{"guides/backup.md", "Find out which times you can restore"}
+	docDeleteBackup = section{"guides/backup.md", "Delete old backups"}
+)
+
 // The sections of the guide to access.
 var (
 	docCopySecret = section{"guides/access.md", "Copy the Secret with kubernetes-replicator"}
@@ -110,7 +116,8 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	run = append(run,
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
 		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue,
-		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime)
+		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime,
+		docRestorable, docDeleteBackup)
 
 	// These sections share a page with the sections above, but no scenario takes its commands from them.
 	notRun := []section{

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -262,34 +261,46 @@ func (s *suite) pluginCommands(t *testing.T) {
 	p.expect(t, p.command(ctx, "backup", "--claim=backups", "--name=first"), 0, `first is complete: revision 2`)
 	p.status(t, nil, 2, `^backups +the newest is \S+ old \(first\)`)
 
+	p.checkStoredBackups(t)
 	p.checkChanges(t)
 }
 
-// checkPage waits until the live page shows the leader, which it can know only from the members.
+// checkStoredBackups lists and deletes the backups on the claim, which has the backup first.
+func (p plugin) checkStoredBackups(t *testing.T) {
+	t.Helper()
+	ctx := t.Context()
+	p.expect(t, p.command(ctx, "list-backups"), 1, `set --claim`)
+	p.expect(t, p.command(ctx, "list-backups", "--claim=backups"), 0, `^ +first .* true`)
+
+	p.expect(t, p.command(ctx, "delete-backup", "first"), 1, `nothing was changed`)
+	p.expect(t, p.command(ctx, "delete-backup", "first", "--yes"), 1, `no other intact backup`)
+	p.expect(t, p.command(ctx, "delete-backup", "typo", "--yes", "--claim=backups"), 1, `has no backup typo`)
+	p.expect(t, p.command(ctx, "backup", "--claim=backups", "--name=second"), 0)
+	p.expect(t, p.command(ctx, "delete-backup", "first", "--yes"), 0, `^deleted backup first`)
+
+	if got := p.kubectl(t, "get", "raftbackups", "-n", p.namespace, "-o", "name"); strings.Contains(got, "first") {
+		t.Errorf("the RaftBackups are %q, want only second", got)
+	}
+	p.until(t, "the temporary Pods are gone", func(context.Context) error {
+		if pods := p.kubectl(t, "get", "pods", "-n", p.namespace, "-o", "name"); strings.Contains(pods, "shop-backup") {
+			return fmt.Errorf("the Pods are %q", pods)
+		}
+		return nil
+	})
+}
+
+// checkPage tests the live page in Chromium, which deletes the leader's Pod.
 func (p plugin) checkPage(t *testing.T) {
 	t.Helper()
 	url := p.start(t, "ui", "--no-browser")(`http://127\.0\.0\.1:\S+`)
+	kubectl := fmt.Sprintf("%s --kubeconfig=%s -n %s", p.k.Kubectl, p.k.Kubeconfig, p.namespace)
 
-	p.until(t, "the page shows the leader", func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"view", nil)
-		if err != nil {
-			return err
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-
-		view, err := io.ReadAll(response.Body)
-		if err == nil && !strings.Contains(string(view), `"role":"leader"`) {
-			return fmt.Errorf("%s, and the view has no leader", response.Status)
-		}
-		return err
-	})
+	test := exec.CommandContext(t.Context(), "make", "-C", p.repo, "test-page", "RUN=TestPluginPage")
+	test.Env = append(os.Environ(), "RAFTSMAN_PAGE_URL="+url, "RAFTSMAN_PAGE_KUBECTL="+kubectl)
+	if out, err := test.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("--- PASS: TestPluginPage")) {
+		t.Errorf("the browser test has not passed: %v\n%s", err, out)
+	}
+	p.awaitReady(t, 3)
 }
 
 // checkReport checks that a report is complete, and has nothing confidential.
