@@ -164,6 +164,7 @@ func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.Raft
 // the meantime. It returns an error if the backup fails or cannot be read, or if ctx is done.
 func (c Cluster) AwaitBackup(ctx context.Context, backup *api.RaftBackup, progress func(state string)) error {
 	last := ""
+	began := time.Now()
 	return wait.PollUntilContextCancel(ctx, time.Second, true, func(ctx context.Context) (done bool, _ error) {
 		if err := c.client.Objects.Get(ctx, c.key(backup.Name), backup); err != nil {
 			return false, fmt.Errorf("read RaftBackup %s, which is still running: %w", backup.Name, err)
@@ -176,10 +177,12 @@ func (c Cluster) AwaitBackup(ctx context.Context, backup *api.RaftBackup, progre
 				backup.Name, failed.Message, api.RunbookMarker, api.BackupReasonFailed)
 		}
 
-		state := "waiting for the operator"
+		state := ""
 		if complete := meta.FindStatusCondition(conditions, api.BackupComplete); complete != nil {
 			state = complete.Reason + ": " + complete.Message
 			done = complete.Status == metav1.ConditionTrue
+		} else if time.Since(began) >= operatorDelay {
+			state = "waiting for the operator"
 		}
 		if state != last && !done {
 			last = state

@@ -151,8 +151,8 @@ func withoutTrackingKeys(all map[string]string) map[string]string {
 	return kept
 }
 
-// CreateClone creates object, which must come from NewClone, and waits until it is ready. It calls progress whenever
-// the state changes in the meantime. If the restore fails or cannot run (ErrCloneBlocked), CreateClone deletes the
+// CreateClone creates object, which must come from NewClone, and waits until it is ready. It calls progress for each
+// phase in the meantime. If the restore fails or cannot run (ErrCloneBlocked), CreateClone deletes the
 // clone and returns the cause. If ctx is canceled, the clone is left in place. If the clone's name is in use, the error
 // matches ErrTrialExists or ErrNameTaken.
 func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progress func(string)) (Cluster, error) {
@@ -169,7 +169,7 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 
 	// Wait until the clone is ready or stalled, or has been rejected continuously for rejectionTolerance.
 	lastAdmitted := time.Now()
-	err := clone.await(ctx, progress, func() (done bool, _ error) {
+	err := clone.awaitInPhases(ctx, &phaseLog{print: progress, phase: clone.clonePhase}, func() (done bool, _ error) {
 		if !clone.isRejected() {
 			lastAdmitted = time.Now()
 		}

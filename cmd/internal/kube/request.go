@@ -28,6 +28,9 @@ const (
 	recoveryField = "recovery"
 )
 
+// operatorDelay is the shortest wait for the operator that is reported to the user.
+const operatorDelay = 3 * time.Second
+
 // request writes value to a spec field, and then waits like await. It fails if another client changes the request in
 // the meantime.
 //
@@ -114,10 +117,12 @@ func (c Cluster) stalledMessage() string {
 // observed the current spec, and calls progress whenever the message of the Progressing condition changes. It keeps
 // polling while the API server is unreachable.
 func (c Cluster) await(ctx context.Context, progress func(string), check func() (done bool, _ error)) error {
-	const interval = 500 * time.Millisecond
-	const operatorDelay = 3 * time.Second // do not report shorter waits for the operator
+	return c.awaitInPhases(ctx, &phaseLog{print: progress, phase: func() string { return "" }}, check)
+}
 
-	last := ""
+// awaitInPhases is like await, but passes the messages through log.
+func (c Cluster) awaitInPhases(ctx context.Context, log *phaseLog, check func() (done bool, _ error)) error {
+	const interval = 500 * time.Millisecond
 	began := time.Now()
 
 	// The callback checks ctx itself, to return a clearer error than "context canceled".
@@ -148,10 +153,7 @@ func (c Cluster) await(ctx context.Context, progress func(string), check func() 
 			return false, nil
 		}
 
-		if state != last {
-			last = state
-			progress(state)
-		}
+		log.report(state, time.Now())
 		return false, nil
 	})
 }

@@ -146,12 +146,12 @@ func (c Cluster) CancelRestore(ctx context.Context) error {
 	return c.setRequest(ctx, restoreField, api.RestoreInPlaceSpec{Cancel: restore.Plan})
 }
 
-// AwaitMembers waits until the cluster is ready after a restore or a recovery, and calls progress whenever the state
-// changes. If the cluster is available and has resumed a rolling update or a volume modification, AwaitMembers returns
+// AwaitMembers waits until the cluster is ready after a restore or a recovery, and calls progress for each phase.
+// If the cluster is available and has resumed a rolling update or a volume modification, AwaitMembers returns
 // early with ready set to false, because those operations may never finish. It returns an error if manual intervention
 // is required.
 func (c Cluster) AwaitMembers(ctx context.Context, progress func(string)) (ready bool, err error) {
-	err = c.await(ctx, progress, func() (done bool, _ error) {
+	err = c.awaitInPhases(ctx, &phaseLog{print: progress, phase: c.restorePhase}, func() (done bool, _ error) {
 		if c.is(api.ConditionStalled) {
 			return false, errors.New(c.stalledMessage())
 		}

@@ -447,10 +447,15 @@ func checkClosedAfterRestore(s *situation) finding {
 
 	// Scaling in keeps the lowest ordinals, so the first missing member determines the size to suggest.
 	for n := int32(1); n < s.want.Replicas; n++ {
-		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report == nil || !keepsUp(leader, p.Report.MemberID) {
-			return finding{detail: fmt.Sprintf("%s opens to clients once %d members have joined; "+
-				"if they cannot join, scale it down: %s", subject, s.want.Replicas, scaleCommand(s.want, n))}
+		if p, _ := s.seen.pod(s.want.Pod(n)); p.Report != nil && keepsUp(leader, p.Report.MemberID) {
+			continue
 		}
+
+		detail := fmt.Sprintf("%s opens to clients once %d members have joined", subject, s.want.Replicas)
+		if s.step.Stalled != "" || s.seen.hasFailedToStart(s.want.Pod(n)) {
+			detail += "; if they cannot join, scale it down: " + scaleCommand(s.want, n)
+		}
+		return finding{detail: detail}
 	}
 	return finding{}
 }

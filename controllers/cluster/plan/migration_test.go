@@ -56,7 +56,13 @@ func TestMigratedClusterOpensAfterScalingDown(t *testing.T) {
 
 	const want = "the new cluster opens to clients once 3 members have joined; if they cannot join, scale it down: " +
 		"kubectl scale raftcluster -n shop db --replicas=1"
-	if step := w.reconcile(); !strings.Contains(step.Message, want) {
+	at := w.observe()
+	if step := w.next(at); strings.Contains(step.Message, "scale it down") {
+		t.Errorf("message = %q, want no advice while the members may still be starting", step.Message)
+	}
+
+	at.seen.Pods[1].RunningFor = 2 * contactPatience
+	if step := w.next(at); !strings.Contains(step.Message, want) {
 		t.Errorf("message = %q, want it to contain %q", step.Message, want)
 	}
 

@@ -53,6 +53,9 @@ func (s *suite) restoredInPlace(t *testing.T) {
 
 	out := d.runDocs(t, docRestoreInPlace, exampleTime, at)
 	d.say("%s", out)
+	if strings.Count(out, "\n") > 20 || strings.Contains(out, "--replicas") {
+		t.Error("the output above has more than 20 lines, or advises scaling")
+	}
 	r.awaitWrites(200)
 	result := r.end() // the history is not linearizable, because the restore has undone writes
 	outage := result.History.Figures(result.Length).Gap
