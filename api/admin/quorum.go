@@ -124,9 +124,23 @@ const (
 	QuorumLost
 )
 
-// Verdict is the conclusion from an Observation. All fields except Quorum are set only if the leader has reported.
+// Verdict is the conclusion from an Observation. The operator, the status commands and the live page all report it, and
+// differ only in their wording.
 type Verdict struct {
 	Quorum Quorum
+
+	// The next fields describe what a cluster with a quorum rejects. They come only from members that have the quorum,
+	// because other members may not have applied the latest change.
+
+	// Closed is set if the cluster rejects all clients, because it has not been opened to them yet.
+	Closed bool
+	// Alarms are the active alarms, which block writes.
+	Alarms []string
+	// NoSpace is set if writes that add data are rejected, for lack of disk space or because of the quota.
+	NoSpace bool
+
+	// The remaining fields are set only if the leader has reported.
+
 	// DisksFail is set if the voters answer heartbeats, but too few of them can write their logs.
 	DisksFail bool
 	// Healthy lists the IDs of the members that could replace a failed leader.
@@ -146,17 +160,33 @@ type Verdict struct {
 //	read fails      silent              stopped             lost: b alone is no majority
 //	read fails      silent, not ready   silent, not ready   lost: no member serves clients
 func (o Observation) Verdict() Verdict {
-	if leader := o.Leader(); leader != nil {
-		return o.verdictOf(leader)
-	}
-
-	switch {
+	switch leader := o.Leader(); {
+	case leader != nil:
+		return o.withRestrictions(o.verdictOf(leader))
 	case slices.ContainsFunc(o.Members, o.provesQuorum):
-		return Verdict{Quorum: QuorumPresent}
+		return o.withRestrictions(Verdict{Quorum: QuorumPresent})
 	case o.excludesQuorum():
 		return Verdict{Quorum: QuorumLost}
 	}
 	return Verdict{Quorum: QuorumUnknown}
+}
+
+// withRestrictions adds the fields that describe what the cluster rejects to v.
+func (o Observation) withRestrictions(v Verdict) Verdict {
+	// A cluster is never closed again, so the report of any member shows that it is open.
+	isOpen := func(m ObservedMember) bool { return o.Joined(m.Report) && m.Report.Open }
+	v.Closed = !slices.ContainsFunc(o.Members, isOpen)
+
+	for _, m := range o.Members {
+		if !o.provesQuorum(m) {
+			continue
+		}
+		v.NoSpace = v.NoSpace || m.Report.NoSpace
+		if len(v.Alarms) == 0 {
+			v.Alarms = m.Report.Alarms
+		}
+	}
+	return v
 }
 
 // Leader returns the report of the leader with the highest term that has just reached a quorum, or nil if there is

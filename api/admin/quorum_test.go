@@ -1,6 +1,9 @@
 package admin
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // TestVerdictWithSilentMembers checks the verdict for three voters of which only "a" reports its status, while "b" and
 // "c" are known only through probes. This includes cases in which "a" is partitioned from the others, which the
@@ -43,5 +46,22 @@ func TestVerdictWithSilentMembers(t *testing.T) {
 		if got := o.Verdict(); got.Quorum != test.want || got.Survives != nil {
 			t.Errorf("%s: Verdict = %+v, want Quorum %v and no Survives", test.name, got, test.want)
 		}
+	}
+}
+
+// A member without a quorum may not have applied the end of an alarm, so only the others report restrictions.
+func TestVerdictTakesRestrictionsFromTheQuorum(t *testing.T) {
+	current := &Status{State: StateJoined, Quorate: true}
+	stale := &Status{State: StateJoined, Open: true, NoSpace: true, Alarms: []string{"CORRUPT"}}
+	o := Observation{Members: []ObservedMember{{Name: "a", Report: stale}, {Name: "b", Report: current}}}
+	if got := o.Verdict(); got.Closed || got.NoSpace || got.Alarms != nil {
+		t.Errorf("Verdict = %+v, want no restriction", got)
+	}
+
+	stale.Open = false
+	current.NoSpace = true
+	current.Alarms = []string{"NOSPACE"}
+	if got := o.Verdict(); !got.Closed || !got.NoSpace || !slices.Equal(got.Alarms, current.Alarms) {
+		t.Errorf("Verdict = %+v, want Closed, NoSpace and the alarm NOSPACE", got)
 	}
 }

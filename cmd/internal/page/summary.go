@@ -77,7 +77,9 @@ func (p *currentState) outage(s summary) (level, string) {
 		return levelCritical, p.describeLostQuorum(s)
 	case p.verdict.DisksFail:
 		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
-	case hasQuorum && len(p.alarms()) > 0:
+	case p.verdict.Closed:
+		return levelCritical, "The cluster is not serving: it is not open to clients yet."
+	case len(p.verdict.Alarms) > 0:
 		return levelCritical, "The cluster is not serving writes: an alarm blocks them."
 	case hasQuorum && slices.ContainsFunc(p.members, isReady):
 		return "", ""
@@ -111,7 +113,7 @@ func (p *currentState) describeLostQuorum(s summary) string {
 // service returns the headline for a cluster that is serving.
 func (p *currentState) service(hasProblems bool) (level, string) {
 	serves := "The cluster is serving"
-	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace }) {
+	if p.verdict.NoSpace {
 		serves = "The cluster is serving only reads and deletes"
 	}
 
@@ -153,7 +155,7 @@ func (p *currentState) problems() []string {
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace || (s.Disk != nil && s.Disk.Low) }) {
 		sentences = append(sentences, "Disk space is low.")
 	}
-	if alarms := p.alarms(); len(alarms) > 0 {
+	if alarms := p.verdict.Alarms; len(alarms) > 0 {
 		sentences = append(sentences, "A client has activated "+list(alarms)+": "+admin.AlarmRemedy(alarms)+".")
 	}
 	// The states differ if the newest disagreement (Suspected) is at a later index than the newest agreement
@@ -163,14 +165,6 @@ func (p *currentState) problems() []string {
 		sentences = append(sentences, "The members' states differ, and no majority agrees.")
 	}
 	return sentences
-}
-
-// alarms returns the active alarms, as far as the leader reports them.
-func (p *currentState) alarms() []string {
-	if p.leader == nil {
-		return nil
-	}
-	return p.leader.status().Alarms
 }
 
 // singlePointOfFailure returns a node or zone whose loss would stop the cluster, even though the cluster survives the

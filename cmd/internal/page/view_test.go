@@ -38,6 +38,7 @@ func newFakeCluster(names ...string) *fakeCluster {
 				Role:       admin.RoleFollower,
 				Term:       5,
 				Leader:     strings.ToUpper(names[0]),
+				Open:       true,
 				Ready:      true,
 				Membership: membership,
 			},

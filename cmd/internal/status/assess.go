@@ -58,15 +58,16 @@ func (c *Cluster) Assess() {
 		c.Members[i].update(leader, membership)
 	}
 
-	c.Verdict = c.verdict(seen.Verdict(), leader)
+	analysis := seen.Verdict()
+	c.Verdict = c.verdict(analysis, leader)
 	c.checkQuorum()
 	if c.Verdict.State == Hibernated {
 		return
 	}
 
 	c.checkMembers(leader)
-	c.checkDisks()
-	c.checkAlarms()
+	c.checkDisks(analysis)
+	c.checkAlarms(analysis)
 	c.checkVersions(leader)
 	c.CheckArchive(leader)
 }
@@ -229,33 +230,31 @@ func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict 
 		return *c.Recorded
 	case analysis.Quorum == admin.QuorumLost:
 		v.Why = "none of the reachable members has a quorum"
-	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
+	case analysis.Closed:
 		v.Why = "the cluster is not open to clients yet"
 	case analysis.DisksFail:
 		v.Why = "too few voters can write to their disks"
 	default:
 		v.State = Available
 		v.Survives = analysis.Survives
-		v.Why = c.restriction(leader)
+		v.Why = c.restriction(analysis, leader)
 	}
 	return v
 }
 
 // restriction describes which requests an available cluster rejects, or returns "" if no restriction is known.
-func (c *Cluster) restriction(leader *admin.Status) string {
+func (c *Cluster) restriction(analysis admin.Verdict, leader *admin.Status) string {
 	switch {
-	case leader == nil:
-		return ""
-	case len(leader.Alarms) > 0:
+	case len(analysis.Alarms) > 0:
 		return "an alarm blocks writes"
-	case leader.NoSpace && c.isOutOfSpace(leader):
+	case !analysis.NoSpace:
+		return ""
+	case leader != nil && c.isOutOfSpace(leader):
 		return "only for reads and for deletes by root, because disks are full"
-	case leader.NoSpace && hasReachedQuota(leader):
+	case leader != nil && hasReachedQuota(leader):
 		return "only for reads and deletes, because the storage quota is reached"
-	case leader.NoSpace:
-		return "only for reads and deletes, because disk space is low"
 	}
-	return ""
+	return "only for reads and deletes, because disk space is low"
 }
 
 // isOutOfSpace reports whether the leader's disk is completely full, or the voters that keep up and have space left
@@ -447,27 +446,24 @@ func (c *Cluster) checkTLS(member string, report *admin.TLS) {
 
 // checkAlarms uses only the reports of quorate members. Those have just completed a linearizable read, so their alarms
 // are current.
-func (c *Cluster) checkAlarms() {
-	for _, r := range c.joined() {
-		if r.Quorate && len(r.Alarms) > 0 {
-			c.Add(TopicAlarms, Failed, runbookAlarmActive, "%s", admin.DescribeAlarms(r.Alarms))
-			return
-		}
-	}
-
-	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.Quorate }) {
+func (c *Cluster) checkAlarms(analysis admin.Verdict) {
+	switch {
+	case len(analysis.Alarms) > 0:
+		c.Add(TopicAlarms, Failed, runbookAlarmActive, "%s", admin.DescribeAlarms(analysis.Alarms))
+	case analysis.Quorum == admin.QuorumPresent:
 		c.Pass(TopicAlarms, "no alarm is active")
+	default:
+		c.Undetermined(TopicAlarms, "no member with a quorum has answered")
 	}
-	c.Undetermined(TopicAlarms, "no member with a quorum has answered")
 }
 
 func hasReachedQuota(r *admin.Status) bool { return r.Disk != nil && r.Disk.QuotaReached }
 
-func (c *Cluster) checkDisks() {
+func (c *Cluster) checkDisks(analysis admin.Verdict) {
 	if slices.ContainsFunc(c.joined(), hasReachedQuota) {
 		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are rejected, because the storage quota is reached: "+
 			"delete keys and compact, or raise --quota-backend-bytes")
-	} else if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
+	} else if analysis.NoSpace {
 		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are rejected, because too little disk space is left")
 	}
 

@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"raftsman.dev/api/admin"
@@ -50,9 +49,7 @@ func describeShortage(want Spec, list []api.MemberStatus, seen Observation) stri
 		}
 	}
 
-	refused := slices.ContainsFunc(seen.Pods, func(p Pod) bool {
-		return seen.isMember(p) && p.Report.Quorate && p.Report.NoSpace
-	})
+	refused := seen.verdict().NoSpace
 	if len(short) == 0 && !refused {
 		return ""
 	}

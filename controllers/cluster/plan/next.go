@@ -379,7 +379,7 @@ func resume(_ Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{
-		Reason:    api.ReasonWaitingForFirstMember,
+		Reason:    api.ReasonMemberStarting,
 		Operation: api.OperationResume,
 		Message:   "resuming from hibernation",
 	}

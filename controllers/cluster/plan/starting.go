@@ -20,6 +20,9 @@ import (
 //	db-2 crashes                       db-2               RollingUpdate     True
 //	db-2 is ready                      none               RollingUpdate     False
 //
+// The same goes for an operation that stops the quorum: a rolling update of one or two members, or the end of a
+// hibernation. Available is then False, but with the reason MemberStarting instead of QuorumLost.
+//
 // Invariants:
 //   - The list affects only the status. The rules never read it, so it cannot make a disruption unsafe.
 //   - A member that was already unhealthy is never added, so an operation does not hide an earlier failure.
@@ -40,9 +43,11 @@ func startingMembers(want Spec, seen Observation, step Step) []string {
 		listed = op.StartingMembers
 	}
 
+	// After a restore in place or a hibernation, all members start again.
+	startsAll := !seen.Persisted.Initialized || seen.verdict().Closed || seen.Persisted.HibernatedReplicas > 0
 	for n := range want.Replicas {
 		name := want.Pod(n)
-		isNew := !seen.Persisted.Initialized || seen.isYetToBeAdded(want, name)
+		isNew := startsAll || seen.isYetToBeAdded(want, name)
 		isListed := isNew || slices.Contains(listed, name) || step.starts(seen, name)
 		if isListed && seen.isStillStarting(name, step.Operation) {
 			names = append(names, name)
@@ -116,6 +121,39 @@ func expectedAbsences(want Spec, seen Observation, step Step) []string {
 	return slices.DeleteFunc(startingMembers(want, seen, step), seen.hasFailedToStart)
 }
 
+// awaitedForQuorum returns the starting members if there is no leader only because the operation has stopped them. It
+// returns nil if there is a leader, if any member has failed, or if the other members could form a quorum.
+func awaitedForQuorum(want Spec, seen Observation, step Step) []string {
+	_, hasLeader := seen.Leader()
+	stopsQuorum := step.Operation == api.OperationResume || step.Operation == api.OperationRollingUpdate
+	if hasLeader || !stopsQuorum || seen.StatefulSet == nil {
+		return nil
+	}
+
+	starting := expectedAbsences(want, seen, step)
+	members := max(seen.StatefulSet.Replicas, seen.Persisted.HibernatedReplicas)
+	var waiting int32
+	for n := range members {
+		name := want.Pod(n)
+		p, _ := seen.pod(name)
+		// A cluster resumes with its old size, which may be larger than the desired size.
+		isSurplus := step.Operation == api.OperationResume && !want.isDesired(name)
+
+		switch {
+		case slices.Contains(starting, name), isSurplus && !seen.hasFailedToStart(name):
+		case seen.isMember(p) && (p.unhealthy() == nil || p.unhealthy().Cause == admin.CauseNoLeader):
+			waiting++
+		default:
+			return nil
+		}
+	}
+
+	if waiting >= quorum(int(members)) {
+		return nil
+	}
+	return starting
+}
+
 // contactPatience is how long a starting member may take to get in contact with the leader. It is twice the time for
 // which CoreDNS caches a Pod's previous address by default.
 const contactPatience = time.Minute
@@ -175,6 +213,19 @@ func checkStartingMembers(s *situation) finding {
 		return finding{}
 	}
 
+	if starting := awaitedForQuorum(s.want, s.seen, s.step); len(starting) > 0 {
+		outage := awaitQuorum(s.want, s.seen)
+		if s.step.Reason != outage.Reason {
+			return finding{}
+		}
+
+		routine := describeStart(starting)
+		if !s.seen.Available() { // a member can complete a read just before the new leader reports its role
+			routine += ": the cluster serves no clients until then"
+		}
+		return finding{reason: reason, message: strings.Replace(s.step.Message, outage.Message, routine, 1)}
+	}
+
 	_, hasLeader := s.seen.Leader()
 	expected := expectedAbsences(s.want, s.seen, s.step)
 	if !hasLeader || len(expected) == 0 {
@@ -216,6 +267,8 @@ func startReason(op api.OperationType) string {
 		return api.ReasonRollingUpdate
 	case api.OperationReplaceMember:
 		return api.ReasonReplacingMember
+	case api.OperationResume:
+		return api.ReasonMemberStarting
 	}
 	return ""
 }

@@ -46,6 +46,13 @@ func TestRoutineOperationsReportNoFailure(t *testing.T) {
 			{"scale out", func() { w.want.Replicas = 5 }},
 			{"scale in", func() { w.want.Replicas = 3 }},
 			{"rolling update", func() { w.template("r2", false) }},
+			{"hibernate", func() { w.want.Replicas = 0 }},
+			{"resume", func() { w.want.Replicas = 3 }},
+			{"hibernate again", func() { w.want.Replicas = 0 }},
+			{"resume with fewer members", func() { w.want.Replicas = 2 }},
+			{"rolling update of two members", func() { w.template("r3", false) }},
+			{"scale in to one member", func() { w.want.Replicas = 1 }},
+			{"rolling update of one member", func() { w.template("r4", false) }},
 		} {
 			operation.begin()
 
@@ -57,8 +64,10 @@ func TestRoutineOperationsReportNoFailure(t *testing.T) {
 				if degraded.Status != metav1.ConditionFalse {
 					t.Fatalf("seed %d, %s: Degraded = %+v, want False", seed, operation.name, degraded)
 				}
-				if strings.Contains(status.Reason, api.ReasonMemberUnhealthy) {
-					t.Fatalf("seed %d, %s: reason = %s, want no failure", seed, operation.name, status.Reason)
+				for _, c := range status.Conditions {
+					if c.Reason == api.ReasonMemberUnhealthy || c.Reason == api.ReasonQuorumLost {
+						t.Fatalf("seed %d, %s: condition = %+v, want no failure", seed, operation.name, c)
+					}
 				}
 				done = w.reconcile().Done()
 			}
@@ -101,6 +110,36 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 			if after.Status != metav1.ConditionTrue {
 				t.Errorf("after the failure: Degraded = %+v, want True", after)
 			}
+		})
+	}
+}
+
+// While the only member is restarted, Available is False. Its reason tells a routine restart from a lost quorum.
+func TestFailureOfTheOnlyMemberShowsAtOnce(t *testing.T) {
+	for name, fail := range map[string]func(*world){
+		"the new Pod crashes":             func(w *world) { w.pods[0].crashedAt = w.now },
+		"the new Pod cannot be scheduled": func(w *world) { w.pods[0].unscheduled = true },
+		"the progress deadline passes":    func(w *world) { w.now = w.now.Add(DefaultDeadline + time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 1})
+			w.startCluster()
+			w.template("r2", true)
+			for range 20 {
+				w.tick()
+				w.reconcile()
+			}
+
+			requireUnavailable := func(reason string) {
+				t.Helper()
+				available := meta.FindStatusCondition(w.currentStatus().Conditions, api.ConditionAvailable)
+				if available.Status != metav1.ConditionFalse || available.Reason != reason {
+					t.Fatalf("Available = %+v, want False with the reason %s", available, reason)
+				}
+			}
+			requireUnavailable(api.ReasonMemberStarting)
+			fail(w)
+			requireUnavailable(api.ReasonQuorumLost)
 		})
 	}
 }

@@ -289,13 +289,12 @@ func conditions(
 
 // availableCondition computes the Available condition, which is True if the cluster serves clients.
 func availableCondition(want Spec, seen Observation, step Step) (_ metav1.ConditionStatus, reason, message string) {
-	if seen.Available() {
-		// A quorum is not enough, because a new cluster rejects clients until the operator opens it.
-		isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
-		if !isOpen {
-			return metav1.ConditionFalse, step.Reason, step.Message
-		}
-
+	verdict := seen.verdict()
+	switch {
+	case verdict.Closed:
+		return metav1.ConditionFalse, step.Reason, step.Message
+	// Failing disks are reported by Degraded. Available stays True while reads work, so that backups are still taken.
+	case verdict.Quorum == admin.QuorumPresent:
 		// The client Service uses only ready Pods, and a broken sidecar can affect all of them.
 		anyReady := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return p.Ready })
 		if p, found := find(seen.Pods, Pod.isKeptOutOfService); found && !anyReady {
@@ -310,9 +309,13 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 	stopped := want.Deleting || step.Reason == api.ReasonHibernated || seen.Persisted.InPlace.InProgress()
 	shouldServe := seen.Persisted.Initialized && !stopped
 
+	if starting := awaitedForQuorum(want, seen, step); shouldServe && len(starting) > 0 {
+		return metav1.ConditionFalse, api.ReasonMemberStarting, describeStart(starting)
+	}
+
 	// Members that the operator cannot reach may still be serving clients. Available is then Unknown, because
 	// QuorumLost could mislead the user into recovering a cluster that works.
-	if seen.verdict().Quorum == admin.QuorumUnknown {
+	if verdict.Quorum == admin.QuorumUnknown {
 		if !shouldServe {
 			return metav1.ConditionUnknown, step.Reason, step.Message
 		}
@@ -357,7 +360,7 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 func degradedCondition(
 	want Spec, seen Observation, step Step, listed []api.MemberStatus,
 ) (degraded bool, reason, message string) {
-	degraded, reason, message = degradation(want, seen, expectedAbsences(want, seen, step))
+	degraded, reason, message = degradation(want, seen, step)
 	reason = orDataRefused(reason, step)
 
 	// add puts a less urgent problem, if there is one, after the problems found so far.
@@ -398,28 +401,26 @@ func degradedCondition(
 	return degraded, reason, message
 }
 
-// describeAlarms describes the alarms that block writes, with the remedy, or returns "" if there are none. It asks only
-// members that have a quorum, because other members may not have applied the latest alarm change.
+// describeAlarms describes the alarms that block writes, with the remedy, or returns "" if there are none.
 func describeAlarms(seen Observation) string {
-	for _, p := range seen.Pods {
-		if seen.isMember(p) && p.Report.Quorate && len(p.Report.Alarms) > 0 {
-			return admin.DescribeAlarms(p.Report.Alarms)
-		}
+	if alarms := seen.verdict().Alarms; len(alarms) > 0 {
+		return admin.DescribeAlarms(alarms)
 	}
 	return ""
 }
 
 // degradation reports whether the cluster tolerates fewer failures than its replica count should allow. It also returns
-// the reason and the message for the Degraded condition. starting names the members that the operator is adding or
-// restarting, whose absence is expected. For example, with three replicas:
+// the reason and the message for the Degraded condition. The absence of members that the operator is adding or
+// restarting is expected. For example, with three replicas:
 //
 //	situation                                       degraded   reason
 //	all three voters keep up                        false      QuorumHealthy
-//	one is down, and is listed in starting          false      MemberStarting
+//	one is down, because the operator starts it     false      MemberStarting
 //	one is down unexpectedly                        true       MemberUnhealthy or NodeNotReady
 //	there are two voters, and no member is starting true       MissingVoters
 //	one keeps up, but does not answer the operator  false      MemberUnreachable, which is shown as Unknown
-func degradation(want Spec, seen Observation, starting []string) (bool, string, string) {
+func degradation(want Spec, seen Observation, step Step) (bool, string, string) {
+	starting := expectedAbsences(want, seen, step)
 	leader, ok := seen.Leader()
 	switch {
 	case want.Deleting:
@@ -430,6 +431,8 @@ func degradation(want Spec, seen Observation, starting []string) (bool, string, 
 		return true, api.ReasonRestoring, "the members are stopped for a restore in place"
 	case !ok && !seen.Persisted.Initialized:
 		return false, api.ReasonForming, "the cluster is still being bootstrapped"
+	case len(awaitedForQuorum(want, seen, step)) > 0:
+		return false, api.ReasonMemberStarting, describeStart(starting)
 	case !ok:
 		reason, why := describeNoLeader(seen)
 		return reason == api.ReasonQuorumLost, reason, why

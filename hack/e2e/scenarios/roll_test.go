@@ -143,6 +143,7 @@ func (s *suite) hibernate(t *testing.T) {
 		t.Fatal(a.Error)
 	}
 
+	from := len(s.seen.Of(home, name, 0))
 	s.kubectl(t, "scale", "raftcluster/"+name, "--replicas=0")
 	c.awaitState(t, "hibernated", func(live *api.RaftCluster) error {
 		ready := condition(live, api.ConditionReady)
@@ -155,6 +156,7 @@ func (s *suite) hibernate(t *testing.T) {
 	s.awaitNoPods(t, "no Pod is left", home, api.LabelCluster+"="+name)
 	c.awaitVolumes(t, 3)
 	c.resize(t, 3)
+	checkLooksRoutine(t, s.seen.Of(home, name, from))
 	c.oneCluster(t, 3, id)
 	c.requireSameIDs(t, before)
 	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {

@@ -66,8 +66,10 @@ func checkLooksRoutine(t *testing.T, recorded []*api.RaftCluster) {
 		if degraded := condition(live, api.ConditionDegraded); degraded.Status == "True" {
 			t.Errorf("Degraded is True (%s: %s), want False: %s", degraded.Reason, degraded.Message, kube.Brief(live))
 		}
-		if strings.Contains(live.Status.Reason, api.ReasonMemberUnhealthy) {
-			t.Errorf("the reason is %s, want only the operation's reason: %s", live.Status.Reason, kube.Brief(live))
+		for _, c := range live.Status.Conditions {
+			if c.Reason == api.ReasonMemberUnhealthy || c.Reason == api.ReasonQuorumLost {
+				t.Errorf("%s reports %s (%s), want no failure: %s", c.Type, c.Reason, c.Message, kube.Brief(live))
+			}
 		}
 	}
 }

@@ -72,6 +72,20 @@ func (s *suite) sizeOne(t *testing.T) {
 		r.awaitWrites(300)
 	})
 	c.awaitReady(t, 1)
+
+	from := len(s.seen.Of(c.namespace, c.name, 0))
+	r.during(outage, "the only member restarted by the operator", func() {
+		raft := c.plugin(t)
+		uid := c.uids(t)[0]
+		raft.expect(t, raft.command(t.Context(), "restart"), 0)
+		c.kubectl(t, "wait", "-n", c.namespace, "raftcluster/"+c.name, "--for=condition=Ready=False")
+		c.awaitReady(t, 1)
+		if c.uids(t)[0] == uid {
+			t.Error("the Pod was not restarted")
+		}
+		r.awaitWrites(300)
+	})
+	checkLooksRoutine(t, s.seen.Of(c.namespace, c.name, from))
 	r.stop()
 	c.oneCluster(t, 1, id)
 	c.requireSameIDs(t, before)
