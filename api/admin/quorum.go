@@ -160,7 +160,8 @@ type Verdict struct {
 //	read fails      silent              stopped             lost: b alone is no majority
 //	read fails      silent, not ready   silent, not ready   lost: no member serves clients
 func (o Observation) Verdict() Verdict {
-	switch leader := o.Leader(); {
+	leader := o.Leader()
+	switch {
 	case leader != nil:
 		return o.withRestrictions(o.verdictOf(leader))
 	case slices.ContainsFunc(o.Members, o.provesQuorum):

@@ -238,7 +238,8 @@ func (c Cluster) awaitExit(ctx context.Context, pod *corev1.Pod) error {
 	}
 
 	end := commandState(pod).Terminated
-	switch code := output.ExitCode(end.ExitCode); {
+	code := output.ExitCode(end.ExitCode)
+	switch {
 	case code == 0:
 		return nil
 	case code <= output.ExitPartial:

@@ -24,7 +24,8 @@ type phaseLog struct {
 
 // report takes the operator's current message.
 func (l *phaseLog) report(message string, now time.Time) {
-	switch phase := l.phase(); {
+	phase := l.phase()
+	switch {
 	case phase != l.lastPhase && phase != "":
 		l.lastPhase = phase
 		l.printed = now

@@ -114,6 +114,48 @@ func TestFailuresDuringARollingUpdateShowAtOnce(t *testing.T) {
 	}
 }
 
+// The other members could elect a leader, so the restarted member does not explain the outage.
+func TestQuorumLossDuringARollingUpdateIsNotRoutine(t *testing.T) {
+	w := newStartedWorld(1)
+	w.template("r2", true)
+	w.runFor(20)
+
+	at := w.observe()
+	for _, p := range at.seen.Pods {
+		if p.Report != nil {
+			p.Report.Role = admin.RoleFollower
+			p.Report.Quorate = false
+		}
+	}
+	if step := w.next(at); step.Reason != api.ReasonQuorumLost {
+		t.Errorf("step = %+v, want the reason QuorumLost", step)
+	}
+}
+
+// The members that join after a restore in place have not failed, although the cluster was initialized before.
+func TestJoiningAfterARestoreIsRoutine(t *testing.T) {
+	w := newStartedWorld(1)
+	w.requestRestore()
+	w.runFor(5)
+	w.confirmRestore()
+
+	restored := false
+	for range 200 {
+		w.tick()
+		w.reconcile()
+		degraded := meta.FindStatusCondition(w.currentStatus().Conditions, api.ConditionDegraded)
+		restored = restored || degraded.Reason == api.ReasonRestoring
+		if degraded.Status == metav1.ConditionTrue && degraded.Reason != api.ReasonRestoring {
+			t.Fatalf("Degraded = %+v, want no failure", degraded)
+		}
+	}
+
+	if !restored {
+		t.Error("the restore has not begun")
+	}
+	w.requireDone(t)
+}
+
 // While the only member is restarted, Available is False. Its reason tells a routine restart from a lost quorum.
 func TestFailureOfTheOnlyMemberShowsAtOnce(t *testing.T) {
 	for name, fail := range map[string]func(*world){

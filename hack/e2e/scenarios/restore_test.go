@@ -51,8 +51,10 @@ func (s *suite) restoredInPlace(t *testing.T) {
 	raft.expect(t, raft.command(t.Context(), "restore", "--yes", "--to-time", "2020-01-01T00:00:00Z"), 1,
 		`demo is unchanged: .*choose one of these: .*`+time.Now().UTC().Format(time.DateOnly))
 
+	from := len(s.seen.Of(d.namespace, d.name, 0))
 	out := d.runDocs(t, docRestoreInPlace, exampleTime, at)
 	d.say("%s", out)
+	checkLooksRoutine(t, s.seen.Of(d.namespace, d.name, from))
 	if strings.Count(out, "\n") > 20 || strings.Contains(out, "--replicas") {
 		t.Error("the output above has more than 20 lines, or advises scaling")
 	}

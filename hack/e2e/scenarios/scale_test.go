@@ -63,7 +63,8 @@ func checkLooksRoutine(t *testing.T, recorded []*api.RaftCluster) {
 			previous = columns
 		}
 
-		if degraded := condition(live, api.ConditionDegraded); degraded.Status == "True" {
+		degraded := condition(live, api.ConditionDegraded)
+		if degraded.Status == "True" && degraded.Reason != api.ReasonRestoring {
 			t.Errorf("Degraded is True (%s: %s), want False: %s", degraded.Reason, degraded.Message, kube.Brief(live))
 		}
 		for _, c := range live.Status.Conditions {

@@ -46,24 +46,31 @@ func TestEarliestTimeOfANewArchive(t *testing.T) {
 	})
 }
 
-// A backup from before the archive was enabled cannot be restored by time.
+// The times before the archive was enabled cannot be restored, even if the archive continues an older backup.
 func TestEarliestTimeAfterAnOlderBackup(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		repository := nodetest.NewRepository(t)
-		m := startSoloWith(t, repository, archive.Config{Interval: uploadInterval, Policy: archive.DefaultPolicy()})
-		m.backUp("manual", "")
-		m.put("v", "k")
-		m.retainBytes.Store(0)
-		m.put("v", "k")
-		m.compact()
-		advance(time.Hour)
+	for _, hasGap := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := archive.Config{Interval: uploadInterval, Policy: archive.DefaultPolicy()}
+			m := startSoloWith(t, nodetest.NewRepository(t), cfg)
+			m.backUp("manual", "")
+			if hasGap {
+				m.retainBytes.Store(0)
+				m.put("v", "k")
+				m.put("v", "k")
+				m.compact()
+			}
+			advance(time.Hour)
 
-		began := time.Now()
-		m.term.Store(1)
-		advance(3 * time.Minute)
-		m.wantEarliest(began)
-	})
+			began := time.Now()
+			if !hasGap { // restart the member, because it would upload the marks of the last hour
+				m = startSoloWith(t, m.repository, cfg)
+			}
+			m.term.Store(1)
+			advance(3 * time.Minute)
+			m.wantEarliest(began)
+		})
+	}
 }
 
 // The leader must not report a time that someone else has deleted, although its next listing is far away.
