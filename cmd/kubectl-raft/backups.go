@@ -74,8 +74,8 @@ the last intact backup of the current history.
 
 		err = c.DeleteBackup(cmd.Context(), deletion, cmd.OutOrStdout(), progressOf(cmd, c.Name))
 		if _, hasPrintedCause := errors.AsType[output.ExitCode](err); hasPrintedCause {
-			return fmt.Errorf("the deletion has failed, as explained above; kubectl raft list-backups -n %s %s shows "+
-				"what is stored", c.Namespace, c.Name)
+			return fmt.Errorf("the deletion has failed; to list the backups, run: kubectl raft list-backups -n %s %s",
+				c.Namespace, c.Name)
 		}
 		return err
 	})

@@ -120,7 +120,7 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 		restorable = r.Last
 	}
 	if len(b.Deltas) > 0 {
-		fmt.Fprintln(out, "    a time selects the start of its second: restore to a revision for later writes in it")
+		fmt.Fprintln(out, "    times are exact to the second; to select a single write, restore to its revision")
 	}
 	if b.End.Revision > restorable {
 		fmt.Fprintf(out, "    not restorable: the later states up to revision %d\n", b.End.Revision)

@@ -99,7 +99,8 @@ func TestRevertToTimeOutsideTheHistory(t *testing.T) {
 	bad := s.deleteAll()
 	after := s.nextSecond()
 
-	s.requireRevert("--prefix p/ -y --to-time "+s.listedTime(first), exitError, "has recorded no change before")
+	s.requireRevert("--prefix p/ -y --to-time "+s.listedTime(first), exitError,
+		"has recorded no change before", fmt.Sprint("--prefix p/ --to-revision ", first-1, "\n"))
 	s.requireRevert("--prefix p/ -y --to-time "+after, exitOK, "There is nothing to revert.")
 	s.requireRevert("--prefix p/ -y --to-time 2999-01-01T00:00:00Z", exitError, "--to-time is in the future")
 	s.requireRevert("--prefix p/ -y --to-revision 2 --to-time "+between, exitError, "either --to-time or --to-revision")

@@ -234,7 +234,7 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 }
 
 // checkOperator checks that an operator is running for this cluster, and that it keeps the status up to date.
-func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.Pod]) {
+func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.Pod], now time.Time) {
 	recorded, actual := s.Recorded.State, s.Verdict.State
 	isRunning := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
 		return isReady(&p) && !c.HasOtherOperator(p.Namespace)
@@ -259,8 +259,8 @@ func (c Cluster) checkOperator(s *status.Cluster, operators readResult[[]corev1.
 			"no operator Pod is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
 			where)
 	// The members contradict the recorded verdict, so the operator may be stuck. An unknown verdict on either side is
-	// not a contradiction.
-	case recorded != actual && actual != status.Unknown && !admitsUnknown:
+	// not a contradiction, and neither is a status that lags behind the members that the operator is starting.
+	case recorded != actual && actual != status.Unknown && !admitsUnknown && !c.isRoutine(now):
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still reports %s: if this does not change within a minute, check the operator", recorded)
 	case isRunning:
@@ -302,7 +302,7 @@ func (c Cluster) describeBackups(
 		}
 	}
 
-	parts := []string{"no backup is complete", "no backup is scheduled"}
+	parts := []string{"no RaftBackup is complete", "no backup is scheduled"}
 	if s.Archive != "" { // a restorable archive always starts with a base backup
 		parts[0] = "the archive has its own base backup; no RaftBackup is complete"
 	}
@@ -337,12 +337,16 @@ func (c Cluster) checkBackups(
 		return
 	}
 
+	isStoppedOnPurpose := s.Recorded.State == status.Hibernated || c.isRoutine(now)
 	for _, schedule := range schedules.value {
 		backingUp := meta.FindStatusCondition(schedule.Status.Conditions, api.ScheduleBackingUp)
 		next := schedule.Status.NextScheduleTime
 		switch {
 		case schedule.Spec.Suspend:
 			s.Add(status.TopicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
+		case backingUp != nil && backingUp.Reason == api.ScheduleReasonClusterUnavailable && isStoppedOnPurpose:
+			s.Add(status.TopicBackups, status.Note, "",
+				"RaftBackupSchedule %s takes no backups until the members have started", schedule.Name)
 		case backingUp != nil && backingUp.Status == metav1.ConditionFalse:
 			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
 				"RaftBackupSchedule %s: %s", schedule.Name, backingUp.Message)

@@ -88,33 +88,40 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	c.checkCertificates(s, now)
 	c.checkBackups(s, backups(), schedules(), now)
 	c.checkRestore(s)
-	c.checkOperator(s, operators())
+	c.checkOperator(s, operators(), now)
 	if err := members().err; err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the members were not queried: %v", err)
 	}
 	return s
 }
 
-// routineAbsence explains why the operator's current operation keeps the named member from serving, or returns "" if it
-// does not. Only the operator can tell a normal start from a failed one, so this relies on the condition Degraded.
-func (c Cluster) routineAbsence(member string, now time.Time) string {
+// isRoutine reports whether the operator is running an operation in which nothing has failed. Only the operator can
+// tell a normal start from a failed one, so this relies on the condition Degraded.
+func (c Cluster) isRoutine(now time.Time) bool {
 	op := c.Status.Operation
 	if op == nil {
-		return ""
+		return false
 	}
 
 	// The operator reports a bad placement only if no member has failed.
 	degraded := c.condition(api.ConditionDegraded)
 	isPlacement := degraded.Reason == api.ReasonMajorityOnOneNode || degraded.Reason == api.ReasonMajorityInOneZone
 	if degraded.Status != metav1.ConditionFalse && !isPlacement {
-		return ""
+		return false
 	}
 
 	// An operator that is not running cannot report that the operation has missed its deadline.
-	if now.Sub(op.LastProgressTime.Time) > c.Spec.ProgressDeadline.Or(plan.DefaultDeadline) {
+	return now.Sub(op.LastProgressTime.Time) <= c.Spec.ProgressDeadline.Or(plan.DefaultDeadline)
+}
+
+// routineAbsence explains why the operator's current operation keeps the named member from serving, or returns "" if it
+// does not.
+func (c Cluster) routineAbsence(member string, now time.Time) string {
+	if !c.isRoutine(now) {
 		return ""
 	}
 
+	op := c.Status.Operation
 	ordinal := plan.Spec{Name: c.Name}.Ordinal(member)
 	switch {
 	case slices.Contains(op.StartingMembers, member):

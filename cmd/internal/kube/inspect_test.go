@@ -498,6 +498,47 @@ func TestMemberThatTheOperatorStartsOrRemovesIsNoFailure(t *testing.T) {
 	}
 }
 
+// A hibernated cluster, and one that is waking up, cause no warning about the schedule or about the operator.
+func TestHibernationCausesNoWarning(t *testing.T) {
+	for name, test := range map[string]struct {
+		reason   string
+		pods     int
+		wantExit error
+	}{
+		"hibernated":                 {api.ReasonHibernated, 0, nil},
+		"waking up":                  {api.ReasonMemberStarting, 0, status.ExitFailed},
+		"the Pods are ready already": {api.ReasonMemberStarting, 3, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFakeKube()
+			w.viewer = true
+			w.pods = slices.Delete(w.pods, test.pods, operatorPod)
+			w.addSchedule("nightly", "backups").Status.Conditions = []metav1.Condition{{
+				Type:   api.ScheduleBackingUp,
+				Status: metav1.ConditionFalse,
+				Reason: api.ScheduleReasonClusterUnavailable,
+			}}
+
+			recorded := &w.cluster.Status
+			recorded.Members = nil
+			recorded.Conditions = []metav1.Condition{
+				{Type: api.ConditionAvailable, Status: metav1.ConditionFalse, Reason: test.reason},
+				{Type: api.ConditionDegraded, Status: metav1.ConditionFalse, Reason: test.reason},
+			}
+			if test.reason == api.ReasonMemberStarting {
+				recorded.Operation = &api.Operation{Type: api.OperationResume, LastProgressTime: metav1.Now()}
+			}
+
+			s := w.open(t).Inspect(t.Context(), nil)
+			var text strings.Builder
+			s.Write(&text)
+			if got := status.Exit(s); !errors.Is(got, test.wantExit) || strings.Contains(text.String(), "warning") {
+				t.Errorf("Exit = %v, want %v and no warning; output:\n%s", got, test.wantExit, &text)
+			}
+		})
+	}
+}
+
 // All members are ready, so only the operator knows that a member is about to lose its data.
 func TestStatusWarnsAboutADeletedClaim(t *testing.T) {
 	const problem = "volume claim data-demo-0 is being deleted"

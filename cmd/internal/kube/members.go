@@ -90,6 +90,9 @@ func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDi
 // member responds.
 func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
 	best := bestMember(c.Inspect(ctx, nil).Members, role)
+	if best == "" && c.DesiredReplicas() == 0 {
+		return "", c.hibernatedError()
+	}
 	if best == "" {
 		return "", fmt.Errorf("no member of %s answers: see kubectl raft status -n %s %[1]s", c.Name, c.Namespace)
 	}

@@ -32,13 +32,17 @@ func (c Cluster) Restorable() error {
 	case c.Spec.Paused:
 		return c.pausedError()
 	case c.DesiredReplicas() == 0:
-		return fmt.Errorf("%s is hibernated: set its replicas first, "+
-			"with kubectl scale raftcluster -n %s %[1]s --replicas=N", c.Name, c.Namespace)
+		return c.hibernatedError()
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized):
 		return fmt.Errorf("%s is still being created: to restore into a new cluster, use spec.bootstrap.restore",
 			c.Name)
 	}
 	return nil
+}
+
+func (c Cluster) hibernatedError() error {
+	return fmt.Errorf("%s is hibernated: set its replicas first, "+
+		"with kubectl scale raftcluster -n %s %[1]s --replicas=N", c.Name, c.Namespace)
 }
 
 func (c Cluster) pausedError() error {

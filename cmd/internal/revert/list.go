@@ -259,6 +259,9 @@ func (o *Options) list(ctx context.Context, s *store, out *printer, next hints) 
 	}
 	fmt.Fprintf(out, "To undo a change and all later changes, set --to-revision to its revision minus 1:\n"+
 		"  %s --to-revision REVISION\n", next.base)
+	if written != nil {
+		fmt.Fprintln(out, "Alternatively, set --to-time to its time, which also undoes earlier changes in that second.")
+	}
 	return nil
 }
 

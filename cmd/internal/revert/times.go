@@ -100,9 +100,13 @@ func (s *store) chooseRevision(ctx context.Context, second time.Time, out *print
 	case boundary.Compacted:
 		return 0, fmt.Errorf("the state at %s is compacted, and the history of %s begins at %v: %s",
 			wanted, s.name, written[following], next.fromCopy)
+	// Revision Last is from before the cluster's creation, restore, migration or upgrade to 0.3.
+	case written[boundary.Last] == 0 && written[following] == 0:
+		return 0, fmt.Errorf("%s has recorded no change with a time yet. Instead, %s", s.name, byRevision)
 	case written[boundary.Last] == 0:
-		return 0, fmt.Errorf("%s has recorded no change before %s: it has no times from before its creation, "+
-			"restore, migration or upgrade to 0.3. Instead, %s", s.name, wanted, byRevision)
+		return 0, fmt.Errorf("%s has recorded no change before %s: its first change with a time is revision %d, at "+
+			"%v. To undo that change and all later changes, run:\n  %s --to-revision %d\nFor an earlier state, %s",
+			s.name, wanted, following, written[following], next.resume, boundary.Last, next.fromCopy)
 	}
 
 	fmt.Fprintf(out, "At the start of %s, by the members' clocks, %s was at revision %d.\n", wanted, s.name,

@@ -228,6 +228,8 @@ func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict 
 		v.Why = "no member has confirmed a quorum in time, but the cluster may have one"
 	case analysis.Quorum == admin.QuorumLost && c.Recorded != nil && c.Recorded.State == Hibernated:
 		return *c.Recorded
+	case analysis.Quorum == admin.QuorumLost && c.awaitsRoutineStart():
+		v.Why = "the operator is starting the members"
 	case analysis.Quorum == admin.QuorumLost:
 		v.Why = "none of the reachable members has a quorum"
 	case analysis.Closed:
@@ -240,6 +242,12 @@ func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict 
 		v.Why = c.restriction(analysis, leader)
 	}
 	return v
+}
+
+// awaitsRoutineStart reports whether the operator has recorded that the outage is part of a routine operation.
+func (c *Cluster) awaitsRoutineStart() bool {
+	isRoutine := func(m Member) bool { return m.Routine != "" }
+	return c.Recorded != nil && c.Recorded.State == Unavailable && slices.ContainsFunc(c.Members, isRoutine)
 }
 
 // restriction describes which requests an available cluster rejects, or returns "" if no restriction is known.
