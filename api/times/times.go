@@ -50,6 +50,6 @@ type Boundary struct {
 	// Compacted is set if Last is compacted. The true boundary may then be earlier still.
 	Compacted bool `json:"compacted,omitempty"`
 	// OutOfOrder is the first revision after Last whose time is nevertheless before that time, or 0. Such a revision
-	// exists only if a member's clock was wrong.
+	// exists only if a member's clock was wrong, or if a member was paused before it could propose a write.
 	OutOfOrder int64 `json:"outOfOrder,omitempty"`
 }

@@ -129,8 +129,8 @@ type ArchiveStatus struct {
 	// +optional
 	Idle bool `json:"idle,omitempty"`
 	// EarliestRestorableTime is the earliest time to which the current branch can be restored. Later times can have
-	// gaps, and other branches can have earlier times: kubectl raft list-backups shows both. It is absent while the
-	// leader knows of no such time, for example for a while after old backups were pruned.
+	// gaps, and other branches can have earlier times: kubectl raft list-backups shows both. After old backups were
+	// deleted, it can be outdated for a minute, and then absent for a while.
 	// +optional
 	EarliestRestorableTime *metav1.Time `json:"earliestRestorableTime,omitempty"`
 	// LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,

@@ -117,6 +117,10 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 				formatTime(ranges[i-1].Until), formatTime(r.From))
 		}
 		fmt.Fprintf(out, "    restorable: %v\n", r)
+		for _, period := range b.Unmarked(r) {
+			fmt.Fprintf(out, "      only by revision: after %s and before %s, because no times were recorded\n",
+				formatTime(period[0]), formatTime(period[1]))
+		}
 		restorable = r.Last
 	}
 	if len(b.Deltas) > 0 {

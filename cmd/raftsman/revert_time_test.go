@@ -119,7 +119,7 @@ func TestRevertToTimeOutsideTheHistory(t *testing.T) {
 	s.requireRevert("--prefix p/ --dry-run --to-time "+between, exitOK, "create 3 keys")
 	s.compact(bad)
 	s.requireRevert("--prefix p/ -y --to-time "+between, exitError,
-		"the state at "+between+" is compacted, and the history of demo begins at", "--from COPY_URL")
+		"the state at "+between+" is compacted, and the earliest time of demo is", "--from COPY_URL")
 }
 
 func TestRevertHasNoTimesBeforeFinalization(t *testing.T) {

@@ -94,12 +94,14 @@ func (s *store) chooseRevision(ctx context.Context, second time.Time, out *print
 	wanted := second.UTC().Format(time.RFC3339)
 	switch {
 	case boundary.OutOfOrder > 0:
-		return 0, fmt.Errorf("the time %s is ambiguous, because a member's clock was wrong: revision %d was written "+
-			"at %v, but revision %d at %v. Instead, %s",
+		return 0, fmt.Errorf("the time %s is ambiguous, because a member was paused or its clock was wrong: "+
+			"revision %d was written at %v, but revision %d at %v. Instead, %s",
 			wanted, following, written[following], boundary.OutOfOrder, written[boundary.OutOfOrder], byRevision)
+	case boundary.Compacted && written[following] == 0: // another compaction has just happened
+		return 0, fmt.Errorf("the state at %s is compacted: %s", wanted, next.fromCopy)
 	case boundary.Compacted:
-		return 0, fmt.Errorf("the state at %s is compacted, and the history of %s begins at %v: %s",
-			wanted, s.name, written[following], next.fromCopy)
+		return 0, fmt.Errorf("the state at %s is compacted, and the earliest time of %s is %v: %s",
+			wanted, s.name, written[following]+1, next.fromCopy)
 	// Revision Last is from before the cluster's creation, restore, migration or upgrade to 0.3.
 	case written[boundary.Last] == 0 && written[following] == 0:
 		return 0, fmt.Errorf("%s has recorded no change with a time yet. Instead, %s", s.name, byRevision)

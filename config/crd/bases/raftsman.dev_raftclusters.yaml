@@ -9037,8 +9037,8 @@ spec:
                   earliestRestorableTime:
                     description: |-
                       EarliestRestorableTime is the earliest time to which the current branch can be restored. Later times can have
-                      gaps, and other branches can have earlier times: kubectl raft list-backups shows both. It is absent while the
-                      leader knows of no such time, for example for a while after old backups were pruned.
+                      gaps, and other branches can have earlier times: kubectl raft list-backups shows both. After old backups were
+                      deleted, it can be outdated for a minute, and then absent for a while.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string

@@ -73,6 +73,40 @@ func TestEarliestTimeAfterAnOlderBackup(t *testing.T) {
 	}
 }
 
+// The second after the oldest backup cannot be restored if that backup was taken while nothing was archived.
+func TestEarliestTimeAfterAPauseOfTheArchive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startLeader(t, nodetest.NewRepository(t), archive.DefaultPolicy())
+		first := m.branch().Backups[0]
+
+		m.term.Store(0)
+		m.onBarrier.Store(new(func() error { return errUnreachable })) // no marks are recorded
+		advance(time.Minute)
+		m.put("v", "k")
+		m.onBarrier.Store(nil)
+		m.backUp("offline", "")
+		m.onBarrier.Store(new(func() error { return errUnreachable }))
+		advance(time.Minute)
+		m.put("v", "k")
+
+		resumed := time.Now()
+		m.onBarrier.Store(nil)
+		m.term.Store(2)
+		advance(5 * uploadInterval)
+		if periods := m.branch().Unmarked(m.branch().Ranges()[0]); len(periods) != 1 {
+			t.Errorf("unmarked periods = %v, want the pause", periods)
+		}
+
+		nodetest.Expect(t, nil)(m.repository.Delete(t.Context(), clusterID, first.Name))
+		advance(2 * time.Minute)
+		m.wantEarliest(resumed)
+		if listed := m.branch().Ranges()[0].FirstMark; !listed.Equal(m.archiver.Status().EarliestTime) {
+			t.Errorf("the listed range begins at %v, want the reported time", listed)
+		}
+	})
+}
+
 // The leader must not report a time that someone else has deleted, although its next listing is far away.
 func TestEarliestTimeAfterADeletion(t *testing.T) {
 	t.Parallel()

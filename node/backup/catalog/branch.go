@@ -34,7 +34,8 @@ type Branch struct {
 	// End is the newest state that the branch's own objects record.
 	End format.End
 
-	summary summary
+	summary    summary
+	firstMarks firstMarks
 }
 
 // summary holds the facts about a branch that Replaces needs. Choosing a branch compares every pair of branches, and
@@ -335,6 +336,8 @@ type Range struct {
 	First, Last int64
 	// From is the time of the backup, and Until is the time of the last state.
 	From, Until time.Time
+	// FirstMark is the first time after From that the branch has marked, or zero if there is none.
+	FirstMark time.Time
 }
 
 // Ranges returns the ranges that are restorable according to the listing, oldest first. Each gap in the archive ends a
@@ -349,7 +352,9 @@ func (b *Branch) Ranges() []Range {
 			continue
 		}
 		if n := len(ranges); n == 0 || m.Revision > ranges[n-1].Last {
-			ranges = append(ranges, rangeFrom(m, deltas))
+			r := rangeFrom(m, deltas)
+			r.FirstMark = b.firstMarks.after(m, b.Number)
+			ranges = append(ranges, r)
 		}
 
 		// A backup at the range's last revision shows that this state was still current at a later time.
@@ -371,6 +376,27 @@ func (b *Branch) LastMark(r Range) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// minUnmarked is the shortest period that Unmarked reports. An election leaves a few seconds unmarked.
+const minUnmarked = 10 * time.Second
+
+// Unmarked returns the periods within r that have no marks, for example because the cluster was stopped. Each is given
+// by the marks before and after it. Their states can be restored by revision, but not reliably by time.
+func (b *Branch) Unmarked(r Range) (periods [][2]time.Time) {
+	last := r.FirstMark
+	for _, d := range b.OwnDeltas() {
+		from, until := format.Second(d.From), format.Second(d.Until)
+		if d.From == 0 || last.IsZero() || !until.After(last) || from.After(r.Until) {
+			continue
+		}
+
+		if from.Sub(last) >= minUnmarked {
+			periods = append(periods, [2]time.Time{last, from})
+		}
+		last = until
+	}
+	return periods
 }
 
 // rangeFrom returns the range that starts at the backup m.
@@ -402,7 +428,7 @@ func (b *Branch) String() string {
 	const maxShown = 2
 	var texts []string
 	if hidden := len(ranges) - maxShown; hidden > 0 {
-		texts = append(texts, fmt.Sprintf("%d older backups", hidden))
+		texts = append(texts, fmt.Sprintf("older backups (%d)", hidden))
 		ranges = ranges[hidden:]
 	}
 	for _, r := range ranges {
@@ -432,8 +458,8 @@ func (r Range) String() string {
 	}
 
 	from := r.From
-	if next := firstSecondAfter(from); !next.After(r.Until) {
-		from = next
+	if !r.FirstMark.IsZero() && !r.FirstMark.After(r.Until) {
+		from = r.FirstMark
 	}
 	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format.Time(from), format.Time(r.Until))
 }

@@ -37,8 +37,8 @@ type Catalog struct {
 	// firstDeltas holds the first trusted delta of each branch number, even if that delta was omitted. Pruning uses it
 	// to tell whether a plan would delete any delta.
 	firstDeltas map[int]format.Delta
-	// firstMarks holds the earliest time that a trusted delta of each branch number records, as a Unix time.
-	firstMarks map[int]int64
+	// firstMarks covers all trusted deltas, including the omitted ones.
+	firstMarks firstMarks
 	// ancestors lists the clusters that this cluster was restored or recovered from, nearest first.
 	ancestors []string
 	// abandoned lists the clusters that a user has replaced with this cluster, in an in-place restore or a recovery.
@@ -151,6 +151,9 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 
 	if c.Branches, err = r.findBranches(ctx, cluster, backups, deltas); err != nil {
 		return nil, err
+	}
+	for _, b := range c.Branches {
+		b.firstMarks = c.firstMarks
 	}
 	return c, r.listOthers(ctx, c)
 }
@@ -295,19 +298,14 @@ func (r Repository) listDeltas(
 	// has grown to twice the limit, which bounds the memory without sorting after every delta.
 	earlier := map[int][]format.Delta{}
 	c.firstDeltas = map[int]format.Delta{}
-	c.firstMarks = map[int]int64{}
+	c.firstMarks = newFirstMarks(backups)
 	err := r.eachDelta(ctx, c, func(d format.Delta) {
 		first, found := c.firstDeltas[d.Branch]
 		isFirst := !found || format.CompareDeltas(d, first) < 0
 		if isFirst && r.Keys.TrustsDelta(d) {
 			c.firstDeltas[d.Branch] = d
 		}
-
-		firstMark, found := c.firstMarks[d.Branch]
-		hasFirstMark := d.From != 0 && (!found || d.From < firstMark)
-		if hasFirstMark && r.Keys.TrustsDelta(d) {
-			c.firstMarks[d.Branch] = d.From
-		}
+		c.firstMarks.add(d, r.Keys.TrustsDelta)
 
 		if !d.Precedes(newest[d.Branch]) {
 			addIfTrusted(d)

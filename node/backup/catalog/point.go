@@ -124,13 +124,14 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 }
 
 // mayStillArchive reports whether a future upload could add the time at to one of the branches. A time before the start
-// of a branch is never added, for example if the earlier objects were deleted.
+// of a branch, or before its last mark, is never added.
 func (r Repository) mayStillArchive(branches []*Branch, at time.Time) bool {
-	beganEarlier := func(b *Branch) bool {
+	isOpenAt := func(b *Branch) bool {
 		_, began := b.Beginning()
-		return !began.After(at)
+		isLater := func(d format.Delta) bool { return d.Until >= at.Unix() }
+		return !began.After(at) && !slices.ContainsFunc(b.OwnDeltas(), isLater)
 	}
-	return r.Now().Sub(at).Abs() < idleDelay && slices.ContainsFunc(branches, beganEarlier)
+	return r.Now().Sub(at).Abs() < idleDelay && slices.ContainsFunc(branches, isOpenAt)
 }
 
 // wasAbandonedAt reports whether another cluster had already replaced b's cluster at p.Time. Partitioned members of the

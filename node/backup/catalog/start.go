@@ -23,23 +23,19 @@ type Start struct {
 // The first base is the oldest backup that the archive reaches back to. An older backup, such as a manual backup whose
 // deltas were pruned, can only be restored as it is.
 func (c *Catalog) StartOf(b *Branch) Start {
-	firstDelta, firstMark := c.firstDeltas[b.Number], c.firstMarks[b.Number]
+	firstDelta, hasArchive := c.firstDeltas[b.Number]
 	isBase := func(m format.Manifest) bool { return !m.Suspect && m.Revision >= firstDelta.Start.Revision }
 	i := slices.IndexFunc(b.Backups, isBase)
-	if firstMark == 0 || i < 0 {
+	if !hasArchive || i < 0 {
 		return Start{}
 	}
 
 	base := b.Backups[i]
 	return Start{
-		Time:    format.Second(max(firstSecondAfter(base.Started).Unix(), firstMark)),
+		Time:    c.firstMarks.after(base, b.Number),
 		objects: []string{format.ManifestPath(c.Cluster, base.Name), firstDelta.Path},
 	}
 }
-
-// firstSecondAfter returns the first time that can be restored from a backup. A time selects the state at the start of
-// its second, so the second in which the backup began is too early.
-func firstSecondAfter(started time.Time) time.Time { return format.Second(started.Unix() + 1) }
 
 // HasMoved reports whether pruning or a user has deleted the objects at s. It costs two requests, whereas a listing
 // costs one for every thousand deltas. If the object store fails, nothing is known to be deleted.
