@@ -566,11 +566,11 @@ func (c *Cluster) WarnOfPruning(problem string) {
 // The earliest restorable time is zero if it is unknown, and replayBytes is nil.
 func DescribeArchive(earliest time.Time, revision int64, age time.Duration, replayBytes *int64) string {
 	text := fmt.Sprintf("contains the changes up to %s ago, revision %d", output.Duration(age), revision)
+	if replayBytes != nil {
+		text += "; a restore replays up to " + progress.FormatBytes(*replayBytes)
+	}
 	if !earliest.IsZero() {
 		text += "; restorable from " + earliest.UTC().Format(time.RFC3339)
 	}
-	if replayBytes == nil {
-		return text
-	}
-	return text + "; a restore replays up to " + progress.FormatBytes(*replayBytes)
+	return text
 }
