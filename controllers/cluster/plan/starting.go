@@ -220,7 +220,7 @@ func checkStartingMembers(s *situation) finding {
 		}
 
 		routine := describeStart(starting)
-		if !s.seen.Available() { // a member can complete a read just before the new leader reports its role
+		if s.seen.verdict().Quorum == admin.QuorumLost {
 			routine += ": the cluster serves no clients until then"
 		}
 		return finding{reason: reason, message: strings.Replace(s.step.Message, outage.Message, routine, 1)}

@@ -310,6 +310,9 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 	shouldServe := seen.Persisted.Initialized && !stopped
 
 	if starting := awaitedForQuorum(want, seen, step); shouldServe && len(starting) > 0 {
+		if verdict.Quorum == admin.QuorumUnknown { // a member that does not answer may have started already
+			return metav1.ConditionUnknown, api.ReasonMemberStarting, describeStart(starting)
+		}
 		return metav1.ConditionFalse, api.ReasonMemberStarting, describeStart(starting)
 	}
 
@@ -427,7 +430,8 @@ func degradation(want Spec, seen Observation, step Step) (bool, string, string) 
 		return false, api.ReasonDeleting, "the RaftCluster is being deleted: no members are expected"
 	case want.Replicas == 0 && seen.lossIfAllPodsStop() == "": // otherwise hibernation waits, and the members still run
 		return false, api.ReasonHibernated, "replicas is 0: no members are expected"
-	case !ok && seen.Persisted.InPlace.InProgress():
+	// The old leader still answers while the Pods are being stopped.
+	case seen.Persisted.InPlace.InProgress() && (!ok || seen.Persisted.InPlace.Phase.AwaitsJob()):
 		return true, api.ReasonRestoring, "the members are stopped for a restore in place"
 	case !ok && !seen.Persisted.Initialized:
 		return false, api.ReasonForming, "the cluster is still being bootstrapped"
