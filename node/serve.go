@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
@@ -68,24 +67,12 @@ func newPages(probes health.Member) *http.ServeMux {
 
 func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) clientport.Config {
 	return clientport.Config{
-		Listener:     m.ports.Client,
-		Guard:        guard,
-		Name:         m.cfg.Name,
-		HTTPHandler:  pages,
-		DrainTimeout: m.cfg.DrainTimeout,
-		Backend: clientport.Backend{
-			Disk:       m.disk,
-			Runner:     m.runner,
-			Membership: m.membership,
-			Upgrade:    m.upgrade,
-			Leases:     m.leases,
-			Watch:      m.watch,
-			Readiness:  m.readiness,
-			Certs:      m.servers.certs,
-			Logins:     m.servers.logins,
-			Abandoned:  m.abandonedClusters(),
-			Timeout:    m.cfg.RequestTimeout(),
-		},
+		Listener:        m.ports.Client,
+		Guard:           guard,
+		Name:            m.cfg.Name,
+		HTTPHandler:     pages,
+		DrainTimeout:    m.cfg.DrainTimeout,
+		Backend:         m.clientBackend(),
 		Limits:          m.cfg.Limits,
 		Admission:       m.servers.admission,
 		Keepalive:       m.cfg.Keepalive,
@@ -99,6 +86,22 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 
 		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
 		AuditWrites:           m.cfg.AuditWrites,
+	}
+}
+
+func (m *Member) clientBackend() clientport.Backend {
+	return clientport.Backend{
+		Disk:       m.disk,
+		Runner:     m.runner,
+		Membership: m.membership,
+		Upgrade:    m.upgrade,
+		Leases:     m.leases,
+		Watch:      m.watch,
+		Readiness:  m.readiness,
+		Certs:      m.servers.certs,
+		Logins:     m.servers.logins,
+		Abandoned:  m.abandonedClusters(),
+		Timeout:    m.cfg.RequestTimeout(),
 	}
 }
 
@@ -181,9 +184,10 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 		otherwise = "an auth token (add --user, and list this member in --endpoints), or " + otherwise
 	}
 
+	authorizer := intercept.Authorizer{Users: m.clientBackend(), Logins: m.servers.logins}
 	open := admin.NewReadOnlyHandler(adminport.ReadOnly{Node: m.adminNode()})
 	status := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isRestricted := func() bool { return m.cfg.HTTPNeedsCertificate() || m.lacksLogin(r) }
+		isRestricted := func() bool { return m.cfg.HTTPNeedsCertificate() || !authorizer.HasLogin(r) }
 		adminport.RequireCertificate(open, isRestricted, otherwise).ServeHTTP(w, r)
 	})
 
@@ -191,15 +195,6 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 	mux.Handle("/", pages)
 	mux.Handle("/v1/status", adminport.ProtectLoopback(status, m.cfg.KnownHosts(certs.Client)))
 	return mux
-}
-
-// lacksLogin reports whether authentication is enabled, and r does not carry the auth token of an existing user.
-func (m *Member) lacksLogin(r *http.Request) bool {
-	state := m.disk.Store.Auth()
-	token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
-	caller, _ := m.servers.logins.Verify(state, token) // after an error, the caller matches no user
-	_, err := state.RightsOf(caller)
-	return err != nil
 }
 
 // sampleActivity records the member's load every second, until ctx ends.

@@ -3,6 +3,7 @@ package intercept
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,6 +15,9 @@ import (
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 )
+
+// bearerPrefix may precede an auth token.
+const bearerPrefix = "Bearer "
 
 // callerKey is the context key for a request's caller.
 type callerKey struct{}
@@ -41,7 +45,19 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 	if !ok {
 		return a.certificateCaller(certificateUser(ctx)), nil
 	}
+	return a.tokenCaller(ctx, token)
+}
 
+// HasLogin reports whether an HTTP request carries the auth token of an existing user, or authentication is disabled.
+func (a *Authorizer) HasLogin(r *http.Request) bool {
+	token := strings.TrimPrefix(r.Header.Get("Authorization"), bearerPrefix)
+	caller, _ := a.tokenCaller(r.Context(), token) // after an error, the caller matches no user
+	_, err := a.Users.AuthState().RightsOf(caller)
+	return err == nil
+}
+
+// tokenCaller returns the user of an auth token. It fails only if the member cannot catch up.
+func (a *Authorizer) tokenCaller(ctx context.Context, token string) (auth.Caller, error) {
 	caller, err := a.Logins.Verify(a.Users.AuthState(), token)
 	// The token may have been issued after the last auth change that this member has applied. Catch up, and verify
 	// again.
@@ -72,7 +88,7 @@ func TokenOf(ctx context.Context) (string, bool) {
 	if len(tokens) == 0 {
 		return "", false
 	}
-	return strings.TrimPrefix(tokens[0], "Bearer "), true
+	return strings.TrimPrefix(tokens[0], bearerPrefix), true
 }
 
 // certificateUser returns the user name in the connection's verified client certificate, or "". For a call through the
