@@ -125,9 +125,8 @@ func (c cluster) checkStillOpen(t *testing.T) {
 		t.Errorf("status.tls is %+v, want anonymous metrics", status)
 	}
 
-	// The exit code is for the schedule without keep.
-	raft := c.plugin(t)
-	raft.expect(t, raft.command(t.Context(), "check"), 2, `full\s+access\s+without\s+credentials`)
+	// The note is missing while the operator gets no answer in time. The exit code is for the schedule without keep.
+	c.plugin(t).awaitCheck(t, "full access without credentials")
 }
 
 // checkNothingPruned lets the current release take a scheduled backup. The backups and the archive of the old release
