@@ -189,6 +189,9 @@ type clientFlags struct {
 // defaultEndpoint is the same as etcdctl's. It has no scheme, so that setting the certificate flags enables TLS.
 const defaultEndpoint = "127.0.0.1:2379"
 
+// localEndpoints returns the client ports of raftsman local.
+func localEndpoints() []string { return []string{defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399"} }
+
 func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 	f := cmd.Flags()
 	f.StringSliceVar(&c.endpoints, "endpoints", defaultEndpoints,

@@ -40,8 +40,8 @@ port. Use the metrics port if the operator manages the cluster. One endpoint is 
 machine can reach the other members at the hosts in their peer URLs. The default endpoints work with
 raftsman node, raftsman local and the Compose sample.
 
-If authentication is enabled, a client port requires a client certificate or --user. With --user,
-list the client ports of all members, because the login token is sent only to the endpoints.
+If authentication is enabled, a client port requires a client certificate or --user. The login
+token is sent only to the endpoints and to the client URLs that the members advertise.
 
 ` + status.ExitHelp,
 		Args: noArguments,
@@ -74,17 +74,21 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 
 	isDefault := !cmd.Flags().Changed("endpoints")
 	if isDefault {
-		cfg.Endpoints = []string{defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399"}
+		cfg.Endpoints = localEndpoints()
 	}
 	urls := withScheme(tlsConfig, cfg.Endpoints...)
 
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
 	if cfg.User != "" {
-		token, err := logIn(cmd.Context(), cfg)
+		login, err := logIn(cmd.Context(), cfg)
 		if err != nil {
 			return err
 		}
-		client.HTTP.Transport = tokenTransport{next: client.HTTP.Transport, token: token, endpoints: urls}
+		client.HTTP.Transport = tokenTransport{
+			next:      client.HTTP.Transport,
+			token:     login.Token,
+			endpoints: slices.Concat(urls, login.ClientURLs),
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
@@ -108,21 +112,21 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	return status.Exit(cluster)
 }
 
-// logIn returns an auth token for cfg.User, or "" if authentication is disabled. It tries all endpoints at once, so
-// that an unresponsive member, which the user wants to find, does not fail the login.
-func logIn(ctx context.Context, cfg etcdclient.Config) (string, error) {
+// logIn logs in as cfg.User. The result is empty if authentication is disabled. It tries all endpoints at once, so that
+// an unresponsive member, which the user wants to find, does not fail the login.
+func logIn(ctx context.Context, cfg etcdclient.Config) (etcdclient.Login, error) {
 	ctx, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 	defer cancel()
 
 	type result struct {
-		token string
+		login etcdclient.Login
 		err   error
 	}
 	results := make(chan result, len(cfg.Endpoints))
 	for _, endpoint := range cfg.Endpoints {
 		go func() {
-			token, err := cfg.Token(ctx, endpoint)
-			results <- result{token, err}
+			login, err := cfg.LogIn(ctx, endpoint)
+			results <- result{login, err}
 		}()
 	}
 
@@ -131,14 +135,14 @@ func logIn(ctx context.Context, cfg etcdclient.Config) (string, error) {
 		r := <-results
 		switch {
 		case r.err == nil || errors.Is(r.err, rpctypes.ErrAuthNotEnabled):
-			return r.token, nil
+			return r.login, nil
 		case errors.Is(r.err, rpctypes.ErrAuthFailed):
-			return "", fmt.Errorf("log in as %q: %w", cfg.User, r.err)
+			return etcdclient.Login{}, fmt.Errorf("log in as %q: %w", cfg.User, r.err)
 		}
 		firstErr = cmp.Or(firstErr, r.err)
 	}
-	return "", fmt.Errorf("log in as %q: %w: a login needs a client port and a quorum; without a quorum, "+
-		"omit --user and specify the metrics ports (--listen-metrics-urls)", cfg.User, firstErr)
+	return etcdclient.Login{}, fmt.Errorf("log in as %q: %w: a login needs a client port and a quorum; "+
+		"without a quorum, omit --user and specify the metrics ports (--listen-metrics-urls)", cfg.User, firstErr)
 }
 
 // tokenTransport adds an auth token to the requests for the endpoints. Other URLs do not get the token, because they

@@ -125,6 +125,27 @@ func TestStatusWithUser(t *testing.T) {
 	await(nodetest.Password, status.ExitWarning, "another failure would stop it")
 }
 
+func TestStatusWithUserNeedsOneEndpoint(t *testing.T) {
+	hosts := map[string]string{"a": "127.0.0.1:", "b": "127.0.0.2:"}
+	clientPort, peerPort := nodetest.FreePort(t), nodetest.FreePort(t)
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.ListenClient = hosts[cfg.Name] + clientPort
+		cfg.ListenPeer = hosts[cfg.Name] + peerPort
+	}, "a", "b")
+	t.Setenv(passwordVariable, nodetest.Password)
+
+	follower := regexp.MustCompile(`voter +yes +\d+`) // only the member's own report has its term
+	leader := regexp.MustCompile(`leader +yes +\d+`)
+	nodetest.Eventually(t, "both members report their status", func() error {
+		var out strings.Builder
+		err := runKeyCommand(t.Context(), cluster.Member("a").ClientAddress(), "", &out, "status", "--user", "u")
+		if !follower.MatchString(out.String()) || !leader.MatchString(out.String()) {
+			return fmt.Errorf("exit = %v, and the output is:\n%s", err, &out)
+		}
+		return nil
+	})
+}
+
 func TestStatusRejectsInvalidToken(t *testing.T) {
 	t.Parallel()
 	url := "http://" + nodetest.StartAuthCluster(t, nil, "a").Member("a").ClientAddress()

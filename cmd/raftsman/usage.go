@@ -28,7 +28,7 @@ func newUsageCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	o.client.register(cmd, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399") // the ports of raftsman local
+	o.client.register(cmd, localEndpoints()...)
 	o.usage.Register(cmd)
 	return cmd
 }

@@ -75,19 +75,37 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 	return client, err
 }
 
-// Token logs in at the endpoint, and returns the auth token for use in HTTP requests.
-func (c Config) Token(ctx context.Context, endpoint string) (string, error) {
+// Login is what a user needs for HTTP requests to the members.
+type Login struct {
+	// Token is the auth token.
+	Token string
+	// ClientURLs are the URLs that the members advertise.
+	ClientURLs []string
+}
+
+// LogIn logs in at the endpoint.
+func (c Config) LogIn(ctx context.Context, endpoint string) (Login, error) {
 	client, err := c.Dial(endpoint)
 	if err != nil {
-		return "", err
+		return Login{}, err
 	}
 	defer client.Close()
 
+	// The client has logged in already, but does not expose its token.
 	response, err := client.Authenticate(ctx, client.Username, client.Password)
 	if err != nil {
-		return "", err
+		return Login{}, err
 	}
-	return response.Token, nil
+	list, err := client.MemberList(ctx, clientv3.WithSerializable())
+	if err != nil {
+		return Login{}, err
+	}
+
+	login := Login{Token: response.Token}
+	for _, m := range list.Members {
+		login.ClientURLs = append(login.ClientURLs, m.ClientURLs...)
+	}
+	return login, nil
 }
 
 // TLS returns the TLS configuration, or nil if there is neither a CA nor a client certificate. It returns an error if a
