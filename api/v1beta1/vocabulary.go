@@ -67,7 +67,7 @@ const (
 	// ReasonApplyingObjects means that the operator is updating Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberStarting means that all voters are healthy, except those that an operation is adding, restarting or
-	// resuming from hibernation. If the quorum needs them, Available is False until they have started.
+	// resuming from hibernation. If the quorum needs them, Available is not True until they have started.
 	ReasonMemberStarting = "MemberStarting"
 	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"

@@ -21,7 +21,7 @@ import (
 //	db-2 is ready                      none               RollingUpdate     False
 //
 // The same goes for an operation that stops the quorum: a rolling update of one or two members, or the end of a
-// hibernation. Available is then False, but with the reason MemberStarting instead of QuorumLost.
+// hibernation. Available is then False or Unknown, but with the reason MemberStarting instead of QuorumLost.
 //
 // Invariants:
 //   - The list affects only the status. The rules never read it, so it cannot make a disruption unsafe.
