@@ -189,7 +189,7 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 		// The exit code is 2 until the archive has its first backup.
 		out := p.output(`raftsman backup list --from "$LOCATION" || [ $? = 2 ]`)
 		match := regexp.MustCompile(`restorable: revisions \d+ to (\d+) \(\S+ to (\S+)\)`).FindStringSubmatch(out)
-		if match != nil && strings.Contains(out, ", and replays ") && strings.Contains(out, "start of a second") {
+		if match != nil && strings.Contains(out, ", and replays ") && strings.Contains(out, "exact to the second") {
 			newest, _ := strconv.ParseInt(match[1], 10, 64)
 			if until, _ = time.Parse(time.RFC3339, match[2]); newest >= revision && until.After(after) {
 				return nil
