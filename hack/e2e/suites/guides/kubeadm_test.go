@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,6 +65,8 @@ haproxy -D -n 1000 -f haproxy.cfg`
 type node struct {
 	sandbox
 	name string
+	// stopped is the ID of the member's container that the restore has stopped, if there was a restore.
+	stopped string
 }
 
 // TestKubeadm does not run in parallel with other tests, because three control planes keep two cores busy.
@@ -209,6 +212,9 @@ func followBackupAndRestore(nodes []node, guide *page) {
 	}
 
 	stop := guide.next("Restore")
+	for i, n := range nodes {
+		nodes[i].stopped = strings.TrimSpace(n.run(n.getPod("{.status.containerStatuses[0].containerID}")))
+	}
 	for _, n := range nodes {
 		n.follow(stop)
 	}
@@ -231,6 +237,11 @@ func (n node) kubectl(arguments string) string {
 	return "kubectl --server https://127.0.0.1:6443 --tls-server-name kubernetes " + arguments
 }
 
+// getPod returns a command that prints fields of the member's Pod.
+func (n node) getPod(fields string) string {
+	return n.kubectl(fmt.Sprintf("get pod etcd-%s --namespace kube-system --output jsonpath='%s'", n.name, fields))
+}
+
 // requireMembers requires that exactly these nodes are voters, and that their Pods are ready and have never restarted.
 func requireMembers(nodes []node, check docpage.Block, image string) {
 	for _, n := range nodes {
@@ -250,9 +261,15 @@ func requireMembers(nodes []node, check docpage.Block, image string) {
 }
 
 func (n node) awaitReadyPod(image string) {
-	const fields = "{.spec.containers[0].image} {range .status.containerStatuses[0]}" +
-		"ready={.ready} restarts={.restartCount} {.containerID}{end}"
-	get := n.kubectl(fmt.Sprintf("get pod etcd-%s --namespace kube-system --output jsonpath='%s'", n.name, fields))
+	get := n.getPod("{.spec.containers[0].image} {range .status.containerStatuses[0]}ready={.ready} " +
+		"restarts={.restartCount} previous={.lastState.terminated.containerID} current={.containerID}{end}")
+
+	// A static Pod keeps its UID when its manifest returns. If the kubelet has not yet removed the container that the
+	// restore stopped, it counts one restart. After a crash, it shows the crashed container as the previous one.
+	accepted := []string{"restarts=0 previous="}
+	if n.stopped != "" {
+		accepted = append(accepted, "restarts=1 previous=", "restarts=1 previous="+n.stopped)
+	}
 
 	wait := members.Wait{Limit: podLimit, Interval: time.Second}
 	wait.Require(n.t, "the member's Pod is ready on node "+n.name, func(ctx context.Context) error {
@@ -261,8 +278,9 @@ func (n node) awaitReadyPod(image string) {
 			return err
 		}
 
-		container, ok := strings.CutPrefix(out, image+" ready=true restarts=0 containerd://")
-		if !ok {
+		status, container, _ := strings.Cut(out, " current=containerd://")
+		restarts, isReady := strings.CutPrefix(status, image+" ready=true ")
+		if !isReady || !slices.Contains(accepted, restarts) {
 			return fmt.Errorf("it has %s, want %s without restarts", out, image)
 		}
 
