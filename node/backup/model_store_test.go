@@ -145,6 +145,11 @@ func (c connection) PutIfAbsent(ctx context.Context, name string, content []byte
 	})
 }
 
+func (c connection) IsExclusive(ctx context.Context, _ string) (bool, error) {
+	err := c.request(ctx, func() error { return nil })
+	return err == nil, err
+}
+
 func (c connection) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	return c.get(ctx, name, func(o *storedObject) []byte { return o.content })
 }

@@ -46,6 +46,10 @@ func (c *azureContainer) PutIfAbsent(ctx context.Context, name string, content [
 	})
 }
 
+func (c *azureContainer) IsExclusive(ctx context.Context, name string) (bool, error) {
+	return rejectsOverwrite(func() error { return c.PutIfAbsent(ctx, name, nil) })
+}
+
 // putWhole uploads an object in a single request. The server verifies the MD5 checksum.
 func (c *azureContainer) putWhole(
 	ctx context.Context, name string, content, sum []byte, conditions *blob.AccessConditions,

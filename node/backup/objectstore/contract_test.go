@@ -44,6 +44,7 @@ func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 		"incomplete object":      checkIncompleteObject,
 		"PutIfAbsent":            checkPutIfAbsent,
 		"concurrent PutIfAbsent": checkConcurrentPutIfAbsent,
+		"IsExclusive":            checkIsExclusive,
 		"missing objects":        checkMissingObjects,
 		"no earlier versions":    checkNoEarlierVersions,
 		"List":                   checkList,
@@ -140,6 +141,19 @@ func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
 		if !errors.Is(err, want) {
 			t.Errorf("writer %d: error = %v, want %v, because writer %d won", i, err, want, winner)
 		}
+	}
+}
+
+// checkIsExclusive asks twice, because the second call finds the object that the first call may have left.
+func checkIsExclusive(t *testing.T, store objectstore.Store) {
+	wantExclusive(t, store, true)
+	wantExclusive(t, store, true)
+}
+
+func wantExclusive(t *testing.T, store objectstore.Store, want bool) {
+	t.Helper()
+	if got, err := store.IsExclusive(t.Context(), "probe"); got != want || err != nil {
+		t.Errorf("IsExclusive = %t, %v, want %t", got, err, want)
 	}
 }
 
@@ -265,7 +279,9 @@ func wantAllToFail(t *testing.T, store objectstore.Store, remedy string) []error
 	_, originalErr := store.GetOriginal(t.Context(), "name")
 	_, listErr := store.List(t.Context(), "")
 	_, deletedErr := store.FindDeleted(t.Context(), func(string) bool { return true })
+	_, exclusiveErr := store.IsExclusive(t.Context(), "name")
 	all := []error{
+		exclusiveErr,
 		getErr,
 		originalErr,
 		listErr,

@@ -42,8 +42,7 @@ func (d directory) PutIfAbsent(_ context.Context, name string, content []byte) e
 // such as SMB, the check is not atomic.
 func linkIfAbsent(from, to string) error {
 	err := os.Link(from, to)
-	noHardLinks := errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM)
-	if !noHardLinks {
+	if !lacksHardLinks(err) {
 		return err
 	}
 
@@ -51,6 +50,30 @@ func linkIfAbsent(from, to string) error {
 		return fmt.Errorf("%s: %w", to, fs.ErrExist)
 	}
 	return os.Rename(from, to)
+}
+
+// lacksHardLinks reports whether os.Link failed because the file system does not support hard links.
+func lacksHardLinks(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM)
+}
+
+// IsExclusive implements Store. It links to a new temporary name, because the kernel rejects a link to an existing
+// name without asking the file system whether it supports links. It leaves no file.
+func (d directory) IsExclusive(_ context.Context, name string) (bool, error) {
+	var linkErr error
+	err := d.write(d.path(name), bytes.NewReader(nil), func(from, _ string) error {
+		link := from + "0"
+		linkErr = os.Link(from, link)
+		if lacksHardLinks(linkErr) {
+			return nil
+		}
+		if linkErr != nil {
+			return linkErr
+		}
+		_ = os.Remove(link) // if this fails, the link looks like any other abandoned temporary file
+		return nil
+	})
+	return err == nil && linkErr == nil, d.explain(err)
 }
 
 // write writes content to a temporary file, syncs it, and then calls publish to give it its final name.

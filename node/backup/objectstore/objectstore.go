@@ -64,10 +64,14 @@ func (e inaccessibleError) Unwrap() []error { return []error{e.error, ErrInacces
 type Store interface {
 	// Put stores a stream of at most roughly maxBytes. The caller must never reuse the name.
 	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error
-	// PutIfAbsent stores a small object. The error wraps ErrExists if the name is already in use. Two concurrent calls
-	// may both succeed if the server does not support conditional writes, or the file system does not support hard
-	// links.
+	// PutIfAbsent stores a small object. The error wraps ErrExists if the name is already in use. That includes a write
+	// of this very call whose response was lost, so a caller that must know who won has to read the object.
 	PutIfAbsent(ctx context.Context, name string, content []byte) error
+	// IsExclusive finds out by trying whether at most one of several concurrent PutIfAbsent calls succeeds. That is not
+	// the case if the server does not enforce conditional writes, or the file system does not support hard links. It
+	// may create an empty object with the given name, which it neither needs nor tries to delete. Use the same name for
+	// every call, and for nothing else.
+	IsExclusive(ctx context.Context, name string) (bool, error)
 	// Get opens an object. The error wraps ErrNotFound if the object does not exist. The reader resumes an interrupted
 	// download until ctx is done. It returns io.EOF only after the whole object, and never returns io.ErrUnexpectedEOF.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
@@ -115,6 +119,20 @@ func collect(ctx context.Context, s Store, dir string) ([]Object, error) {
 
 	slices.SortFunc(all, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
+}
+
+// rejectsOverwrite implements IsExclusive for a server. write must send a conditional write to one name, without
+// checking first whether the name exists. The first write may create the object, so only the second write shows that
+// the server ignores the condition.
+func rejectsOverwrite(write func() error) (bool, error) {
+	err := write()
+	if err == nil {
+		err = write()
+	}
+	if errors.Is(err, ErrExists) {
+		return true, nil
+	}
+	return false, err
 }
 
 // notADirectory matches an object store URL without its scheme, and an Azure connection string. If such a string were

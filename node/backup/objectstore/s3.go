@@ -166,9 +166,7 @@ func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) e
 	}
 
 	if !b.unconditional.Load() {
-		options := b.putOptions()
-		options.SetMatchETagExcept("*")
-		if err := b.putWhole(ctx, name, content, options); !mayRejectCondition(err) {
+		if err := b.putConditionally(ctx, name, content); !mayRejectCondition(err) {
 			return b.explain("write", name, err)
 		}
 	}
@@ -182,6 +180,34 @@ func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) e
 	}
 	b.unconditional.Store(true)
 	return nil
+}
+
+func (b *bucket) IsExclusive(ctx context.Context, name string) (bool, error) {
+	if b.unconditional.Load() {
+		return false, nil
+	}
+
+	return rejectsOverwrite(func() error {
+		err := b.putConditionally(ctx, name, nil)
+		if mayRejectCondition(err) { // this error has other causes too, which a write without the condition reveals
+			err = b.putWhole(ctx, name, nil, b.putOptions())
+		}
+		return b.explain("write", name, err)
+	})
+}
+
+// putConditionally uploads an object on the condition that it does not exist. It returns minio-go's errors unchanged.
+//
+// Amazon S3 answers 409 if another request for the same name is in progress. That request may still fail, so only
+// another attempt shows whether the name is taken.
+func (b *bucket) putConditionally(ctx context.Context, name string, content []byte) error {
+	options := b.putOptions()
+	options.SetMatchETagExcept("*")
+
+	isConflict := func(err error) bool {
+		return slices.Contains([]string{"ConditionalRequestConflict", "OperationAborted"}, responseOf(err).Code)
+	}
+	return b.retry(ctx, isConflict, func() error { return b.putWhole(ctx, name, content, options) })
 }
 
 // exists reports whether the object exists, and returns minio-go's errors unchanged. It uses GET, because a HEAD

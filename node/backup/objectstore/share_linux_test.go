@@ -50,6 +50,7 @@ func TestDirectoryOnAShare(t *testing.T) {
 				t.Errorf("PutIfAbsent error = %v, want %v", err, want)
 			}
 			if want == nil {
+				wantExclusive(t, store, false)
 				wantListing(t, store, "", "data:1", "manifest:1")
 			}
 		})
