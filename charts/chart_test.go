@@ -47,7 +47,7 @@ func helm(t *testing.T, args ...string) (string, error) {
 // The charts in the tree name no image. These flags set one.
 const (
 	operatorImage = "--set=image.repository=localhost/raftsman"
-	testImage     = "--set=test.image=localhost/raftsman:0.3.0"
+	testImage     = "--set=test.image=localhost/raftsman:0.4.0"
 )
 
 // template renders the chart as a release named raftsman in raftsman-system.

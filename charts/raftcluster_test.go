@@ -169,7 +169,7 @@ func TestRegistryOfParent(t *testing.T) {
 
 	documents := asDependency(t, mirror)
 	pinned := strings.Contains(documents[api.Kind], "image:")
-	if pinned || !strings.Contains(documents["Pod"], "mirror.example/all/raftsman:0.3.0") {
+	if pinned || !strings.Contains(documents["Pod"], "mirror.example/all/raftsman:0.4.0") {
 		t.Errorf("without spec.image: %v", documents)
 	}
 

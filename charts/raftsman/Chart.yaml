@@ -2,8 +2,8 @@ apiVersion: v2
 name: raftsman
 description: Kubernetes operator for Raftsman, a Raft-replicated key-value store with the etcd v3 API.
 type: application
-version: 0.3.0
-appVersion: "0.3.0"
+version: 0.4.0
+appVersion: "0.4.0"
 kubeVersion: ">=1.30.0-0"
 keywords: [raft, etcd, key-value, operator]
 annotations:

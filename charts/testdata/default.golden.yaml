@@ -11,8 +11,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -25,8 +25,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -46,8 +46,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
   - nonResourceURLs: [/metrics]
     verbs: [get]
@@ -63,8 +63,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -229,8 +229,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -249,8 +249,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [raftsman.dev]
@@ -268,8 +268,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - certificates.k8s.io
@@ -316,8 +316,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -338,8 +338,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -360,8 +360,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -383,8 +383,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -426,8 +426,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -449,8 +449,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: raftsman
@@ -476,8 +476,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   replicas: 1
   selector:
@@ -493,8 +493,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: raftsman-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: raftsman-0.4.0
         raftsman.dev/auxiliary: operator
     spec:
       serviceAccountName: raftsman
@@ -508,7 +508,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: "localhost/raftsman:0.3.0"
+          image: "localhost/raftsman:0.4.0"
           imagePullPolicy: IfNotPresent
           command: [/raftsman-operator]
           args:
@@ -523,7 +523,7 @@ spec:
             - --signer=true
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
-              value: "localhost/raftsman:0.3.0"
+              value: "localhost/raftsman:0.4.0"
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:
@@ -583,7 +583,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "localhost/raftsman:0.3.0"
+      image: "localhost/raftsman:0.4.0"
       imagePullPolicy: IfNotPresent
       command: [/raftsman-operator]
       args: [probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]

@@ -11,8 +11,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -34,8 +34,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
   annotations:
     team: blue
 ---
@@ -52,8 +52,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: raftsman/templates/servicemonitor.yaml
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
   annotations:
     argocd.argoproj.io/sync-wave: "1"
     kubernetes.io/service-account.name: keeper-metrics-reader
@@ -87,8 +87,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -108,8 +108,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
   - nonResourceURLs: [/metrics]
     verbs: [get]
@@ -125,8 +125,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -291,8 +291,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - certificates.k8s.io
@@ -339,8 +339,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -361,8 +361,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -383,8 +383,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -405,8 +405,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -428,8 +428,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -471,8 +471,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -494,8 +494,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: raftsman
@@ -521,8 +521,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   replicas: 2
   selector:
@@ -538,8 +538,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: raftsman-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: raftsman-0.4.0
         raftsman.dev/auxiliary: operator
         team: blue
       annotations:
@@ -644,8 +644,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
     release: prometheus
 spec:
   selector:

@@ -11,8 +11,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -25,8 +25,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -45,8 +45,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [raftsman.dev]
@@ -65,8 +65,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -213,8 +213,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -361,8 +361,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 rules:
 - apiGroups:
   - ""
@@ -404,8 +404,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -427,8 +427,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -450,8 +450,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -473,8 +473,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: raftsman
@@ -500,8 +500,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: raftsman-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: raftsman-0.4.0
 spec:
   replicas: 1
   selector:
@@ -517,8 +517,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: raftsman-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: raftsman-0.4.0
         raftsman.dev/auxiliary: operator
     spec:
       serviceAccountName: raftsman
@@ -532,7 +532,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: "localhost/raftsman:0.3.0"
+          image: "localhost/raftsman:0.4.0"
           imagePullPolicy: IfNotPresent
           command: [/raftsman-operator]
           args:
@@ -548,7 +548,7 @@ spec:
             - --watch-namespaces=blue,green
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
-              value: "localhost/raftsman:0.3.0"
+              value: "localhost/raftsman:0.4.0"
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:
@@ -608,7 +608,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "localhost/raftsman:0.3.0"
+      image: "localhost/raftsman:0.4.0"
       imagePullPolicy: IfNotPresent
       command: [/raftsman-operator]
       args: [probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]

@@ -15,7 +15,7 @@ metadata:
 spec:
   replicas: 3
   # Pin the image so that upgrading the operator does not restart the members.
-  image: registry.example/raftsman:0.3.0
+  image: registry.example/raftsman:0.4.0
   # These labels are added to all objects that the operator creates.
   commonMetadata:
     labels: {team: platform}

@@ -61,7 +61,7 @@
 // Second, add a version constant for your change next to Highest, and keep the old behaviour for lower versions. Do not
 // compare with Highest itself, because it increases with every release.
 //
-//	if b.meta.version >= version.MinimumTTL { // 0x00_03
+//	if b.meta.version >= version.MinimumTTL { // 0x00_05
 //		granted.TTL = max(granted.TTL, 60)
 //	}
 //

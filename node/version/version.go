@@ -13,7 +13,7 @@ const (
 	// First is the version of the first release.
 	First Version = 0x00_02
 	// Highest is the version of this release.
-	Highest Version = 0x00_03
+	Highest Version = 0x00_04
 
 	// RevisionTimes is the version from which commands carry a time, and the store records the time of each revision.
 	RevisionTimes Version = 0x00_03

@@ -1,7 +1,7 @@
 global: {team: blue}
 etcd:
   labels: {team: blue}
-  test: {image: "localhost/raftsman:0.3.0"}
+  test: {image: "localhost/raftsman:0.4.0"}
   spec:
     backup:
       target:

@@ -6,4 +6,4 @@ package release
 //
 // It is a constant because Go's build information is not usable: the version is missing in a build without Git, and
 // between releases it is a pseudo-version that matches no image or chart.
-const Version = "0.3.0"
+const Version = "0.4.0"

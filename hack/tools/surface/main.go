@@ -9,12 +9,10 @@
 //	flag | raftsman local | --members | int; default 3
 //
 // The check reads the last release's list and its Go API from the commit in the first line of
-// hack/upgrade/releases.txt, so regenerating a file cannot hide a change. The commit of release 0.2.0 contains no
-// list, so its list is in 0.2.0.txt, under a fixed checksum.
+// hack/upgrade/releases.txt, so regenerating a file cannot hide a change.
 package main
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -25,10 +23,6 @@ import (
 const (
 	releasesFile = "hack/upgrade/releases.txt"
 	currentFile  = "hack/tools/surface/current.txt"
-
-	firstVersion  = "0.2.0"
-	firstFile     = "hack/tools/surface/0.2.0.txt"
-	firstChecksum = "e6b58cf0d6322622d77e3f0cfb18155529ca404ec6d6817065bf140f5e602c2a"
 )
 
 func main() {
@@ -75,7 +69,7 @@ func check() error {
 }
 
 func listChanges(last release) ([]change, error) {
-	released, err := last.list()
+	released, err := last.git("show", last.commit+":"+currentFile)
 	if err != nil {
 		return nil, err
 	}
@@ -100,19 +94,6 @@ func lastRelease() (release, error) {
 		}
 	}
 	return release{}, errors.New(releasesFile + " lists no release")
-}
-
-func (r release) list() ([]byte, error) {
-	if r.version != firstVersion {
-		return r.git("show", r.commit+":"+currentFile)
-	}
-
-	text, err := os.ReadFile(firstFile)
-	if err == nil && fmt.Sprintf("%x", sha256.Sum256(text)) != firstChecksum {
-		err = fmt.Errorf("%s was edited, but the record of a release never changes: restore the file, "+
-			"and write an upgrade step in CHANGELOG.md instead", firstFile)
-	}
-	return text, err
 }
 
 // git returns the output of a git command that reads the release's commit.

@@ -177,20 +177,6 @@ func TestCheckReadsTheReleaseFromGit(t *testing.T) {
 	}
 }
 
-func TestRecordOfFirstReleaseCannotBeEdited(t *testing.T) {
-	t.Chdir("../../..")
-	first := release{version: firstVersion}
-	record, err := first.list()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Chdir(t.TempDir())
-	write(t, firstFile, strings.Replace(string(record), "--members", "--size", 1))
-	_, err = first.list()
-	requireError(t, err, "never changes")
-}
-
 func TestJSONFields(t *testing.T) {
 	newRepository(t)
 	write(t, "cmd/internal/output/output.go", "package output\ntype Format string\nfunc (*Format) Write(_, _ any) {}\n")
