@@ -222,6 +222,7 @@ func (c *azureContainer) explain(verb, name string, err error) error {
 
 	what := verb + " " + c.url(name)
 	response, answered := errors.AsType[*azcore.ResponseError](err)
+	isImmutable := bloberror.HasCode(err, bloberror.BlobImmutableDueToPolicy, "BlobImmutableDueToLegalHold")
 	switch {
 	case !answered:
 		return explainUnanswered(what, err)
@@ -230,7 +231,8 @@ func (c *azureContainer) explain(verb, name string, err error) error {
 		return fmt.Errorf("%s: the endpoint includes a container: remove it from the endpoint", what)
 	case bloberror.HasCode(err, bloberror.BlobNotFound):
 		return fmt.Errorf("%s: %w", what, ErrNotFound)
-	case bloberror.HasCode(err, bloberror.BlobAlreadyExists, bloberror.ConditionNotMet):
+	case bloberror.HasCode(err, bloberror.BlobAlreadyExists, bloberror.ConditionNotMet),
+		isImmutable && verb == "write": // only an existing blob is immutable
 		return fmt.Errorf("%s: %w", what, ErrExists)
 	}
 

@@ -123,23 +123,32 @@ func checkPutIfAbsent(t *testing.T, store objectstore.Store) {
 	wantListing(t, store, "", "name:5")
 }
 
-// checkConcurrentPutIfAbsent checks that exactly one of several concurrent writers succeeds.
+// checkConcurrentPutIfAbsent checks that exactly one of many concurrent writers succeeds. It takes several rounds,
+// because the writers of one round may happen not to overlap, for example while they open their connections.
 func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
-	results := make([]error, 8)
-	var writers sync.WaitGroup
-	for i := range results {
-		writers.Go(func() { results[i] = store.PutIfAbsent(t.Context(), "name", []byte{byte(i)}) })
-	}
-	writers.Wait()
-
-	winner := int(get(t, store, "name")[0])
-	for i, err := range results {
-		want := objectstore.ErrExists
-		if i == winner {
-			want = nil
+	for round := range 20 {
+		name := fmt.Sprint("claims/", round)
+		results := make([]error, 16)
+		start := make(chan struct{})
+		var writers sync.WaitGroup
+		for i := range results {
+			writers.Go(func() {
+				<-start
+				results[i] = store.PutIfAbsent(t.Context(), name, []byte{byte(i)})
+			})
 		}
-		if !errors.Is(err, want) {
-			t.Errorf("writer %d: error = %v, want %v, because writer %d won", i, err, want, winner)
+		close(start)
+		writers.Wait()
+
+		winner := int(get(t, store, name)[0])
+		for i, err := range results {
+			want := objectstore.ErrExists
+			if i == winner {
+				want = nil
+			}
+			if !errors.Is(err, want) {
+				t.Fatalf("%s: writer %d: error = %v, want %v, because writer %d won", name, i, err, want, winner)
+			}
 		}
 	}
 }

@@ -47,3 +47,8 @@ func RoleProvider(store Store) *credentials.IAM {
 func EndRenewalPause(store Store) {
 	store.(*bucket).provider.(*providerChain).nextRenewal = time.Time{}
 }
+
+// GoogleAuthorization returns the Authorization header for a request to Google Cloud Storage.
+func GoogleAuthorization(r *http.Request, id, secret string) string {
+	return googleAuthorization(r, credentials.Value{AccessKeyID: id, SecretAccessKey: secret})
+}

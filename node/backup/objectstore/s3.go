@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 var s3Parameters = []string{
@@ -109,11 +110,16 @@ func (b *bucket) newClient(query url.Values) (*minio.Client, error) {
 		return nil, err
 	}
 
+	creds := credentials.New(b.provider)
 	dialects := &dialectTransport{next: transport, host: endpoint.Hostname(), pathStyle: pathStyle}
+	if s3utils.IsGoogleEndpoint(*endpoint) {
+		dialects.next = googleTransport{next: transport, credentials: creds}
+	}
+
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Secure:             secure,
 		Region:             query.Get("region"),
-		Creds:              credentials.New(b.provider),
+		Creds:              creds,
 		BucketLookupViaURL: dialects.addressing,
 		Transport:          dialects,
 		MaxRetries:         maxAttempts,
@@ -166,7 +172,7 @@ func (b *bucket) PutIfAbsent(ctx context.Context, name string, content []byte) e
 	}
 
 	if !b.unconditional.Load() {
-		if err := b.putConditionally(ctx, name, content); !mayRejectCondition(err) {
+		if err := b.putConditionally(ctx, name, content); !b.mayRejectCondition(err) {
 			return b.explain("write", name, err)
 		}
 	}
@@ -189,7 +195,7 @@ func (b *bucket) IsExclusive(ctx context.Context, name string) (bool, error) {
 
 	return rejectsOverwrite(func() error {
 		err := b.putConditionally(ctx, name, nil)
-		if mayRejectCondition(err) { // this error has other causes too, which a write without the condition reveals
+		if b.mayRejectCondition(err) { // this error has other causes too, which a write without the condition reveals
 			err = b.putWhole(ctx, name, nil, b.putOptions())
 		}
 		return b.explain("write", name, err)
@@ -225,8 +231,11 @@ func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 
 // mayRejectCondition reports whether a conditional write may have failed because the server does not support the
 // condition. It excludes transient errors, because a single match disables the condition permanently.
-func mayRejectCondition(err error) bool {
+func (b *bucket) mayRejectCondition(err error) bool {
 	unspecific := []string{"InvalidArgument", "InvalidRequest", "BadRequest", "400 Bad Request", "NoSuchKey"}
+	if s3utils.IsGoogleEndpoint(*b.client.EndpointURL()) { // the condition comes with a signature of its own
+		unspecific = append(unspecific, "SignatureDoesNotMatch", "MalformedSecurityHeader", "ExcessHeaderValues")
+	}
 	return isUnsupported(err) || slices.Contains(unspecific, responseOf(err).Code)
 }
 

@@ -11,10 +11,9 @@ import (
 // real service. Instead, TestRequestsToGoogle pins all requests, so that any new request can be compared with Google's
 // documentation first. Google differs from S3 in these ways:
 //
-//   - Its x-goog headers cannot be mixed with the x-amz headers of the signature. We therefore send none, and cannot
-//     use Google's own conditional writes or versioning.
-//   - If-None-Match applies only to reads, and writes would need x-goog-if-generation-match. PutIfAbsent therefore
-//     relies on its existence check, and is not atomic.
+//   - Its x-goog headers cannot be mixed with the x-amz headers of the S3 signature. We send them only in conditional
+//     writes (googleTransport), and do not use Google's own versioning.
+//   - If-None-Match applies only to reads, and writes need x-goog-if-generation-match.
 //   - A version listing has a different format, with generations and without delete markers. hasNoVersions treats such
 //     a bucket as unversioned.
 //   - The SSE-S3 and SSE-KMS headers are ignored. checkGoogle therefore rejects SSE-KMS.

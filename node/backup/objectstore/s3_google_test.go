@@ -153,7 +153,8 @@ func TestRequestsToGoogle(t *testing.T) {
 	want := []string{
 		"PUT /small Content-Length Content-Md5 Content-Type" + lockHeaders,
 		"GET /absent",
-		"PUT /absent Content-Length Content-Md5 Content-Type If-None-Match" + lockHeaders,
+		"PUT /absent Content-Length Content-Md5 Content-Type X-Goog-Content-Sha256 X-Goog-Date " +
+			"X-Goog-If-Generation-Match X-Goog-Object-Lock-Mode X-Goog-Object-Lock-Retain-Until-Date",
 		"POST /large?uploads= Content-Length Content-Type" + lockHeaders,
 		"PUT /large?partNumber=1&uploadId=1 Content-Length Content-Md5",
 		"POST /large?uploadId=1 Content-Length Content-Type",

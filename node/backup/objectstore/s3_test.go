@@ -238,8 +238,12 @@ func TestS3ObjectLock(t *testing.T) {
 		}
 	}
 
+	checkIsExclusive(t, store)
+
 	plain := open(t, server.location("plain", lock))
 	wantError(t, plain.PutIfAbsent(t.Context(), "manifest", []byte("v")), "enable Object Lock")
+	_, err := plain.IsExclusive(t.Context(), "probe")
+	wantError(t, err, "enable Object Lock")
 }
 
 // A locked object cannot be deleted, but anyone with write access can overwrite it with new versions. Writes over a
