@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/config/list"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
@@ -288,6 +289,12 @@ func (c *Config) validateArchive() error {
 		return errors.New("--archive-signing-key is set without --archive: set the location of the archive")
 	case c.Archive.Location == "" && len(c.Archive.Recipients) > 0:
 		return errors.New("--archive-recipient is set without --archive: set the location of the archive")
+	}
+
+	if location := c.Archive.Location; location != "" {
+		if err := objectstore.CheckLocation(location); err != nil {
+			return fmt.Errorf("--archive: %w", err)
+		}
 	}
 
 	// Under the operator, the API server checks new recipients. A RaftCluster that was stored with bad recipients must

@@ -34,7 +34,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -133,25 +132,4 @@ func rejectsOverwrite(write func() error) (bool, error) {
 		return true, nil
 	}
 	return false, err
-}
-
-// notADirectory matches an object store URL without its scheme, and an Azure connection string. If such a string were
-// accepted as a directory path, the user would mistake a local backup for an upload.
-var notADirectory = regexp.MustCompile(
-	`^[^/]*\.(blob\.core\.windows\.net|amazonaws\.com|googleapis\.com)(/|$)|AccountKey=`)
-
-// Open returns the store at the given location, without sending any request. It returns an error if the location or one
-// of its parameters is invalid, or if the ca file cannot be read or contains no certificate.
-func Open(location string) (Store, error) {
-	switch {
-	case strings.HasPrefix(location, "s3://"):
-		return openS3(location)
-	case strings.HasPrefix(location, "azblob://"):
-		return openAzure(location)
-	case location == "" || strings.Contains(location, "://") || notADirectory.MatchString(location):
-		// Do not quote the location, because it may contain credentials.
-		return nil, errors.New("the location is not supported: " +
-			"use s3://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or the path of a directory")
-	}
-	return directory(location), nil
 }
