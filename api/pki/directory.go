@@ -54,8 +54,7 @@ func Digest(files map[string][]byte) string {
 	for _, name := range Files() {
 		optional := slices.Contains(OptionalFiles(), name)
 		if optional && len(files[name]) == 0 {
-			// Members of release 0.2.0 skip it too. A release can therefore add an optional file without changing the
-			// digest of the directories that lack it.
+			// A release can thus add an optional file without changing the digest of the directories that lack it.
 			continue
 		}
 		if optional && name != FileClientCRL {

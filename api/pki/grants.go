@@ -43,8 +43,6 @@ type Grants struct {
 	// close existing connections that use certificates from these CAs, which they do not do after a normal rotation.
 	WithdrawnCAs []string `json:"withdrawnRoots,omitempty"`
 
-	// Release 0.2.0 ignores the fields below. Unlike a new file or flag, they can therefore be given to every member.
-
 	// Source holds the grants of another cluster whose client CA this cluster trusts, as it does during a move.
 	Source *Grants `json:"source,omitempty"`
 	// AnonymousMetrics specifies whether clients without a certificate may read the metrics. If it is nil, they may do

@@ -4,21 +4,24 @@ package integration
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"path"
 	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers"
 )
 
 // These tests cover what the operator finds after its own upgrade: objects that were stored under earlier CRDs, members
-// with different images, and volumes that the new image cannot open.
+// that are too old, and volumes that the new image cannot open.
 
 // rewriteStored replaces text in the RaftCluster directly in the API server's store, which yields an object that only
 // an earlier CRD has accepted. No operator may be running.
@@ -95,10 +98,6 @@ func TestStatusWithoutIncarnationStaysValid(t *testing.T) {
 	checkEqual(t, "LastIndex", r.Status.Members[0].LastKnownState.LastIndex, known.LastIndex)
 	checkEqual(t, "Term", r.Status.Members[0].LastKnownState.Term, 77)
 
-	// The CRD of 0.2.0 requires the field, so a rollback needs it even if the value is unknown.
-	got := c.kubectl(t, "get", "raft/demo", "-o", "jsonpath={.status.members[0].lastKnownState.incarnation}")
-	checkEqual(t, "the stored incarnation", got, "0")
-
 	accept()
 	c.waitReady(t)
 }
@@ -143,30 +142,47 @@ func TestRefusedDataIsQuotedAndKept(t *testing.T) {
 	}
 }
 
-// A backup Job of commit 3669cae2 cannot verify the data of a later member. The Job therefore gets the new image as
-// soon as one member is ready with it, but not before.
-func TestBackupImageDuringRollout(t *testing.T) {
-	const next = "localhost/raftsman:0.3.0"
+// The operator changes no object of a cluster that is two minor versions behind, and the previous operator can take
+// over again.
+func TestTooOldClusterIsLeftUntouched(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)
 	c.waitImage(t, image)
-	imageOfBackup := func(name string) string {
-		c.mustApplyKind(t, api.KindBackup, name, "{"+backupSpec+"}")
-		return c.waitJob(t, name+"-backup").Spec.Containers[0].Image
-	}
-
-	c.setSpec(t, "{replicas: 3, image: 'localhost/raftsman:bad'}")
-	c.waitNotReady(t, api.ReasonPodBlocked, "ImagePullBackOff")
-	checkEqual(t, "the image while no new member runs", imageOfBackup("first"), image)
-	c.setSpec(t, "replicas: 3")
-	c.waitReady(t)
-
-	// Update one Pod, and keep the operator from updating the others.
-	if err := op.crash(); err != nil {
+	if err := op.stop(); err != nil {
 		t.Fatal(err)
 	}
-	c.setSpec(t, "{replicas: 3, paused: true, image: '"+next+"'}")
-	c.kubectl(t, "set", "image", "pod/demo-2", api.MemberContainer+"="+next)
-	c.runOperator(t)
-	checkEqual(t, "the image once a new member is ready", imageOfBackup("second"), next)
+	versions := func() map[string]string {
+		secret := &corev1.Secret{}
+		key := client.ObjectKey{Namespace: c.namespace, Name: "demo-member"}
+		if err := c.suite.api.Get(t.Context(), key, secret); err != nil {
+			t.Fatal(err)
+		}
+		return map[string]string{
+			"Secret":      secret.ResourceVersion,
+			"StatefulSet": fmt.Sprint(c.statefulSet(t).Generation),
+		}
+	}
+	before, pods := versions(), c.podUIDs(t)
+
+	c.setSpec(t, "{replicas: 5, anonymousMetrics: true}")
+	op = c.runOperator(t, func(o *controllers.Options) {
+		o.Version = "0.4.0"
+		o.MemberImage = "localhost/raftsman:0.4.0"
+	})
+	c.waitNotReady(t, api.ReasonUnsupportedUpgradePath, "runs release 0.2.0, which is too old for the operator 0.4.0")
+	r := c.waitQuiet(t)
+	checkEqual(t, "Available", condition(r, api.ConditionAvailable).Status, metav1.ConditionTrue)
+	checkEqual(t, "Stalled", condition(r, api.ConditionStalled).Reason, api.ReasonUnsupportedUpgradePath)
+	if after := versions(); !maps.Equal(after, before) {
+		t.Errorf("the objects have the versions %v, want %v", after, before)
+	}
+	if after := c.podUIDs(t); !maps.Equal(after, pods) {
+		t.Errorf("Pods = %v, want %v", after, pods)
+	}
+
+	if err := op.stop(); err != nil {
+		t.Fatal(err)
+	}
+	c.runOperator(t, func(o *controllers.Options) { o.Version = "0.3.0" })
+	checkEqual(t, "VotingMembers under the previous operator", c.waitReady(t).Status.VotingMembers, 5)
 }

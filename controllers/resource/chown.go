@@ -36,8 +36,9 @@ func skipRecursiveChown(pod *corev1.PodSpec) {
 // holds the current template and the current Pods. There are two reasons:
 //
 //   - The user changes.
-//   - The members mount the archive without the policy, and adding it might be the only reason to restart them. The
-//     policy then waits for their next upgrade or requested restart.
+//   - The user has changed, so the members mount the archive without the policy. Some volumes may not have been
+//     mounted since, for example during hibernation. The policy therefore waits for the next upgrade or requested
+//     restart, which also saves a second rolling update.
 //
 // The Pods count because they outlast the template when the StatefulSet is recreated or an upgrade is rolled back.
 // Versions are compared by label, because admission may rewrite images.

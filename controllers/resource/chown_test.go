@@ -60,7 +60,7 @@ func TestMembersSkipRecursiveChown(t *testing.T) {
 		"no archive":                       {nil, withoutArchive, ""},
 		"the archive is enabled":           {templates{template(true, withoutArchive)}, unchanged, onRootMismatch},
 		"the spec has a policy":            {nil, always, corev1.FSGroupChangeAlways},
-		"only the operator is upgraded":    {templates{earlier}, unchanged, ""},
+		"the policy was left out":          {templates{earlier}, unchanged, ""},
 		"the members are upgraded":         {templates{earlier}, upgrade, onRootMismatch},
 		"that upgrade is half done":        {templates{template(false, upgrade), earlier}, upgrade, onRootMismatch},
 		"that upgrade is rolled back":      {templates{template(false, upgrade), earlier}, unchanged, ""},

@@ -43,7 +43,7 @@ func chooseFounder(
 		return survey.Answer{}, nil, bootstrap.NewObstacle(
 			"waiting for a member to compute the checksums of etcd's keys: see its log", "peer", voters[i].Name)
 	}
-	// A single member has no digest. Neither has a member of release 0.2.0, which always expects the newest database.
+	// A single member has no digest.
 	if slices.ContainsFunc(voters, func(a survey.Answer) bool { return a.EtcdDigest == nil }) {
 		return newest, nil, nil
 	}

@@ -66,7 +66,7 @@ func TestChoiceOfTheFounder(t *testing.T) {
 		"it cannot read its keys":      {func(a *survey.Answer) { a.EtcdDigest = unreadable }, "b"},
 		"it has other users or leases": {func(a *survey.Answer) { a.Etcd.Checksum++ }, "b"},
 		"it has compacted differently": {func(a *survey.Answer) { a.EtcdDigest.Compacted++ }, "b"},
-		"it runs release 0.2.0":        {func(a *survey.Answer) { a.EtcdDigest = nil }, "a"},
+		"it reports no digest":         {func(a *survey.Answer) { a.EtcdDigest = nil }, "a"},
 		"it is still reading its keys": {func(a *survey.Answer) { a.EtcdDigestPending = true }, ""},
 	} {
 		seen := intact()

@@ -248,25 +248,22 @@ eZG/BqqQ2Dv3F1iQvHmtLwB7DE+hweFEb6w=
 -----END X509 CRL-----
 `
 
-// A member of release 0.2.0 does not start with a version 1 list, so the operator must not pass one on.
-func TestVersion1ListDoesNotReachTheMembers(t *testing.T) {
+// OpenSSL writes a version 1 list unless the CA's configuration sets crlnumber.
+func TestVersion1ListReachesTheMembers(t *testing.T) {
 	w := newRunningWorld(t)
-	before := w.members[0][pki.FileClientCRL]
 	w.Cluster.Spec.TLS.RevocationListSecretName = "crl"
 	w.UserSecrets["crl"] = Data{keyCRL: []byte(version1List)}
 	w.settle()
-	w.wantRefusal("set crlnumber")
-	if !bytes.Equal(w.members[0][pki.FileClientCRL], before) {
-		t.Error("the members' revocation list has changed")
+	if got := w.members[0][pki.FileClientCRL]; !bytes.Equal(got, []byte(version1List)) {
+		t.Errorf("the members have the list\n%s\nwant\n%s", got, version1List)
 	}
 
 	source := Data{pki.FileClientGrants: w.Directory[pki.FileClientGrants], pki.FileClientCRL: []byte(version1List)}
-	if _, err := parseSource(source); err == nil || !strings.Contains(err.Error(), "set crlnumber") {
-		t.Errorf("the list of another cluster: error = %v, want the advice to set crlnumber", err)
+	if _, err := parseSource(source); err != nil {
+		t.Errorf("the list of another cluster is rejected: %v", err)
 	}
 }
 
-// Members of commit 3669cae2 pass every nonempty client.crl to pki.ParseRevoked, and later members reject an empty one.
 func TestNoRevocationsAreWrittenAsValidList(t *testing.T) {
 	for _, stored := range []string{"", pki.NoRevocationList} {
 		s := &State{RevocationList: []byte(stored)}

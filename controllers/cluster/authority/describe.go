@@ -30,7 +30,6 @@ const maxPlainTextClients = 32
 // spec, written to the members' Secret (s.Mode), and confirmed by all members (s.ConfirmedMode).
 func Describe(s *State, in Input) plan.TLS {
 	// Keep the client mode in the status even if the state is lost, because firstMode recovers the mode from there.
-	// initAnonymous does the same for the metrics.
 	last := in.Cluster.Status.TLS
 	t := plan.TLS{Status: api.TLSStatus{Clients: last.Clients, AnonymousMetrics: last.AnonymousMetrics}}
 	provided := in.userSecrets()
@@ -57,7 +56,7 @@ func Describe(s *State, in Input) plan.TLS {
 	}
 
 	reportSecretErrors(&t, provided.errs()...)
-	s.describeSource(in, provided, &t)
+	s.describeSource(provided, &t)
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)

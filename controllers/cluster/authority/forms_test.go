@@ -2,7 +2,6 @@ package authority
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +12,7 @@ import (
 	"raftsman.dev/hack/textforms"
 )
 
-// The members get the clean files from a Secret in any form, because earlier releases can read only those.
+// The members get the clean files from a Secret in any form.
 func TestUserSecretsInEveryForm(t *testing.T) {
 	source := newRunningWorld(t)
 	secret := source.newUserSecret(pki.Leaf{Hosts: []string{"demo"}, Server: true}, 365*day)
@@ -42,28 +41,6 @@ func TestUserSecretsInEveryForm(t *testing.T) {
 				t.Errorf("the members lack the clean files (problem: %q)", w.tls.Status.Problem)
 			}
 		})
-	}
-}
-
-// Release 0.2.0 has accepted and stored a chain with a damaged block. The Secret is now reported, but the members keep
-// presenting its certificate.
-func TestStoredChainWithDamagedBlockStaysInUse(t *testing.T) {
-	w := newWorld(t)
-	secret := w.newUserSecret(pki.Leaf{Hosts: []string{"demo"}, Server: true}, 365*day)
-	w.Cluster.Spec.TLS.ServerSecretName = "s"
-	w.UserSecrets["s"] = secret
-	w.settle()
-
-	want := slices.Concat(secret[keyCert], secret[keyCA])
-	secret[keyCert] = slices.Concat(secret[keyCert], secret[keyCA][1:], secret[keyCA])
-	state := Decode(w.stored)
-	state.Server.Cert = secret[keyCert]
-	w.stored, _ = state.Encode()
-
-	w.settle()
-	w.wantRefusal("PEM block 2 is truncated or corrupt")
-	if got := w.Directory[pki.FileServerCert]; !bytes.Equal(got, want) {
-		t.Errorf("the members have the chain\n%s\nwant\n%s", got, want)
 	}
 }
 

@@ -62,7 +62,7 @@ func (s *State) advanceMode(in Input) {
 // until all members have confirmed the current mode, because Require may have locked clients out.
 func (s *State) mayLeaveRequire(in Input) bool {
 	// Without authentication, a plain-text client has full access. The spec must have asked for that.
-	authIsAsWanted := authDisabled(in.Seen) == (s.authentication(in) == plan.AuthenticationOff)
+	authIsAsWanted := authDisabled(in.Seen) == (in.authentication() == plan.AuthenticationOff)
 	// The NetworkPolicy for Require may admit all sources, so it must be replaced first.
 	return authIsAsWanted && !in.Seen.PolicyOutdated()
 }

@@ -61,7 +61,7 @@ func Next(stored *State, in Input) (*State, error) {
 	// The mode specifies whether clients must use TLS. It moves toward the spec one step at a time.
 	if !in.Cluster.Spec.Paused {
 		s.advanceMode(in)
-		s.settleAnonymous(in, stored.Mode)
+		s.settleAnonymous(in)
 	}
 	if err := s.rotate(in); err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 		return nil, nil
 	}
 
-	s.initAnonymous(in)
+	s.settleAnonymous(in)
 
 	var memberErr, clientErr error
 	s.MemberIssuer.CA, memberErr = newCA(in, "member")

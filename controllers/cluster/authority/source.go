@@ -50,7 +50,7 @@ func parseSource(data Data) (source sourceRevocations, err error) {
 	if textfile.Value(list) == pki.NoRevocationList {
 		return sourceRevocations{grants: &grants}, nil
 	}
-	if err := checkRevocationList(list); err != nil {
+	if _, err := pki.ParseRevoked(list); err != nil {
 		return source, fmt.Errorf("%s is missing or invalid: %w", pki.FileClientCRL, err)
 	}
 	return sourceRevocations{grants: &grants, list: listAsPEM(cleaned(list))}, nil
@@ -107,13 +107,9 @@ func (s *State) adoptSource(provided userSecrets) {
 }
 
 // describeSource warns if members accept certificates that the source may have revoked.
-func (s *State) describeSource(in Input, provided userSecrets, t *plan.TLS) {
+func (s *State) describeSource(provided userSecrets, t *plan.TLS) {
 	isForeign := func(ca *x509.Certificate) bool { return !ca.Equal(s.ClientIssuer.CA.Certificate) }
 	if s.Grants.Source == nil && slices.ContainsFunc(provided.lacksSourceRevocations(), isForeign) {
 		t.Warn(fmt.Sprintf("check Secret %s: %v", provided.clientCA.name, errNoSourceGrants))
-	}
-	if name := in.firstReleaseMember(); name != "" && s.Grants.Source != nil {
-		t.Warn(fmt.Sprintf("%s runs release 0.2, which ignores %s in Secret %s: upgrade the members",
-			name, pki.FileClientGrants, provided.clientCA.name))
 	}
 }

@@ -3,9 +3,7 @@ package authority
 import (
 	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"maps"
-	"regexp"
 	"slices"
 	"time"
 
@@ -49,8 +47,8 @@ type State struct {
 	// of modified.
 	Passwords map[string]password `json:"passwords,omitempty"`
 
-	// Authenticates is false only while a cluster is still open because of the client mode that it had in release
-	// 0.2.0. See anonymous.go.
+	// Authenticates is always written as true. Without it, the operator of release 0.3 would not enable authentication
+	// after a rollback.
 	Authenticates bool `json:"authenticates,omitempty"`
 	// ChangingMetrics is true from a change of Grants.AnonymousMetrics until all members have loaded it.
 	ChangingMetrics bool `json:"changingMetrics,omitempty"`
@@ -103,31 +101,7 @@ func Decode(data Data) *State {
 	if memberErr != nil || clientErr != nil {
 		return nil
 	}
-
-	for _, c := range []*certificate{&s.Member, &s.Server} {
-		if _, err := pki.ParseKeyPair(c.Cert, c.Key); err != nil {
-			c.Cert = intactBlocks(c.Cert, `^CERTIFICATE$`)
-			c.Key = intactBlocks(c.Key, `PRIVATE KEY$`)
-		}
-	}
-	for _, list := range []*[]byte{&s.RevocationList, &s.SourceRevocationList} {
-		if _, err := pki.CleanPEM(*list); err != nil {
-			*list = intactBlocks(*list, `CRL$`)
-		}
-	}
 	return s
-}
-
-// intactBlocks returns the blocks of one kind that release 0.2.0 has read from a file. That release stored a user's
-// file even if other blocks were damaged. What it has served must stay in use until the user corrects the Secret.
-func intactBlocks(file []byte, typePattern string) (intact []byte) {
-	wanted := regexp.MustCompile(typePattern)
-	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
-		if wanted.MatchString(block.Type) {
-			intact = append(intact, pem.EncodeToMemory(block)...)
-		}
-	}
-	return intact
 }
 
 func (s *State) clone() *State {
@@ -139,9 +113,8 @@ func (s *State) clone() *State {
 	return &c
 }
 
-// emptyRevocationList is a valid certificate revocation list without entries. It is the only way to revoke nothing that
-// all released members accept: some reject pki.NoRevocationList, and the others reject an empty file and keep their
-// previous list if the file is missing. Members check neither its signature nor its dates (see pki.Revoked), so the
+// emptyRevocationList is a valid certificate revocation list without entries. Unlike pki.NoRevocationList, it can be
+// followed by the list of another cluster. Members check neither its signature nor its dates (see pki.Revoked), so the
 // same list serves all clusters and never needs renewal.
 const emptyRevocationList = `-----BEGIN X509 CRL-----
 MIHAMGgCAQEwCgYIKoZIzj0EAwIwJzElMCMGA1UEAwwccmFmdHNtYW46IG5vdGhp

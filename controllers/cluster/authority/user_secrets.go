@@ -2,7 +2,6 @@ package authority
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -126,7 +125,7 @@ func (in Input) revocationList() ([]byte, error) {
 	}
 
 	data, exists := in.UserSecrets[name]
-	err := checkRevocationList(data[keyCRL])
+	_, err := pki.ParseRevoked(data[keyCRL])
 	switch {
 	case !exists:
 		err = errMissing
@@ -138,21 +137,6 @@ func (in Input) revocationList() ([]byte, error) {
 		return cleaned(data[keyCRL]), nil
 	}
 	return nil, in.unusable(name, "spec.tls.revocationListSecretName", err)
-}
-
-// checkRevocationList returns an error unless the members of every release can read the file. Those of release 0.2.0 do
-// not start with a version 1 list, which pki.ParseRevoked accepts.
-func checkRevocationList(file []byte) error {
-	if _, err := pki.ParseRevoked(file); err != nil {
-		return err
-	}
-	for block, rest := pem.Decode(listAsPEM(cleaned(file))); block != nil; block, rest = pem.Decode(rest) {
-		if _, err := x509.ParseRevocationList(block.Bytes); err != nil {
-			return errors.New("the list has version 1, but the operator needs version 2 " +
-				"(with OpenSSL, set crlnumber in the CA's configuration)")
-		}
-	}
-	return nil
 }
 
 // unusable returns the error to report for the named Secret, to which the given spec field refers. If the API server

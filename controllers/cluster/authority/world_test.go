@@ -44,8 +44,6 @@ type world struct {
 	down int
 	// auth is true if the members report that authentication is enabled.
 	auth bool
-	// release is the highest cluster version that the members support, if it matters.
-	release string
 	// tls is the result of Describe in the last reconcile.
 	tls plan.TLS
 }
@@ -96,7 +94,6 @@ func (w *world) storeNextState() {
 				TLS:        &admin.TLS{Digest: pki.Digest(files)},
 				Access:     &admin.AccessStatus{Enabled: w.auth},
 			}
-			p.Report.Supports.Highest = w.release
 		}
 		w.Seen.Pods = append(w.Seen.Pods, p)
 	}

@@ -119,8 +119,7 @@ func lacksHashes(want Spec, seen Observation) bool {
 // needsAuthentication reports whether permissions must be enforced before the cluster serves clients. That is assumed
 // while the setting is unknown.
 func needsAuthentication(want Spec, seen Observation) bool {
-	setting := seen.TLS.Authentication
-	return want.HasPasswords || setting == AuthenticationOn || setting == AuthenticationUnknown
+	return want.HasPasswords || seen.TLS.Authentication != AuthenticationOff
 }
 
 // inForce reports whether the addressed member already has the users and the authentication setting of a.
@@ -191,13 +190,9 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 
 // describeOpenAccess computes the AccessControlled condition of a cluster whose authentication stays disabled.
 func describeOpenAccess(setting Authentication) (is metav1.ConditionStatus, reason, message string) {
-	const open = "every client that can connect has full access, because "
-	switch setting {
-	case AuthenticationOff:
-		return metav1.ConditionFalse, api.ReasonNotEnforced, open + "spec.anonymousAccess is true"
-	case AuthenticationInherited:
-		return metav1.ConditionFalse, api.ReasonNotEnforced, open + "release 0.2 disabled authentication for this " +
-			"tls.clients mode: set spec.anonymousAccess to false to require credentials, or to true to keep it open"
+	if setting == AuthenticationOff {
+		return metav1.ConditionFalse, api.ReasonNotEnforced,
+			"every client that can connect has full access, because spec.anonymousAccess is true"
 	}
 	return metav1.ConditionUnknown, api.ReasonUpdatingAccess, "authentication waits for the operator's Secrets"
 }

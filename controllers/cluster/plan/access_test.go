@@ -41,8 +41,7 @@ func (w *world) observeAccess(enabled bool, users ...admin.User) Observation {
 	return seen
 }
 
-// Authentication is disabled only on request, whatever the client TLS mode. A cluster that has inherited its setting
-// from release 0.2.0 keeps it.
+// Authentication is disabled only on request, whatever the client TLS mode.
 //
 // Each case runs twice. In the second run the members have a user that the spec lacks, so SetAccess is always needed.
 func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
@@ -110,22 +109,6 @@ func TestAuthenticationIsDisabledOnlyOnRequest(t *testing.T) {
 			enabled:     false,
 			wantEnabled: false,
 			wantReason:  api.ReasonNotEnforced,
-		},
-		{
-			name:        "an open cluster of release 0.2.0 stays open",
-			setting:     AuthenticationInherited,
-			published:   api.TLSAllow,
-			enabled:     false,
-			wantEnabled: false,
-			wantReason:  api.ReasonNotEnforced,
-		},
-		{
-			name:        "a closed cluster of release 0.2.0 stays closed",
-			setting:     AuthenticationInherited,
-			published:   api.TLSAllow,
-			enabled:     true,
-			wantEnabled: true,
-			wantReason:  api.ReasonPodCertificates,
 		},
 		{
 			name:        "unreadable Secrets change nothing",
@@ -257,16 +240,14 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	}
 	check("replacing the restored users has failed", w.requireAccessStepAndFailIt(t, restored), staysClosed)
 
-	// The mode Allow needs authentication too, unless the spec asks for anonymous access or has inherited it.
+	// The mode Allow needs authentication too, unless the spec asks for anonymous access.
 	seen := w.observeAccess(false)
 	seen.TLS.PublishedClients = api.TLSAllow
 	check("the mode is Allow", w.requireAccessStepAndFailIt(t, seen), staysClosed)
 	seen.TLS.Authentication = AuthenticationOff
 	check("anonymous access", seen, opens)
-	seen.TLS.Authentication = AuthenticationInherited
-	check("inherited anonymous access", seen, opens)
 	w.want.HasPasswords = true
-	check("inherited anonymous access, with passwords", seen, staysClosed)
+	check("anonymous access, with passwords", seen, staysClosed)
 
 	// An unknown setting is treated as enabled.
 	w.want.HasPasswords = false

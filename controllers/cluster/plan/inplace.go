@@ -114,15 +114,12 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	}
 
 	// These rules keep the operator from changing the cluster. If one of them applies, its message is the reason.
-	for _, r := range []rule{deleting, paused, foreignMembers, hibernate} {
+	for _, r := range []rule{deleting, paused, tooOld, foreignMembers, hibernate} {
 		if s, applies := r(want, seen); applies {
 			return s.Message
 		}
 	}
 
-	if why := checkRestoreSource(want, seen); why != "" {
-		return why
-	}
 	if why := checkPodsStop(seen); why != "" {
 		return why
 	}
@@ -163,7 +160,7 @@ func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	// If the image in the spec is not the last one with which all members were healthy, its rollout waits until
 	// after the restore.
 	return Step{
-		Action:    seen.withRestartImage(want, PatchStatus{InPlace: p}),
+		Action:    PatchStatus{InPlace: p, DeferredImage: seen.unprovenImage(want)},
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
 		Message:   "beginning the confirmed restore " + p.Plan,
@@ -182,7 +179,7 @@ func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
 	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
 		canceling := *status
 		canceling.Phase, canceling.Message = api.PhaseCanceling, "rolling back to the old data"
-		s.Action = seen.withRestartImage(want, PatchStatus{InPlace: &canceling})
+		s.Action = PatchStatus{InPlace: &canceling, DeferredImage: seen.unprovenImage(want)}
 		s.Message = canceling.Message
 		return s, true
 	case status.Phase == api.PhaseCanceling:

@@ -31,9 +31,11 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 
 // rules are the rules that need no quorum, in order of priority. The first rule that applies determines the step.
 var rules = []rule{
-	// Change nothing while the RaftCluster is deleted or paused, or its predecessor is being garbage-collected.
+	// Change nothing while the RaftCluster is deleted, paused or too old, or its predecessor is being
+	// garbage-collected.
 	deleting,
 	paused,
+	tooOld,
 	awaitGarbageCollection,
 
 	// Recover the abandoned cluster IDs after the status was lost, before applyObjects drops them from the template.

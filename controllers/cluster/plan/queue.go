@@ -67,7 +67,7 @@ func (o Observation) DependsOnOthers(want Spec) bool {
 // nothing. Otherwise, and in the two cases below, the result is s.
 func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 	stopped := want.Paused || want.Deleting || want.Replicas == 0
-	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) {
+	if s.Acts() || stopped || seen.Blocking.Name != "" || !seen.IsQueued(want) || TooOld(want, seen) != "" {
 		return s
 	}
 

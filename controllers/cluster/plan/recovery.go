@@ -105,7 +105,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	stopping := status.DeepCopy()
 	stopping.Phase = api.PhaseStopping
 	return Step{
-		Action:    seen.withRestartImage(want, PatchStatus{Recovery: stopping}),
+		Action:    PatchStatus{Recovery: stopping, DeferredImage: seen.unprovenImage(want)},
 		Reason:    api.ReasonRecovering,
 		Operation: api.OperationRecover,
 		Message:   "beginning the confirmed recovery " + p.Plan,

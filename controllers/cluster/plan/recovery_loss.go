@@ -95,13 +95,6 @@ func newerArchive(want Spec, survivor Pod) (_ discardedCopy, mayBeNewer bool) {
 	switch {
 	case !want.Archive:
 		return discardedCopy{}, false
-	case survivor.isEarlyBuild():
-		return discardedCopy{
-			name: "unread archive",
-			loss: fmt.Sprintf("the archive may have later writes, and the image of %s cannot check that",
-				survivor.Name),
-			remedy: fmt.Sprintf("restore it with kubectl raft restore -n %s %s", want.Namespace, want.Name),
-		}, true
 	case end == nil:
 		return discardedCopy{
 			name:   "unread archive",

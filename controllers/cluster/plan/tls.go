@@ -42,9 +42,6 @@ const (
 	AuthenticationOn
 	// AuthenticationOff means that spec.anonymousAccess is true.
 	AuthenticationOff
-	// AuthenticationInherited means that the members keep their setting, because release 0.2.0 may have opened the
-	// cluster to anonymous clients and the spec has not closed it since.
-	AuthenticationInherited
 )
 
 // Passwords is the state of the passwords in spec.access.

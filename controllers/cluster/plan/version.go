@@ -173,22 +173,10 @@ func (o Observation) Image(want Spec) string {
 	return want.Image
 }
 
-// withRestartImage adds the choice of the image to p, which begins an operation that starts all members at once.
-//
-// If the members cannot go back to status.image, the patch replaces it. The operation stops the Pods that show this, so
-// a later cancellation could not find it out again.
-func (o Observation) withRestartImage(want Spec, p PatchStatus) PatchStatus {
-	p.DeferredImage = o.unprovenImage(want)
-	if o.hasLeftEarlyBuild(want) {
-		p.Image = want.Image
-	}
-	return p
-}
-
 // unprovenImage returns the image in the spec if the members were last healthy with a different image, and ""
-// otherwise. It also returns "" if the members may be unable to go back to that different image.
+// otherwise.
 func (o Observation) unprovenImage(want Spec) string {
-	if o.Persisted.Image == "" || o.Persisted.Image == want.Image || o.hasLeftEarlyBuild(want) {
+	if o.Persisted.Image == "" || o.Persisted.Image == want.Image {
 		return ""
 	}
 	return want.Image

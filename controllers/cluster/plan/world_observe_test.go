@@ -56,7 +56,7 @@ func (w *world) observe() *snapshot {
 	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
 	// The worlds do not simulate users. See observeAccess for a cluster with authentication.
-	s.seen.TLS = TLS{Authentication: AuthenticationInherited, PublishedClients: api.TLSAllow}
+	s.seen.TLS = TLS{Authentication: AuthenticationOff, PublishedClients: api.TLSAllow}
 	if w.persisted.Operation != nil {
 		op := *w.persisted.Operation
 		s.seen.Persisted.Operation = &op
@@ -140,6 +140,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		UID:         p.uid,
 		Node:        c.node(),
 		Revision:    p.revision,
+		Image:       image(tagOf(p.minor)),
 		Version:     tagOf(p.minor),
 		Terminating: p.terminating,
 		Running:     p.running,
@@ -157,6 +158,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		seen.FailingFor = w.now.Sub(p.lastRunningAt)
 	}
 	if p.untagged {
+		seen.Image = "raftsman@" + seen.Version
 		seen.Version = ""
 	}
 

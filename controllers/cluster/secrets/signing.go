@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/base64"
@@ -9,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
@@ -19,7 +17,6 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -32,8 +29,7 @@ import (
 //
 // It never changes the data of an existing Secret or deletes it, whatever its owner and contents, because stored
 // backups depend on that key. After an API server error, the status keeps the last known public key.
-func (s *Set) syncSigningKey(ctx context.Context, create bool, seen plan.Observation) api.SigningStatus {
-	initialized := seen.Persisted.Initialized
+func (s *Set) syncSigningKey(ctx context.Context, create, initialized bool) api.SigningStatus {
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
@@ -60,26 +56,10 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool, seen plan.Observa
 	}
 
 	key, err := publicKeyOf(secret)
-	if err := cmp.Or(err, checkReadableByMembers(secret, seen)); err != nil {
+	if err != nil {
 		return api.SigningStatus{Problem: err.Error()}
 	}
 	return api.SigningStatus{PublicKey: key}
-}
-
-// checkReadableByMembers rejects a key that the members' image cannot read. Members and Jobs mount the user's Secret as
-// it is, and release 0.2 finds only what pem.Decode finds.
-func checkReadableByMembers(secret *corev1.Secret, seen plan.Observation) error {
-	if !slices.ContainsFunc(seen.Pods, plan.Pod.RunsFirstRelease) {
-		return nil
-	}
-
-	for block, rest := pem.Decode(secret.Data[resource.SigningKeyFile]); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "PRIVATE KEY" {
-			return nil
-		}
-	}
-	return fmt.Errorf("%w of Secret %s with release 0.2: save it in UTF-8 without a byte order mark or indentation, "+
-		"or upgrade the members", ErrInvalidKey, secret.Name)
 }
 
 // ErrInvalidKey is wrapped by the error for a Secret that contains no valid signing key.

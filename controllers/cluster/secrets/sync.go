@@ -79,7 +79,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	r.InProgress = after.Directory != nil && slices.ContainsFunc(seen.Pods, reportsOldFiles)
 
 	r.addErrors(errs)
-	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen), seen)
+	r.Signing = s.syncSigningKey(ctx, s.mayWrite(want, seen), seen.Persisted.Initialized)
 	return r
 }
 
@@ -135,10 +135,10 @@ func (r *Result) addErrors(errs []error) {
 
 // mayWrite reports whether the operator is allowed to write the cluster's Secrets. The first certificates are not
 // issued while the cluster is paused, or while objects of a deleted RaftCluster of the same name remain (seen.Garbage).
-// Once a cluster has certificates, only its deletion stops their renewal, because they would expire even during a
-// pause.
+// Once a cluster has certificates, a pause does not stop their renewal, because they would expire. A cluster that is
+// too old gets no new files, because its members may be unable to read them.
 func (s *Set) mayWrite(want plan.Spec, seen plan.Observation) bool {
-	if want.Deleting {
+	if want.Deleting || plan.TooOld(want, seen) != "" {
 		return false
 	}
 	hadCertificates := s.state != nil || s.memberSecret() != nil || s.cluster.Status.TLS.Clients != ""
