@@ -13,8 +13,8 @@ import (
 )
 
 // The member contract lists the flags and request fields that the operator uses. A line without a condition promises
-// that all members accept the item, so each release from which clusters are upgraded must have listed it too. The
-// release's own copy is read from the git history, where it cannot be rewritten.
+// that all members accept the item, so the previous release must have listed it too. That release's own
+// copy is read from the git history, where it cannot be rewritten.
 func TestMemberContractHoldsForReleases(t *testing.T) {
 	const file = "controllers/resource/testdata/member-contract.txt"
 	current, err := os.ReadFile("../../" + file)
@@ -26,19 +26,15 @@ func TestMemberContractHoldsForReleases(t *testing.T) {
 		t.Fatalf("%s has no line without a condition: this check no longer works", file)
 	}
 
-	for _, release := range upgrade.Releases() {
-		if !release.InPlace {
-			continue
-		}
-		released, err := exec.CommandContext(t.Context(), "git", "show", release.Commit+":"+file).Output()
-		if err != nil {
-			t.Fatalf("read the contract of release %s: %v: fetch the complete git history", release.Name, err)
-		}
+	release := upgrade.Latest()
+	released, err := exec.CommandContext(t.Context(), "git", "show", release.Commit+":"+file).Output()
+	if err != nil {
+		t.Fatalf("read the contract of release %s: %v: fetch the complete git history", release.Name, err)
+	}
 
-		for _, item := range used {
-			if !slices.Contains(strings.Fields(string(released)), item) {
-				t.Errorf("members of release %s reject %s: add a condition to its line in %s", release.Name, item, file)
-			}
+	for _, item := range used {
+		if !slices.Contains(strings.Fields(string(released)), item) {
+			t.Errorf("members of release %s reject %s: add a condition to its line in %s", release.Name, item, file)
 		}
 	}
 }

@@ -21,8 +21,8 @@ var list string
 type Release struct {
 	Commit string
 	Name   string
-	// InPlace reports whether its clusters can be upgraded in place. Otherwise, later releases read only its backups
-	// and snapshots.
+	// InPlace reports whether later releases open its data directories. Otherwise, they read only its backups and
+	// snapshots.
 	InPlace bool
 }
 
@@ -33,20 +33,20 @@ func Releases() (all []Release) {
 		if len(fields) == 0 || fields[0] == "#" {
 			continue
 		}
-		if len(fields) != 3 || (fields[2] != "upgrade" && fields[2] != "backups") {
-			panic(fmt.Sprintf("hack/upgrade/releases.txt has the line %q, want COMMIT NAME upgrade|backups", line))
+		if len(fields) != 3 || (fields[2] != "directory" && fields[2] != "backups") {
+			panic(fmt.Sprintf("hack/upgrade/releases.txt has the line %q, want COMMIT NAME directory|backups", line))
 		}
 
 		all = append(all, Release{
 			Commit:  fields[0],
 			Name:    fields[1],
-			InPlace: fields[2] == "upgrade",
+			InPlace: fields[2] == "directory",
 		})
 	}
 	return all
 }
 
-// Latest returns the newest release. It is the only one to which an upgrade can be rolled back.
+// Latest returns the newest release. It is the only one from which a rolling upgrade, and a rollback, is supported.
 func Latest() Release { return Releases()[0] }
 
 // Build builds programs of the release from the history of the repository at root, unless they are in the cache. It

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/lib/history"
 )
 
@@ -28,11 +27,7 @@ spec: %[3]s
 // be in braces.
 func (s *suite) newCluster(t *testing.T, namespace, name, spec string) cluster {
 	t.Helper()
-	// The upgrade scenarios install the CRD of an earlier release, which may not have the field.
-	const field = "jsonpath={.spec.versions[0].schema.openAPIV3Schema.properties.spec.properties.minReadySeconds.type}"
-	if s.kubectl(t, "get", "crd", "raftclusters."+api.Group, "-o", field) != "" {
-		spec = strings.Replace(spec, "{", "{minReadySeconds: 0, ", 1)
-	}
+	spec = strings.Replace(spec, "{", "{minReadySeconds: 0, ", 1)
 	return s.newClusterWithDefaults(t, namespace, name, spec)
 }
 

@@ -94,7 +94,7 @@ func (s *suite) rollBack(t *testing.T, to build) {
 type oldClusters struct {
 	following, pinned  cluster // with an encrypted archive, a schedule and a user
 	single, hibernated cluster // with the key state/before
-	// open allows plain text without any password, and has an archive and a schedule without keep.
+	// open allows anonymous access in plain text, and has an archive and a schedule that keeps everything.
 	open cluster
 	// application has the certificate that the old operator has issued for the user of following.
 	application *load.Credentials
@@ -183,13 +183,15 @@ func (s *suite) newArchivingCluster(t *testing.T, namespace, image string) clust
 	return c
 }
 
-// openManifest relies on two defaults of release 0.2.0: Allow disables authentication, and a schedule needs no keep.
+// openManifest describes a cluster that an upgrade must neither close nor prune.
 const openManifest = `apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata: {name: open}
 spec:
   replicas: 1
   tls: {clients: Allow}
+  anonymousAccess: true
+  anonymousMetrics: true
   access: [{user: shop, prefixes: [shop/], certificate: {secretName: open-shop}}]
   backup:
     target: ` + s3Target + `
@@ -199,6 +201,7 @@ kind: RaftBackupSchedule
 metadata: {name: unlimited}
 spec:
   schedule: "@every 1m"
+  keep: {all: true}
   backup: {clusterName: open}
 `
 

@@ -16,21 +16,17 @@ import (
 	"raftsman.dev/hack/upgrade"
 )
 
-// upgradeScenarios returns a scenario for each release that can be upgraded in place, oldest first.
-func (s *suite) upgradeScenarios() (all []scenario) {
-	for _, from := range slices.Backward(upgrade.Releases()) {
-		if from.InPlace {
-			all = append(all, scenario{
-				name: "upgrade from " + from.Name + ": helm upgrade under load, with pinned and hibernated clusters",
-				run:  func(t *testing.T) { s.upgradedFrom(t, from) },
-			})
-		}
-	}
-	return all
+// upgradeScenarios returns the scenario for the previous release, the only one that has a rolling upgrade.
+func (s *suite) upgradeScenarios() []scenario {
+	from := upgrade.Latest()
+	return []scenario{{
+		name: "upgrade from " + from.Name + ": helm upgrade under load, with pinned and hibernated clusters",
+		run:  func(t *testing.T) { s.upgradedFrom(t, from) },
+	}}
 }
 
-// upgradedFrom installs the chart and the programs of a release, creates clusters, and runs helm upgrade. Only an
-// upgrade from the latest release is also rolled back:
+// upgradedFrom installs the chart and the programs of a release, creates clusters, and upgrades and rolls back the
+// operator with Helm:
 //
 //	             helm upgrade   rollback   upgrade   finalize   rollback
 //	following    current        old        current   final      refused
@@ -71,26 +67,22 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 	u.checkPinned(t, old, pinnedBefore)
 	u.checkWaking(t, current, old)
 
-	if from == upgrade.Latest() {
-		r.during(planned, "helm rollback to "+from.Name, func() {
-			s.rollBack(t, old)
-			u.awaitBuild(t, old, old)
-		})
-		c.awaitScheduledBackup(t)
-		u.pinned.deleteFollower(t)
-		u.pinned.awaitBuild(t, old, old)
+	r.during(planned, "helm rollback to "+from.Name, func() {
+		s.rollBack(t, old)
+		u.awaitBuild(t, old, old)
+	})
+	c.awaitScheduledBackup(t)
+	u.pinned.deleteFollower(t)
+	u.pinned.awaitBuild(t, old, old)
 
-		r.during(planned, "helm upgrade again", func() {
-			s.upgradeAsDocumented(t)
-			u.awaitBuild(t, current, old)
-		})
-	}
+	r.during(planned, "helm upgrade again", func() {
+		s.upgradeAsDocumented(t)
+		u.awaitBuild(t, current, old)
+	})
 
 	c.finalizeOnceHealthy(t, r)
 	c.awaitBuild(t, current, current)
-	if from == upgrade.Latest() {
-		u.checkRollbackRefused(t, r, old, current)
-	}
+	u.checkRollbackRefused(t, r, old, current)
 	c.awaitScheduledBackup(t)
 
 	result := r.stopAndCheckHistory()
@@ -125,8 +117,15 @@ func (c cluster) checkStillOpen(t *testing.T) {
 		t.Errorf("status.tls is %+v, want anonymous metrics", status)
 	}
 
-	// The note is missing while the operator gets no answer in time. The exit code is for the schedule without keep.
-	c.plugin(t).awaitCheck(t, "full access without credentials")
+	// The note is missing while the operator gets no answer in time.
+	raft := c.plugin(t)
+	c.until(t, "kubectl raft check reports the anonymous access", func(ctx context.Context) error {
+		out, _ := raft.command(ctx, "check").CombinedOutput()
+		if !strings.Contains(string(out), "full access without credentials") {
+			return fmt.Errorf("it prints:\n%s", out)
+		}
+		return nil
+	})
 }
 
 // checkNothingPruned lets the current release take a scheduled backup. The backups and the archive of the old release
@@ -145,7 +144,7 @@ func (c cluster) checkNothingPruned(t *testing.T, backups []string, second strin
 	c.cloneAt(t, second).checkState(t, "state/before")
 }
 
-// closeAsDocumented requires credentials in a cluster that an earlier release has opened.
+// closeAsDocumented requires credentials in the cluster that allows anonymous access.
 func (c cluster) closeAsDocumented(t *testing.T) {
 	t.Helper()
 	c.patch(t, `{"spec":{"anonymousAccess":false,"anonymousMetrics":false}}`)

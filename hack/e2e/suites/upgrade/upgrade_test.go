@@ -37,9 +37,12 @@ func TestUpgrade(t *testing.T) {
 			}
 			u := newUpgradeTest(t, filepath.Join(dir, "raftsman"), current)
 
-			if release.InPlace {
-				u.upgradeInPlace(t, release == upgrade.Latest())
-			} else {
+			switch {
+			case release == upgrade.Latest():
+				u.upgradeRolling(t)
+			case release.InPlace:
+				u.upgradeStopped(t)
+			default:
 				u.upgradeByRestore(t)
 			}
 		})
@@ -90,8 +93,9 @@ func newUpgradeTest(t *testing.T, old, current string) *upgradeTest {
 	return u
 }
 
-// upgradeInPlace replaces the members' program one at a time under load, and finalizes the upgrade.
-func (u *upgradeTest) upgradeInPlace(t *testing.T, rollBack bool) {
+// upgradeRolling replaces the members' program one at a time under load, rolls back, upgrades again, and finalizes the
+// upgrade.
+func (u *upgradeTest) upgradeRolling(t *testing.T) {
 	watched := u.watch(t)
 	order := u.followersFirst(t)
 
@@ -109,28 +113,51 @@ func (u *upgradeTest) upgradeInPlace(t *testing.T, rollBack bool) {
 	u.whileWriting(t, func() { u.roll(t, order[1:], u.current) })
 	u.requireEqualStates(t, u.oldVersion)
 
-	u.requireListed(t, "times are not available")
-	if rollBack {
-		u.whileWriting(t, func() { u.backUp(t, u.current, 0, u.location, "upgraded") })
-		u.requireLatestRestores(t, u.old)
-		u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.old) })
-		u.requireListed(t, "times are not available")
-		u.requireEqualStates(t, u.oldVersion)
-		u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.current) })
-	}
-
-	u.whileWriting(t, func() { run(t, u.current, "finalize-upgrade", "--endpoints="+u.Members[0].Client) })
-	u.requireEqualStates(t, version.Highest.String())
+	u.whileWriting(t, func() { u.backUp(t, u.current, 0, u.location, "upgraded") })
+	u.requireLatestRestores(t, u.old)
+	u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.old) })
 	u.requireListed(t, " ago) ")
-	if rollBack {
-		u.requireRefusal(t, u.old, "run Raftsman "+version.Highest.String())
-		u.requireEqualStates(t, version.Highest.String())
-	}
+	u.requireEqualStates(t, u.oldVersion)
+	u.whileWriting(t, func() { u.roll(t, u.followersFirst(t), u.current) })
+
+	u.finalize(t)
+	u.requireRefusal(t, u.old, "run Raftsman "+version.Highest.String())
+	u.requireEqualStates(t, version.Highest.String())
 
 	watched()
 	u.requireAllWrites(t, u.cluster)
 	u.requireLatestRestores(t, u.current)
 	u.requireEarlyTimeRestores(t)
+}
+
+// upgradeStopped starts the current release on the data directories of a stopped cluster, and finalizes the upgrade.
+func (u *upgradeTest) upgradeStopped(t *testing.T) {
+	// The first member is killed, so the new release must replay the log of the old release.
+	u.whileWriting(t, func() {})
+	u.Processes[0].Kill()
+	for _, p := range u.Processes {
+		p.Stop()
+		p.Command[0] = u.current
+	}
+
+	u.start(t)
+	u.requireEqualStates(t, u.oldVersion)
+	u.requireAllWrites(t, u.cluster)
+	u.requireListed(t, "times are not available")
+	u.requireLatestRestores(t, u.current)
+
+	u.finalize(t)
+	u.requireAllWrites(t, u.cluster)
+	u.requireLatestRestores(t, u.current)
+	u.requireEarlyTimeRestores(t)
+}
+
+// finalize finalizes the upgrade under load.
+func (u *upgradeTest) finalize(t *testing.T) {
+	t.Helper()
+	u.whileWriting(t, func() { run(t, u.current, "finalize-upgrade", "--endpoints="+u.Members[0].Client) })
+	u.requireEqualStates(t, version.Highest.String())
+	u.requireListed(t, " ago) ")
 }
 
 // upgradeByRestore checks that the data directory of the old release is refused and still works with that release, and
