@@ -28,11 +28,12 @@ type Archive struct {
 	// ReplayBytes is the uncompressed size of the changes that a restore of Revision would replay on top of its base
 	// backup. It is nil if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`
-	// Schedule is the schedule that created the oldest scheduled backup. Without a scheduled backup, the leader
-	// prunes the archive itself.
+	// Ownership reports who owns the location. It is zero until the leader has read that, and in release 0.3.0.
+	Ownership Ownership `json:"ownership,omitzero"`
+	// Schedule is the schedule that created the oldest scheduled backup.
 	Schedule string `json:"schedule,omitempty"`
-	// SchedulesHaveLimits is set if the newest backup of every schedule records a retention limit. The leader then also
-	// prunes the archive after a schedule has stopped.
+	// SchedulesHaveLimits is set if the newest backup of every schedule records a retention limit. The archive is then
+	// bounded even if a schedule stops.
 	SchedulesHaveLimits bool `json:"schedulesHaveLimits,omitempty"`
 	// PruneProblem explains why the leader's last attempt to prune the archive failed. Uploads and restores are not
 	// affected.
@@ -47,6 +48,16 @@ type Archive struct {
 	// Notice describes, in one sentence, a notable event that is not a failure: the leader started a new branch because
 	// the location held a different history, or the archive had a gap.
 	Notice string `json:"notice,omitempty"`
+}
+
+// Ownership describes the recorded owner of a backup location, which alone prunes it.
+type Ownership struct {
+	// Owner is the ID of the cluster that owns the location, or "" if none is recorded.
+	Owner string `json:"owner,omitempty"`
+	// Problem is set if the reporting cluster is not the owner, and explains what to do. Uploads are not affected.
+	Problem string `json:"problem,omitempty"`
+	// Caveat explains what the record cannot guarantee.
+	Caveat string `json:"caveat,omitempty"`
 }
 
 // ArchiveEnd describes the newest data in the archive, as read by a member that has no leader. It shows whether
@@ -170,9 +181,10 @@ type JobResult struct {
 	Error string `json:"error,omitempty"`
 	// Unreachable is set if a restore failed because it could not list the backups. The restore has changed nothing.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// InUse is set if a restore failed because another cluster is writing to the location (see QuietPeriodVariable).
+	// InUse is set if a restore failed because the location belongs to another cluster (see QuietPeriodVariable).
 	InUse bool `json:"inUse,omitempty"`
 	// Permanent is set if a restore failed because the request matches no state in the backups, or more than one.
+	// It is also set if a cluster cannot record its state, because it does not own the location.
 	Permanent bool `json:"permanent,omitempty"`
 	// FullVolumeBytes is the size of the member's file system, if a restore failed because the file system is too
 	// small.

@@ -47,6 +47,7 @@ For Azure Blob Storage, write azblob://CONTAINER/PREFIX?PARAMETER=VALUE&... with
 		newBackupListCommand(),
 		newBackupVerifyCommand(),
 		newBackupDeleteCommand(),
+		newBackupOwnerCommand(),
 		newBackupKeygenCommand(),
 	)
 	return cmd

@@ -172,6 +172,9 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		warnings = append(warnings, fmt.Sprintf("%s has a different history of this cluster, "+
 			"for example because its volumes were rolled back: started branch %s", r.Store, m.BranchID()))
 	}
+	if created.OwnerProblem != nil {
+		warnings = append(warnings, created.OwnerProblem.Error())
+	}
 	fmt.Fprintf(cmd.OutOrStdout(), "backup %s of cluster %s at revision %d: %d bytes in %s\n",
 		m.Name, m.ClusterID, m.Revision, m.Bytes, r.Location(m))
 	printAll(cmd, "warning", warnings)

@@ -68,6 +68,11 @@ reads all of them. If the command reports a problem or finds no usable backup, t
 		if err := printLineages(cmd.OutOrStdout(), lineages); err != nil {
 			return err
 		}
+		owner, err := r.Owner(cmd.Context())
+		if err != nil {
+			return err
+		}
+		printOwner(cmd, r, owner)
 		printFindings(cmd, findings)
 		warnIfUnverified(cmd, r)
 		if len(findings.Problems) > 0 || len(lineages) == 0 {

@@ -38,7 +38,7 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 			result = admin.JobResult{
 				Unreachable: errors.Is(err, catalog.ErrUnreachable),
 				InUse:       errors.Is(err, catalog.ErrInUse),
-				Permanent:   errors.As(err, &catalog.NoStateError{}),
+				Permanent:   errors.As(err, &catalog.NoStateError{}) || errors.As(err, &notOwnerError{}),
 			}
 			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {
 				result.FullVolumeBytes = full.SizeBytes

@@ -90,6 +90,10 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		if o.request.QuietPeriod, err = input.ParseDuration(text); err != nil || o.request.QuietPeriod < 0 {
 			return result, fmt.Errorf("%s is %q: set it to a duration, such as 90s", admin.QuietPeriodVariable, text)
 		}
+		if o.cluster.id == 0 {
+			return result, fmt.Errorf("%s needs --cluster-id, for which it claims the location",
+				admin.QuietPeriodVariable)
+		}
 	}
 
 	r, err := o.repository.open(cmd)

@@ -55,7 +55,8 @@ func TestRestoreOrEmpty(t *testing.T) {
 func TestRestoreWithQuietPeriod(t *testing.T) {
 	resultFor := func(location string) (result admin.JobResult) {
 		file := filepath.Join(t.TempDir(), "result")
-		_, _ = runImport(t, "restore", "--from", location, "--or-empty", "--result-file", file) // see result.Error
+		_, _ = runImport(t, "restore", "--from", location, "--or-empty", "--cluster-id=00000000000000cd",
+			"--result-file", file) // see result.Error
 		text, err := os.ReadFile(file)
 		nodetest.NoError(t, err)
 		nodetest.NoError(t, json.Unmarshal(text, &result))

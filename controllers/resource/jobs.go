@@ -219,9 +219,9 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 
 	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, clusterID, standby)
 	pod := &j.Spec.Template.Spec
-	from := mountLocation(pod, r.From, true)
-
 	quiet := quietPeriod(c, r)
+	from := mountLocation(pod, r.From, quiet == 0) // a claim is a write
+
 	if quiet > 0 {
 		variable := corev1.EnvVar{Name: admin.QuietPeriodVariable, Value: quiet.String()}
 		pod.Containers[0].Env = append(pod.Containers[0].Env, variable)
@@ -256,17 +256,8 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 	return j
 }
 
-const (
-	// idleUploadGap plus the archive interval is the longest pause between two uploads of a healthy cluster. An idle
-	// leader uploads after a minute, and the rest allows for an election and for the upload itself.
-	idleUploadGap = 85 * time.Second
-	// maxQuietPeriod bounds the delay of a disaster recovery, even if the archive interval is an hour.
-	maxQuietPeriod = 5 * time.Minute
-)
-
-// quietPeriod returns how long the Job for r must see no writes to its source before it restores, or 0. The danger is a
-// second writer, so this concerns only a new cluster that will back up to the directory that it is restored from. The
-// other writer usually has the same manifest, and therefore the same archive interval.
+// quietPeriod returns the quiet period with which the Job for r claims its source, or 0 if it claims nothing. Only a
+// new cluster that will back up to the directory that it is restored from must own that directory.
 func quietPeriod(c *api.RaftCluster, r *api.RestoreSpec) time.Duration {
 	b := c.Spec.Backup
 	if b == nil || c.Status.RestoreInPlace.InProgress() {
@@ -275,7 +266,7 @@ func quietPeriod(c *api.RaftCluster, r *api.RestoreSpec) time.Duration {
 	if !sameDirectory(r.From, b.Target.DirectoryOf(c.Namespace, c.Name)) {
 		return 0
 	}
-	return min(idleUploadGap+b.Archive.Interval.Or(0), maxQuietPeriod)
+	return admin.QuietPeriod(b.Archive.Interval.Or(0))
 }
 
 // sameDirectory reports whether a and b refer to the same directory, even with different credentials or options.

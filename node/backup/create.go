@@ -12,6 +12,7 @@ import (
 	"io"
 	"time"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
@@ -39,6 +40,8 @@ type Created struct {
 	// Diverged is set if the backup started a new branch, because the repository contains a different history of the
 	// cluster, for example after a rollback.
 	Diverged bool
+	// OwnerProblem explains why the cluster does not own the repository, or is nil.
+	OwnerProblem error
 }
 
 // cleanupTimeout is the time limit for deleting a failed backup's snapshot. The object store may have caused the
@@ -75,7 +78,7 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 	}
 
 	r.Progress.Printf("backing up cluster %s from %s to %s", m.ClusterID, m.Member, r.Location(m))
-	diverged, err := r.upload(ctx, req.Source, &m)
+	created, err := r.upload(ctx, req.Source, &m)
 	if err == nil {
 		err = r.CheckReadBack(ctx, m)
 	}
@@ -91,8 +94,8 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 	if m.Version >= format.KeepSince {
 		m.Keep = format.Keep(req.Keep)
 	}
-	m, err = r.publish(ctx, m)
-	return Created{Manifest: m, Diverged: diverged}, err
+	created.Manifest, err = r.publish(ctx, m)
+	return created, err
 }
 
 // creator implements the steps of Create.
@@ -137,15 +140,14 @@ func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.
 	return earlier, nil
 }
 
-// upload uploads the snapshot, and fills in the remaining fields of m. diverged is true if the backup starts a new
-// branch in the repository (see package catalog).
-func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) (diverged bool, err error) {
+// upload uploads the snapshot, and fills in the remaining fields of m. The result lacks the manifest.
+func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) (created Created, err error) {
 	// List the repository before taking the snapshot. The snapshot then includes every write that the listing shows,
 	// unless the cluster was rolled back. PlaceBackup below relies on this to detect a rollback, for which the source
 	// also reports its history at the last revision in the listing (NewestEnd).
 	c, err := r.RecentCatalog(ctx, m.ClusterID)
 	if err != nil {
-		return false, err
+		return Created{}, err
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -154,24 +156,50 @@ func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) 
 	m.Started = r.Now()
 	snapshot, err := source.Open(ctx, c.NewestEnd())
 	if err != nil {
-		return false, err
+		return Created{}, err
 	}
 	defer snapshot.Close()
 
 	if snapshot.Cluster != m.ClusterID {
-		return false, fmt.Errorf("%s has sent a snapshot of cluster %s instead of %s: "+
+		return Created{}, fmt.Errorf("%s has sent a snapshot of cluster %s instead of %s: "+
 			"use the endpoints of one cluster, and try again", m.Member, snapshot.Cluster, m.ClusterID)
 	}
 	if err := version.Supported().Check(snapshot.Version); err != nil {
-		return false, fmt.Errorf("back up %s: %w", m.Member, err)
+		return Created{}, fmt.Errorf("back up %s: %w", m.Member, err)
 	}
 
 	snapshot.describeIn(m)
-	if diverged, err = r.PlaceBackup(ctx, c, snapshot.Head, snapshot.StoppedAt, m); err != nil {
-		return false, err
+	if created.Diverged, err = r.PlaceBackup(ctx, c, snapshot.Head, snapshot.StoppedAt, m); err != nil {
+		return Created{}, err
+	}
+	if err := r.putData(ctx, snapshot, m); err != nil {
+		return Created{}, err
 	}
 
-	return diverged, r.putData(ctx, snapshot, m)
+	created.OwnerProblem, err = r.claim(ctx, m, !snapshot.StoppedAt.IsZero())
+	return created, err
+}
+
+// claim claims the repository for the cluster of m, and sets m.Guest. The cluster of a stopped member may be gone, so
+// it claims nothing. problem is Created.OwnerProblem, and err is set if the object store fails.
+func (r creator) claim(ctx context.Context, m *format.Manifest, isStopped bool) (problem, err error) {
+	var owner format.Ownership
+	switch {
+	case m.Salvage != nil: // no cluster has the ID of this backup
+		return nil, nil
+	case isStopped:
+		if owner, err = r.Owner(ctx); err != nil {
+			return nil, err
+		}
+	default:
+		c := catalog.Claimant{Cluster: m.ClusterID, Abandoned: m.Abandoned, QuietPeriod: admin.QuietPeriod(0)}
+		if owner, problem = r.Claim(ctx, c); errors.Is(problem, catalog.ErrUnreachable) {
+			return nil, problem
+		}
+	}
+
+	m.Guest = owner.Excludes(m.ClusterID) || len(owner.Displaced) > 0
+	return cmp.Or(problem, r.CheckOwner(owner, m.ClusterID)), nil
 }
 
 // describeIn copies the snapshot's metadata to m.

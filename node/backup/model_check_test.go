@@ -93,6 +93,8 @@ func (w *world) findRestoreError(p catalog.Point, done restore.Result, got *stat
 	switch {
 	case w.neighbor != nil && cluster == w.neighbor.cluster:
 		return "has the state of an unrelated cluster"
+	case p.Branch == "" && p.Backup == "" && cluster != p.Cluster && !w.bucket.hasOwned(cluster):
+		return "has the state of a cluster that has never owned the location"
 	case p.Revision != 0 && done.Revision != p.Revision, !p.Time.IsZero() && !done.Time.Equal(p.Time):
 		return "reports a different revision or time than requested"
 	case p.Branch != "" && done.Branch != p.Branch:

@@ -20,8 +20,8 @@ import (
 type faults struct {
 	enabled []fault
 
-	// happened is set once any fault has been injected.
-	happened bool
+	// happened is set once a restore may fail. injected is set only if the cause is one of the enabled faults.
+	happened, injected bool
 	// harmed is set if the bucket has changed without the leader's knowledge, or if another writer uses the cluster's
 	// ID. The leader's status may then be too optimistic, so the checks no longer rely on it.
 	harmed bool
@@ -78,6 +78,7 @@ func (f *faults) inject(w *world) {
 	chosen := pick(w, f.enabled)
 	w.logf("fault: %s", chosen.name)
 	f.happened = true
+	f.injected = true
 	f.harmed = f.harmed || chosen.harms
 	chosen.inject(w)
 }

@@ -114,9 +114,8 @@ func (w *world) restoreForeign() (*kv.Store, restore.Result) {
 }
 
 // checkDefaultRestore checks that a restore with default settings returns the live cluster, unless the leader warns
-// that it will not. Such a warning is only acceptable after a fault, or if an unrelated cluster (the neighbor) shares
-// the bucket. In a world without faults, it also checks a restore to the latest time that the leader reports as
-// restorable.
+// that it will not. Such a warning is only acceptable after a fault. In a world without faults, it also checks a
+// restore to the latest time that the leader reports as restorable.
 func (w *world) checkDefaultRestore() {
 	w.cluster.elect(w.cluster.leader) // a new term makes the leader list the location again
 	w.waitForArchive()
@@ -124,10 +123,8 @@ func (w *world) checkDefaultRestore() {
 	if !healthy {
 		return
 	}
-	if status.RestoreProblem != "" {
-		if w.neighbor == nil {
-			w.requireFault("the leader reports %+v", status)
-		}
+	if status.RestoreProblem != "" || status.Ownership.Problem != "" {
+		w.requireFault("the leader reports %+v", status)
 		return
 	}
 

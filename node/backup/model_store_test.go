@@ -6,12 +6,14 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/wait"
 )
@@ -25,6 +27,8 @@ type bucket struct {
 	deleted []*storedObject
 	// written counts the writes so far.
 	written int
+	// owners lists the clusters of all ownership records that were ever written.
+	owners []string
 
 	// unreachableUntil is the end of the current outage.
 	unreachableUntil time.Time
@@ -130,6 +134,9 @@ func (c connection) PutIfAbsent(ctx context.Context, name string, content []byte
 		fault := c.nextPut
 		c.nextPut = putFault{}
 		c.written++
+		if owner, err := format.DecodeOwnership(content); err == nil && path.Dir(name) == format.OwnerDir {
+			c.owners = append(c.owners, owner.Cluster)
+		}
 		c.objects[name] = &storedObject{
 			name:     name,
 			content:  bytes.Clone(content),
@@ -178,9 +185,9 @@ func (c connection) get(ctx context.Context, name string, version func(*storedOb
 func (c connection) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
 	entries := map[string]objectstore.Object{}
 	err := c.request(ctx, func() error {
-		for path, o := range c.objects {
-			rest, below := strings.CutPrefix(path, strings.TrimPrefix(dir+"/", "/"))
-			if below && c.find(path) != nil {
+		for object, o := range c.objects {
+			rest, below := strings.CutPrefix(object, strings.TrimPrefix(dir+"/", "/"))
+			if below && c.find(object) != nil {
 				name, _, isDir := strings.Cut(rest, "/")
 				entries[name] = objectstore.Object{
 					Name:     name,

@@ -54,6 +54,8 @@ const archiveInterval = 2 * time.Second
 //     silently.
 //   - After an in-place restore, a default restore returns the live cluster unless the leader reports a problem, and
 //     the replaced branch remains restorable. Two fifths of the seeds include in-place restores.
+//   - A default restore never returns a cluster that has not owned the location. In three of seven seeds, other
+//     clusters compete for it (model_owner_test.go).
 //
 // A seed determines the steps and their timing. It does not determine the random parts of object names, or the order of
 // goroutines that wake at the same instant.
@@ -164,6 +166,8 @@ type world struct {
 	// restoresInPlace enables in-place restores. abandoned corresponds to the RaftCluster's status.abandonedClusterIDs.
 	restoresInPlace bool
 	abandoned       []string
+	// isContested enables the incidents of model_owner_test.go.
+	isContested bool
 
 	faults faults
 
@@ -190,6 +194,7 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 	w.volumeBytes = volumeBytesOf(seed)
 	w.choosePolicy(seed)
 	w.restoresInPlace = seed%5 >= 3
+	w.isContested = slices.Contains([]uint64{0, 1, 3}, seed%7)
 
 	// A quarter of the worlds encrypt their backups, and half of them sign their backups.
 	if w.chance(4) {
@@ -245,8 +250,10 @@ func (w *world) run() {
 	w.runCluster(w.emptyVolume())
 	w.firstCluster = w.cluster.cluster
 	if w.chance(5) {
+		w.waitForArchive() // the cluster under test is the first to claim the location
 		w.neighbor = w.start(w.emptyVolume(), 1, w.signingKeyFile)
 		w.genuine = append(w.genuine, w.neighbor.history)
+		pause(claimTime)
 	}
 	w.waitForArchive()
 
@@ -295,6 +302,8 @@ func (w *world) step() {
 		w.restoreInPlace()
 	case dice < 5 && w.restoresInPlace:
 		w.checkDefaultRestore()
+	case dice >= 5 && dice < 8 && w.isContested:
+		w.contest()
 	case dice < 50:
 		w.write(w.cluster)
 	case dice < 56:
@@ -435,8 +444,22 @@ func (w *world) simulateDisaster() {
 	w.waitForArchive()
 }
 
-// runRestored starts a new cluster under test from a restored store. Its revision must exceed all earlier revisions.
+// runRestored starts a new cluster under test from a restored store.
 func (w *world) runRestored(store *kv.Store, done restore.Result) {
+	w.runRestoredAs(w.newClusterID(), store, done)
+}
+
+func (w *world) runRestoredAs(cluster string, store *kv.Store, done restore.Result) {
+	// The saved volumes and the backups belong to the old cluster.
+	w.saved = nil
+	w.backups = nil
+	w.runCluster(w.restoredVolume(cluster, store, done))
+	w.logf("cluster %s continues", cluster)
+}
+
+// restoredVolume returns the volume of a new cluster with a restored store. Its revision must exceed all earlier
+// revisions.
+func (w *world) restoredVolume(cluster string, store *kv.Store, done restore.Result) volume {
 	first, err := readState(store)
 	nodetest.NoError(w.t, err)
 	first.reachedAt = time.Now()
@@ -447,12 +470,7 @@ func (w *world) runRestored(store *kv.Store, done restore.Result) {
 				first.revision, h.last().revision, h.cluster)
 		}
 	}
-
-	// The saved volumes and the backups belong to the old cluster.
-	w.saved = nil
-	w.backups = nil
-	w.runCluster(w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}}))
-	w.logf("cluster %s continues", w.cluster.cluster)
+	return w.saveVolume(store, history{cluster: cluster, states: []*state{first}})
 }
 
 // stopOthers stops the copies and the forgers, each either gracefully or abruptly.

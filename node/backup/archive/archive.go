@@ -13,8 +13,8 @@
 // newest state needs once.
 //
 // The leader takes a backup whenever its deltas do not connect to an intact backup. It also takes a backup when the
-// deltas have outgrown the newest backup, which bounds the restore time. Unless a backup schedule does so, the
-// leader deletes the old part of the archive. Policy defines the thresholds.
+// deltas have outgrown the newest backup, which bounds the restore time. If the cluster owns the location
+// (owner.go), the leader deletes the part of the archive that is older than its period. Policy defines the thresholds.
 //
 // Client writes never wait for the archive. If the location fails or cannot keep up, the status and the log report the
 // problem. Every member retains compacted history until it is archived, up to a size limit. If that limit is exceeded,
@@ -65,6 +65,8 @@ type Member struct {
 	Purge func()
 	// RetainBytes returns how much compacted history the disk currently has room for.
 	RetainBytes func() int64
+	// QuotaBytes is the Store.DataBytes at which the member rejects writes. There is no quota unless it is positive.
+	QuotaBytes int64
 	// Reserve reserves the memory for a backup, and returns how much of it may be used for sorting.
 	Reserve func(context.Context) (sortBytes int, release func(), err error)
 	// Scratch is the disk space for sorting. It may be nil.
@@ -124,8 +126,8 @@ type archiveState struct {
 	// untilRecorded is Archive.Until, the time of the newest archived mark, on the monotonic clock. It is zero unless
 	// this process recorded that mark.
 	untilRecorded time.Time
-	// leaderPrunes is the result of catalog.Catalog.LeaderPrunes for the last listing.
-	leaderPrunes bool
+	// pruneFrom is the newest automatic backup if the archive has outgrown its period, and nil otherwise.
+	pruneFrom *format.Manifest
 }
 
 // New returns an Archiver for the member, or nil if the archive is disabled.

@@ -134,6 +134,9 @@ func (u *uploader) backupEnded(result backupResult) {
 		b.replay = catalog.Replay{Base: result.manifest}
 		b.replay.Add(meanwhile...)
 		b.neededToPrune = false
+		if u.status.pruneFrom != nil {
+			u.status.pruneFrom = &result.manifest
+		}
 		b.forgetAttempts()
 		return
 	}

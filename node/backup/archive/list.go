@@ -39,23 +39,14 @@ const (
 	maxListingPause = 6 * time.Hour
 )
 
-// list reopens and lists the repository, updates the uploader's branch, cursor and base backup, and schedules the next
-// listing.
-func (u *uploader) list(ctx context.Context) (err error) {
+// list lists the repository, updates the uploader's branch, cursor and base backup, and schedules the next listing.
+func (u *uploader) list(ctx context.Context) error {
 	began := time.Now()
-	repository, err := u.openRepository()
-	if err != nil {
-		return err
-	}
-	u.repository = repository
-	// verdicts caches the results of verifying objects. Apply, below, flags the objects that are known to be damaged.
-	u.repository.Verdicts = &u.verdicts
-
 	c, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
 	if err != nil {
 		return err
 	}
-	u.verdicts.Apply(c, u.repository.Now())
+	u.verdicts.Apply(c, u.repository.Now()) // flags the objects that are known to be damaged
 	// Flag unusable objects, so that they do not count as a base or as a place to continue from.
 	if err := u.repository.ProbeNewest(ctx, c); err != nil {
 		return err
@@ -92,7 +83,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) (checked bool) {
 	before := u.status.RestoreProblem
 	u.status.RestoreProblem = ""
-	if u.base.missing || u.duplicates.problem != nil {
+	if u.base.missing || u.duplicates.problem != nil || u.status.Ownership.Problem != "" {
 		// The status already reports these problems, and another listing will follow.
 		return true
 	}
@@ -104,8 +95,9 @@ func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) 
 			"location cannot be listed: ", err)
 	case other != "":
 		u.status.RestoreProblem = fmt.Sprintf("a restore returns this cluster's data only if it specifies the branch "+
-			"%s, because the location also has cluster %s: stop that cluster if it runs, and move %s elsewhere, "+
-			"or give this cluster a location of its own", u.status.Branch, other, u.repository.URL(other))
+			"%s, because the location also has cluster %s: stop that cluster if it runs, and then take the location "+
+			"over or move %s elsewhere; or give this cluster a location of its own",
+			u.status.Branch, other, u.repository.URL(other))
 	}
 
 	if other != "" && u.status.RestoreProblem != before {
@@ -151,8 +143,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	}
 
 	u.status.Schedule = c.Schedule()
-	u.status.SchedulesHaveLimits = c.SchedulesHaveLimits()
-	u.status.leaderPrunes = c.LeaderPrunes()
+	u.planPruning(c, placement.Branch)
 	u.switchTo(placement, next)
 	u.resetEarliest(c, placement.Branch)
 	u.verification.start(ctx, u.repository, placement.Branch)
@@ -209,11 +200,9 @@ func (u *uploader) switchTo(placement catalog.Placement, next cursor) {
 func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
 	u.base.missing = b == nil || !u.repository.HasBackupSince(b, runStart)
-	// Record how much a restore would have to replay, and whether pruning needs a newer backup. Both can be reasons for
-	// the uploader to take a backup itself (wantsBackup).
+	// A long replay is a reason for the uploader to take a backup itself (wantsBackup).
 	if !u.base.missing {
 		u.base.replay = b.Replay()
-		u.base.neededToPrune = u.status.leaderPrunes && u.cfg.Policy.needsBackupToPrune(b, u.member.Clock())
 	}
 	if !u.wantsBackup() {
 		u.base.forgetAttempts()

@@ -3,9 +3,11 @@ package archive
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/wait"
 )
@@ -20,7 +22,7 @@ type Policy struct {
 	// A backup is also due when more than MaxReplayDeltas deltas follow the newest backup. This bounds the number of
 	// requests in a restore, and the memory for a listing.
 	MaxReplayDeltas int
-	// KeepFor is how long a state remains restorable at least, if the leader prunes the archive.
+	// KeepFor is how long a state remains restorable at least, if the cluster has no scheduled backups.
 	KeepFor       time.Duration
 	PruneInterval time.Duration
 }
@@ -45,18 +47,34 @@ func (p Policy) isTooLong(r catalog.Replay) bool {
 	return r.Deltas > p.MaxReplayDeltas || r.Bytes > max(p.ReplayFactor*r.Base.SnapshotBytes, p.MinReplayBytes)
 }
 
-// needsBackupToPrune reports whether the branch b needs a new automatic backup so that its old deltas can be deleted.
-// The archive can only be pruned up to an automatic backup, and a branch with few writes or frequent manual backups may
-// never get one otherwise.
+// planPruning determines from a listing whether the leader prunes the branch b, which is nil if it is new. It prunes
+// unless a schedule keeps the archive within its period.
 //
-// A backup is needed if the last automatic backup is older than KeepFor. If there is none, the branch's first backup
-// counts instead, so b must have at least one backup of its own.
-func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
+// The archive can only be pruned up to an automatic backup, and a branch with few writes or frequent other backups may
+// never get one. The leader then takes one after each Policy.KeepFor.
+func (u *uploader) planPruning(c *catalog.Catalog, b *catalog.Branch) {
+	period, isBounded := c.ArchivePeriod(u.cfg.Policy.KeepFor)
+	hasSchedule := c.Schedule() != ""
+	u.status.SchedulesHaveLimits = hasSchedule && isBounded
+	u.status.pruneFrom = nil
+	u.base.neededToPrune = false
+	owner := u.status.Ownership.Owner
+	if b == nil || len(b.OwnBackups()) == 0 || (owner != "" && owner != c.Cluster) {
+		return
+	}
+
+	now := u.member.Clock()
+	holdsOldArchive := func(m format.Manifest) bool { return m.Schedule != "" && now.Sub(m.Finished) > period }
+	if hasSchedule && (!isBounded || !slices.ContainsFunc(b.Backups, holdsOldArchive)) {
+		return
+	}
+
 	last := b.OwnBackups()[0]
 	if automatic := b.ArchiveBackups(); len(automatic) > 0 {
 		last = automatic[len(automatic)-1]
+		u.status.pruneFrom = &last
 	}
-	return now.Sub(last.Finished) > p.KeepFor
+	u.base.neededToPrune = now.Sub(last.Finished) > u.cfg.Policy.KeepFor
 }
 
 // pruneVerdicts caches the results of verifying backups during pruning. Before pruning deletes older data, it downloads
@@ -98,16 +116,20 @@ func (a *Archiver) pruneRegularly(ctx context.Context) {
 	}
 }
 
-// mustPrune reports whether the member is the leader, and no schedule prunes the archive instead.
-func (a *Archiver) mustPrune() bool {
+// pruneFrom returns archiveState.pruneFrom if the member is the leader, and nil otherwise.
+func (a *Archiver) pruneFrom() *format.Manifest {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.mu.report.leaderPrunes && a.mu.term == a.member.LeaderTerm()
+	if a.mu.term != a.member.LeaderTerm() {
+		return nil
+	}
+	return a.mu.report.pruneFrom
 }
 
 // pruneIfLeader returns an error if pruning fails, or if it finds a damaged backup.
 func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) error {
-	if !a.mustPrune() {
+	newest := a.pruneFrom()
+	if newest == nil {
 		return nil
 	}
 	repository, err := a.openRepository()
@@ -116,7 +138,7 @@ func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) e
 	}
 
 	repository.Verdicts = verdicts.current()
-	pruned, err := repository.PruneArchive(ctx, a.member.Cluster(), a.cfg.Policy.KeepFor)
+	pruned, err := repository.Prune(ctx, *newest, catalog.Keep{MaxAge: a.cfg.Policy.KeepFor})
 	interrupted := err != nil && !errors.Is(err, objectstore.ErrInaccessible)
 	if interrupted { // the failure may have damaged objects, so verify them again
 		*verdicts = pruneVerdicts{}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -392,12 +391,18 @@ func TestLeaderTakesOverFromAStoppedSchedule(t *testing.T) {
 			t.Error("SchedulesHaveLimits = false, want true")
 		}
 
-		makeOlder(t, filepath.Join(m.repository.Dir, format.ManifestPath(clusterID, scheduled.Name)), 100*24*time.Hour)
+		const pause = 100 * 24 * time.Hour
+		m.put("v", "k")
+		m.repository.MustCreate(backup.Request{Name: "automatic", Schedule: format.AnySchedule, Source: request.Source})
+		m.clockOffset.Store(int64(pause))
+		for _, file := range m.repository.Files("backups") {
+			makeOlder(t, file, pause)
+		}
 		if got := archiveStart(); got == 1 {
 			t.Error("after the schedule has stopped, the first delta still exists, want it to be pruned")
 		}
 		nodetest.Expect(t, nil)(m.repository.ReadManifest(t.Context(), clusterID, scheduled.Name))
-		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
+		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(pause - policy.KeepFor).Truncate(time.Second)))
 	})
 }
 

@@ -39,6 +39,9 @@ type uploader struct {
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
 	nextListing time.Time
+	// nextClaim is when the location must be claimed again, and ownerRecord is the number of the last record.
+	nextClaim   time.Time
+	ownerRecord int
 	// distrusted holds the deltas that this uploader found to be missing or damaged.
 	distrusted []format.Delta
 	// readsBack is set after a delta could not be read back. New deltas are then verified immediately after their
@@ -140,10 +143,8 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	u.pollBackup()
 	u.pollVerification()
 	u.checkEarliestIfDue(ctx)
-	if time.Now().After(u.nextListing) {
-		if err := u.list(ctx); err != nil {
-			return false, err
-		}
+	if err := u.refresh(ctx); err != nil {
+		return false, err
 	}
 
 	more, err = u.uploadNext(ctx)
@@ -151,6 +152,22 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 		u.startBackupIfDue(ctx)
 	}
 	return more, err
+}
+
+// refresh claims and lists the location if that is due. It reopens the location before a listing.
+func (u *uploader) refresh(ctx context.Context) error {
+	if time.Now().After(u.nextListing) {
+		repository, err := u.openRepository()
+		if err != nil {
+			return err
+		}
+		u.repository = repository
+		u.repository.Verdicts = &u.verdicts
+	}
+	if err := u.claimIfDue(ctx); err != nil || !time.Now().After(u.nextListing) {
+		return err
+	}
+	return u.list(ctx)
 }
 
 // finish uploads the remaining changes, and waits briefly for a running backup, even if ctx is done. It does not

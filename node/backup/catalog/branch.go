@@ -51,6 +51,9 @@ type summary struct {
 	lastVersion version.Version
 	// began is the time that Beginning returns. lastActive is the time of the end, or of a later own backup.
 	began, lastActive time.Time
+	// isGuest is Catalog.isGuest. takenOver is Ownership.Ends if the branch's cluster is the owner.
+	isGuest   bool
+	takenOver map[string]format.End
 }
 
 // summarize computes the summary of a branch whose other fields are complete.
@@ -176,12 +179,18 @@ func (b *Branch) lastStored() time.Time {
 // A user can override that rule with an in-place restore, which "abandons" the old cluster for the new one. The new
 // cluster then replaces the old cluster even if the old cluster uploads later. If each cluster has abandoned the other,
 // the normal rule applies.
+//
+// A guest replaces no cluster that has owned the location. If neither branch replaces the other, a takeover decides.
 func (b *Branch) Replaces(other *Branch) bool {
+	if b.summary.isGuest && !other.summary.isGuest {
+		return false
+	}
+
 	abandoned, wasAbandoned := b.hasAbandoned(other.Cluster), other.hasAbandoned(b.Cluster)
 	if abandoned != wasAbandoned { // exactly one of the two has abandoned the other, and that one wins
 		return abandoned
 	}
-	return b.follows(other)
+	return b.follows(other) || (b.hasTakenOver(other) && !other.follows(b))
 }
 
 // hasAbandoned reports whether a user replaced the given cluster with b's cluster.

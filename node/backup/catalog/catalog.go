@@ -47,6 +47,10 @@ type Catalog struct {
 	abandoned, predecessors []string
 	// lineage has the same value in all catalogs of related clusters. See linkLineages.
 	lineage string
+	// owner is the location's ownership record, and isGuest is set if the cluster has never owned the location. Only
+	// setOwner sets them.
+	owner   format.Ownership
+	isGuest bool
 	// unverified is the same cluster, listed without signature verification. Only RecentCatalog sets it, if no trusted
 	// key has signed anything yet, as after a key change. The writer would otherwise see an empty directory, and would
 	// not know which branch numbers are taken.
@@ -93,6 +97,15 @@ func (r Repository) catalogs(ctx context.Context, earlierDeltas int) ([]*Catalog
 		case c.hasObjects():
 			all = append(all, c)
 		}
+	}
+
+	// Read the record last. A cluster records its claim before its first backup, so the record covers all of them.
+	owner, err := r.Owner(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range all {
+		c.setOwner(owner)
 	}
 
 	inferAncestors(all)
@@ -351,6 +364,14 @@ func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format
 func lastDeltas(deltas []format.Delta, count int) []format.Delta {
 	slices.SortFunc(deltas, format.CompareDeltas)
 	return slices.Delete(deltas, 0, max(len(deltas)-count, 0))
+}
+
+// ownBackups returns each of the cluster's usable backups once, from the oldest branch to the newest.
+func (c *Catalog) ownBackups() (backups []format.Manifest) {
+	for _, b := range c.Branches {
+		backups = append(backups, b.OwnBackups()...)
+	}
+	return backups
 }
 
 // untrustedCount returns the number of objects that are not signed by a trusted key.

@@ -18,6 +18,15 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 		return "", err
 	}
 
+	if len(ids) == 1 {
+		return "", nil
+	}
+	owner, err := r.Owner(ctx)
+	if err != nil {
+		return "", err
+	}
+	own.setOwner(owner)
+
 	for _, id := range ids {
 		if id == own.Cluster || slices.Contains(own.abandoned, id) {
 			continue
@@ -29,6 +38,7 @@ func (r Repository) FindConflict(ctx context.Context, own *Catalog) (cluster str
 		} else if err != nil {
 			return "", err
 		}
+		other.setOwner(owner)
 		if !r.isDefaultChoice(own, other) {
 			return id, nil
 		}

@@ -47,8 +47,10 @@
 //  3. The newest state is the end of the only branch that is not replaced. If several branches remain, then several
 //     clusters were running at the same time, and the user must choose a branch.
 //
-// There are two special cases:
+// There are three special cases:
 //
+//   - A cluster that has never owned the location is left out, and a takeover decides between the remaining branches.
+//     owner.go explains both.
 //   - In an in-place restore or a quorum recovery, the user has already chosen. The new cluster's backups list the old
 //     cluster as "abandoned", which puts both clusters into one lineage even if the data came from elsewhere. The old
 //     cluster's branches stay replaced even if they grow, because a partitioned member may upload its last writes much
@@ -78,7 +80,7 @@
 //	listing     catalog.go reads a cluster, find_branches.go builds its branches, lineage.go links clusters
 //	writing     place.go chooses the branch to write, default.go detects an ambiguous default restore
 //	restoring   route.go chooses the branch (point.go), the revision for a time (mark.go), and the bases
-//	waiting     writers.go detects a cluster that still writes to the location
+//	owning      owner.go reads and writes the owner, claim.go has the rules, reserve.go applies them before a restore
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
 //	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
 //	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name, tombstone.go serves both

@@ -53,6 +53,7 @@ type fixture struct {
 	replaces     map[string]format.End
 	salvage      *format.Salvage
 	keep         format.Keep
+	guest        bool
 	// divergedAt is the revision after which this history writes different values than the first branch. 0 means that
 	// it never diverges.
 	divergedAt int64
@@ -93,6 +94,14 @@ func (f fixture) restoredAs(cluster string) fixture {
 	f.cluster = cluster
 	f.branch = 1
 	return f.withReplacedBranches()
+}
+
+// recreatedAs is like restoredAs, but f's cluster has recorded that it has stopped for good.
+func (f fixture) recreatedAs(cluster string) fixture {
+	f.record(format.OwnerStopped, 0)
+	next := f.restoredAs(cluster)
+	next.record(format.OwnerActive, 0)
+	return next
 }
 
 // abandonedFor simulates an in-place restore from a snapshot file. The new cluster replaces f's cluster, but does not
@@ -197,6 +206,7 @@ func (f fixture) addBackup(name, schedule string, revision int64, age time.Durat
 		Name:         name,
 		Schedule:     schedule,
 		Keep:         f.keep,
+		Guest:        f.guest,
 		Position:     format.PositionAt(kv.Revision(revision), f.historySum(revision)),
 		AuthVersion:  auth.New().Version(),
 		Started:      format.Second(revision),

@@ -59,7 +59,7 @@ func TestPruneSkipsAClusterWithALaterRelease(t *testing.T) {
 	wantContains(t, err, runLater)
 
 	// A cluster that has returned to this release through a restore is pruned and restored as usual.
-	next := f.restoredAs(otherCluster)
+	next := f.recreatedAs(otherCluster)
 	next.now = f.now.Add(100 * day)
 	next.sameClocks = true
 	next.addBackup("x", "own", 100, day)

@@ -108,7 +108,11 @@ func (c *Catalog) hasBackups() bool {
 
 // DescribeBranch describes whether b holds the newest state of the lineage.
 func (l Lineage) DescribeBranch(b *Branch) string {
-	all := branchesOf(l)
+	if b.summary.isGuest {
+		return "of a cluster that has never owned the location"
+	}
+
+	all := slices.DeleteFunc(branchesOf(l), func(other *Branch) bool { return other.summary.isGuest })
 	if replacement := replacementOf(b, all); replacement != nil {
 		return "replaced by branch " + replacement.ID
 	}

@@ -169,14 +169,38 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 			r.Store, describe(everything))
 	}
 
-	// A time or a revision must not select between unrelated clusters, even if only one of them contains it. The user
-	// could otherwise get the wrong cluster's data without noticing.
-	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
-	if !namesCluster && len(Lineages(all)) > 1 {
-		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
-			r.Store, chooseBranch, describe(unreplaced(everything)))
+	isNamedGuest := func(c *Catalog) bool { return c.isGuest && c.Cluster == p.Cluster }
+	if p.Branch != "" || p.Backup != "" || slices.ContainsFunc(selected, isNamedGuest) {
+		return scope, nil
 	}
-	return scope, nil
+
+	// Without a record, a cluster that took its backups as a guest may have become the owner afterwards.
+	isGuest := func(c *Catalog) bool { return c.isGuest }
+	isInDoubt := all[0].owner.Cluster == "" && slices.ContainsFunc(selected, isGuest)
+	owners := slices.DeleteFunc(selected, isGuest)
+	if isInDoubt || len(branchesOf(owners)) == 0 {
+		return nil, fmt.Errorf("%s has backups of a cluster that is not known to have owned it (%s): %s: %s",
+			r.Store, DescribeOwner(all[0].owner), chooseBranch, describe(scope))
+	}
+	if p.Cluster != "" {
+		return branchesOf(owners), nil
+	}
+
+	// A time or a revision must not select between unrelated clusters, even if only one of them contains it. The user
+	// could otherwise get the wrong cluster's data without noticing. Only a takeover replaces an unrelated cluster.
+	candidates := branchesOf(owners)
+	lineages := Lineages(owners)
+	if len(lineages) > 1 {
+		current := unreplaced(candidates)
+		lineages = slices.DeleteFunc(lineages, func(l Lineage) bool {
+			return !slices.ContainsFunc(branchesOf(l), func(b *Branch) bool { return slices.Contains(current, b) })
+		})
+	}
+	if len(lineages) != 1 {
+		return nil, fmt.Errorf("%s has backups of several clusters that are unrelated: %s: %s",
+			r.Store, chooseBranch, describe(unreplaced(candidates)))
+	}
+	return branchesOf(lineages[0]), nil
 }
 
 // describeSigner describes the key that signed m, in the form that restore.publicKeys and the --public-key file accept.
@@ -195,8 +219,10 @@ func (r Repository) chooseNewest(all []*Catalog, scope []*Branch, p Point) (*Bra
 
 	candidates := unreplaced(scope)
 	// Suppose that the user asks for cluster A, and once made a test restore of A as cluster T. T is a successor of A,
-	// and neither replaces the other, because A kept running. If A was still written after T had ended, choose A.
-	if i := slices.IndexFunc(candidates, func(b *Branch) bool { return b.outlived(candidates, p.Cluster) }); i >= 0 {
+	// and neither replaces the other, because A kept running. If A was still written after T had ended, choose A,
+	// unless A has lost the location.
+	i := slices.IndexFunc(candidates, func(b *Branch) bool { return b.outlived(candidates, p.Cluster) })
+	if i >= 0 && !all[0].owner.Excludes(p.Cluster) {
 		candidates = candidates[i : i+1]
 	}
 	if len(candidates) != 1 {
@@ -220,8 +246,9 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 // would then silently return an older state instead of the newest state.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
-		// A cluster with a usable backup was already compared with b. A cluster that b has abandoned is no successor.
-		if c.hasBackups() || b.hasAbandoned(c.Cluster) {
+		// A cluster with a usable backup was already compared with b. A guest is no successor, and neither is a cluster
+		// that b has abandoned.
+		if c.hasBackups() || c.isGuest || b.hasAbandoned(c.Cluster) {
 			continue
 		}
 

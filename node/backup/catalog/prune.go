@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"raftsman.dev/node/backup/format"
 )
 
-// This file applies a backup schedule's retention policy. A backup consists of a snapshot and a manifest. A restore or
+// This file deletes old backups and deltas. A backup consists of a snapshot and a manifest. A restore or
 // a rollback starts a new branch that replaces the old one. A backup is Suspect if its snapshot is missing or damaged.
 //
 // Pruning must never delete an object that a retained state needs, so it builds a complete plan before it deletes
@@ -21,7 +22,7 @@ import (
 //  1. findSeries (prune_series.go) finds the branches to prune: the current branch, and the branches that it has
 //     replaced.
 //  2. planPrune (prune_plan.go) decides which backups have expired, and where each branch's archive of deltas must
-//     start.
+//     start. prune_period.go bounds the archive in time.
 //  3. keepBridges (prune_bridge.go) keeps expired backups that are needed after a gap in the archive.
 //  4. verifyAnchors (prune_verify.go) verifies the backups that the plan relies on, and keeps substitutes for damaged
 //     backups.
@@ -105,8 +106,10 @@ func (p Pruned) Describe(r Repository, err error) string {
 //	backups   A1       A2       A3     B1     B2 (newest)
 //	result    deleted  deleted  kept   kept   kept
 //
-// However, B might be only a test restore, while A is still in use. A is therefore pruned only after B has two backups
-// of the schedule, and A has missed a backup and uploaded no new data. findSeries decides that.
+// If newest is an automatic backup, only the archive of its own branch is pruned. keep.MaxAge is then the period to
+// keep unless the cluster has scheduled backups.
+//
+// Prune deletes nothing, and returns the error of CheckOwner, if another cluster owns the location.
 //
 // Prune is conservative about objects that it cannot read:
 //   - It first verifies newest, and the backups that take over from deleted objects (see verifyAnchors).
@@ -122,10 +125,15 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 		return Pruned{}, nil
 	}
 
+	owner, err := r.Owner(ctx)
+	if err := cmp.Or(err, r.CheckOwner(owner, newest.ClusterID)); err != nil {
+		return Pruned{}, err
+	}
+
 	// series holds newest's branch, followed by the branches that it has replaced. catalogs holds the listings of their
 	// clusters, starting with newest's cluster.
 	p := pruner{Repository: r}
-	catalogs, series, err := r.findSeries(ctx, newest, &p.pruned)
+	catalogs, series, err := r.findSeries(ctx, owner, newest, &p.pruned)
 	if err != nil {
 		return Pruned{}, err
 	}
@@ -181,16 +189,19 @@ func (r Repository) planVerified(
 	// The caller's manifest lacks the fields that a listing sets, such as Suspect, so use the listed copy.
 	own := series[0].OwnBackups()
 	listed := own[slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })]
-	usable, err := r.verifyBackup(ctx, catalogs[0], listed)
-	if err != nil {
-		return nil, err
-	}
-	if !usable || listed.Suspect {
-		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
+	if newest.Scheduled() { // an automatic backup displaces no other backup
+		usable, err := r.verifyBackup(ctx, catalogs[0], listed)
+		if err != nil {
+			return nil, err
+		}
+		if !usable || listed.Suspect {
+			return nil, fmt.Errorf("the snapshot of backup %s cannot be read: run `%s`", newest.Name, r.listCommand())
+		}
 	}
 
 	for { // terminates, because each retry has flagged one more backup as Suspect
 		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
+		plan.boundArchive(catalogs[0], listed)
 		outdated, err := r.securePlan(ctx, plan, catalogs)
 		if err != nil {
 			return nil, err
@@ -229,6 +240,12 @@ func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
 		if err := p.deleteBackup(ctx, m); err != nil {
 			return err
 		}
+	}
+
+	// If no backup could be deleted at all, the credentials probably do not permit deletion. Every attempt would then
+	// waste a request for each delta.
+	if p.denied != nil && len(p.pruned.Backups) == 0 {
+		return nil
 	}
 
 	for _, c := range catalogs {
@@ -304,7 +321,9 @@ func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
 // deleteOrphans deletes old snapshots and temporary files that belong to no manifest.
 func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 	for _, o := range c.orphans {
-		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
+		// Without a schedule, any other snapshot may be a manual backup that has lost its manifest.
+		mayExpire := p.plan.schedule != format.AnySchedule || strings.HasPrefix(o.Name, format.ArchiveBackupPrefix)
+		if !mayExpire || p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
 			continue
 		}
 

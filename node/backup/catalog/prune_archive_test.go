@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"errors"
 	"path"
 	"testing"
 	"time"
@@ -31,10 +32,10 @@ func newUnscheduled(t *testing.T) fixture {
 	return f
 }
 
-// Each case changes the repository from newUnscheduled in one way, and checks which backups and deltas PruneArchive
+// Each case changes the repository from newUnscheduled in one way, and checks which backups and deltas pruning
 // keeps.
 //
-// PruneArchive keeps the automatic backups within the period before e. It also keeps the last usable automatic backup
+// Pruning keeps the automatic backups within the period before e. It also keeps the last usable automatic backup
 // before the period, at which the archive then starts. A backup must be old by both clocks, so the seconds of the
 // writer's clock decide. Most cases have a period of 0, with which the archive would normally start at d.
 func TestPruneArchive(t *testing.T) {
@@ -129,8 +130,8 @@ func TestPruneArchive(t *testing.T) {
 				test.change(&f)
 			}
 
-			if _, err := f.PruneArchive(t.Context(), testCluster, test.period); (err != nil) != test.wantError {
-				t.Errorf("PruneArchive: error = %v, want an error: %t", err, test.wantError)
+			if _, err := f.pruneAsLeader(test.period); (err != nil) != test.wantError {
+				t.Errorf("Prune: error = %v, want an error: %t", err, test.wantError)
 			}
 			f.wantBackups(test.wantBackups)
 			if got := f.catalog().Branches[0].Deltas[0].Start.Revision; got != test.wantArchiveStart {
@@ -140,16 +141,26 @@ func TestPruneArchive(t *testing.T) {
 	}
 }
 
-// PruneArchive deletes a snapshot without a manifest only if it comes from an automatic backup.
+// The leader deletes a snapshot without a manifest only if it comes from an automatic backup.
 func TestPruneArchiveDeletesOnlyAutomaticOrphans(t *testing.T) {
 	f := newUnscheduled(t)
 	for _, name := range []string{format.ArchiveBackupPrefix + "1-x.db.zst", "manual-x.db.zst"} {
 		f.put(path.Join(testCluster, format.DataDir, name), nil, orphanAge+day)
 	}
 
-	_, err := f.PruneArchive(t.Context(), testCluster, time.Second)
+	_, err := f.pruneAsLeader(time.Second)
 	must(t, err)
 	if got, want := f.names(format.DataDir), "b d e manual"; got != want {
 		t.Errorf("remaining snapshots = %q, want %q", got, want)
 	}
+}
+
+// pruneAsLeader prunes from the newest automatic backup. Like the leader, it turns problems into an error.
+func (f fixture) pruneAsLeader(period time.Duration) (Pruned, error) {
+	automatic := f.catalog().NewestBranch().ArchiveBackups()
+	pruned, err := f.Prune(f.t.Context(), automatic[len(automatic)-1], Keep{MaxAge: period})
+	if err == nil && len(pruned.Unreadable) > 0 {
+		err = errors.New(pruned.Describe(f.Repository, nil))
+	}
+	return pruned, err
 }

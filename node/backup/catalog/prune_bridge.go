@@ -25,7 +25,7 @@ import (
 // separately. It returns an error if the object store fails. Manual backups, which have no schedule, neither need a
 // bridge nor serve as one.
 func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) error {
-	isKept := func(m format.Manifest) bool { return m.Schedule != "" && !p.isExpired(m) }
+	isKept := func(m format.Manifest) bool { return !p.standsAlone(m) && !p.isExpired(m) }
 	for _, b := range c.Branches {
 		// Backups are sorted oldest first. Only an expired backup that follows a kept backup can be a bridge.
 		oldestKept := slices.IndexFunc(b.Backups, isKept)
@@ -45,7 +45,7 @@ func (r Repository) keepBridges(ctx context.Context, p *prunePlan, c *Catalog) e
 		// bridge. substitute makes the plan keep it.
 		for _, run := range runs {
 			i := slices.IndexFunc(candidates, func(m format.Manifest) bool {
-				return m.Schedule != "" && m.Intact() && run.first <= m.Revision && m.Revision <= run.last
+				return !p.standsAlone(m) && m.Intact() && run.first <= m.Revision && m.Revision <= run.last
 			})
 			if i >= 0 && p.isExpired(candidates[i]) {
 				p.substitute(candidates[i])

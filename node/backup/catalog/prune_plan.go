@@ -48,6 +48,9 @@ type prunePlan struct {
 	// substitutes holds the snapshot paths of the backups that are kept regardless of the policy, either in place of an
 	// unusable backup or to bridge a gap in the archive. planPrune leaves it empty, and later steps of Prune fill it.
 	substitutes map[string]bool
+	// released holds the snapshot paths of the scheduled backups that precede the archive's period. Like manual
+	// backups, they stay without keeping any deltas.
+	released map[string]bool
 	// countedBackups lists the kept backups that count toward Keep.Count.
 	countedBackups []format.Manifest
 	// locked is the number of backups that are kept only because of Object Lock.
@@ -75,12 +78,15 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 		lockPeriod:     lockPeriod,
 		now:            own[i].Stored,
 		substitutes:    map[string]bool{},
+		released:       map[string]bool{},
 		countedBackups: []format.Manifest{own[i]},
 		oldestKept:     map[*Branch]format.Manifest{},
 		archiveExpired: map[*Branch]bool{},
 		resumeDelta:    map[*Branch]format.Delta{},
 	}
-	plan.expireBackups(own[:i])
+	if newest.Scheduled() {
+		plan.expireBackups(own[:i])
+	}
 
 	for _, b := range series[1:] {
 		// A replaced branch may have an archive but no scheduled backups. Judge the archive like a backup that was
@@ -197,12 +203,17 @@ func intactCount(backups []format.Manifest) int {
 	return count
 }
 
-// keptBackups returns b's remaining backups, oldest first. It excludes manual backups, unless they are substitutes. A
-// manual backup is never pruned, so it would otherwise keep all later deltas forever.
+// keptBackups returns b's remaining backups that keep the deltas after them, oldest first.
 func (p *prunePlan) keptBackups(b *Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
-		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
+		return (p.standsAlone(m) && !p.isSubstitute(m)) || p.isExpired(m)
 	})
+}
+
+// standsAlone reports whether the archive must not depend on m. A manual backup is never pruned, so it would keep all
+// later deltas forever, and its owner may delete it at any time.
+func (p *prunePlan) standsAlone(m format.Manifest) bool {
+	return m.Schedule == "" || p.released[m.DataPath()]
 }
 
 func (p *prunePlan) isExpired(m format.Manifest) bool {

@@ -312,7 +312,7 @@ func TestPruneEarlierClusters(t *testing.T) {
 
 	// The first backup of the new cluster deletes nothing. Its different signing key must not prevent the later
 	// pruning.
-	next := old.restoredAs(otherCluster)
+	next := old.recreatedAs(otherCluster)
 	_, next.Keys.SigningKey = newSigningKey(t)
 	next.prune(next.addBackup("c", "own", 100, 3*day), 1)
 	old.wantBackups("a b manual") // the old cluster may still be running
@@ -336,7 +336,7 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old.addBackup("b", "own", 20, 8*day)
 	old.addDelta(21, 30)
 
-	next := old.restoredAs(otherCluster)
+	next := old.recreatedAs(otherCluster)
 	// Both old backups exceed MaxAge, but the old cluster's delta was stored just now, and needs b as its base.
 	next.addBackup("c", "own", 100, day)
 	_, err := next.Prune(t.Context(), next.addBackup("d", "own", 110, 0), Keep{MaxAge: 3 * day})
@@ -348,9 +348,9 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	old.wantRoutes(map[Point]string{{}: "c2-1: d+0=110"})
 }
 
-// A restored copy with a more frequent schedule does not prune the original cluster until the original has missed a
-// backup. Here the original backs up daily, and its last backup is only three hours old.
-func TestPruneWaitsUntilTheOriginalMissesABackup(t *testing.T) {
+// A restored copy with a more frequent schedule does not prune an original cluster that has not recorded its end.
+// Here the original backs up daily, and its last backup is only three hours old.
+func TestPruneSparesASilentOriginal(t *testing.T) {
 	original := newFixture(t)
 	original.addBackup("a", "own", 10, day+3*time.Hour)
 	original.addBackup("b", "own", 20, 3*time.Hour)
@@ -365,7 +365,7 @@ func TestPruneWaitsUntilTheOriginalMissesABackup(t *testing.T) {
 func TestPruneSparesAnOriginalWithANewBackup(t *testing.T) {
 	original := newFixture(t)
 	original.addBackup("a", "own", 10, 3*day)
-	staging := original.restoredAs(otherCluster)
+	staging := original.recreatedAs(otherCluster)
 	staging.addBackup("x", "own", 100, 2*day)
 	original.addBackup("b", "own", 20, day)
 
@@ -379,7 +379,7 @@ func TestPruneSparesAnOriginalWithANewDelta(t *testing.T) {
 	original := newFixture(t)
 	original.addBackup("a", "own", 10, 9*day)
 	original.addBackup("b", "own", 20, 8*day)
-	staging := original.restoredAs(otherCluster)
+	staging := original.recreatedAs(otherCluster)
 	staging.addBackup("x", "own", 100, 2*day)
 	original.addDelta(21, 30)
 

@@ -92,7 +92,7 @@ func (p *prunePlan) anchors(c *Catalog, b *Branch) (indexes []int) {
 	followsDeletion := p.cutsArchive(c)
 	for i, m := range b.Backups {
 		switch {
-		case m.Schedule == "": // a manual backup is never an anchor, because its owner may delete it
+		case p.standsAlone(m):
 		case p.isExpired(m):
 			if previous >= 0 && c.archiveReachesBackTo(m) {
 				indexes = append(indexes, previous)

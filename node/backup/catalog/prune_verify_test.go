@@ -152,7 +152,7 @@ func TestPruneDownloadsOnlyTheBackupItReliesOn(t *testing.T) {
 
 	for f, prune := range map[*fixture]func() (Pruned, error){
 		&scheduled:   func() (Pruned, error) { return scheduled.Prune(t.Context(), newest, Keep{Count: 3}) },
-		&unscheduled: func() (Pruned, error) { return unscheduled.PruneArchive(t.Context(), testCluster, period) },
+		&unscheduled: func() (Pruned, error) { return unscheduled.pruneAsLeader(period) },
 	} {
 		// While every download ends in an error, nothing may be deleted.
 		store := &watchedStore{Store: f.Store, end: syscall.ECONNRESET}

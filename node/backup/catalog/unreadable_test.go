@@ -288,7 +288,7 @@ func TestPruneKeepsDeltasWhileAManifestIsUnreadable(t *testing.T) {
 func TestPruneSparesAnOriginalWithAnUnreadableBackup(t *testing.T) {
 	original := newFixture(t)
 	original.addBackup("a", "own", 10, 3*day)
-	staging := original.restoredAs(otherCluster).withColdObjects(format.ManifestPath(testCluster, "b"))
+	staging := original.recreatedAs(otherCluster).withColdObjects(format.ManifestPath(testCluster, "b"))
 	staging.addBackup("x", "own", 100, 2*day)
 	original.addBackup("b", "own", 20, day)
 
@@ -303,7 +303,7 @@ func TestPruneKeepsAReadableBase(t *testing.T) {
 	cold := old.addBackup("b", "own", 20, 8*day)
 	old.addDelta(11, 30)
 
-	next := old.restoredAs(otherCluster).withColdObjects(cold.DataPath())
+	next := old.recreatedAs(otherCluster).withColdObjects(cold.DataPath())
 	next.addBackup("c", "own", 100, day)
 	_, err := next.Prune(t.Context(), next.addBackup("d", "own", 110, 0), Keep{MaxAge: 3 * day})
 	must(t, err)

@@ -16,6 +16,8 @@
 //	                                 an empty tombstone, while the backup is being deleted (package catalog)
 //	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.delta
 //	                                 a delta of the archive
+//	owners/NUMBER.json               Ownership, sealed like a manifest; the highest number is in force
+//	owners/probe                     an object without meaning, which tests conditional writes
 //
 // CLUSTER is the cluster ID. Snapshots and deltas are compressed with zstd. If they are also encrypted with age, their
 // names end with ".age". Manifests are not encrypted.

@@ -50,8 +50,8 @@ type Manifest struct {
 	// Schedule is the name of the schedule that may prune the backup, or AnySchedule. A backup without a schedule is
 	// never pruned.
 	Schedule string `json:"schedule,omitempty"`
-	// Keep records the schedule's limits, which the leader applies to the archive if the schedule stops. It is only
-	// written from the cluster version KeepSince on.
+	// Keep records the schedule's limits, which also bound the archive. It is only written from the cluster version
+	// KeepSince on.
 	Keep Keep `json:"keep,omitzero"`
 	// Member is the endpoint or data directory that the snapshot was read from. Program is the version of the program
 	// that uploaded the backup.
@@ -82,6 +82,8 @@ type Manifest struct {
 	// Replaces records where each other branch of the lineage ended when the first backup of this branch was taken. The
 	// keys are branch IDs.
 	Replaces map[string]End `json:"replaces,omitempty"`
+	// Guest is set if the location had an ownership record, but this cluster was not its undisputed owner.
+	Guest bool `json:"guest,omitempty"`
 
 	// Data is the name of the snapshot object in DataDir. Bytes and SHA256 are the size and checksum of that object.
 	Data   string `json:"data"`
@@ -119,8 +121,7 @@ type Keep struct {
 const KeepSince version.Version = 0x00_03
 
 // AnySchedule is the Manifest.Schedule of the backups that the leader takes automatically as a base for the archive.
-// Any schedule may prune such a backup, but does not count it toward its limit. If no schedule does so, the
-// leader prunes these backups.
+// Any schedule may prune such a backup, but does not count it toward its limit.
 const AnySchedule = "*"
 
 // ArchiveBackupPrefix is the name prefix of the leader's automatic backups.
@@ -184,7 +185,17 @@ func hexSum(content []byte) string {
 
 // EncodeManifest encodes m as JSON, and appends the seal.
 func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
-	text, err := json.MarshalIndent(m, "", "  ")
+	text, err := k.encodeSealed(m)
+	if len(text) > MaxManifestBytes {
+		return nil, fmt.Errorf("the manifest would have %d bytes, the limit is %d: use fewer recipients",
+			len(text), MaxManifestBytes)
+	}
+	return text, err
+}
+
+// encodeSealed encodes a struct as JSON, and appends the seal.
+func (k Keys) encodeSealed(value any) ([]byte, error) {
+	text, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
 		return nil, err
 	}
@@ -195,13 +206,22 @@ func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
 		PublicKey: k.PublicKey(),
 		Signature: k.sign(signedManifest, fields),
 	})
+	return slices.Concat(fields, []byte(sealPrefix), sealText, []byte(sealSuffix)), err
+}
 
-	text = slices.Concat(fields, []byte(sealPrefix), sealText, []byte(sealSuffix))
-	if len(text) > MaxManifestBytes {
-		return nil, fmt.Errorf("the manifest would have %d bytes, the limit is %d: use fewer recipients",
-			len(text), MaxManifestBytes)
+// splitSeal returns the bytes that the seal covers, and the seal. It returns ErrDamaged unless the checksum matches.
+func splitSeal(text []byte) (fields []byte, s seal, _ error) {
+	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
+	err := json.Unmarshal(bytes.TrimSuffix(sealText, []byte(sealSuffix)), &s)
+	if err != nil || s.SHA256 != hexSum(fields) {
+		return nil, seal{}, ErrDamaged
 	}
-	return text, err
+	return fields, s, nil
+}
+
+// unmarshalSealed decodes the fields from splitSeal, which lack the closing brace.
+func unmarshalSealed(fields []byte, value any) error {
+	return json.Unmarshal(slices.Concat(fields, []byte("}")), value)
 }
 
 // ErrUntrusted means that a manifest is intact, but is not signed by any of the repository's keys.
@@ -211,22 +231,19 @@ var ErrUntrusted = errors.New("it is not signed by a trusted key")
 // its content. The error wraps ErrDamaged, ErrUnknownFormat, ErrUntrusted or a version.UnsupportedError. With
 // ErrUntrusted, the result contains only the fields that identify the backup, its lineage and its signer.
 func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error) {
-	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
-	var s seal
-	err := json.Unmarshal(bytes.TrimSuffix(sealText, []byte(sealSuffix)), &s)
-	if err != nil || s.SHA256 != hexSum(fields) {
-		return Manifest{}, ErrDamaged
+	fields, s, err := splitSeal(text)
+	if err != nil {
+		return Manifest{}, err
 	}
 
 	// Decode only the fields that the seal covers. The checksum was verified first, so a flipped bit in the version is
 	// reported as damage, and not as a later release.
-	sealed := slices.Concat(fields, []byte("}"))
-	if err := checkManifestVersion(sealed); err != nil {
+	if err := checkManifestVersion(fields); err != nil {
 		return Manifest{}, err
 	}
 
 	var m Manifest
-	if err := json.Unmarshal(sealed, &m); err != nil || !m.valid() {
+	if err := unmarshalSealed(fields, &m); err != nil || !m.valid() {
 		return Manifest{}, ErrUnknownFormat
 	}
 	if m.ClusterID != cluster || m.Name != name {
@@ -244,6 +261,7 @@ func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error
 			Ancestors:    m.Ancestors,
 			Abandoned:    m.Abandoned,
 			Predecessors: m.Predecessors,
+			Guest:        m.Guest,
 			Signer:       m.Signer,
 		}, ErrUntrusted
 	}
@@ -260,9 +278,9 @@ func (m Manifest) valid() bool {
 
 // checkManifestVersion returns an error if this release does not support the manifest's version. It decodes only the
 // version, because a later release may have changed any other field.
-func checkManifestVersion(text []byte) error {
+func checkManifestVersion(fields []byte) error {
 	var m struct{ ClusterVersion version.Version }
-	if err := json.Unmarshal(text, &m); err != nil || m.ClusterVersion == 0 {
+	if err := unmarshalSealed(fields, &m); err != nil || m.ClusterVersion == 0 {
 		return ErrUnknownFormat
 	}
 	if err := version.Supported().Check(m.ClusterVersion); err != nil {

@@ -39,8 +39,8 @@ type Request struct {
 	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and no backup or snapshot is
 	// found in the directories just above or below it. It does not apply to File.
 	OrEmpty bool
-	// QuietPeriod, unless it is 0, is how long no cluster may write to the repository before the restore begins. Set it
-	// if the new cluster will back up to the same repository.
+	// QuietPeriod, unless it is 0, makes the restore claim the repository for Target.Cluster, which must be set. See
+	// catalog.Repository.Reserve. Set it if the new cluster will back up to the same repository.
 	QuietPeriod time.Duration
 	// KeepRevision keeps the restored revision instead of raising it, and leases remain renewable. This is only safe if
 	// no write followed the restored state.
@@ -93,7 +93,7 @@ type Result struct {
 //   - etcdfile.ErrInvalid if the object is not a snapshot
 //   - syscall.ENOSPC if the volume is too small
 //   - catalog.ErrUnreachable if the repository cannot be listed
-//   - catalog.ErrInUse if a cluster has written to the repository during req.QuietPeriod
+//   - catalog.ErrInUse if req.QuietPeriod is set, and the repository belongs to another cluster
 //
 // Run also fails if the repository does not contain exactly the requested state, if an object is damaged or cannot be
 // decrypted, or if the store fails.
@@ -115,15 +115,18 @@ func Run(ctx context.Context, from catalog.Repository, req Request) (Result, err
 	return done, nil
 }
 
-// Into is like Run, but restores into the given empty store, and ignores req.Target.
+// Into is like Run, but restores into the given empty store. Of req.Target, it uses only the cluster ID.
 func Into(ctx context.Context, from catalog.Repository, into Loader, req Request) (Result, error) {
 	r := restorer{from}
-	if req.QuietPeriod > 0 {
-		if err := r.CheckNoWriter(ctx, req.QuietPeriod); err != nil {
-			return Result{}, err
-		}
+	if req.QuietPeriod == 0 {
+		return r.restore(ctx, into, req)
 	}
 
+	c := catalog.Claimant{Cluster: req.Target.Cluster.String(), QuietPeriod: req.QuietPeriod}
+	return r.asOwner(ctx, c, func(ctx context.Context) (Result, error) { return r.restore(ctx, into, req) })
+}
+
+func (r restorer) restore(ctx context.Context, into Loader, req Request) (Result, error) {
 	if req.File != "" {
 		return r.restoreFile(ctx, into, req)
 	}
@@ -218,6 +221,7 @@ func (r restorer) restoreRoute(
 	done.Time = reached.Time
 	done.noteSalvage(base)
 	done.Unused = route.Unused(reached.Time, reached.AuthVersion)
+	done.Warnings = append(done.Warnings, r.OwnerNotes(route)...)
 	if !done.SignaturesVerified {
 		done.Warnings = append(done.Warnings, warnUnverified(base))
 	}

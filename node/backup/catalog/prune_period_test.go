@@ -62,8 +62,9 @@ func (f fixture) wantArchiveSince(daysOld int) {
 	}
 }
 
-// The leader prunes the archive of a stopped schedule to the period that its limits covered. It deletes nothing that a
-// running schedule keeps, nothing for a schedule without a recorded limit, and no scheduled backup.
+// The archive of a stopped schedule is pruned to the period that its limits covered, plus the longest pause. Pruning
+// deletes nothing that a running schedule keeps, nothing for a schedule without a recorded limit, and no scheduled
+// backup.
 func TestLeaderPrunesForAStoppedSchedule(t *testing.T) {
 	t.Parallel()
 	count := func(n int) format.Keep { return format.Keep{Count: n} }
@@ -77,25 +78,25 @@ func TestLeaderPrunesForAStoppedSchedule(t *testing.T) {
 		backups  []agedBackup
 		wantDays int
 	}{
-		"a count of 14 daily backups":        {stopped(count(14)), 20},
-		"a count below the leader's period":  {stopped(count(2)), 10},
-		"a maximum age":                      {stopped(format.Keep{MaxAge: 55 * day}), 60},
-		"the stricter of two limits":         {stopped(format.Keep{Count: 14, MaxAge: 55 * day}), 20},
-		"a single backup counts as monthly":  {[]agedBackup{{191, "stopped", count(2)}}, 80},
+		"a count of 14 daily backups":        {stopped(count(14)), 50},
+		"a small count":                      {stopped(count(2)), 40},
+		"a maximum age":                      {stopped(format.Keep{MaxAge: 54 * day}), 90},
+		"the stricter of two limits":         {stopped(format.Keep{Count: 14, MaxAge: 55 * day}), 50},
+		"a single backup counts as monthly":  {[]agedBackup{{191, "stopped", count(2)}}, 150},
 		"a renamed schedule":                 {append(stopped(count(2)), daily("new", 31, count(2))...), 40},
 		"a limit beyond the cluster's age":   {stopped(count(1000)), agedDays},
 		"a count that overflows":             {stopped(count(1 << 30)), agedDays},
 		"no recorded limit":                  {stopped(format.Keep{}), agedDays},
 		"a limit that was removed":           {[]agedBackup{{192, "a", count(2)}, {191, "a", format.Keep{}}}, agedDays},
 		"another schedule without a limit":   {append(stopped(count(2)), daily("all", 1, format.Keep{})...), agedDays},
-		"a pause of a month":                 {daily("paused", 33, count(2)), agedDays},
+		"a pause of a month":                 {daily("paused", 33, count(2)), 40},
 		"a quarterly schedule":               {[]agedBackup{{179, "a", count(2)}, {89, "a", count(2)}}, agedDays},
-		"the first backup of a monthly plan": {[]agedBackup{{61, "a", count(1)}}, agedDays},
+		"the first backup of a monthly plan": {[]agedBackup{{61, "a", count(1)}}, 110},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newAged(t, test.backups...)
-			_, err := f.PruneArchive(t.Context(), testCluster, 8*day)
+			_, err := f.pruneAsLeader(8 * day)
 			must(t, err)
 
 			f.wantArchiveSince(test.wantDays)
@@ -111,13 +112,13 @@ func TestLeaderPrunesForAStoppedSchedule(t *testing.T) {
 func TestScheduleResumesAfterTheLeaderHasPruned(t *testing.T) {
 	keep := format.Keep{Count: 2}
 	f := newAged(t, agedBackup{192, "own", keep}, agedBackup{191, "own", keep})
-	_, err := f.PruneArchive(t.Context(), testCluster, 8*day)
+	_, err := f.pruneAsLeader(8 * day)
 	must(t, err)
 
 	f.keep = keep
 	f.prune(f.addBackup("x", "own", revisionAt(2), 2*day), keep.Count)
-	f.wantBackups("a0 a10 s191 x")
-	f.wantArchiveSince(10)
+	f.wantBackups("a0 a10 a20 a30 a40 s191 x")
+	f.wantArchiveSince(40)
 
 	f.prune(f.addBackup("y", "own", revisionAt(1), day), keep.Count)
 	f.wantBackups("a0 x y")

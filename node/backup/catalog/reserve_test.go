@@ -21,9 +21,9 @@ func (failingLists) Each(context.Context, string, func(objectstore.Object)) erro
 	return syscall.ECONNRESET
 }
 
-// CheckNoWriter fails if any cluster stores an object within the period, whatever the clocks say. Otherwise, it takes
+// Reserve fails if any cluster stores an object within the period, whatever the clocks say. Otherwise, it takes
 // no longer than the period. The tests run in virtual time.
-func TestCheckNoWriter(t *testing.T) {
+func TestReserveWithoutARecord(t *testing.T) {
 	const quiet = 90 * time.Second
 	backup := func(age time.Duration) func(*fixture) {
 		return func(f *fixture) { f.addBackup("a", "", 10, age) }
@@ -42,7 +42,7 @@ func TestCheckNoWriter(t *testing.T) {
 		"a cluster lost today": {before: backup(2 * time.Hour)},
 		"a cluster just lost":  {before: backup(0), takes: quiet},
 		"a busy cluster": {
-			before: backup(0), change: delta, after: 5 * time.Second,
+			before: backup(0), change: delta, after: 4 * time.Second,
 			want: ErrInUse, takes: watchInterval,
 		},
 		"an upload in the last second": {
@@ -51,27 +51,27 @@ func TestCheckNoWriter(t *testing.T) {
 		},
 		"a cluster without a backup yet": {
 			before: func(f *fixture) { f.put(path.Join(testCluster, format.ArchiveDir, "of-any-release"), nil, 0) },
-			change: delta, after: 5 * time.Second,
+			change: delta, after: 4 * time.Second,
 			want: ErrInUse, takes: watchInterval,
 		},
 		"a schedule without an archive": {
 			before: backup(time.Minute),
-			change: func(f fixture) { f.addBackup("b", "often", 10, 0) }, after: 55 * time.Second,
-			want: ErrInUse, takes: time.Minute,
+			change: func(f fixture) { f.addBackup("b", "often", 10, 0) }, after: 54 * time.Second,
+			want: ErrInUse, takes: 55 * time.Second,
 		},
 		"a cluster that was just restored": {
 			before: backup(0),
-			change: func(f fixture) { delta(f.unrelated(otherCluster)) }, after: 5 * time.Second,
+			change: func(f fixture) { delta(f.unrelated(otherCluster)) }, after: 4 * time.Second,
 			want: ErrInUse, takes: watchInterval,
 		},
 		"the store's clock is behind": {
 			before: backup(45 * time.Minute),
-			change: func(f fixture) { f.addBackup("b", "", 20, 45*time.Minute) }, after: 5 * time.Second,
+			change: func(f fixture) { f.addBackup("b", "", 20, 45*time.Minute) }, after: 4 * time.Second,
 			want: ErrInUse, takes: watchInterval,
 		},
 		"the store's clock was ahead": {
 			before: backup(-day),
-			change: func(f fixture) { f.addBackup("b", "", 20, 0) }, after: 5 * time.Second,
+			change: func(f fixture) { f.addBackup("b", "", 20, 0) }, after: 4 * time.Second,
 			want: ErrInUse, takes: watchInterval,
 		},
 		"the store's clock is ahead, and the cluster is lost": {before: backup(-day), takes: quiet},
@@ -81,7 +81,7 @@ func TestCheckNoWriter(t *testing.T) {
 				must(f.t, os.Remove(f.file(format.ManifestPath(testCluster, "a"))))
 				f.put(path.Join(testCluster, format.ManifestDir, "README"), nil, 0)
 			},
-			after: 5 * time.Second, takes: quiet,
+			after: 4 * time.Second, takes: quiet,
 		},
 		"the store fails": {
 			before: func(f *fixture) {
@@ -99,11 +99,12 @@ func TestCheckNoWriter(t *testing.T) {
 					defer time.AfterFunc(test.after, func() { test.change(f) }).Stop()
 				}
 
-				if err := f.CheckNoWriter(t.Context(), quiet); !errors.Is(err, test.want) {
-					t.Errorf("CheckNoWriter = %v, want %v", err, test.want)
+				err := f.Reserve(t.Context(), Claimant{Cluster: thirdCluster, QuietPeriod: quiet})
+				if !errors.Is(err, test.want) {
+					t.Errorf("Reserve = %v, want %v", err, test.want)
 				}
 				if took := time.Since(f.now); took != test.takes {
-					t.Errorf("CheckNoWriter took %v, want %v", took, test.takes)
+					t.Errorf("Reserve took %v, want %v", took, test.takes)
 				}
 			})
 		})

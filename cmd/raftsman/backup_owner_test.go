@@ -1,0 +1,52 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/nodetest"
+)
+
+// A second cluster that backs up beside a hibernating owner neither prunes nor becomes the default, until a takeover.
+func TestBackupOwner(t *testing.T) {
+	location := t.TempDir()
+	owner := "raftsman backup owner --from " + location
+	start := func() (id, create string) {
+		cluster := nodetest.StartCluster(t, nil, "a")
+		return cluster.Status("a").ClusterID, "raftsman backup create --schedule daily --keep 1 --to " + location +
+			" --endpoints " + cluster.Member("a").ClientAddress()
+	}
+	wantRestored := func(id string) {
+		t.Helper()
+		if out, err := runImport(t, "restore", "--from", location); !strings.Contains(out, "of branch "+id) {
+			t.Errorf("restore: %v, output:\n%s\nwant cluster %s", err, out, id)
+		}
+	}
+	production, backUpProduction := start()
+	rehearsal, backUpRehearsal := start()
+
+	wantExit(t, owner, 0, "no owner is recorded")
+	wantExit(t, backUpProduction+" --name first", 0, "")
+	wantExit(t, owner+" --state hibernating --cluster-id "+production, 0, production+" (hibernating since")
+	wantExit(t, owner+" --state stopped --cluster-id "+rehearsal, 1, production+" (hibernating since")
+	wantExit(t, owner+" --state asleep --cluster-id "+production, 1, "")
+	wantExit(t, owner+" --take-over --cluster-id "+rehearsal, 1, "") // it has no data there yet
+
+	wantExit(t, backUpRehearsal+" --name one", 2, "does not own")
+	wantExit(t, backUpRehearsal+" --name two", 2, "deleted 0 older backups")
+	wantExit(t, "raftsman backup list --from "+location, 0, "has never owned the location")
+	wantRestored(production)
+
+	t.Run("a restore that claims the location is refused at once", func(t *testing.T) {
+		t.Setenv(admin.QuietPeriodVariable, "24h")
+		_, err := runImport(t, "restore", "--from", location, "--cluster-id=00000000000000cd")
+		if err == nil || !strings.Contains(err.Error(), "only a takeover replaces it") {
+			t.Errorf("restore: %v, want it to ask for a takeover", err)
+		}
+	})
+
+	wantExit(t, owner+" --take-over --cluster-id "+rehearsal, 0, rehearsal+" (active since")
+	wantExit(t, backUpRehearsal+" --name three", 0, "deleted 2 older backups")
+	wantRestored(rehearsal)
+}

@@ -1,0 +1,66 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/logging"
+)
+
+// minClaimPause is the shortest pause between two claims. It is well within the quiet period, so that a displaced owner
+// takes the location back in time.
+const minClaimPause = 20 * time.Second
+
+// claimIfDue claims the location (see catalog.Repository.Claim), and reports the owner in the status. It returns an
+// error only if the location fails, because a cluster archives whether or not it is the owner.
+func (u *uploader) claimIfDue(ctx context.Context) error {
+	began := time.Now()
+	if began.Before(u.nextClaim) {
+		return nil
+	}
+
+	cluster := u.member.Cluster()
+	owner, err := u.repository.Claim(ctx, catalog.Claimant{
+		Cluster:     cluster,
+		Abandoned:   u.member.Abandoned,
+		QuietPeriod: admin.QuietPeriod(u.cfg.Interval),
+	})
+	if errors.Is(err, catalog.ErrUnreachable) {
+		return err
+	}
+	// Only a guest lists whole archives, which may take long.
+	u.nextClaim = time.Now().Add(minClaimPause)
+	if !owner.Includes(cluster) {
+		u.nextClaim = u.nextClaim.Add(min(pausePerListing*time.Since(began), maxListingPause))
+	}
+
+	before := u.status.Ownership
+	u.status.Ownership = u.describeOwnership(owner, err)
+	if u.status.Ownership.Problem != "" && before.Problem == "" {
+		logging.Warn(u.member.Log, "this cluster does not own the archive's location",
+			"cause", u.status.Ownership.Problem)
+	}
+
+	// The owner decides which history a restore chooses, and a listing checks that.
+	if u.ownerRecord != 0 && u.ownerRecord != owner.Number {
+		u.relist()
+	}
+	u.ownerRecord = owner.Number
+	return nil
+}
+
+func (u *uploader) describeOwnership(owner format.Ownership, claimErr error) admin.Ownership {
+	o := admin.Ownership{Owner: owner.Cluster, Caveat: u.repository.OwnerCaveat(owner)}
+	notOwner := u.repository.CheckOwner(owner, u.member.Cluster())
+	switch {
+	case claimErr != nil && owner.Cluster != u.member.Cluster():
+		o.Problem = claimErr.Error()
+	case notOwner != nil:
+		o.Problem = notOwner.Error()
+	}
+	return o
+}

@@ -1,0 +1,197 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// This file decides whether a running cluster gets a location that it does not own (see owner.go):
+//
+//	the owner                       a newcomer     a former owner   a guest
+//	is not recorded                 gets it        gets it          gets it
+//	was abandoned for this cluster  gets it        gets it          gets it
+//	has stopped for good            gets it        gets it back     no
+//	hibernates                      no             no               no
+//	is active, or is claiming       displaces it   no               no
+//
+// A cluster is a newcomer if the owner has stored nothing since the cluster's first object. Otherwise the two have been
+// alive at the same time, and the cluster stays a guest until a person decides (TakeOver). A rehearsal thus never
+// inherits the location from a production cluster that fails later.
+//
+// A newcomer cannot know at once whether the owner is lost, so it only records format.OwnerClaiming. The displaced
+// owner takes the location back if it sees that record. The claim becomes final once the displaced owner has been
+// silent for the quiet period. All times in these rules are on the object store's clock.
+
+// Claimant is a running cluster that writes to a location.
+type Claimant struct {
+	Cluster string
+	// Abandoned lists the clusters that a user has replaced with this cluster.
+	Abandoned []string
+	// QuietPeriod is how long an owner must be silent to count as lost.
+	QuietPeriod time.Duration
+}
+
+// Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
+// wraps ErrUnreachable if the records cannot be read. After any other error, the returned record is valid.
+func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, error) {
+	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
+		switch {
+		case o.Cluster == c.Cluster:
+			return r.confirm(ctx, o, c)
+		case o.Cluster == "" || slices.Contains(c.Abandoned, o.Cluster):
+			return r.handOver(o, c.Cluster, format.OwnerActive), nil
+		case slices.Contains(o.Displaced, c.Cluster):
+			return takeBack(o, c.Cluster), nil
+		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
+			return r.takeOver(ctx, o, c.Cluster)
+		case o.Includes(c.Cluster) || !mayBeLeft(o):
+			return nil, nil
+		}
+
+		isNewcomer, err := r.isNewcomer(ctx, o, c.Cluster)
+		if !isNewcomer || err != nil {
+			return nil, err
+		}
+		return r.displace(o, c.Cluster), nil
+	})
+}
+
+// mayBeLeft reports whether the owner can lose the location without a takeover. A state of a later release protects
+// the owner like hibernation.
+func mayBeLeft(o format.Ownership) bool {
+	return o.State == format.OwnerActive || o.State == format.OwnerClaiming || o.State == format.OwnerStopped
+}
+
+// confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
+func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
+	if o.State == format.OwnerActive && o.Number == o.LastNumber {
+		return nil, nil
+	}
+
+	if len(o.Displaced) > 0 {
+		_, lastOwn, err := r.storedSpan(ctx, c.Cluster)
+		if err != nil {
+			return nil, err
+		}
+		_, lastOther, err := r.storedSpan(ctx, o.Displaced...)
+		silence := max(o.Stored.Sub(lastOther), lastOwn.Sub(lastOther))
+		if err != nil || silence < c.QuietPeriod {
+			return nil, err
+		}
+	}
+	return r.handOver(o, c.Cluster, format.OwnerActive), nil
+}
+
+// isNewcomer reports whether the owner in o has stored nothing since the cluster's first object.
+func (r Repository) isNewcomer(ctx context.Context, o format.Ownership, cluster string) (bool, error) {
+	first, _, err := r.storedSpan(ctx, cluster)
+	if err != nil || first.IsZero() {
+		return true, err
+	}
+	if !o.Stored.Before(first) { // saves listing the owner's archive
+		return false, nil
+	}
+
+	_, last, err := r.storedSpan(ctx, o.Cluster)
+	return last.Before(first), err
+}
+
+// storedSpan returns when the first and the last object of the clusters were stored, or zero if they have none.
+func (r Repository) storedSpan(ctx context.Context, clusters ...string) (first, last time.Time, _ error) {
+	err := r.eachStored(ctx, clusters, func(_ string, stored time.Time) {
+		if first.IsZero() || stored.Before(first) {
+			first = stored
+		}
+		if stored.After(last) {
+			last = stored
+		}
+	})
+	return first, last, err
+}
+
+// displace returns the record with which the cluster claims the location, until the owner in o takes it back.
+func (r Repository) displace(o format.Ownership, cluster string) *format.Ownership {
+	if o.Cluster == "" || o.State == format.OwnerStopped {
+		return r.handOver(o, cluster, format.OwnerClaiming)
+	}
+
+	o.Displaced = slices.Concat([]string{o.Cluster}, o.Displaced[:min(len(o.Displaced), format.MaxReplaced)])
+	o.Cluster = cluster
+	o.State = format.OwnerClaiming
+	return &o
+}
+
+// takeBack returns the record that undoes the claims since the cluster's own. Their clusters become guests.
+func takeBack(o format.Ownership, cluster string) *format.Ownership {
+	o.Displaced = o.Displaced[slices.Index(o.Displaced, cluster)+1:]
+	o.Cluster = cluster
+	return &o
+}
+
+// handOver returns the record in which the cluster has the given state, and all other clusters of o are former owners.
+func (r Repository) handOver(o format.Ownership, cluster string, state format.OwnerState) *format.Ownership {
+	former := []format.FormerOwner{{Cluster: o.Cluster, Until: r.Now(), Stopped: o.State == format.OwnerStopped}}
+	for _, id := range o.Displaced {
+		former = append(former, format.FormerOwner{Cluster: id, Until: r.Now()})
+	}
+	former = slices.DeleteFunc(append(former, o.Former...), func(f format.FormerOwner) bool {
+		return f.Cluster == "" || f.Cluster == cluster
+	})
+
+	former = former[:min(len(former), format.MaxReplaced)]
+	return &format.Ownership{Cluster: cluster, State: state, Former: former, Ends: o.Ends}
+}
+
+// TakeOver makes the cluster the active owner, whatever the current owner has recorded. A default restore then prefers
+// the cluster to all histories that do not grow afterwards.
+func (r Repository) TakeOver(ctx context.Context, cluster string) (format.Ownership, error) {
+	isWritten := false
+	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
+		if isWritten && o.Cluster == cluster {
+			return nil, nil
+		}
+		isWritten = true
+		return r.takeOver(ctx, o, cluster)
+	})
+}
+
+// takeOver is like handOver, but also records where the other clusters' branches end.
+func (r Repository) takeOver(ctx context.Context, o format.Ownership, cluster string) (*format.Ownership, error) {
+	all, err := r.unverified().catalogs(ctx, RecentDeltas)
+	if err != nil {
+		return nil, err
+	}
+
+	o.Ends = map[string]format.End{}
+	for _, b := range unreplaced(branchesOf(all)) {
+		if b.Cluster != cluster && len(o.Ends) < format.MaxReplaced {
+			b.recordEnd(o.Ends)
+		}
+	}
+	return r.handOver(o, cluster, format.OwnerActive), nil
+}
+
+// SetState records the state of c if it owns the location. The state of any other cluster concerns no reader, so
+// SetState then only returns the record that is in force. A cluster that has stored backups without a record counts as
+// the owner, and so does a cluster whose abandoned predecessor is still recorded.
+func (r Repository) SetState(ctx context.Context, c Claimant, state format.OwnerState) (format.Ownership, error) {
+	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
+		isOwner := o.Cluster == c.Cluster || slices.Contains(c.Abandoned, o.Cluster)
+		if o.Cluster == "" {
+			clusters, err := r.Clusters(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+			}
+			isOwner = slices.Contains(clusters, c.Cluster)
+		}
+
+		if !isOwner || (o.Cluster == c.Cluster && o.State == state) {
+			return nil, nil
+		}
+		return r.handOver(o, c.Cluster, state), nil
+	})
+}

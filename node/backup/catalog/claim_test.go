@@ -1,0 +1,344 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// These tests use the fixture from fixture_test.go, in which the clusters c1, c2 and c3 share a location.
+
+const testQuietPeriod = 90 * time.Second
+
+func (f fixture) claimant() Claimant {
+	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod}
+}
+
+// summarizeOwner returns the end of the owner's ID and its state, such as "c1 active".
+func summarizeOwner(o format.Ownership) string {
+	return fmt.Sprint(strings.TrimLeft(o.Cluster, "0"), " ", o.State)
+}
+
+// wantClaim claims the location for f's cluster, and checks the resulting owner.
+func (f fixture) wantClaim(want string) {
+	f.t.Helper()
+	if o, err := f.Claim(f.t.Context(), f.claimant()); summarizeOwner(o) != want || err != nil {
+		f.t.Errorf("after the claim of %s, the owner is %q (error %v), want %q",
+			f.cluster, summarizeOwner(o), err, want)
+	}
+}
+
+// record makes f's cluster the owner in the given state, with a record of the given age.
+func (f fixture) record(state format.OwnerState, age time.Duration) {
+	o, err := f.Owner(f.t.Context())
+	must(f.t, err)
+	next := f.handOver(o, f.cluster, state)
+	text, err := format.EncodeOwnership(*next)
+	must(f.t, err)
+	f.put(format.OwnerPath(o.LastNumber+1), text, age)
+}
+
+// asGuest returns a writer whose manifests record that it does not own the location.
+func (f fixture) asGuest() fixture {
+	f.guest = true
+	return f
+}
+
+// newOwned returns the location of c1, which has recorded the state and has been silent for the given time.
+func newOwned(t *testing.T, state format.OwnerState, silence time.Duration) fixture {
+	f := newFixture(t)
+	f.addBackup("a", "own", 10, silence)
+	f.record(state, silence)
+	return f
+}
+
+func TestClaim(t *testing.T) {
+	const (
+		active      = format.OwnerActive
+		hibernating = format.OwnerHibernating
+		stopped     = format.OwnerStopped
+	)
+	nothing := func(*fixture) {}
+	ranBeside := func(f *fixture) { f.asGuest().addBackup("x", "", 100, 2*day) }
+	abandons := func(f *fixture) { f.abandoned = []string{testCluster} }
+
+	for name, test := range map[string]struct {
+		state    format.OwnerState
+		silence  time.Duration
+		claimant func(*fixture)
+		want     string
+	}{
+		"a lost owner is replaced":              {active, time.Hour, nothing, "c2 active"},
+		"an owner that may be alive can object": {active, time.Second, nothing, "c2 claiming"},
+		"a stopped owner is replaced at once":   {stopped, time.Second, nothing, "c2 active"},
+		"a hibernating owner stays":             {hibernating, 400 * day, nothing, "c1 hibernating"},
+		"a state of a later release protects":   {"following", day, nothing, "c1 following"},
+		"an in-place restore does not wait":     {hibernating, time.Second, abandons, "c2 active"},
+		"a guest does not inherit from a loss":  {active, day, ranBeside, "c1 active"},
+		"a guest does not inherit from a stop":  {stopped, day, ranBeside, "c1 stopped"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			next := newOwned(t, test.state, test.silence).restoredAs(otherCluster)
+			test.claimant(&next)
+			next.wantClaim(test.want)
+		})
+	}
+}
+
+// A claim becomes final only if the displaced owner stays silent. Otherwise the claimant becomes a guest.
+func TestDisplacedOwner(t *testing.T) {
+	start := func() (owner, next fixture) {
+		owner = newOwned(t, format.OwnerActive, 10*time.Second)
+		next = owner.restoredAs(otherCluster).asGuest()
+		next.wantClaim("c2 claiming")
+		next.addBackup("x", "", 100, time.Second)
+		next.wantClaim("c2 claiming")
+		next.wantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
+		return owner, next
+	}
+
+	owner, next := start()
+	owner.wantClaim("c1 active")
+	next.wantClaim("c1 active")
+	owner.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+
+	owner, next = start()
+	next.addBackup("y", "", 101, -testQuietPeriod)
+	next.wantClaim("c2 active")
+	owner.wantClaim("c2 active")
+}
+
+// A rehearsal beside a hibernating cluster is restored only on request, even though it began after the cluster's end.
+func TestDefaultRestoreIgnoresAGuest(t *testing.T) {
+	production := newOwned(t, format.OwnerHibernating, 2*day)
+	rehearsal := production.restoredAs(otherCluster).asGuest()
+	rehearsal.addBackup("x", "own", 100, day)
+
+	production.wantRoutes(map[Point]string{
+		{}:                            "c1-1: a+0=10",
+		{Cluster: testCluster}:        "c1-1: a+0=10",
+		{Revision: 100}:               "does not have",
+		{Cluster: otherCluster}:       "c2-1: x+0=100",
+		{Branch: otherCluster + "-1"}: "c2-1: x+0=100",
+		{Backup: "x"}:                 "c2-1: x+0=100",
+	})
+	production.wantConflict("")
+	_, err := production.Delete(t.Context(), "", "a")
+	wantContains(t, err, "no other intact backup")
+
+	_, err = rehearsal.Prune(t.Context(), rehearsal.addBackup("y", "own", 110, 0), Keep{Count: 1})
+	wantContains(t, err, "does not own")
+	rehearsal.wantBackups("x y")
+
+	// Without the records, nothing shows whether the guest has become the owner. After a takeover it has.
+	must(t, os.RemoveAll(production.file(format.OwnerDir)))
+	production.wantRoutes(map[Point]string{{}: "not known to have owned"})
+	_, err = rehearsal.TakeOver(t.Context(), otherCluster)
+	must(t, err)
+	production.wantRoutes(map[Point]string{{}: "c2-1: y+0=110"})
+}
+
+// A record cannot hide a cluster whose own manifests do not call it a guest. Release 0.3.0 writes such manifests.
+func TestClusterWithoutARecordIsNoGuest(t *testing.T) {
+	old := newOwned(t, format.OwnerActive, 2*day)
+	old.restoredAs(otherCluster).addBackup("x", "", 100, day)
+
+	route, err := old.FindRoute(t.Context(), Point{})
+	must(t, err)
+	if route.Branch.Cluster != otherCluster {
+		t.Errorf("the restore chose cluster %s, want %s", route.Branch.Cluster, otherCluster)
+	}
+	wantContains(t, old.OwnerNotes(&route), "has not recorded whether it owns")
+}
+
+// A replaced owner that returns makes a restore ask, until one of the clusters has stopped and the other has the
+// location.
+func TestReplacedOwnerReturns(t *testing.T) {
+	old := newOwned(t, format.OwnerActive, 3*day)
+	next := old.restoredAs(otherCluster)
+	next.wantClaim("c2 active")
+	next.addBackup("x", "own", 100, 2*day)
+
+	old.addDelta(11, 20)
+	old.wantClaim("c2 active")
+	old.wantRoutes(map[Point]string{{}: "several histories"})
+
+	_, err := next.TakeOver(t.Context(), otherCluster)
+	must(t, err)
+	old.wantRoutes(map[Point]string{{}: "c2-1: x+0=100"})
+	old.addDelta(21, 30)
+	old.wantRoutes(map[Point]string{{}: "several histories"})
+
+	next.record(format.OwnerStopped, 0)
+	old.wantClaim("c1 active")
+	old.wantRoutes(map[Point]string{{}: "c1-1: a+2=30"})
+}
+
+// A new, unrelated cluster gets a free location, but only a takeover lets its data count as the newer data.
+func TestUnrelatedOwner(t *testing.T) {
+	empty := newOwned(t, format.OwnerStopped, day).unrelated(otherCluster)
+	empty.wantClaim("c2 active")
+	empty.addBackup("x", "", 1, 0)
+	empty.wantRoutes(map[Point]string{{}: "unrelated"})
+
+	_, err := empty.TakeOver(t.Context(), otherCluster)
+	must(t, err)
+	empty.wantRoutes(map[Point]string{{}: "c2-1: x+0=1"})
+	empty.wantConflict("")
+}
+
+func TestSetStateChangesOnlyTheOwner(t *testing.T) {
+	f := newOwned(t, format.OwnerActive, day)
+	for _, test := range []struct {
+		writer fixture
+		want   string
+	}{
+		{f.unrelated(otherCluster), "c1 active"},
+		{f, "c1 hibernating"},
+		{f.abandonedFor(otherCluster), "c2 hibernating"},
+		{newFixture(t), " "},
+	} {
+		o, err := test.writer.SetState(t.Context(), test.writer.claimant(), format.OwnerHibernating)
+		if got := summarizeOwner(o); got != test.want || err != nil {
+			t.Errorf("SetState for %s = %q, %v, want %q", test.writer.cluster, got, err, test.want)
+		}
+	}
+}
+
+// A damaged record is reported, and the owner repairs it with a new record.
+func TestDamagedRecord(t *testing.T) {
+	f := newOwned(t, format.OwnerActive, day)
+	f.put(format.OwnerPath(2), []byte(`{"clusterID": "00000000000000c2"}`), 0)
+
+	o, err := f.Owner(t.Context())
+	must(t, err)
+	wantContains(t, f.OwnerCaveat(o), "0000000002.json cannot be read")
+
+	o, err = f.Claim(t.Context(), f.claimant())
+	if caveat := f.OwnerCaveat(o); o.Number != 3 || caveat != "" || err != nil {
+		t.Errorf("after the owner's claim: record %d, caveat %q, error %v, want record 3", o.Number, caveat, err)
+	}
+}
+
+// unconditionalStore is a store that lets the last of two writes win.
+type unconditionalStore struct{ objectstore.Store }
+
+func (unconditionalStore) IsExclusive(context.Context, string) (bool, error) { return false, nil }
+
+func (s unconditionalStore) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	return errors.Join(s.Delete(ctx, name), s.Store.PutIfAbsent(ctx, name, content))
+}
+
+func TestStoreWithoutConditionalWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Store = unconditionalStore{f.Store}
+		f.wantClaim("c1 active")
+
+		o, err := f.Owner(t.Context())
+		must(t, err)
+		wantContains(t, f.OwnerCaveat(o), "ignores conditional writes")
+	})
+}
+
+// Of several restores that start together, exactly one gets the location.
+func TestConcurrentReservations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lost := newOwned(t, format.OwnerActive, time.Second)
+		errs := make([]error, 8)
+		var running sync.WaitGroup
+		for i := range errs {
+			running.Go(func() {
+				errs[i] = lost.Reserve(t.Context(), lost.unrelated(fmt.Sprintf("%016x", i+1)).claimant())
+			})
+		}
+		running.Wait()
+
+		succeeded := 0
+		for _, err := range errs {
+			if err == nil {
+				succeeded++
+			} else if !errors.Is(err, ErrInUse) {
+				t.Errorf("Reserve = %v, want nil or ErrInUse", err)
+			}
+		}
+		if succeeded != 1 {
+			t.Errorf("%d reservations have succeeded, want 1", succeeded)
+		}
+	})
+}
+
+func TestReserveWithARecord(t *testing.T) {
+	guestWrites := func(f fixture) { f.unrelated(thirdCluster).asGuest().addBackup("g", "", 5, 0) }
+	stops := func(f fixture) { f.record(format.OwnerStopped, -time.Second) }
+	hibernates := func(f fixture) { f.record(format.OwnerHibernating, -time.Second) }
+
+	for name, test := range map[string]struct {
+		state format.OwnerState
+		// change happens after a second.
+		change func(fixture)
+		want   error
+		takes  time.Duration
+	}{
+		"a stopped owner":                 {state: format.OwnerStopped},
+		"a hibernating owner":             {state: format.OwnerHibernating, want: ErrInUse},
+		"a lost owner":                    {state: format.OwnerActive, takes: testQuietPeriod},
+		"a lost owner and a living guest": {state: format.OwnerActive, change: guestWrites, takes: testQuietPeriod},
+		"an owner that stops meanwhile":   {state: format.OwnerActive, change: stops, takes: watchInterval},
+		"an owner that then hibernates":   {format.OwnerActive, hibernates, ErrInUse, watchInterval},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newOwned(t, test.state, time.Second)
+				if test.change != nil {
+					defer time.AfterFunc(time.Second, func() { test.change(f) }).Stop()
+				}
+
+				if err := f.Reserve(t.Context(), f.unrelated(otherCluster).claimant()); !errors.Is(err, test.want) {
+					t.Errorf("Reserve = %v, want %v", err, test.want)
+				}
+				if took := time.Since(f.now); took != test.takes {
+					t.Errorf("Reserve took %v, want %v", took, test.takes)
+				}
+			})
+		})
+	}
+}
+
+// A restore loses its claim if the displaced owner returns before the restored cluster has started.
+func TestRenew(t *testing.T) {
+	owner := newOwned(t, format.OwnerActive, day)
+	must(t, owner.Reserve(t.Context(), owner.unrelated(otherCluster).claimant()))
+	must(t, owner.Renew(t.Context(), otherCluster))
+
+	owner.wantClaim("c1 active")
+	if err := owner.Renew(t.Context(), otherCluster); !errors.Is(err, ErrInUse) {
+		t.Errorf("Renew = %v, want ErrInUse", err)
+	}
+}
+
+// The backups of a cluster that has not recorded its end stay for the longest pause that a living cluster could make.
+func TestPruneWaitsForASilentOwner(t *testing.T) {
+	for age, want := range map[time.Duration]string{minPause - day: "a b", minPause + day: ""} {
+		old := newFixture(t)
+		old.addBackup("a", "own", 10, 101*day)
+		old.addBackup("b", "own", 20, 100*day)
+		old.record(format.OwnerHibernating, 100*day)
+
+		next := old.restoredAs(otherCluster)
+		next.Clock = func() time.Time { return next.now.Add(-age) }
+		next.record(format.OwnerActive, age)
+		next.addBackup("x", "own", 100, day)
+		next.prune(next.addBackup("y", "own", 110, 0), 1)
+		old.wantBackups(want)
+	}
+}
