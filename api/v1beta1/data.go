@@ -340,7 +340,7 @@ type RestoreStatus struct {
 	// +optional
 	JobError string `json:"jobError,omitempty"`
 	// TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
-	// is writing to the same directory in spec.backup.target.
+	// owns the same directory in spec.backup.target.
 	// +optional
 	TargetInUse bool `json:"targetInUse,omitempty"`
 	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.

@@ -59,6 +59,7 @@ func Runbooks() []string {
 		ReasonInvalidSpec,
 		ReasonUnsupportedUpgradePath,
 		ReasonArchiveFailing,
+		ReasonNotLocationOwner,
 		ReasonRestoreFailed,
 		ReasonVolumesCopied,
 		ReasonMigrationFailing,

@@ -129,8 +129,8 @@ const (
 	// ReasonBackupsUnreachable means that a new cluster cannot be restored yet, because the backups cannot be listed.
 	// The restore is retried.
 	ReasonBackupsUnreachable = "BackupsUnreachable"
-	// ReasonBackupTargetInUse means that a new cluster is not restored yet, because another cluster is writing to its
-	// backup directory. Stop that cluster, or set a different prefix. The restore is retried.
+	// ReasonBackupTargetInUse means that a new cluster is not restored yet, because another cluster owns its backup
+	// directory. Stop that cluster, take the directory over, or set a different prefix. The restore is retried.
 	ReasonBackupTargetInUse = "BackupTargetInUse"
 	// ReasonMigrating means that the first member is copying data from a running etcd or Raftsman cluster.
 	ReasonMigrating = "Migrating"
@@ -168,6 +168,24 @@ const (
 	ReasonRestoreAmbiguous = "RestoreAmbiguous"
 	// ReasonWaitingForArchive means that no leader has reported the state of the archive yet.
 	ReasonWaitingForArchive = "WaitingForArchive"
+)
+
+// ConditionOwnsBackupLocation is True while the cluster is the recorded owner of its directory in spec.backup.target.
+// Only the owner prunes that directory, and a restore ignores clusters that have never owned it.
+const ConditionOwnsBackupLocation = "OwnsBackupLocation"
+
+// Reasons of ConditionOwnsBackupLocation.
+const (
+	// ReasonLocationOwned means that the leader has read that this cluster owns its backup location.
+	ReasonLocationOwned = "LocationOwned"
+	// ReasonNotLocationOwner means that this cluster does not own its backup location. It keeps archiving, but prunes
+	// nothing. This is also the reason of an event.
+	ReasonNotLocationOwner = "NotLocationOwner"
+	// ReasonHibernationRecorded means that the backup location records that this cluster hibernates, so that only a
+	// takeover replaces it.
+	ReasonHibernationRecorded = "HibernationRecorded"
+	// ReasonOwnerUnchecked means that the owner of the backup location has not been read or recorded yet.
+	ReasonOwnerUnchecked = "OwnerUnchecked"
 )
 
 // Reasons of events.

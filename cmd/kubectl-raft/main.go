@@ -106,6 +106,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 		p.newBackupCommand(),
 		p.newListBackupsCommand(),
 		p.newDeleteBackupCommand(),
+		p.newTakeOverCommand(),
 		p.newRevertCommand(),
 		p.newCloneCommand(),
 		p.newRestoreCommand(),

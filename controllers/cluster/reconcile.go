@@ -52,6 +52,8 @@ type Reconciler struct {
 
 	// backoff delays the repetition of steps that have a RetryKey.
 	backoff writeBackoff
+	// deletions holds the RaftClusters whose deletion must be recorded in their backup location.
+	deletions deletions
 	// unmanagedSince holds, by UID, when this process first saw a cluster that no operator has adopted.
 	unmanagedSince sync.Map
 }
@@ -76,7 +78,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		// The RaftCluster was deleted. Drop what this process remembers about it, and delete its CA Secret.
 		r.Observer.Reports.Forget(request.NamespacedName)
 		r.Observer.Absences.Forget(request.NamespacedName)
-		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
+		var result ctrl.Result
+		if r.recordDeletions(ctx, request.NamespacedName, nil) {
+			result.RequeueAfter = operationInterval
+		}
+		if err := r.Observer.Secrets.Release(ctx, request.NamespacedName); err != nil {
+			return ctrl.Result{}, err
+		}
+		return result, nil
 	}
 	if err != nil {
 		return ctrl.Result{}, err
@@ -95,8 +104,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	// certificates would then keep that quorum from returning. nextSync is the longest delay until the Secrets need
 	// attention again.
 	nextSync := r.syncSecrets(ctx, observed)
+	r.recordOwner(ctx, observed)
 	step := r.next(ctx, observed)
 	result, err := r.takeStep(ctx, observed, step)
+
+	awaitsDeletion := r.recordDeletions(ctx, request.NamespacedName, observed)
+	if awaitsDeletion {
+		nextSync = min(nextSync, operationInterval)
+	}
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err
 }

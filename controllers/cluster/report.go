@@ -92,7 +92,7 @@ func (r *Reconciler) recordStatusChanges(
 }
 
 // recordBackupChanges records events for a new archive notice, for the start of pruning failures, and for the loss of
-// the backup signing key.
+// the backup location or of the backup signing key.
 func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
 	if notice := archiveNotice(&c.Status); notice != "" && notice != archiveNotice(before) {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventArchiveNotice, step.Kind(), "%s",
@@ -102,6 +102,14 @@ func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClu
 	pruning := meta.FindStatusCondition(c.Status.Conditions, api.PruningFailed)
 	if pruning != nil && !meta.IsStatusConditionTrue(before.Conditions, api.PruningFailed) {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.PruningFailed, step.Kind(), "%s", pruning.Message)
+	}
+
+	isReplaced := func(s *api.RaftClusterStatus) bool {
+		return meta.IsStatusConditionFalse(s.Conditions, api.ConditionOwnsBackupLocation)
+	}
+	if isReplaced(&c.Status) && !isReplaced(before) {
+		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.ReasonNotLocationOwner, step.Kind(), "%s",
+			meta.FindStatusCondition(c.Status.Conditions, api.ConditionOwnsBackupLocation).Message)
 	}
 
 	if old := before.Signing.PublicKey; old != "" && old != c.Status.Signing.PublicKey {

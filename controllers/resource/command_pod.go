@@ -19,6 +19,8 @@ type BackupCommand struct {
 	// Target is the backup target, without the cluster's directory.
 	Target     *api.Location
 	PublicKeys []api.PublicKey
+	// SkipsKeys is set for a command that reads no signed object.
+	SkipsKeys bool
 }
 
 // CommandPod returns a Pod that runs the command once, with the settings and the credentials of a backup Job. The
@@ -28,7 +30,9 @@ func CommandPod(c *api.RaftCluster, d Defaults, command BackupCommand) *corev1.P
 	args := append([]string{"backup"}, command.Args...)
 	template := backupTemplate(c, d, api.RaftBackupSpec{}, args...)
 	addArgs(&template.Spec, "--from="+mountTarget(&template.Spec, c, d, command.Target))
-	addPublicKeys(&template, command.PublicKeys)
+	if !command.SkipsKeys {
+		addPublicKeys(&template, command.PublicKeys)
+	}
 
 	p := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	p.Namespace = c.Namespace

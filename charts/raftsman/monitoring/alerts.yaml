@@ -191,6 +191,16 @@ groups:
           description: >-
             RaftBackupSchedule {{ $labels.schedule }} does not back up cluster {{ $labels.namespace }}/{{ $labels.name }}.
 
+      - alert: RaftsmanNotLocationOwner
+        expr: max by (namespace, name) (raftsman_archive_owner) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster does not own its backup location.
+          description: >-
+            Cluster {{ $labels.namespace }}/{{ $labels.name }} keeps archiving, but prunes nothing, and a restore may not choose
+            its data.
+
       # The label schedule is empty if the leader's own pruning has failed.
       - alert: RaftsmanPruningFailing
         expr: max by (namespace, name, schedule) (raftsman_backup_pruning_failed) == 1

@@ -9560,7 +9560,7 @@ spec:
                   targetInUse:
                     description: |-
                       TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
-                      is writing to the same directory in spec.backup.target.
+                      owns the same directory in spec.backup.target.
                     type: boolean
                   time:
                     description: Time is the time of the restored state. It is absent
@@ -9746,7 +9746,7 @@ spec:
                   targetInUse:
                     description: |-
                       TargetInUse is true while the restore of a new cluster waits, because its last attempt found that another cluster
-                      is writing to the same directory in spec.backup.target.
+                      owns the same directory in spec.backup.target.
                     type: boolean
                   time:
                     description: Time is the time of the restored state. It is absent

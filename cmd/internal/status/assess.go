@@ -45,6 +45,7 @@ const (
 	runbookLowDiskSpace       = "LowDiskSpace"
 	runbookAlarmActive        = "AlarmActive"
 	runbookArchiveFailing     = "ArchiveFailing"
+	runbookNotLocationOwner   = "NotLocationOwner"
 	runbookCertificateProblem = "CertificateProblem"
 	runbookMemberUnreachable  = "MemberUnreachable"
 )
@@ -550,6 +551,8 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
 	case a.NeedsBackup:
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "the archive cannot be restored until it has a backup")
+	case a.Ownership.Problem != "":
+		c.Add(TopicArchive, Warning, runbookNotLocationOwner, "%s", a.Ownership.Problem)
 	case a.RestoreProblem != "":
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s", a.RestoreProblem)
 	case a.PruneProblem != "":

@@ -146,6 +146,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
 	return plan.Spec{
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
+		HasBackupTarget:      c.Spec.Backup != nil,
 		Archive:              c.Archives(),
 		ArchiveInterval:      backup.Archive.Interval.Or(0),
 		ContinuesBackups:     c.ContinuesBackups(),

@@ -31,9 +31,10 @@ type Job struct {
 	Problem string
 	// Unreachable is true if the last attempt could not list the backups.
 	Unreachable bool
-	// InUse is true if the last attempt found that another cluster is writing to the backup location.
+	// InUse is true if the last attempt found that the backup location belongs to another cluster.
 	InUse bool
-	// NoSuchState is true if the backups do not contain exactly one state that matches the request.
+	// NoSuchState is true if the backups do not contain exactly one state that matches the request, or if a cluster
+	// has no state to record because it does not own the location.
 	NoSuchState bool
 	// FullVolumeBytes is the size of the file system if it was too small for the last attempt, and 0 otherwise.
 	FullVolumeBytes int64

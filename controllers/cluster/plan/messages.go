@@ -63,6 +63,7 @@ func reasons(conditions []metav1.Condition) string {
 	add(api.ConditionStalled, needsPerson)
 	add(api.ConditionDegraded, needsPerson)
 	add(api.ConditionArchiving, needsPerson)
+	add(api.ConditionOwnsBackupLocation, needsPerson)
 
 	if len(all) == 0 {
 		return api.ReasonQuorumHealthy

@@ -65,6 +65,8 @@ type Spec struct {
 	HasPasswords bool
 	// ElectionTimeout is the members' election timeout.
 	ElectionTimeout time.Duration
+	// HasBackupTarget is true if spec.backup is set.
+	HasBackupTarget bool
 	// Archive is true if the members archive their changes. ArchiveInterval is the time between two uploads.
 	Archive         bool
 	ArchiveInterval time.Duration
@@ -135,6 +137,8 @@ type Observation struct {
 	Signing api.SigningStatus
 	// MissingArchiveSecret is set if archiving fails and a Secret that it needs does not exist.
 	MissingArchiveSecret string
+	// OwnerRecord is set by the reconciler, which runs its Job.
+	OwnerRecord OwnerRecord
 	// Job is the Job of the restore or recovery in progress, or nil if there is none.
 	Job *Job
 	// VolumeNodes is set only for an in-place restore or a recovery (see NeedsVolumeNodes).

@@ -235,11 +235,12 @@ func advanceRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	return failedRestore(s, j.Problem+"; to try again, correct the spec or delete Job "+j.Name)
 }
 
-// targetInUseMessage gives both ways out. It does not offer bootstrap.empty, because an empty cluster in the same
-// directory would also make the other cluster's restore ambiguous.
-const targetInUseMessage = "another cluster was writing to this cluster's backup directory at the last attempt: " +
-	"to replace that cluster, stop it, and the restore continues by itself; " +
-	"to run both clusters, set a different prefix or path in spec.backup.target; trying again"
+// targetInUseMessage gives the ways out. It does not offer bootstrap.empty, because that cluster would not own the
+// directory either.
+const targetInUseMessage = "another cluster owned this cluster's backup directory at the last attempt: " +
+	"to replace that cluster, stop it, and the restore continues by itself, but if it hibernates, " +
+	"run kubectl raft take-over; to run both clusters, set a different prefix or path in spec.backup.target; " +
+	"trying again"
 
 // targetInUse reports whether the last attempt of the restore that run describes has found another writer. An attempt
 // may take a minute to find the writer, so the stored status bridges the time in which a new Job has no result yet.

@@ -57,6 +57,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
 	describeRecovery(status.Recovery, step)
 	describeArchive(status, generation, want, seen, now)
+	describeOwner(status, generation, want, seen, now)
 
 	conditions(status, generation, want, seen, step, now)
 	access := metav1.Condition{

@@ -25,7 +25,7 @@
 //
 // # Scenarios for a change
 //
-//	backups                                  RUN='backup:|restore.in|applied.twice|data.safety'
+//	backups                                  RUN='backup:|restore.in|applied.twice|hibernated.source|data.safety'
 //	Azure Blob Storage                       RUN=Azure; needs npm
 //	recovery from a lost quorum              RUN=recovery RECOVERIES=10
 //	ports, certificates, permissions         RUN='scan|access|rotation'; add a new HTTP path to ../lib/scan/http.go

@@ -60,6 +60,13 @@ func RegisterArchiveMetrics(r *metrics.Registry, status func() *admin.Archive) {
 		func(a *admin.Archive, s metrics.Series) {
 			s.Value(metrics.BoolToFloat(a.Problem == "" && a.RestoreProblem == "" && !a.NeedsBackup))
 		})
+	gauge("raftsman_archive_owner",
+		"1 if this cluster is the recorded owner of the archive's location, and 0 if it is not.",
+		func(a *admin.Archive, s metrics.Series) {
+			if a.Ownership != (admin.Ownership{}) {
+				s.Value(metrics.BoolToFloat(a.Ownership.Problem == ""))
+			}
+		})
 	gauge("raftsman_archive_revision",
 		"The newest archived revision.",
 		func(a *admin.Archive, s metrics.Series) { s.Value(float64(a.Revision)) })

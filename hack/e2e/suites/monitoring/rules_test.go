@@ -56,6 +56,7 @@ func healthy() values {
 		`raftsman_is_rebuilding`:                "0",
 		`raftsman_store_damaged`:                "0",
 		`raftsman_lost_entries`:                 "0",
+		`0:raftsman_archive_owner`:              "1",
 		`0:raftsman_archive_healthy`:            "1",
 		`0:raftsman_archive_rpo_seconds`:        "60",
 
@@ -160,6 +161,7 @@ func ruleCases() []ruleCase {
 		fires("the operator reports an old archive", values{"raftsman_cluster_archive_rpo_seconds": "301"},
 			"RaftsmanArchiveFailing"),
 		fires("a backup has failed", values{"raftsman_backup_schedule_ready": "0"}, "RaftsmanBackupsFailing"),
+		fires("another cluster owns the location", values{"0:raftsman_archive_owner": "0"}, "RaftsmanNotLocationOwner"),
 		fires("pruning has failed", values{"raftsman_backup_pruning_failed": "1"}, "RaftsmanPruningFailing"),
 
 		fires("14 of 90 days are left", values{"1:raftsman_tls_certificate_expiry_timestamp_seconds": "1209600"},
