@@ -28,6 +28,7 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 		Cluster:     cluster,
 		Abandoned:   u.member.Abandoned,
 		QuietPeriod: admin.QuietPeriod(u.cfg.Interval),
+		Archives:    true,
 	})
 	if errors.Is(err, catalog.ErrUnreachable) {
 		return err

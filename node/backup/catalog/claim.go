@@ -22,9 +22,9 @@ import (
 // alive at the same time, and the cluster stays a guest until a person decides (TakeOver). A rehearsal thus never
 // inherits the location from a production cluster that fails later.
 //
-// A newcomer cannot know at once whether the owner is lost, so it only records format.OwnerClaiming. The displaced
-// owner takes the location back if it sees that record. The claim becomes final once the displaced owner has been
-// silent for the quiet period. All times in these rules are on the object store's clock.
+// A newcomer cannot know at once whether the owner is lost, so it only records format.OwnerClaiming. A displaced owner
+// that is alive takes the location back (Repository.contest). The claim becomes final once the displaced owner has been
+// silent for the quiet period, according to the object store's clock.
 
 // Claimant is a running cluster that writes to a location.
 type Claimant struct {
@@ -33,6 +33,8 @@ type Claimant struct {
 	Abandoned []string
 	// QuietPeriod is how long an owner must be silent to count as lost.
 	QuietPeriod time.Duration
+	// Archives is set for an archiving leader, which claims the location several times in each quiet period.
+	Archives bool
 }
 
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
@@ -45,7 +47,7 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 		case o.Cluster == "" || slices.Contains(c.Abandoned, o.Cluster):
 			return r.handOver(o, c.Cluster, format.OwnerActive), nil
 		case slices.Contains(o.Displaced, c.Cluster):
-			return takeBack(o, c.Cluster), nil
+			return r.contest(ctx, o, c)
 		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
 			return r.takeOver(ctx, o, c.Cluster)
 		case o.Includes(c.Cluster) || !mayBeLeft(o):
@@ -123,6 +125,17 @@ func (r Repository) displace(o format.Ownership, cluster string) *format.Ownersh
 	o.Cluster = cluster
 	o.State = format.OwnerClaiming
 	return &o
+}
+
+// contest returns the record with which a displaced owner takes the location back, or nil if it is too late for that.
+// The claimant may then have served clients as the rightful owner, so a restore must ask instead of ignoring its data.
+func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
+	first, _, err := r.storedSpan(ctx, o.Cluster)
+	isInTime := c.Archives && r.Now().Sub(o.Stored) < c.QuietPeriod
+	if err != nil || (!first.IsZero() && !isInTime) {
+		return nil, err
+	}
+	return takeBack(o, c.Cluster), nil
 }
 
 // takeBack returns the record that undoes the claims since the cluster's own. Their clusters become guests.

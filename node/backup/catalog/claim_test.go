@@ -20,7 +20,7 @@ import (
 const testQuietPeriod = 90 * time.Second
 
 func (f fixture) claimant() Claimant {
-	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod}
+	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod, Archives: true}
 }
 
 // summarizeOwner returns the end of the owner's ID and its state, such as "c1 active".
@@ -110,6 +110,13 @@ func TestDisplacedOwner(t *testing.T) {
 	owner.wantClaim("c1 active")
 	next.wantClaim("c1 active")
 	owner.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+
+	// An owner that returns after the quiet period is replaced, even if the claimant has not noticed that yet.
+	owner, _ = start()
+	owner.Clock = func() time.Time { return time.Now().Add(testQuietPeriod) }
+	owner.wantClaim("c2 claiming")
+	owner.addDelta(11, 20)
+	owner.wantRoutes(map[Point]string{{}: "several histories"})
 
 	owner, next = start()
 	next.addBackup("y", "", 101, -testQuietPeriod)
