@@ -59,3 +59,12 @@ type RolloutStatus struct {
 	// +optional
 	Blocking bool `json:"blocking,omitempty"`
 }
+
+// The metadata of a RaftBackup that the operator creates before an upgrade.
+const (
+	// LabelUpgradeOf is the ID of the cluster, a dash, and the cluster version from which it is upgraded.
+	LabelUpgradeOf = "raftsman.dev/upgrade-of"
+	// AnnotationStatefulSetGeneration is the generation that the members' StatefulSet had. It tells a repeated upgrade
+	// from the same upgrade.
+	AnnotationStatefulSetGeneration = "raftsman.dev/statefulset-generation"
+)

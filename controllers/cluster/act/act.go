@@ -99,6 +99,8 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		return a.modifyClaim(ctx, c, s)
 	case plan.RecreateStatefulSet:
 		return a.orphanPods(ctx, c, s.StatefulSet)
+	case plan.CreateUpgradeBackup:
+		return a.createUpgradeBackup(ctx, c, s)
 	case plan.RunJob:
 		return a.runJob(ctx, c, s)
 	case plan.DeleteJob:

@@ -121,7 +121,9 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s.Want.HasPasswords = len(c.Passwords()) > 0
 
 	// The order matters, because each step uses what the previous steps have observed.
-	steps := []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources}
+	steps := []func(context.Context, *Observation) error{
+		o.statefulSet, o.pods, o.claims, o.objects, o.dataSources, o.upgradeBackup,
+	}
 	for _, step := range steps {
 		if err := step(ctx, s); err != nil {
 			return nil, err
@@ -146,9 +148,9 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
 	return plan.Spec{
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
-		HasBackupTarget:      c.Spec.Backup != nil,
 		Archive:              c.Archives(),
 		ArchiveInterval:      backup.Archive.Interval.Or(0),
+		HasBackupTarget:      c.Spec.Backup != nil,
 		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,
 		MinReady:             time.Duration(minReadySeconds) * time.Second,

@@ -58,6 +58,8 @@ func (s Step) RetryKey() string {
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
 	case ModifyClaim:
 		return fmt.Sprint(s.Kind(), a.Claim.UID, a.AttributesClass)
+	case CreateUpgradeBackup:
+		return s.Kind()
 	case CreateClaim:
 		if !a.ForJob { // a Job cannot proceed without its claim
 			return fmt.Sprint(s.Kind(), a.Member)
@@ -90,6 +92,9 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 	case ModifyClaim:
 		attributes := &claim(a.Claim.UID).Attributes
 		*attributes = VolumeAttributes{Requested: a.AttributesClass, Initial: attributes.Initial}
+	case CreateUpgradeBackup:
+		// The upgrade waits for the retry after a temporary error, and goes on without the backup after a rejection.
+		o.UpgradeBackup = &UpgradeBackup{Generation: a.Generation, Failed: p.Permanent || p.ByQuota, Message: p.Refusal}
 	case CreateClaim:
 		// The operator creates a claim itself if the claim template lacks the metadata from the spec. Pretend that the
 		// template is up to date, so that the StatefulSet creates the claim instead.

@@ -12,7 +12,8 @@ import (
 
 // After an upgrade, members behave like the previous release until the cluster version is raised. Raising it finalizes
 // the upgrade and cannot be undone. That happens when the user requests it, or automatically once the members have been
-// healthy for a waiting period (Spec.FinalizeAfter).
+// healthy for a waiting period (Spec.FinalizeAfter). With a backup target, the latter also needs the backup that
+// upgrade_backup.go describes.
 //
 // Because the response to the FinalizeUpgrade request may be lost, the operator first records the decision in the
 // status. For an upgrade from 0.2 to 0.3:
@@ -56,9 +57,13 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 		return s, true
 	}
 
+	requested := finalizationRequested(want, seen, upgrade.TargetVersion)
+	if backup, needed := backUpBeforeFinalization(want, seen, upgrade.TargetVersion); needed && !requested {
+		return backup, true
+	}
+
 	// Record the decision. An automatic finalization waits while the rollout of another RaftCluster is blocking
 	// (seen.Blocking). UnlessBlocked repeats that check at the time of the write. A user's request does not wait.
-	requested := finalizationRequested(want, seen, upgrade.TargetVersion)
 	automatic := finalizationDue(upgrade, now) && seen.Blocking.Name == ""
 	upgrade.Finalizing = true
 	s.Action = PatchStatus{
@@ -168,7 +173,7 @@ func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.T
 	}
 
 	u.FinalizationTime = metav1.Time{}
-	if want.FinalizeAfter > 0 && !u.HealthyStartTime.IsZero() {
+	if want.FinalizeAfter > 0 && !u.HealthyStartTime.IsZero() && missingUpgradeBackup(want, seen) == "" {
 		u.FinalizationTime = statusTime(u.HealthyStartTime.Add(want.FinalizeAfter))
 	}
 }
@@ -244,7 +249,9 @@ func checkUnfinalizedUpgrade(s *situation) finding {
 			when = "after the rollout of RaftCluster " + other
 		}
 	}
-	return finding{
-		detail: "the upgrade to " + upgrade.TargetVersion + " can be rolled back until it is finalized " + when,
+	detail := "the upgrade to " + upgrade.TargetVersion + " can be rolled back until it is finalized " + when
+	if why := missingUpgradeBackup(s.want, s.seen); why != "" {
+		detail += "; it is not finalized automatically, because " + why
 	}
+	return finding{detail: detail}
 }

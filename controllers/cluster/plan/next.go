@@ -134,6 +134,7 @@ var quorumRules = []quorumRule{
 	// Make planned changes to a cluster that has the desired size.
 	replaceMember,
 	recreateStatefulSet,
+	backUpBeforeUpgrade,
 	rollingUpdate,
 
 	// Wait for members that are missing or behind, and report a requested replacement that cannot start yet.

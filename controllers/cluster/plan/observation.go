@@ -44,13 +44,15 @@ type Spec struct {
 	Image, Version string
 	// FollowsOperator is true if the spec specifies no image, so that Image is the operator's default.
 	FollowsOperator bool
-	// OperatorVersion is the release of the operator itself, such as 0.2.0.
+	// OperatorVersion is the release of the operator itself, such as 0.4.0.
 	OperatorVersion string
 	// FinalizeAfter is how long the members must be healthy before an upgrade is finalized automatically. Zero means
 	// never.
 	FinalizeAfter time.Duration
 	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.
 	FinalizeUpgrade string
+	// HasBackupTarget is true if the spec has a backup target.
+	HasBackupTarget bool
 	// MinReady is how long an updated Pod must have been ready before the next working Pod is updated.
 	MinReady time.Duration
 	// ProgressDeadline is how long an operation may make no progress. Zero means DefaultDeadline.
@@ -65,8 +67,6 @@ type Spec struct {
 	HasPasswords bool
 	// ElectionTimeout is the members' election timeout.
 	ElectionTimeout time.Duration
-	// HasBackupTarget is true if spec.backup is set.
-	HasBackupTarget bool
 	// Archive is true if the members archive their changes. ArchiveInterval is the time between two uploads.
 	Archive         bool
 	ArchiveInterval time.Duration
@@ -141,6 +141,8 @@ type Observation struct {
 	OwnerRecord OwnerRecord
 	// Job is the Job of the restore or recovery in progress, or nil if there is none.
 	Job *Job
+	// UpgradeBackup is nil if the cluster has no backup target, or no such backup.
+	UpgradeBackup *UpgradeBackup
 	// VolumeNodes is set only for an in-place restore or a recovery (see NeedsVolumeNodes).
 	VolumeNodes VolumeNodes
 	// Blocking is another cluster whose rollout must finish first. It is set only if DependsOnOthers is true.

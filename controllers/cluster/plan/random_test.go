@@ -190,7 +190,7 @@ func checkCoverage(t *testing.T, sum *tally) {
 		ChangeMembership{}, TransferLeadership{},
 		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
 		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{}, RunJob{}, DeleteJob{}, CreateClaim{},
-		ModifyClaim{},
+		ModifyClaim{}, CreateUpgradeBackup{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))

@@ -28,6 +28,7 @@ type fault struct {
 func faults() []fault {
 	return slices.Concat(
 		faultsWithoutRestores(), restoreFaults(), incidentFaults(), recoveryFaults(), attributeFaults(),
+		upgradeBackupFaults(),
 	)
 }
 

@@ -86,6 +86,7 @@ func (w *world) observe() *snapshot {
 	if w.job != nil && w.persisted.stoppedForJob() {
 		s.seen.Job = new(w.job.Job)
 	}
+	w.observeUpgradeBackup(s)
 	w.observeVolumes(s)
 	w.observeNodes(s)
 

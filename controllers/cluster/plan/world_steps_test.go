@@ -28,6 +28,7 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 	step := w.next(s)
 	w.tally.kinds[step.Kind()]++
 	w.checkAdvice(step)
+	w.checkUpgradeBackup(s, step)
 	if w.verbose {
 		if line := "  " + step.String(); len(w.log) == 0 || w.log[len(w.log)-1] != line {
 			w.log = append(w.log, line)
@@ -132,6 +133,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
 	case ApplyObjects:
 		if w.writeStatefulSet(at, s, a.StatefulSet, a.Replicas) {
+			w.statefulSet.Generation++
 			w.applyBudget(at, s, a.MinAvailable)
 		}
 	case ScaleStatefulSet:
@@ -142,6 +144,8 @@ func (w *world) perform(at *snapshot, s Step) {
 		w.checkSilentNodes(at, s, a)
 		w.patchVersions(s, a)
 		w.patchStatus(a)
+	case CreateUpgradeBackup:
+		w.createUpgradeBackup(s, a)
 	case FinalizeUpgrade:
 		w.finalize(s, a)
 	case AnnotateClaim:

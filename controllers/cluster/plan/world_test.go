@@ -108,6 +108,7 @@ type world struct {
 	lastCrash time.Time // the latest member crash that the operator could see
 	restoreState
 	recoveryState
+	upgradeBackupState
 
 	// The results of a run. violations describes the invariants that have been violated.
 	violations []string
@@ -310,6 +311,7 @@ func (w *world) tick() {
 	w.runGarbageCollector()
 	w.runStatefulSet()
 	w.runJob()
+	w.runBackups()
 
 	for n, p := range w.pods {
 		if p != nil {

@@ -246,7 +246,7 @@ func (c cluster) awaitScheduledBackup(t *testing.T) {
 
 		for _, b := range list.Items {
 			complete := meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete)
-			if complete && b.Status.StartTime.After(since) {
+			if complete && b.Labels[api.LabelSchedule] != "" && b.Status.StartTime.After(since) {
 				return nil
 			}
 		}

@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/version"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -57,6 +60,9 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 	if !c.wasQueued() && !u.single.wasQueued() && !u.open.wasQueued() {
 		t.Error("no cluster has waited for another")
 	}
+	upgradeBackup := c.checkBackedUpFirst(t)
+	u.open.checkBackedUpFirst(t)
+	u.pinned.checkUpgradeBackups(t)
 	u.open.checkStillOpen(t)
 	u.pinned.awaitBuild(t, old, old)
 	u.pinned.samePods(t, pinnedPods)
@@ -79,6 +85,8 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 		s.upgradeAsDocumented(t)
 		u.awaitBuild(t, current, old)
 	})
+
+	c.checkUpgradeBackups(t, upgradeBackup) // neither the rollback nor the second attempt has taken another
 
 	c.finalizeOnceHealthy(t, r)
 	c.awaitBuild(t, current, current)
@@ -106,6 +114,57 @@ func (s *suite) upgradedFrom(t *testing.T, from upgrade.Release) {
 	u.open.checkStillOpen(t)
 	u.open.checkNothingPruned(t, openBackups, openBefore)
 	u.open.closeAsDocumented(t)
+}
+
+// upgradeBackups returns the RaftBackups that the operator has created for upgrades in the cluster's namespace.
+func (c cluster) upgradeBackups(t *testing.T) []api.RaftBackup {
+	t.Helper()
+	list := &api.RaftBackupList{}
+	err := c.k.API.List(t.Context(), list, client.InNamespace(c.namespace), client.HasLabels{api.LabelUpgradeOf})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list.Items
+}
+
+// checkUpgradeBackups checks the names of the RaftBackups that the operator has created for upgrades.
+func (c cluster) checkUpgradeBackups(t *testing.T, want ...string) {
+	t.Helper()
+	var names []string
+	for _, b := range c.upgradeBackups(t) {
+		names = append(names, b.Name)
+	}
+	if !slices.Equal(names, want) {
+		t.Errorf("%s has the upgrade backups %q, want %q", c.namespace, names, want)
+	}
+}
+
+// checkBackedUpFirst checks that one backup was complete before the first Pod of an upgraded cluster was replaced, and
+// that the upgrade will therefore be finalized automatically. It returns the name of the RaftBackup.
+func (c cluster) checkBackedUpFirst(t *testing.T) string {
+	t.Helper()
+	backups := c.upgradeBackups(t)
+	if len(backups) != 1 || !meta.IsStatusConditionTrue(backups[0].Status.Conditions, api.BackupComplete) {
+		t.Fatalf("%s has the upgrade backups %+v, want one that is complete", c.namespace, backups)
+	}
+	completed := meta.FindStatusCondition(backups[0].Status.Conditions, api.BackupComplete).LastTransitionTime
+
+	pods := &corev1.PodList{}
+	ofCluster := client.MatchingLabels{api.LabelCluster: c.name}
+	if err := c.k.API.List(t.Context(), pods, client.InNamespace(c.namespace), ofCluster); err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range pods.Items {
+		if p.CreationTimestamp.Before(&completed) {
+			t.Errorf("Pod %s was replaced at %v, before the backup was complete at %v",
+				p.Name, p.CreationTimestamp, completed)
+		}
+	}
+
+	if u := c.get(t).Status.Upgrade; u == nil || u.FinalizationTime.IsZero() {
+		t.Errorf("status.upgrade is %+v, want a finalization time", u)
+	}
+	return backups[0].Name
 }
 
 // checkStillOpen checks that a client without credentials can write, and that the status and the plugin report it.
