@@ -227,13 +227,11 @@ type RaftClusterSpec struct {
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`
 	// AnonymousAccess disables authentication, so that every client that can connect has full access. It requires
-	// tls.clients to be Allow or Disable. Defaults to false. However, a cluster that release 0.2 has opened through
-	// tls.clients stays open until you set this field, add a password or require TLS.
+	// tls.clients to be Allow or Disable. Defaults to false.
 	// +optional
 	AnonymousAccess *bool `json:"anonymousAccess,omitempty"`
 	// AnonymousMetrics lets clients without a certificate read the members' metrics and status on port 2381, over HTTP
-	// or HTTPS. It gives no access to keys. Defaults to false. However, metrics that release 0.2 has opened through
-	// tls.clients stay open until you set this field or require TLS.
+	// or HTTPS. It gives no access to keys. Defaults to false.
 	// +optional
 	AnonymousMetrics *bool `json:"anonymousMetrics,omitempty"`
 	// NetworkPolicy configures which sources may connect to the members.
@@ -691,5 +689,5 @@ func (c *RaftCluster) HasOtherOperator(namespace string) bool {
 // DefaultReplicas is the number of voters if the spec does not set it.
 const DefaultReplicas = 3
 
-// DefaultMinReadySeconds is spec.minReadySeconds if the CRD of an earlier release has not supplied the default.
+// DefaultMinReadySeconds is the default of spec.minReadySeconds.
 const DefaultMinReadySeconds = 30

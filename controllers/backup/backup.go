@@ -194,17 +194,6 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 		delete(completed.Labels, api.LabelSchedule)
 	}
 
-	// The Job runs status.image, which changes only at the end of a rollout. However, the Job may get its data from a
-	// member that already serves with the new image, and the old image may be unable to verify that data.
-	newImage := resource.Image(cluster, c.Defaults)
-	isServing, err := observe.HasReadyMember(ctx, c.Objects, cluster, newImage)
-	if err != nil {
-		return err
-	}
-	if isServing {
-		cluster.Status.Image = newImage
-	}
-
 	if err := c.saveRecord(ctx, b, unscheduled); err != nil {
 		return err
 	}

@@ -279,17 +279,6 @@ func (o Observer) pods(ctx context.Context, s *Observation) error {
 	return nil
 }
 
-// HasReadyMember reports whether a Pod of cluster c is ready, and runs the given image.
-func HasReadyMember(ctx context.Context, objects client.Reader, c *api.RaftCluster, image string) (bool, error) {
-	list := &corev1.PodList{}
-	if err := objects.List(ctx, list, objectsOf(c)...); err != nil {
-		return false, fmt.Errorf("list Pods of RaftCluster %s: %w", client.ObjectKeyFromObject(c), err)
-	}
-	return slices.ContainsFunc(list.Items, func(p corev1.Pod) bool {
-		return memberContainer(&p.Spec).Image == image && hasCondition(&p, corev1.PodReady)
-	}), nil
-}
-
 // pod converts p into the planner's representation, and adds the status report of its member.
 func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	c := s.Cluster
