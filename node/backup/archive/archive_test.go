@@ -659,7 +659,7 @@ func TestGapIsReportedUntilANewBackup(t *testing.T) {
 		// restorable state) grows to those five minutes.
 		m.unreachable.Store(true)
 		for range 5 {
-			m.put(strings.Repeat("v", 300<<10), "k")
+			m.put(string(nodetest.Incompressible(300<<10)), "k")
 			m.compact()
 			advance(time.Minute)
 		}

@@ -1,6 +1,7 @@
 package archive_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func (m *soloMember) writeAndCheckRetention(d time.Duration) {
 	// therefore exceed the limit by 10 writes, plus the current revision.
 	const uncheckedWrites = 11
 
-	value := strings.Repeat("v", loadValueBytes)
+	value := string(nodetest.Incompressible(loadValueBytes))
 	for range d / time.Second {
 		m.put(value, "k")
 		m.compact()
@@ -116,4 +117,63 @@ func TestTemporaryBacklogCausesNoProblem(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The limit applies to the space that the history takes in the store. In each case, the client writes 12 MiB
+// during an outage, and the limit is 4 MiB.
+func TestRetentionLimitCountsStoredBytes(t *testing.T) {
+	t.Parallel()
+	random := string(nodetest.Incompressible(loadValueBytes))
+	sameKey := func(int) string { return "k" }
+	newKey := func(i int) string { return fmt.Sprint("k", i) }
+
+	for name, test := range map[string]struct {
+		value   string
+		key     func(int) string
+		wantGap bool
+	}{
+		"replaced values":               {random, sameKey, true},
+		"replaced values that compress": {strings.Repeat("v", loadValueBytes), sameKey, false},
+		"values that are still current": {random, newKey, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := startLoaded(t, uploadInterval, 0)
+			m.retainBytes.Store(4 << 20)
+			m.unreachable.Store(true)
+			for i := range 12 {
+				m.put(test.value, test.key(i))
+				m.compact()
+				advance(time.Second)
+			}
+
+			advance(time.Minute)
+			if gap := m.hasLogged("purging compacted history"); gap != test.wantGap {
+				t.Errorf("%s: the history was abandoned: %t, want %t", name, gap, test.wantGap)
+			}
+		})
+	}
+}
+
+// A slow location has uploaded most of one compaction's history when the next compaction comes. Both together exceed
+// the limit, but the part that is still retained does not.
+func TestArchivedHistoryDoesNotCountTowardsTheLimit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startLoaded(t, uploadInterval, 20*time.Second)
+		writeAndCompact := func(writes int) {
+			for range writes {
+				m.put(string(nodetest.Incompressible(loadValueBytes)), "k")
+			}
+			m.compact()
+		}
+
+		writeAndCompact(22)
+		advance(70 * time.Second) // three deltas of 4 MiB are uploaded
+		writeAndCompact(8)
+		advance(5 * time.Minute)
+
+		if m.hasLogged("purging compacted history") {
+			t.Error("the history was abandoned, want it to be retained")
+		}
+	})
 }

@@ -9,11 +9,16 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 	"raftsman.dev/node/wait"
 )
 
-// boundInterval is how often the size of the retained history is checked.
-const boundInterval = 5 * time.Second
+const (
+	// boundInterval is how often the size of the retained history is checked.
+	boundInterval = 5 * time.Second
+	// quotaInterval is how often the data is compared with the quota, which takes no read.
+	quotaInterval = time.Second
+)
 
 // retention prevents the store from purging compacted history that has not been archived yet, up to a size limit. A
 // compaction only hides old revisions from clients. The purge, which follows later, deletes them from disk. The archive
@@ -31,6 +36,8 @@ type retention struct {
 	member Member
 	// uploadWanted signals the uploader to upload immediately instead of waiting for its interval.
 	uploadWanted chan struct{}
+	// measured holds the sizes of the middle part, oldest first. Only enforceBound's goroutine uses it.
+	measured []span
 
 	mu sync.Mutex
 	// archived is the newest revision that is known to be archived. abandoned is the revision up to which the history
@@ -64,22 +71,22 @@ func (r *retention) released() kv.Revision {
 // revision, so only the history up to Compacted()-1 could be purged.
 func (r *retention) holdsHistory() bool { return r.member.Store.Compacted()-1 > r.released() }
 
-// span records the size of a part of the retained history, so that no part is read twice. It starts after the previous
-// span, and ends at last. A span that is only partly released still counts in full.
+// span records the size of a part of the retained history, so that it is not read in every round. It covers the
+// revisions (after, last], and begins where the previous span ends.
 type span struct {
-	last  kv.Revision
-	bytes int64
+	after, last kv.Revision
+	size        mvcc.HistorySize
 }
 
-// enforceBound releases all retained history whenever it exceeds Member.RetainBytes, until ctx is done. Keeping a part
-// of the history would be useless, because the archive would have a gap anyway.
+// enforceBound abandons the retained history whenever it exceeds Member.RetainBytes, or is about to make writes fail at
+// the quota, until ctx is done. Keeping a part of the history would be useless, because the archive would have a gap
+// anyway.
 //
 // Measuring the history means reading it. Each round therefore first wakes the uploader and waits for one interval. By
 // then the history has usually been archived, and nothing is left to measure.
 func (r *retention) enforceBound(ctx context.Context) {
-	var measured []span
 	for {
-		// Read this before sleeping. History that is compacted during the sleep is left to the next round.
+		// Read this before waiting. History that is compacted during the wait is left to the next round.
 		purgeable := r.member.Store.Compacted() - 1
 		if r.holdsHistory() {
 			// Upload early. With a long upload interval, the history could exceed the limit no matter how fast the
@@ -89,59 +96,92 @@ func (r *retention) enforceBound(ctx context.Context) {
 			default:
 			}
 		}
-		if wait.Sleep(ctx, boundInterval) != nil {
+		if r.guardQuota(ctx) != nil {
 			return
 		}
 
-		released := r.released()
-		measured = slices.DeleteFunc(measured, func(s span) bool { return s.last <= released })
-		if purgeable <= released {
-			continue
-		}
-
-		// Subtract the earlier spans from the limit. Then measure only the history that was compacted since the last
-		// check, and subtract that too.
-		bound := r.member.RetainBytes()
-		bytesLeft := bound
-		measuredUpTo := released
-		for _, s := range measured {
-			bytesLeft -= s.bytes
-			measuredUpTo = s.last
+		measuredUpTo := r.released()
+		if n := len(r.measured); n > 0 {
+			measuredUpTo = max(measuredUpTo, r.measured[n-1].last)
 		}
 		if measuredUpTo < purgeable {
-			more := span{last: purgeable, bytes: r.measure(ctx, measuredUpTo, purgeable, bytesLeft)}
-			measured = append(measured, more)
-			bytesLeft -= more.bytes
+			r.measured = append(r.measured, r.measure(ctx, measuredUpTo, purgeable))
 		}
 
-		if bytesLeft < 0 {
-			logging.Warn(r.member.Log,
-				"purging compacted history that may not be archived, because it takes too much disk space",
-				"archived", int64(released), "revision", int64(purgeable), "boundBytes", bound)
-			r.update(func() { r.abandoned = purgeable })
-		}
+		bound := r.member.RetainBytes()
+		r.abandonIf(ctx, func(s mvcc.HistorySize) bool { return s.Bytes() > bound }, "boundBytes", bound)
 	}
 }
 
-// eventOverhead is the approximate size of an event, excluding its key and value.
-const eventOverhead = 32
+// guardQuota waits for boundInterval. Meanwhile, it abandons the measured history if that prevents or ends a NOSPACE
+// alarm. It returns the error of ctx if that ends first.
+//
+// The retained history is part of the data that counts towards the quota, so it needs no limit of its own there. If
+// the data would reach the quota without the history too, a gap would gain nothing, and the history is kept.
+func (r *retention) guardQuota(ctx context.Context) error {
+	quota := r.member.QuotaBytes
+	if quota <= 0 {
+		return wait.Sleep(ctx, boundInterval)
+	}
 
-// measure returns the size of the retained events in the revision range (after, last]. It stops counting once the size
-// exceeds limit.
-func (r *retention) measure(ctx context.Context, after, last kv.Revision, limit int64) (bytes int64) {
+	for range boundInterval / quotaInterval {
+		before := r.member.Store.DataBytes()
+		if err := wait.Sleep(ctx, quotaInterval); err != nil {
+			return err
+		}
+
+		// Look two intervals ahead: one until the next check, and one for the purge.
+		used := r.member.Store.DataBytes()
+		expected := used + 2*max(used-before, 0)
+		if expected >= quota {
+			makesRoom := func(s mvcc.HistorySize) bool { return expected-s.Replaced < quota }
+			r.abandonIf(ctx, makesRoom, "quotaBytes", quota)
+		}
+	}
+	return nil
+}
+
+// abandonIf releases all measured history that is not archived yet, if its size meets the condition. limit has the
+// key-value pairs for the log.
+func (r *retention) abandonIf(ctx context.Context, condition func(mvcc.HistorySize) bool, limit ...any) {
+	released := r.released()
+	r.measured = slices.DeleteFunc(r.measured, func(s span) bool { return s.last <= released })
+	if len(r.measured) == 0 || !condition(r.measuredSize()) {
+		return
+	}
+
+	// The first span may be partly archived by now. It is only worth reading again if a gap depends on it.
+	if first := r.measured[0]; first.after < released {
+		r.measured[0] = r.measure(ctx, released, first.last)
+		if !condition(r.measuredSize()) {
+			return
+		}
+	}
+
+	last := r.measured[len(r.measured)-1].last
+	logging.Warn(r.member.Log,
+		"purging compacted history that may not be archived, because it takes too much disk space",
+		append([]any{"archived", int64(released), "revision", int64(last)}, limit...)...)
+	r.update(func() { r.abandoned = last })
+}
+
+func (r *retention) measuredSize() (total mvcc.HistorySize) {
+	for _, s := range r.measured {
+		total = total.Plus(s.size)
+	}
+	return total
+}
+
+// measure reads the retained history in the revision range (after, last].
+func (r *retention) measure(ctx context.Context, after, last kv.Revision) span {
 	view := r.member.Store.View()
 	defer view.Close()
 
-	// Errors can be ignored here, because the store reports its own failures, which stop the member.
+	// Errors can be ignored here. They make the result too small, and mean that the member is stopping, because the
+	// store reports its own failures.
 	oldest, _ := view.RetainedAfter()
-	_ = view.RetainedEvents(max(after, oldest), func(e kv.Event) bool {
-		if e.KV.ModRevision > last {
-			return false
-		}
-		bytes += int64(len(e.KV.Key)+len(e.KV.Value)) + eventOverhead
-		return bytes <= limit && ctx.Err() == nil
-	})
-	return bytes
+	size, _ := view.MeasureHistory(ctx, max(after, oldest), last)
+	return span{after: after, last: last, size: size}
 }
 
 // lookUpArchived runs on a follower. It lists the backup location to find out how far the leader has archived, and

@@ -45,12 +45,3 @@ func (d *Disk) SpaceWithinQuota() raft.Space {
 	s.Low = s.Low || d.QuotaReached()
 	return s
 }
-
-// OptionalBytes is like Space.OptionalBytes, but at most what is left of the quota. Compacted history that is retained
-// for a slow archive counts towards the quota, and must be given up before it blocks writes.
-func (d *Disk) OptionalBytes() int64 {
-	if d.cfg.QuotaBytes <= 0 {
-		return d.Space.OptionalBytes()
-	}
-	return min(d.Space.OptionalBytes(), max(d.cfg.QuotaBytes-d.Store.DataBytes(), 0))
-}
