@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/wait"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
+	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -241,6 +242,12 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 		nodes = &observe.Nodes{Live: m.GetAPIReader()}
 	}
 
+	// The manager's client cannot read logs.
+	pods, err := typedcore.NewForConfigAndClient(m.GetConfig(), m.GetHTTPClient())
+	if err != nil {
+		return fmt.Errorf("create the client for Pod logs: %w", err)
+	}
+
 	r := &cluster.Reconciler{
 		Observer: observe.Observer{
 			Objects:  m.GetClient(),
@@ -269,8 +276,9 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 				return visitClusters(ctx, m.GetAPIReader(), o.namespaces(), visit)
 			},
 		},
-		Steps: steps,
-		Poll:  o.Poll,
+		Progress: &observe.JobProgress{Pods: pods},
+		Steps:    steps,
+		Poll:     o.Poll,
 	}
 
 	if err := watchClusters(m, r); err != nil {

@@ -35,6 +35,7 @@ rules:
   - ""
   resources:
   - persistentvolumes
+  - pods/log
   verbs:
   - get
 - apiGroups:

@@ -45,6 +45,8 @@ type Reconciler struct {
 	Events   events.EventRecorder
 	// Rollouts lets only one cluster at a time roll out the operator's default image.
 	Rollouts *RolloutQueue
+	// Progress adds the progress of a running restore or recovery to the observation.
+	Progress *observe.JobProgress
 	// Steps is called with every planned step.
 	Steps func(plan.Step)
 	// Poll is the interval between status requests to the members while no operation is in progress.
@@ -78,6 +80,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		// The RaftCluster was deleted. Drop what this process remembers about it, and delete its CA Secret.
 		r.Observer.Reports.Forget(request.NamespacedName)
 		r.Observer.Absences.Forget(request.NamespacedName)
+		r.Progress.Forget(request.NamespacedName)
 		var result ctrl.Result
 		if r.recordDeletions(ctx, request.NamespacedName, nil) {
 			result.RequeueAfter = operationInterval
@@ -99,6 +102,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if observed.Seen.DependsOnOthers(observed.Want) {
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
+
+	r.Progress.Fill(ctx, request.NamespacedName, observed.Seen.Job)
 
 	// Certificate renewal is not one of the planner's steps. The planner may wait for a quorum for days, and expired
 	// certificates would then keep that quorum from returning. nextSync is the longest delay until the Secrets need

@@ -72,11 +72,17 @@ rules() {
     inside && rules { print }' "$out/config/rbac/${2:-role.yaml}"
 }
 # cluster_scoped 1|0 passes only the rules for kinds without a namespace, or only the others. A Role must not have the
-# former: an administrator of namespaces could not create it.
+# former: an administrator of namespaces could not create it. controller-gen merges kinds that have the same verbs into
+# one rule, so a rule may have to be split.
 cluster_scoped() {
   awk -v wanted="$1" '
-    function flush() { if ((rule ~ /\n  - (nodes|persistentvolumes|storageclasses)\n/) == wanted) printf "%s", rule; rule = "" }
+    function flush() { if (kinds) printf "%s", rule; rule = ""; kinds = 0 }
     /^- / { flush() }
+    /^[- ] [a-zA-Z]+:$/ { field = $NF }
+    field == "resources:" && $1 == "-" {
+      if (($2 ~ /^(nodes|persistentvolumes|storageclasses)$/) != wanted) next
+      kinds++
+    }
     { rule = rule $0 "\n" }
     END { flush() }'
 }

@@ -23,6 +23,12 @@
 - apiGroups:
   - ""
   resources:
+  - pods/log
+  verbs:
+  - get
+- apiGroups:
+  - ""
+  resources:
   - pods/eviction
   verbs:
   - create

@@ -140,6 +140,7 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	state := containerState(p, api.JobContainer)
 	seen.Running = state.Running != nil
+	seen.Pod = p.Name
 
 	end := state.Terminated
 	if end == nil {

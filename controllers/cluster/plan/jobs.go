@@ -27,6 +27,8 @@ type Job struct {
 	Succeeded, Failed bool
 	// Running is true while the container of an attempt is running.
 	Running bool
+	// Pod is the name of the last attempt's Pod. Progress is its latest progress message, if it is running and has one.
+	Pod, Progress string
 	// Problem is the error of the last attempt. For a Foreign Job, it explains the conflict instead.
 	Problem string
 	// Unreachable is true if the last attempt could not list the backups.
@@ -126,6 +128,11 @@ func blockedRemedy(want Spec, seen Observation, run RunJob) string {
 // attempt, because Kubernetes retries several times even if the Job can never succeed.
 func (j *Job) describeUnfinished() string {
 	switch {
+	case j.Problem != "" && j.Progress != "":
+		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes is retrying: %s; "+
+			"the new attempt reports: %s", j.Name, j.Problem, j.Progress)
+	case j.Progress != "":
+		return fmt.Sprintf("Job %s is running: %s", j.Name, j.Progress)
 	case j.Problem != "":
 		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes is retrying: %s", j.Name, j.Problem)
 	case j.Running:

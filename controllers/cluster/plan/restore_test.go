@@ -299,6 +299,9 @@ func TestUnfinishedRestoreJobIsDescribed(t *testing.T) {
 		"has no result yet":    {Running: true},
 		"is retrying: no key":  {Problem: "no key"},
 		"is retrying: no file": {Problem: "no file", Running: true},
+
+		"is running: importing: 25%":                       {Running: true, Progress: "importing: 25%"},
+		"no file; the new attempt reports: importing: 25%": {Problem: "no file", Progress: "importing: 25%"},
 	} {
 		seen := Observation{StatefulSet: &StatefulSet{}, Job: job}
 		step := advanceJob(Spec{}, seen, Step{Reason: api.ReasonRestoring}, RunJob{})
