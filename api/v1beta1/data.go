@@ -251,6 +251,9 @@ type RestoreOptions struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	PublicKeys []PublicKey `json:"publicKeys,omitempty"`
+	// SigningSecretName is a Secret with a saved signing.key, whose public key is added to publicKeys.
+	// +optional
+	SigningSecretName ObjectName `json:"signingSecretName,omitempty"`
 	// Time is the target for point-in-time recovery, such as 2026-12-24T14:05:00Z. The state at the start of that
 	// second is restored. Requires an archive.
 	// +optional

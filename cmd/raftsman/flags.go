@@ -274,7 +274,8 @@ func (r *repositoryFlags) registerIdentity(cmd *cobra.Command) {
 
 func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.publicKeys, "public-key", "",
-		"file containing one or more public keys; only backups and deltas with a matching signature are used")
+		"file containing one or more public keys, or the signing key itself; "+
+			"only backups and deltas with a matching signature are used")
 }
 
 func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {

@@ -983,6 +983,12 @@ spec:
                         type: integer
                         x-kubernetes-validations:
                         - rule: self == self
+                      signingSecretName:
+                        description: SigningSecretName is a Secret with a saved signing.key,
+                          whose public key is added to publicKeys.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
                       skipHashCheck:
                         description: |-
                           SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. Such a file may be missing the
@@ -8408,6 +8414,12 @@ spec:
                     type: integer
                     x-kubernetes-validations:
                     - rule: self == self
+                  signingSecretName:
+                    description: SigningSecretName is a Secret with a saved signing.key,
+                      whose public key is added to publicKeys.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
                   skipHashCheck:
                     description: |-
                       SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. Such a file may be missing the
@@ -9686,6 +9698,8 @@ spec:
                         type: array
                       revision:
                         type: integer
+                      signingSecretName:
+                        type: string
                       skipHashCheck:
                         type: boolean
                       time:

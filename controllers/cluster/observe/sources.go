@@ -83,6 +83,11 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 		}
 	}
 
+	keyProblem, err := o.addSavedKey(ctx, c.Namespace, &r.Spec)
+	if err != nil {
+		return nil, err
+	}
+
 	// If signatures are verified at all, also trust the cluster's own key. An earlier RaftCluster of this name may have
 	// been restored from the same source, and then have signed its own backups with the same Secret.
 	own := c.Status.Signing.PublicKey
@@ -103,6 +108,7 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.Res
 		// Add the RaftBackup only after computing the digest, so that deleting it does not stop a running Job.
 		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
+	r.Problem = cmp.Or(r.Problem, keyProblem)
 	r.Spec.IdentitySecretName = cmp.Or(r.Spec.IdentitySecretName, ownIdentity(c))
 	return r, nil
 }
@@ -152,6 +158,31 @@ func (o Observer) addSurvivingKey(
 		r.PublicKeys = append(r.PublicKeys, key)
 	}
 	return "", err
+}
+
+// addSavedKey replaces r.SigningSecretName, if it is set, by the public key of that Secret. The Job then never sees the
+// private key, and an in-place restore, which records r when it begins, no longer needs the Secret.
+func (o Observer) addSavedKey(ctx context.Context, namespace string, r *api.RestoreSpec) (problem string, _ error) {
+	if r.SigningSecretName == "" {
+		return "", nil
+	}
+	if r.File != "" {
+		return "restore.file has no signature that could be verified: remove signingSecretName", nil
+	}
+
+	key, problem, err := secrets.SavedKey(ctx, o.Live, namespace, r.SigningSecretName)
+	if err != nil {
+		return "", err
+	}
+	if problem != "" {
+		return "the signatures cannot be verified: " + problem, nil
+	}
+
+	r.SigningSecretName = ""
+	if !slices.Contains(r.PublicKeys, key) {
+		r.PublicKeys = append(r.PublicKeys, key)
+	}
+	return "", nil
 }
 
 // addBackup fills in r from the RaftBackup that r.BackupName refers to. If it cannot, problem explains why.
