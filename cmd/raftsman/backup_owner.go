@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -75,10 +78,31 @@ func (e notOwnerError) Error() string {
 	return fmt.Sprintf("nothing was recorded, because cluster %v does not own the location", e.cluster)
 }
 
+// checkUser returns an error if root is about to write a record into another user's directory. The members could not
+// read that record, and would follow the record before it.
+func checkUser(location string, user int) error {
+	info, err := os.Stat(filepath.Join(location, format.OwnerDir))
+	if err != nil { // no record exists yet
+		info, err = os.Stat(location)
+	}
+	if err != nil || user != 0 {
+		return nil // the location is a bucket, or the write reports the error
+	}
+
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {
+		return fmt.Errorf("%s belongs to user %d, whose members could not read a record that root writes: "+
+			"run this command as that user, for example with sudo -u '#%[2]d'", location, stat.Uid)
+	}
+	return nil
+}
+
 func (o *ownerOptions) run(ctx context.Context, r catalog.Repository) (format.Ownership, error) {
 	changes := o.state != "" || o.takeOver
 	if changes != (o.cluster.id != 0) {
 		return format.Ownership{}, errors.New("use --cluster-id together with either --state or --take-over")
+	}
+	if err := checkUser(r.Store.String(), os.Geteuid()); changes && err != nil {
+		return format.Ownership{}, err
 	}
 	cluster := o.cluster.id.String()
 

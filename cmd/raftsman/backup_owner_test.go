@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -49,4 +50,20 @@ func TestBackupOwner(t *testing.T) {
 	wantExit(t, owner+" --take-over --cluster-id "+rehearsal, 0, rehearsal+" (active since")
 	wantExit(t, backUpRehearsal+" --name three", 0, "deleted 2 older backups")
 	wantRestored(rehearsal)
+}
+
+// Root must not write a record that the members of a directory's user cannot read.
+func TestOwnerRejectsRootInAnotherUsersDirectory(t *testing.T) {
+	const user = 1234
+	location := t.TempDir()
+	if os.Geteuid() == 0 {
+		nodetest.NoError(t, checkUser(location, 0))
+		nodetest.NoError(t, os.Chown(location, user, user))
+	}
+
+	nodetest.NoError(t, checkUser(location, user))
+	nodetest.NoError(t, checkUser("s3://bucket/prefix", 0))
+	if err := checkUser(location, 0); err == nil || !strings.Contains(err.Error(), "sudo -u") {
+		t.Errorf("checkUser for root = %v, want the advice to use sudo -u", err)
+	}
 }
