@@ -25,6 +25,8 @@ type Archive struct {
 	RestorableRevision int64     `json:"restorableRevision,omitempty"`
 	// EarliestTime is the earliest time of Branch that a restore can specify, or zero if the leader knows of none.
 	EarliestTime time.Time `json:"earliestTime,omitzero"`
+	// Proof reports which period the verified backups have proven restorable. The other times are unchecked.
+	Proof ArchiveProof `json:"proof,omitzero"`
 	// ReplayBytes is the uncompressed size of the changes that a restore of Revision would replay on top of its base
 	// backup. It is nil if the leader knows of no such backup.
 	ReplayBytes *int64 `json:"replayBytes,omitempty"`
@@ -216,6 +218,10 @@ type JobResult struct {
 	Started   time.Time `json:"started,omitzero"`
 	Finished  time.Time `json:"finished,omitzero"`
 	Verified  bool      `json:"verified,omitempty"`
+	// ArchiveProof describes the period of the archive that is proven, or is Unchecked. ArchiveProblem is set if the
+	// backup is complete, but the archive before it is damaged or could not be tested. The exit code is then 2.
+	ArchiveProof   string `json:"archiveProof,omitempty"`
+	ArchiveProblem string `json:"archiveProblem,omitempty"`
 	// Pruned lists the names of the first few deleted backups. Pruning summarizes what was deleted, or why nothing was.
 	Pruned  []string `json:"pruned,omitempty"`
 	Pruning string   `json:"pruning,omitempty"`

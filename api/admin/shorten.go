@@ -46,6 +46,7 @@ func (r JobResult) Encode() ([]byte, error) {
 func (r JobResult) shortened(most int) JobResult {
 	r.Error = Shorten(r.Error, most)
 	r.Pruning = Shorten(r.Pruning, most)
+	r.ArchiveProblem = Shorten(r.ArchiveProblem, most)
 	r.Salvage = Shorten(r.Salvage, most)
 	r.Warnings = slices.Clone(r.Warnings)
 	r.Unused = slices.Clone(r.Unused)

@@ -31,7 +31,11 @@ type Request struct {
 	// Salvage is also copied to the manifest. It must be set if the source was salvaged from a damaged member.
 	Salvage *format.Salvage
 	// VerifyIn is a directory for a test restore, which runs before the manifest is written. "" skips the test restore.
-	VerifyIn string
+	// The test includes the archive before the backup (see restore.ProveArchive), unless SkipArchive is set. It stops
+	// at the first backup that it reaches after ProveUntil, unless that is zero.
+	VerifyIn    string
+	SkipArchive bool
+	ProveUntil  time.Time
 }
 
 // Created is the result of Create.
@@ -85,6 +89,10 @@ func Create(ctx context.Context, in catalog.Repository, req Request) (Created, e
 	if err == nil && req.VerifyIn != "" {
 		err = restore.VerifyBackup(ctx, in, m, req.VerifyIn)
 		m.Verified = true
+	}
+	if err == nil && m.Verified && !req.SkipArchive {
+		m.Proof = restore.ProveArchive(ctx, in, m, req.VerifyIn, req.ProveUntil)
+		err = ctx.Err()
 	}
 	if err != nil {
 		r.discard(ctx, m)

@@ -52,6 +52,7 @@ const archiveInterval = 2 * time.Second
 //   - Even if objects are damaged, pruning never removes a state within the retention period.
 //   - Deltas with the extension of early builds are restored, and deltas with an unknown extension are never skipped
 //     silently.
+//   - A period that verified backups have proven can be restored, and damage before a verified backup is found.
 //   - After an in-place restore, a default restore returns the live cluster unless the leader reports a problem, and
 //     the replaced branch remains restorable. Two fifths of the seeds include in-place restores.
 //   - A default restore never returns a cluster that has not owned the location. In three of seven seeds, other
@@ -270,6 +271,7 @@ func (w *world) run() {
 	}
 	w.checkPolicy()
 	w.checkOtherFormats()
+	w.checkProofs()
 	w.checkPruningWithDamage()
 }
 

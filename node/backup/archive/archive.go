@@ -115,6 +115,8 @@ type Archiver struct {
 		sync.Mutex
 		term   uint64 // the term in which report was published
 		report archiveState
+		// termBegan is the time of the first report in term.
+		termBegan time.Time
 		// pruneProblem is the error message from the last pruning attempt, or "".
 		pruneProblem string
 	}
@@ -224,6 +226,9 @@ func (a *Archiver) openRepository() (catalog.Repository, error) {
 func (a *Archiver) publish(term uint64, r archiveState) {
 	a.mu.Lock()
 	before := a.mu.report
+	if a.mu.term != term {
+		a.mu.termBegan = time.Now()
+	}
 	a.mu.term = term
 	a.mu.report = r
 	a.mu.Unlock()
@@ -255,6 +260,11 @@ func (a *Archiver) Status() *admin.Archive {
 		r.RPOSeconds = time.Since(r.untilRecorded).Seconds()
 	case !r.Until.IsZero():
 		r.RPOSeconds = max(a.member.Clock().Sub(r.Until).Seconds(), 0)
+	}
+
+	if r.Problem == "" && !r.NeedsBackup {
+		lag := time.Duration(r.RPOSeconds * float64(time.Second))
+		r.Problem = lagProblem(lag, time.Since(a.mu.termBegan), a.cfg.Interval)
 	}
 	return &r.Archive
 }

@@ -146,6 +146,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	u.planPruning(c, placement.Branch)
 	u.switchTo(placement, next)
 	u.resetEarliest(c, placement.Branch)
+	u.resetProof(c, placement.Branch)
 	u.verification.start(ctx, u.repository, placement.Branch)
 	return nil
 }

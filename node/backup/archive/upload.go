@@ -55,6 +55,7 @@ type uploader struct {
 	cursor   // provides revision, previous, nextMark and uploaded
 	base     baseState
 	earliest earliestState
+	proof    proofState
 	// tooLarge is the newest revision that did not fit in a delta, or 0. The archive continues after that revision.
 	tooLarge kv.Revision
 
@@ -143,6 +144,7 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	u.pollBackup()
 	u.pollVerification()
 	u.checkEarliestIfDue(ctx)
+	u.checkProofIfDue(ctx)
 	if err := u.refresh(ctx); err != nil {
 		return false, err
 	}

@@ -36,6 +36,8 @@ type Branch struct {
 
 	summary    summary
 	firstMarks firstMarks
+	// firstDelta is the oldest own delta, even if the catalog omits it. It is zero if there is none.
+	firstDelta format.Delta
 }
 
 // summary holds the facts about a branch that Replaces needs. Choosing a branch compares every pair of branches, and
@@ -337,7 +339,7 @@ func Chain(deltas []format.Delta, from, to int64) (chain []format.Delta, reached
 
 // intactDeltas returns the deltas that have no known damage.
 func (b *Branch) intactDeltas() []format.Delta {
-	return slices.DeleteFunc(slices.Clone(b.Deltas), func(d format.Delta) bool { return d.Suspect })
+	return slices.DeleteFunc(slices.Clone(b.Deltas), func(d format.Delta) bool { return !d.Intact() })
 }
 
 // Range is a contiguous range of restorable states: a backup, and the deltas that continue it without a gap.
@@ -444,7 +446,7 @@ func (b *Branch) String() string {
 		texts = append(texts, r.String())
 	}
 
-	text := fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and "))
+	text := fmt.Sprintf("branch %s has %s", b.ID, strings.Join(texts, " and ")) + b.describeDamagedTimes()
 	if salvage := b.Salvage(); salvage != nil {
 		text += ", salvaged with " + salvage.Summary()
 	}
@@ -466,11 +468,17 @@ func (r Range) String() string {
 		return fmt.Sprintf("revision %d (a backup of %s)", r.First, format.Time(r.From))
 	}
 
-	from := r.From
+	p := r.Period()
+	return fmt.Sprintf("revisions %d to %d (%s to %s)", p.First, p.Last, format.Time(p.From), format.Time(p.Until))
+}
+
+// Period returns the range from its first restorable time on, or from its backup if it has no such time.
+func (r Range) Period() format.Period {
+	p := format.Period{First: r.First, Last: r.Last, From: r.From, Until: r.Until}
 	if !r.FirstMark.IsZero() && !r.FirstMark.After(r.Until) {
-		from = r.FirstMark
+		p.From = r.FirstMark
 	}
-	return fmt.Sprintf("revisions %d to %d (%s to %s)", r.First, r.Last, format.Time(from), format.Time(r.Until))
+	return p
 }
 
 // RunStart returns the earliest revision from which the archive leads to the revision to without a gap. It considers

@@ -39,6 +39,8 @@ type Catalog struct {
 	firstDeltas map[int]format.Delta
 	// firstMarks covers all trusted deltas, including the omitted ones.
 	firstMarks firstMarks
+	// recordedDamage holds what the verified backups have found damaged, by branch number. See proof.go.
+	recordedDamage map[int][]format.Damage
 	// ancestors lists the clusters that this cluster was restored or recovered from, nearest first.
 	ancestors []string
 	// abandoned lists the clusters that a user has replaced with this cluster, in an in-place restore or a recovery.
@@ -149,6 +151,16 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 	if err != nil {
 		return nil, err
 	}
+	c.noteRecordedDamage(backups)
+
+	if err := r.addArchive(ctx, c, backups, earlierDeltas); err != nil {
+		return nil, err
+	}
+	return c, r.listOthers(ctx, c)
+}
+
+// addArchive lists the deltas, and sorts them and the backups into the branches of c.
+func (r Repository) addArchive(ctx context.Context, c *Catalog, backups []format.Manifest, earlierDeltas int) error {
 	if len(backups) > 0 {
 		c.ancestors = backups[0].Ancestors
 	}
@@ -159,16 +171,17 @@ func (r Repository) catalog(ctx context.Context, cluster string, earlierDeltas i
 
 	deltas, err := r.listDeltas(ctx, c, backups, earlierDeltas)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	if c.Branches, err = r.findBranches(ctx, cluster, backups, deltas); err != nil {
-		return nil, err
+	if c.Branches, err = r.findBranches(ctx, c.Cluster, backups, deltas); err != nil {
+		return err
 	}
 	for _, b := range c.Branches {
 		b.firstMarks = c.firstMarks
+		b.firstDelta = c.firstDeltas[b.Number]
 	}
-	return c, r.listOthers(ctx, c)
+	return nil
 }
 
 // listManifests reads all manifests of the cluster. It returns the usable manifests, and records the others in c.
@@ -355,6 +368,7 @@ func (r Repository) eachDelta(ctx context.Context, c *Catalog, visit func(format
 
 		d.Stored = o.Modified
 		d.Suspect = o.Bytes != int64(d.Bytes)
+		d.Disproved = c.isRecordedDamage(d)
 		visit(d)
 		return nil
 	})

@@ -36,6 +36,8 @@ type Findings struct {
 	Warnings []string
 	// Objects is the total number of snapshots and deltas. Read is the number whose checksums were verified.
 	Objects, Read int
+	// ReadSnapshots holds the paths of the snapshots whose checksums were verified. The others are unchecked.
+	ReadSnapshots []string
 }
 
 // addUnusable records that the described object cannot be used because of err.
@@ -111,6 +113,10 @@ func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) 
 	}
 
 	for i, o := range selected {
+		if format.IsSnapshot(o.path) {
+			findings.ReadSnapshots = append(findings.ReadSnapshots, o.path)
+		}
+
 		switch {
 		case deleted[o.path]:
 			findings.Objects--
@@ -141,6 +147,7 @@ func (c *Catalog) addFindings(f *Findings, later *Catalog, now time.Time) {
 	for _, u := range c.unreadable {
 		f.addUnusable("manifest of backup "+u.name, u.err)
 	}
+	f.Problems = append(f.Problems, c.recordedProblems()...)
 	stillMissing := later.missingFromListing(now)
 	for _, problem := range c.missingFromListing(now) {
 		if slices.Contains(stillMissing, problem) {

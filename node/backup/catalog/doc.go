@@ -83,6 +83,7 @@
 //	owning      owner.go reads and writes the owner, claim.go has the rules, reserve.go applies them before a restore
 //	explaining  unused.go reports newer data that a restore skips, empty.go explains a missing backup
 //	checking    check.go, verify.go and unreadable.go find damaged and inaccessible objects, unknown.go other formats
+//	proving     survey*.go plan the replay for a verified backup, proof.go applies its record to a listing
 //	deleting    prune*.go apply the retention rules, delete.go deletes a backup by name, tombstone.go serves both
 //
 // After changing a rule, run the randomized model test in package backup (make backup-model). It checks these rules

@@ -92,6 +92,9 @@ func (r Repository) findState(ctx context.Context, route *Route, p Point) error 
 		route.Revision = state.revision
 		route.Time = p.Time.UTC()
 		route.Users = state.users
+		if IsLost(err) && len(route.Branch.retainedProof().Damage) > 0 {
+			return fmt.Errorf("%w: %s", err, route.Branch)
+		}
 		return err
 
 	case p.Revision != 0:

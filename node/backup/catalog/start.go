@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// Start is the beginning of the period in which a branch can be restored by time. The period may have gaps.
+// Start is the beginning of the period in which a branch can be restored by time. The period may have gaps, but it
+// has no damage that a verified backup has recorded.
 type Start struct {
 	// Time is the first second that a restore accepts, or zero if there is none.
 	Time time.Time
@@ -31,10 +32,35 @@ func (c *Catalog) StartOf(b *Branch) Start {
 	}
 
 	base := b.Backups[i]
-	return Start{
+	start := Start{
 		Time:    c.firstMarks.after(base, b.Number),
 		objects: []string{format.ManifestPath(c.Cluster, base.Name), firstDelta.Path},
 	}
+	for _, d := range b.retainedProof().Damage {
+		if d.Snapshot == "" && !start.Time.IsZero() {
+			start.Time = b.firstTimeAfter(d, start.Time)
+		}
+	}
+	return start
+}
+
+// firstTimeAfter returns the first restorable time that follows the damage and is not before earliest, or zero if there
+// is none. Damaged changes cannot be replayed, so the states after them need a later backup.
+func (b *Branch) firstTimeAfter(d format.Damage, earliest time.Time) time.Time {
+	times := []time.Time{earliest, d.Until.Truncate(time.Second).Add(time.Second)}
+	if d.First < d.Last {
+		i := slices.IndexFunc(b.Backups, func(m format.Manifest) bool { return m.Intact() && m.Revision >= d.Last })
+		if i < 0 {
+			return time.Time{}
+		}
+
+		first := b.firstMarks.after(b.Backups[i], b.Number)
+		if first.IsZero() {
+			return time.Time{}
+		}
+		times = append(times, first)
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
 }
 
 // HasMoved reports whether pruning or a user has deleted the objects at s. It costs two requests, whereas a listing

@@ -58,6 +58,8 @@ type Delta struct {
 	Stored time.Time
 	// Suspect is set if the object's size differs from the size in its name, or if the object failed verification.
 	Suspect bool
+	// Disproved is set if the delta lies in a period that a verified backup has recorded as damaged (see Proof).
+	Disproved bool
 }
 
 // packedFields is the binary part of a delta's name, which is not meant for human readers.
@@ -75,7 +77,7 @@ type packedFields struct {
 func (d Delta) Is(other Delta) bool { return d.Path == other.Path }
 
 // Intact reports whether the delta has no known damage.
-func (d Delta) Intact() bool { return !d.Suspect }
+func (d Delta) Intact() bool { return !d.Suspect && !d.Disproved }
 
 // ID returns the value that the following delta stores in Previous.
 func (d Delta) ID() uint32 { return binary.BigEndian.Uint32(d.sum[:]) }

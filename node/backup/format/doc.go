@@ -25,7 +25,8 @@
 // A backup exists as soon as its manifest exists. The manifest is written last, and only if it does not exist yet. No
 // object is ever overwritten, and there is no index: readers find the backups by listing the location. The last field
 // of a manifest is the seal, which is on a separate line. The seal contains the SHA-256 and the signature of all
-// preceding bytes.
+// preceding bytes. The manifest of a verified backup also records which periods of the archive are proven or damaged
+// (see Proof).
 //
 // # Archive
 //

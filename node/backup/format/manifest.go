@@ -98,6 +98,8 @@ type Manifest struct {
 	Recipients []string `json:"recipients,omitempty"`
 	// Verified is set if the backup passed a test restore before the manifest was written.
 	Verified bool `json:"verified,omitempty"`
+	// Proof is set if the test restore has also examined the archive before the backup.
+	Proof *Proof `json:"proof,omitempty"`
 	// Salvage is set if the snapshot contains only the data that could be read from a damaged member.
 	Salvage *Salvage `json:"salvage,omitempty"`
 

@@ -212,6 +212,12 @@ func (r restorer) restoreRoute(
 	if err != nil {
 		return Result{}, err
 	}
+	doubts, err := route.CheckReplay(base)
+	if err != nil {
+		return Result{}, err
+	}
+	done.Warnings = append(done.Warnings, doubts...)
+
 	completion, reached, err := r.replay(ctx, into, route, base, contents)
 	if err != nil {
 		return Result{}, err

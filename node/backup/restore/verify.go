@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdfile"
@@ -26,11 +27,16 @@ type Verified struct {
 	// replaying the archive produced.
 	Backup   format.Manifest
 	Restored Result
+	// RestoreTime is how long it took to load that backup and to replay the archive on it.
+	RestoreTime time.Duration
+	// Proven holds the periods between backups in which the archive was replayed and compared with the later backup.
+	Proven []format.Proven
 }
 
 // Verify proves that p can be restored, using a temporary directory below scratch. It verifies the backup that precedes
 // p (see VerifyBackup), and replays the archived changes on top. Unless p specifies a backup, it first checks all
-// objects of the clusters that p could refer to.
+// objects of the clusters that p could refer to. If p is the newest state, it also replays the older archive of that
+// branch, and compares the result with the backups (see prove.go).
 //
 // It returns an error if that check finds a problem, and whenever VerifyBackup or Run would fail. The findings are
 // valid even after an error.
@@ -66,6 +72,11 @@ func (r restorer) verifyOnce(ctx context.Context, p catalog.Point, scratch strin
 		restoreErr = r.verifyRoute(ctx, &route, scratch, &v)
 	}
 
+	isNewest := p == catalog.Point{Cluster: p.Cluster, Branch: p.Branch}
+	if restoreErr == nil && isNewest && len(v.Problems) == 0 {
+		return v, r.verifyOlderArchive(ctx, route.Branch, scratch, &v)
+	}
+
 	n := len(v.Problems)
 	summary := "objects are missing, damaged or inaccessible"
 	if v.OtherFormats > 0 {
@@ -86,6 +97,20 @@ func (r restorer) verifyOnce(ctx context.Context, p catalog.Point, scratch strin
 		"damaged parts of the archive stay until they are pruned", route.Revision, problems)
 }
 
+// verifyOlderArchive proves the archive of b before its newest backup.
+func (r restorer) verifyOlderArchive(ctx context.Context, b *catalog.Branch, scratch string, v *Verified) error {
+	proof, err := r.proveBranch(ctx, b, scratch)
+	if err != nil {
+		return fmt.Errorf("the newest state can be restored, but the older archive is unchecked: %w", err)
+	}
+
+	v.Proven = proof.Marked()
+	if problem := proof.Problem(); problem != "" {
+		return fmt.Errorf("the newest state can be restored, but %s", problem)
+	}
+	return nil
+}
+
 // verifyRoute verifies the route's newest intact backup, and replays the archive on top of it.
 func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch string, v *Verified) error {
 	// Remove the newest bases from the route as long as they are flagged as damaged. Check flags them in
@@ -98,10 +123,12 @@ func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch
 	}
 	route.Bases = route.Bases[max(slices.IndexFunc(route.Bases, isIntact), 0):]
 
+	began := time.Now()
 	v.Backup = route.Bases[0]
 	if err := VerifyBackup(ctx, r.Repository, v.Backup, scratch); err != nil {
 		return err
 	}
+	v.RestoreTime = time.Since(began)
 	v.Restored = Result{
 		Source:   r.Location(v.Backup),
 		Branch:   route.Branch.ID,
@@ -112,9 +139,11 @@ func (r restorer) verifyRoute(ctx context.Context, route *catalog.Route, scratch
 		return nil
 	}
 
+	began = time.Now()
 	return importInto(scratch, func(in *newcluster.Importer) (err error) {
 		// The 0 is the revision bump (newcluster.Bump): the restored revision is not raised.
 		v.Restored, err = r.restoreRoute(ctx, in, route, 0)
+		v.RestoreTime = time.Since(began)
 		return err
 	})
 }
@@ -138,6 +167,9 @@ func VerifyBackup(ctx context.Context, from catalog.Repository, m format.Manifes
 		}
 		return checkKeysSum(ctx, in.Store, m.KeysSum)
 	})
+	if errors.Is(err, errKeysDiffer) {
+		return fmt.Errorf("verify backup %s: %w: do not use this backup", m.Name, err)
+	}
 	if err != nil {
 		return fmt.Errorf("verify backup %s: %w", m.Name, err)
 	}
@@ -157,7 +189,9 @@ func importInto(scratch string, fill func(*newcluster.Importer) error) error {
 	return err
 }
 
-// checkKeysSum returns an error unless the keys in the restored store have the checksum want.
+var errKeysDiffer = errors.New("the restored keys are wrong")
+
+// checkKeysSum returns errKeysDiffer unless the keys in the restored store have the checksum want.
 func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
 	view := store.View()
 	defer view.Close()
@@ -167,8 +201,7 @@ func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
 		return err
 	}
 	if sum := restored.KeysSum().String(); sum != want {
-		return fmt.Errorf("the restored keys have the checksum %s, but the member had %s: do not use this backup",
-			sum, want)
+		return fmt.Errorf("%w: they have the checksum %s, but the member had %s", errKeysDiffer, sum, want)
 	}
 	return nil
 }
