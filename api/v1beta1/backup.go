@@ -45,6 +45,12 @@ const (
 // prunes successfully, and on a RaftCluster while status.archive.pruneProblem is set.
 const PruningFailed = "PruningFailed"
 
+// ArchiveUnproven is the type and the reason of a condition, and the reason of a RaftBackup's event. It means that a
+// verified backup has found the archive damaged, or could not test it. The condition is present only while it is True:
+// on that RaftBackup, which is nevertheless complete, and on its RaftCluster until a later verified backup finds no new
+// problem, or that part of the archive is pruned.
+const ArchiveUnproven = "ArchiveUnproven"
+
 // Labels of RaftBackups and of the Pods of Jobs.
 const (
 	// LabelSchedule on a RaftBackup is the name of its schedule.
@@ -121,7 +127,8 @@ type RaftBackupSpec struct {
 	// +optional
 	Encryption *EncryptionSpec `json:"encryption,omitempty"`
 	// Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
-	// of the restored keys matches the member's checksum.
+	// of the restored keys matches the member's checksum. The test also replays the archive since the previous verified
+	// backup, and compares the result with this backup.
 	// +optional
 	Verify bool `json:"verify,omitempty"`
 	// VerifyStorage is the temporary storage for the test restore. By default, the Pod requests ephemeral storage on
@@ -314,7 +321,8 @@ type RaftBackupStatus struct {
 	ObservedGeneration int64 `json:"observedGeneration"`
 	// Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
 	// Failed and Stalled are set after a permanent failure. PruningFailed is set if the backup is complete, but pruning
-	// has failed or has found a damaged backup.
+	// has failed or has found a damaged backup. ArchiveUnproven is set if the backup is complete, but the archive
+	// before it is damaged or could not be tested.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -352,6 +360,10 @@ type RaftBackupStatus struct {
 	// Verified is true if the backup passed a test restore.
 	// +optional
 	Verified bool `json:"verified,omitempty"`
+	// ArchiveProof is the newest period of the archive that this backup and earlier verified backups have proven
+	// restorable, or "unchecked".
+	// +optional
+	ArchiveProof string `json:"archiveProof,omitempty"`
 	// Pruning reports what the schedule's retention policy deleted after this backup, or why nothing was deleted.
 	// +optional
 	Pruning string `json:"pruning,omitempty"`
@@ -433,9 +445,15 @@ type KeepSpec struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100000
 	Count int32 `json:"count,omitempty"`
-	// MaxAge is the maximum age of a backup, relative to the latest backup.
+	// MaxAge is the maximum age of a backup, relative to the latest backup. It also accepts days and weeks, such as 30d
+	// or 4w.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1h') && duration(self) <= duration('876000h')",message="keep.maxAge must be a duration between 1h and 876000h"
+	// +kubebuilder:validation:Schemaless
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	// +kubebuilder:validation:Pattern=`^(([0-9]+(\.[0-9]+)?(ms|s|m|h))+|[0-9]+[dw])$`
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1h') && duration(self) <= duration('876000h') || self.matches('^[1-9][0-9]{0,3}[dw]$')",message="keep.maxAge must be a duration between 1h and 876000h, or a number of days or weeks such as 30d or 4w"
+	// +kubebuilder:validation:XValidation:rule="!self.matches('^[0-9.]+m') || (oldSelf.hasValue() && self == oldSelf.value())",optionalOldSelf=true,message="the unit m in keep.maxAge could mean minutes or months: write hours, days or weeks, such as 2h, 30d or 4w"
 	MaxAge Duration `json:"maxAge,omitempty"`
 	// All keeps all backups and the whole archive, which then grow without limit.
 	// +optional

@@ -130,13 +130,23 @@ type ArchiveStatus struct {
 	Idle bool `json:"idle,omitempty"`
 	// EarliestRestorableTime is the earliest time to which the current branch can be restored. Later times can have
 	// gaps, and other branches can have earlier times: kubectl raft list-backups shows both. After old backups were
-	// deleted, it can be outdated for a minute, and then absent for a while.
+	// deleted, it can be outdated for a minute, and then absent for a while. It follows any damage that a verified
+	// backup has found.
 	// +optional
 	EarliestRestorableTime *metav1.Time `json:"earliestRestorableTime,omitempty"`
 	// LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,
 	// unless idle is true. It is absent while the leader knows of no such state.
 	// +optional
 	LatestRestorableTime *metav1.Time `json:"latestRestorableTime,omitempty"`
+	// ProvenFromTime is the start of the newest period that verified backups have replayed. Other times are unchecked.
+	// +optional
+	ProvenFromTime *metav1.Time `json:"provenFromTime,omitempty"`
+	// ProvenUntilTime is the end of that period.
+	// +optional
+	ProvenUntilTime *metav1.Time `json:"provenUntilTime,omitempty"`
+	// LastProofTime is when that period was last extended.
+	// +optional
+	LastProofTime *metav1.Time `json:"lastProofTime,omitempty"`
 	// ReplaySize is the uncompressed size of the changes that must be replayed on top of a backup to restore the latest
 	// state, rounded up to a multiple of 1Mi. It is unset if the leader knows of no such backup.
 	// +optional

@@ -67,6 +67,7 @@ func Runbooks() []string {
 		ReasonRecoveryPlanned,
 		BackupReasonFailed,
 		PruningFailed,
+		ArchiveUnproven,
 		EventCertificateProblem,
 		RunbookOperatorNotRunning,
 	}

@@ -1,6 +1,8 @@
 package v1beta1
 
 import (
+	"strconv"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -268,8 +270,16 @@ type RaftClusterSpec struct {
 // +kubebuilder:validation:XValidation:rule="!self.contains('d')",message="a duration has the units ms, s, m and h: write 24h for a day"
 type Duration string
 
-// Or returns the parsed duration, or fallback if d is not set. The API server rejects values that cannot be parsed.
+// Or returns the parsed duration, or fallback if d is not set. The API server rejects values that cannot be parsed,
+// and accepts days and weeks only in KeepSpec.MaxAge.
 func (d Duration) Or(fallback time.Duration) time.Duration {
+	for suffix, days := range map[string]int{"d": 1, "w": 7} {
+		number, hasUnit := strings.CutSuffix(string(d), suffix)
+		if count, err := strconv.Atoi(number); hasUnit && err == nil {
+			d = Duration(strconv.Itoa(count*days*24) + "h")
+		}
+	}
+
 	parsed, err := time.ParseDuration(string(d))
 	if err != nil {
 		return fallback

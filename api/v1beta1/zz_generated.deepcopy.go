@@ -71,6 +71,18 @@ func (in *ArchiveStatus) DeepCopyInto(out *ArchiveStatus) {
 		in, out := &in.LatestRestorableTime, &out.LatestRestorableTime
 		*out = (*in).DeepCopy()
 	}
+	if in.ProvenFromTime != nil {
+		in, out := &in.ProvenFromTime, &out.ProvenFromTime
+		*out = (*in).DeepCopy()
+	}
+	if in.ProvenUntilTime != nil {
+		in, out := &in.ProvenUntilTime, &out.ProvenUntilTime
+		*out = (*in).DeepCopy()
+	}
+	if in.LastProofTime != nil {
+		in, out := &in.LastProofTime, &out.LastProofTime
+		*out = (*in).DeepCopy()
+	}
 	if in.ReplaySize != nil {
 		in, out := &in.ReplaySize, &out.ReplaySize
 		x := (*in).DeepCopy()

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// This file defines the commands that work on the stored backups: list-backups and delete-backup.
+// This file defines the commands that work on the stored backups: list-backups, verify and delete-backup.
 
 const inTemporaryPod = `The command runs in a temporary Pod that has the credentials of a backup Job, so your machine
 needs no access to the bucket. It also works while the cluster is down.`
@@ -28,8 +28,9 @@ func (p plugin) newListBackupsCommand() *cobra.Command {
 		Use:   "list-backups NAME",
 		Short: "List the stored backups, and the times and revisions that can be restored",
 		Long: `List the backups in the cluster's backup target, the ranges of times and revisions that can be
-restored, and the gaps between them. If the list reports a problem or has no usable backup, the exit
-code is 2.
+restored, and the gaps between them. The list shows which periods verified backups have proven, and
+calls everything that was not read unchecked. If it reports a problem or has no usable backup, the
+exit code is 2.
 
 ` + inTemporaryPod,
 		Args: argsBetween(0, 1),
@@ -38,6 +39,29 @@ code is 2.
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
 		return c.ListBackups(cmd.Context(), at, cmd.OutOrStdout(), progressOf(cmd, c.Name))
+	})
+}
+
+func (p plugin) newVerifyCommand() *cobra.Command {
+	var at kube.BackupLocation
+	cmd := &cobra.Command{
+		Use:   "verify NAME",
+		Short: "Test that the backups and the archive can be restored, and print the duration",
+		Long: `Read all of the cluster's backups and its whole archive, restore the latest state into temporary
+storage, and replay the older archive. The command prints how long the restore took, and exits with 1
+if anything is missing or damaged. Use --schedule to run with the verifyStorage and the resources of
+that schedule.
+
+The test changes neither the cluster nor the backups. To record the proven period in the status, take
+a verified backup with ` + "`kubectl raft backup --verify`" + `.
+
+` + inTemporaryPod,
+		Args: argsBetween(0, 1),
+	}
+	registerLocation(cmd, &at)
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		return c.VerifyBackups(cmd.Context(), at, cmd.OutOrStdout(), progressOf(cmd, c.Name))
 	})
 }
 

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/api/meta"
 
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/node/progress"
@@ -187,7 +189,7 @@ deletes an on-demand backup. See also list-backups and delete-backup.`,
 	f.StringVar(&o.Name, "name", "", "name of the RaftBackup (default: NAME-TIME)")
 	f.StringVar(&o.Schedule, "schedule", "", "RaftBackupSchedule to take the settings from, if the cluster has several")
 	f.StringVar(&o.Claim, "claim", "", "PersistentVolumeClaim to write to, instead of the cluster's backup target")
-	f.BoolVar(&o.Verify, "verify", false, "verify the backup with a test restore into temporary storage")
+	f.BoolVar(&o.Verify, "verify", false, "verify the backup and the archive with test restores")
 	f.BoolVar(&o.wait, "wait", true, "wait until the backup is complete")
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")
 	o.format.Register(cmd)
@@ -210,7 +212,18 @@ func (o *backupOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) erro
 	}
 
 	backup.ManagedFields = nil
-	return o.format.Write(cmd.OutOrStdout(), backup, func(w io.Writer) {
+	unproven := meta.FindStatusCondition(backup.Status.Conditions, api.ArchiveUnproven)
+	err = o.format.Write(cmd.OutOrStdout(), backup, func(w io.Writer) {
 		fmt.Fprintln(w, "RaftBackup", backup.Name, result)
+		if backup.Status.Verified && backup.Status.ArchiveProof != "" && c.Archives() {
+			fmt.Fprintln(w, "the archive is", backup.Status.ArchiveProof)
+		}
+		if unproven != nil {
+			fmt.Fprintf(w, "problem: %s%s%s\n", unproven.Message, api.RunbookMarker, api.ArchiveUnproven)
+		}
 	})
+	if err == nil && unproven != nil {
+		return output.ExitPartial
+	}
+	return err
 }

@@ -105,6 +105,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 		p.newEtcdctlCommand(),
 		p.newBackupCommand(),
 		p.newListBackupsCommand(),
+		p.newVerifyCommand(),
 		p.newDeleteBackupCommand(),
 		p.newTakeOverCommand(),
 		p.newRevertCommand(),

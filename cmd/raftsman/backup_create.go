@@ -31,11 +31,13 @@ type createOptions struct {
 	repository     repositoryFlags
 	request        backup.Request
 	bytesPerSecond int64
+	keepFor        keepForFlag
 	startBefore    time.Time
 	verify         bool
 	salvage        bool
 
-	// partlyFailed is set by run if it has stored the backup, but data is lost or pruning has failed.
+	// partlyFailed is set by run if it has stored the backup, but data is lost, the archive is unproven, or pruning
+	// has failed.
 	partlyFailed bool
 }
 
@@ -51,12 +53,17 @@ Use --data-dir to back up a stopped member instead. This works without a quorum 
 the data directory. If the directory is damaged, add --salvage to back up the data up to the first
 gap in the log, and to list what is missing. The backup is then marked as salvaged.
 
+With --verify, the command restores the backup in the temporary directory. If the location has an
+archive, the command also replays it since the previous verified backup, and compares the result
+with the new backup. The manifest records the proven period and any damage.
+
 To apply a retention policy, combine --schedule with --keep or --keep-for. After the backup, the
 command deletes older backups of the same schedule, including the backups of clusters that this
 cluster has replaced. To keep all backups and the whole archive, specify --keep 0.
 
 The exit code is 1 if no backup was stored. It is 2 if the backup was stored, but data of the stopped
-member is lost, pruning has failed or found damage, or --schedule has no retention policy.`,
+member is lost, the archive is damaged or could not be tested, pruning has failed or found damage,
+or the retention policy of --schedule is missing or ambiguous.`,
 	}
 
 	o.client.register(cmd, defaultEndpoint)
@@ -76,13 +83,14 @@ member is lost, pruning has failed or found damage, or --schedule has no retenti
 		"file with the private key that signs the backup; see raftsman backup keygen")
 	f.Int64Var(&o.bytesPerSecond, "bytes-per-second", 0, "rate limit before compression (default: none)")
 	f.BoolVar(&o.verify, "verify", false,
-		"verify the backup with a test restore into the temporary directory (TMPDIR); "+
-			"the backup is valid only if the test succeeds")
+		"verify the backup and the archive before it with test restores into the temporary directory (TMPDIR); "+
+			"the backup is valid only if its own test succeeds")
 	f.StringVar(&o.request.Schedule, "schedule", "",
-		"name of the schedule that the backup belongs to; backups without a schedule are never pruned")
+		"name of the series that the backup belongs to, such as daily, not a cron expression; "+
+			"backups without a schedule are never pruned")
 	f.IntVar(&o.request.Keep.Count, "keep", 0, "maximum number of backups to keep for --schedule; 0 means no limit")
-	f.DurationVar(&o.request.Keep.MaxAge, "keep-for", 0,
-		"maximum age of the backups to keep for --schedule; 0 means no limit")
+	f.Var(&o.keepFor, "keep-for",
+		"maximum age of the backups to keep for --schedule, such as 36h, 30d or 4w; 0 means no limit")
 	f.TimeVar(&o.startBefore, "start-before", time.Time{}, []string{time.RFC3339},
 		"deadline in RFC 3339 format; the command fails if it is started later")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
@@ -116,6 +124,10 @@ func (o *createOptions) validate() error {
 		return errors.New("--salvage needs --data-dir: stop the member first")
 	}
 
+	if err := checkScheduleName(o.request.Schedule); err != nil {
+		return err
+	}
+
 	keep := o.request.Keep
 	keepsWithoutSchedule := keep != catalog.Keep{} && o.request.Schedule == ""
 	if keep.Count < 0 || keep.MaxAge < 0 {
@@ -133,8 +145,12 @@ func (o *createOptions) validate() error {
 }
 
 func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobResult, error) {
+	o.request.Keep.MaxAge = o.keepFor.period
 	if err := o.validate(); err != nil {
 		return admin.JobResult{}, err
+	}
+	if o.keepFor.ambiguity() != "" {
+		o.request.Keep = catalog.Keep{} // the manifest must not record it either, because the leader prunes by that
 	}
 	if o.dataDir == "" {
 		if err := o.client.resolveEndpoints(cmd); err != nil {
@@ -154,6 +170,9 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 	}
 	if o.verify {
 		o.request.VerifyIn = os.TempDir()
+		// The backup of a stopped member is urgent, and may be behind the archive.
+		o.request.SkipArchive = o.dataDir != ""
+		o.request.ProveUntil = o.proofDeadline(time.Now())
 	}
 
 	create := o.createFromCluster
@@ -192,9 +211,44 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		Warnings:  firstSentences(warnings, 3),
 	}
 
+	reportProof(cmd.OutOrStdout(), m, &result)
 	o.prune(ctx, cmd, r, m, &result)
-	o.partlyFailed = o.partlyFailed || result.PruningFailed
+	o.partlyFailed = o.partlyFailed || result.ArchiveProblem != "" || result.PruningFailed
 	return result, nil
+}
+
+// maxProofTime limits the test of the archive, because the backup does not exist until that test has ended. The first
+// verified backup may find weeks of changes to replay.
+const maxProofTime = 4 * time.Hour
+
+// proofDeadline returns when the test of the archive must stop. For a scheduled RaftBackup, --start-before is the end
+// of its timeout, so the test leaves half of the remaining time for reaching the next backup.
+func (o *createOptions) proofDeadline(now time.Time) time.Time {
+	if o.startBefore.IsZero() {
+		return now.Add(maxProofTime)
+	}
+	return now.Add(min(maxProofTime, o.startBefore.Sub(now)/2))
+}
+
+// reportProof prints what the verification of m has found out about the archive, and adds that to result.
+func reportProof(out io.Writer, m format.Manifest, result *admin.JobResult) {
+	result.ArchiveProof = admin.Unchecked
+	if m.Proof == nil {
+		return
+	}
+
+	proof := catalog.Summarize(*m.Proof)
+	result.ArchiveProof = proof.Describe()
+	result.ArchiveProblem = proof.Problem
+	fmt.Fprintln(out, "the archive is", result.ArchiveProof)
+
+	switch {
+	case proof.Problem != "":
+		fmt.Fprintf(out, "problem: the backup is stored, but %s; "+
+			"raftsman backup list shows the states that can be restored\n", proof.Problem)
+	case proof.Damage != "":
+		fmt.Fprintln(out, "warning: as reported before,", proof.Damage)
+	}
 }
 
 // prune applies the retention policy, if any, after the backup m. It prints the outcome, and adds it to result. It
@@ -210,7 +264,10 @@ func (o *createOptions) prune(
 		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
 		result.Pruning = pruned.Describe(r, err)
 		result.PruningFailed = err != nil || pruned.HasProblems()
-	// Rejecting the command instead would stop the backups of a script that was written for release 0.2.0.
+	// In the next two cases, rejecting the command would leave an unattended script without any backups.
+	case o.keepFor.ambiguity() != "":
+		result.Pruning = o.keepFor.ambiguity()
+		result.PruningFailed = true
 	case o.request.Schedule != "" && !hasPolicy:
 		result.Pruning = "the backups and the archive grow without limit, because the schedule has no retention " +
 			"policy: specify --keep or --keep-for, or --keep 0 to keep everything"

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +22,7 @@ import (
 func newBackupListCommand() *cobra.Command {
 	var repository repositoryFlags
 	var checkMiB uint32
+	var outputFormat output.Format
 	cmd := &cobra.Command{
 		Use:   "list --from LOCATION",
 		Short: "List the branches and backups in a location, and report missing or damaged data",
@@ -29,13 +31,15 @@ func newBackupListCommand() *cobra.Command {
 A branch is one history of a cluster. A cluster begins another one if its volumes were rolled back, and so does a
 cluster that was restored or recovered from it.
 
-The command compares the size of every object, and the checksums of the newest ones. ` + "`raftsman backup verify`" + `
-reads all of them. If the command reports a problem or finds no usable backup, the exit code is 2.`,
+The command compares the size of every object, and the checksums of the newest ones. A backup that it has not read is
+shown as unchecked, and so are the states that no verified backup has replayed. ` + "`raftsman backup verify`" + `
+tests all of them. If the command reports a problem or finds no usable backup, the exit code is 2.`,
 		Args: noArguments,
 	}
 
 	repository.register(cmd, "from")
 	repository.registerPublicKey(cmd)
+	outputFormat.Register(cmd)
 	cmd.Flags().Uint32Var(&checkMiB, "check-mib", 256,
 		"amount of the most recent data, in MiB, whose checksums are verified")
 
@@ -54,37 +58,49 @@ reads all of them. If the command reports a problem or finds no usable backup, t
 		}
 
 		lineages := catalog.Lineages(all)
+		var noBackup error
 		if len(lineages) == 0 {
-			reason := r.ExplainNoBackup(cmd.Context(), all)
-			if errors.Is(reason, catalog.ErrUnreachable) {
-				return reason
-			}
-			fmt.Fprintln(cmd.OutOrStdout(), reason)
+			noBackup = r.ExplainNoBackup(cmd.Context(), all)
 		}
-		if len(all) == 0 {
-			return output.ExitPartial
+		if errors.Is(noBackup, catalog.ErrUnreachable) {
+			return noBackup
 		}
 
-		if err := printLineages(cmd.OutOrStdout(), lineages); err != nil {
-			return err
-		}
 		owner, err := r.Owner(cmd.Context())
 		if err != nil {
 			return err
 		}
-		printOwner(cmd, r, owner)
-		printFindings(cmd, findings)
-		warnIfUnverified(cmd, r)
-		if len(findings.Problems) > 0 || len(lineages) == 0 {
+
+		listed := newListing(lineages, findings)
+		listed.Owner = catalog.DescribeOwner(owner)
+		if caveat := r.OwnerCaveat(owner); caveat != "" {
+			listed.Warnings = append(listed.Warnings, caveat)
+		}
+		if noBackup != nil {
+			listed.Problems = append(listed.Problems, noBackup.Error())
+		}
+		listed.SignaturesVerified = r.Keys.Verifies()
+		err = outputFormat.Write(cmd.OutOrStdout(), listed, func(out io.Writer) {
+			if noBackup != nil {
+				fmt.Fprintln(out, noBackup)
+			}
+			if len(all) > 0 {
+				printLineages(out, lineages, findings)
+				printOwner(out, r, owner)
+				printFindings(out, findings)
+				warnIfUnverified(out, r)
+			}
+		})
+		if err == nil && len(listed.Problems) > 0 {
 			return output.ExitPartial
 		}
-		return nil
+		return err
 	}
 	return cmd
 }
 
 // printLineages prints the branches of each cluster, grouped by lineage. Package catalog explains both terms.
-func printLineages(to io.Writer, lineages []catalog.Lineage) error {
+func printLineages(to io.Writer, lineages []catalog.Lineage, f catalog.Findings) {
 	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
 	for _, lineage := range lineages {
 		for _, c := range lineage {
@@ -95,16 +111,16 @@ func printLineages(to io.Writer, lineages []catalog.Lineage) error {
 			fmt.Fprintln(out)
 
 			for _, b := range c.Branches {
-				printBranch(out, b, lineage)
+				printBranch(out, b, lineage, f)
 			}
 		}
 		fmt.Fprintln(out)
 	}
-	return out.Flush()
+	_ = out.Flush() // output.Format.Write reports write errors
 }
 
 // printBranch prints the restorable revision ranges of a branch, and a table of its backups.
-func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
+func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage, f catalog.Findings) {
 	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, lineage.DescribeBranch(b))
 	if b.Number > 1 {
 		revision, began := b.Beginning()
@@ -115,7 +131,7 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	}
 
 	restorable := int64(0)
-	ranges := b.Ranges()
+	ranges, proof := b.Ranges(), b.Proof()
 	for i, r := range ranges {
 		if i > 0 && len(b.Deltas) > 0 { // without an archive, only the backups are expected to be restorable
 			fmt.Fprintf(out, "    gap: the states after %s and before %s cannot be restored\n",
@@ -125,6 +141,9 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 		for _, period := range b.Unmarked(r) {
 			fmt.Fprintf(out, "      only by revision: after %s and before %s, because no times were recorded\n",
 				formatTime(period[0]), formatTime(period[1]))
+		}
+		if len(b.Deltas) > 0 {
+			printProof(out, r, proof)
 		}
 		restorable = r.Last
 	}
@@ -144,22 +163,36 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 			fmt.Fprintln(out, "    NAME\tSTARTED\tREVISION\tBYTES\tINTACT\tENCRYPTED\tSIGNED\tTESTED\tSCHEDULE")
 		}
 
-		schedule := m.Schedule
-		if schedule == format.AnySchedule {
-			schedule = "(archive)"
-		}
-		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", m.Name, formatTime(m.Started), m.Revision, m.Bytes,
-			describeIntact(m), len(m.Recipients) > 0, m.Signed(), m.Verified, schedule)
+		row := newListedBackup(m, f)
+		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", row.Name, formatTime(row.Started), row.Revision,
+			row.Bytes, row.Intact, row.Encrypted, row.Signed, row.Tested, row.Schedule)
 		printSalvage(out, "    ", m.DescribeSalvage())
 	}
 }
 
-// describeIntact returns the value for the INTACT column. A salvaged backup must not look like a complete backup.
-func describeIntact(m format.Manifest) string {
-	if m.Intact() && m.Salvage != nil {
-		return "salvaged"
+// printProof prints which parts of the restorable range r have been replayed, and which of its times are damaged.
+// Damaged changes are not in any range.
+func printProof(out io.Writer, r catalog.Range, proof format.Proof) {
+	isInRange := func(p format.Period) bool { return r.First <= p.First && p.Last <= r.Last }
+	for _, d := range proof.Damage {
+		if d.Snapshot == "" && d.First == d.Last && isInRange(d.Period) {
+			fmt.Fprintf(out, "      damaged: %s cannot be restored, except by revision\n", d.Extent())
+		}
 	}
-	return fmt.Sprint(m.Intact())
+
+	unchecked := "no verified backup has replayed these states"
+	for _, p := range proof.Proven {
+		if !isInRange(p.Period) {
+			continue
+		}
+
+		fmt.Fprintf(out, "      proven: %v\n", p)
+		if p.Contains(r.Period()) {
+			return
+		}
+		unchecked = "the other states of this range"
+	}
+	fmt.Fprintf(out, "      %s: %s\n", admin.Unchecked, unchecked)
 }
 
 // printSalvage prints the result of Manifest.DescribeSalvage, unless it is empty.
@@ -169,23 +202,28 @@ func printSalvage(out io.Writer, indent, description string) {
 	}
 }
 
-func printFindings(cmd *cobra.Command, f catalog.Findings) {
-	printAll(cmd, "problem", f.Problems)
-	printAll(cmd, "warning", f.Warnings)
+func printFindings(out io.Writer, f catalog.Findings) {
+	for _, problem := range f.Problems {
+		fmt.Fprintln(out, "problem:", problem)
+	}
+	for _, warning := range f.Warnings {
+		fmt.Fprintln(out, "warning:", warning)
+	}
 
 	switch {
 	case f.Objects == 0:
 	case f.Read == f.Objects:
-		fmt.Fprintf(cmd.OutOrStdout(), "compared the checksums of all %d objects\n", f.Objects)
+		fmt.Fprintf(out, "compared the checksums of all %d objects\n", f.Objects)
 	default:
-		fmt.Fprintf(cmd.OutOrStdout(), "compared the sizes of %d objects, and the checksums of %d: "+
-			"raftsman backup verify reads all objects\n", f.Objects, f.Read)
+		fmt.Fprintf(out, "%d of %d objects are %s, except for their sizes: "+
+			"to read all objects, run raftsman backup verify or kubectl raft verify\n",
+			f.Objects-f.Read, f.Objects, admin.Unchecked)
 	}
 }
 
-func warnIfUnverified(cmd *cobra.Command, r catalog.Repository) {
+func warnIfUnverified(out io.Writer, r catalog.Repository) {
 	if !r.Keys.Verifies() {
-		fmt.Fprintln(cmd.OutOrStdout(), "warning: no signature was verified, because --public-key is not set")
+		fmt.Fprintln(out, "warning: no signature was verified, because --public-key is not set")
 	}
 }
 
@@ -199,8 +237,10 @@ func newBackupVerifyCommand() *cobra.Command {
 directory (TMPDIR).
 
 The command verifies the checksum of every stored object of the cluster. It then restores the latest
-backup, checks all keys against the checksum that the member computed, and replays the archive. The
-command fails if anything is missing or damaged. Use --backup to verify a single backup.`,
+backup, checks all keys against the checksum that the member computed, and replays the archive. It
+also replays the older archive, and compares the result with the backups. It prints how long the
+restore of the latest state took. The command fails if anything is missing or damaged, and it
+changes nothing in the location. Use --backup to verify a single backup.`,
 	}
 	repository.register(cmd, "from")
 	repository.registerIdentity(cmd)
@@ -213,13 +253,18 @@ command fails if anything is missing or damaged. Use --backup to verify a single
 			return admin.JobResult{}, err
 		}
 
+		out, began := cmd.OutOrStdout(), time.Now()
 		v, err := restore.Verify(ctx, r, point, os.TempDir())
-		printFindings(cmd, v.Findings)
+		printFindings(out, v.Findings)
+		for _, p := range v.Proven {
+			fmt.Fprintln(out, "proven:", p)
+		}
 		if err != nil {
+			fmt.Fprintf(out, "the test has failed after %v\n", roundDuration(time.Since(began)))
 			return admin.JobResult{}, err
 		}
 
-		out, m := cmd.OutOrStdout(), v.Backup
+		m := v.Backup
 		fmt.Fprintf(out, "backup %s of cluster %s restores to revision %d, and matches the member's checksum\n",
 			m.Name, m.ClusterID, m.Revision)
 		if v.Restored.Revision > m.Revision {
@@ -227,7 +272,9 @@ command fails if anything is missing or damaged. Use --backup to verify a single
 				v.Restored.Revision, formatTime(v.Restored.Time))
 		}
 		printSalvage(out, "", m.DescribeSalvage())
-		warnIfUnverified(cmd, r)
+		warnIfUnverified(out, r)
+		fmt.Fprintf(out, "the test took %v, of which restoring revision %d took %v\n",
+			roundDuration(time.Since(began)), v.Restored.Revision, roundDuration(v.RestoreTime))
 		return admin.JobResult{
 			Location: r.Location(m),
 			Revision: v.Restored.Revision,
@@ -236,3 +283,5 @@ command fails if anything is missing or damaged. Use --backup to verify a single
 		}, nil
 	})
 }
+
+func roundDuration(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -63,7 +64,7 @@ With --take-over, the given cluster becomes the owner, whatever the current owne
 			return admin.JobResult{}, err
 		}
 
-		printOwner(cmd, r, owner)
+		printOwner(cmd.OutOrStdout(), r, owner)
 		if o.state != "" && owner.Cluster != o.cluster.id.String() {
 			return admin.JobResult{}, notOwnerError{o.cluster.id}
 		}
@@ -128,9 +129,9 @@ func (o *ownerOptions) run(ctx context.Context, r catalog.Repository) (format.Ow
 }
 
 // printOwner prints the location's owner, and what its record cannot guarantee.
-func printOwner(cmd *cobra.Command, r catalog.Repository, owner format.Ownership) {
-	fmt.Fprintln(cmd.OutOrStdout(), catalog.DescribeOwner(owner))
+func printOwner(out io.Writer, r catalog.Repository, owner format.Ownership) {
+	fmt.Fprintln(out, catalog.DescribeOwner(owner))
 	if caveat := r.OwnerCaveat(owner); caveat != "" {
-		fmt.Fprintln(cmd.OutOrStdout(), "warning:", caveat)
+		fmt.Fprintln(out, "warning:", caveat)
 	}
 }

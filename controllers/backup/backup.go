@@ -111,7 +111,7 @@ func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan
 	return act.SuspendJob(ctx, c.Objects, b.Namespace, *job)
 }
 
-// recordEnd records an event if the backup has finished, and another one if its pruning has failed.
+// recordEnd records an event if the backup has finished, and another one for each part that has failed.
 func (c *Controller) recordEnd(b *api.RaftBackup) {
 	switch {
 	case isComplete(b):
@@ -125,6 +125,10 @@ func (c *Controller) recordEnd(b *api.RaftBackup) {
 	if failed := meta.FindStatusCondition(b.Status.Conditions, api.PruningFailed); failed != nil {
 		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.PruningFailed, "Prune", "%s",
 			observe.Truncate(failed.Message, maxMessage))
+	}
+	if unproven := meta.FindStatusCondition(b.Status.Conditions, api.ArchiveUnproven); unproven != nil {
+		c.Events.Eventf(b, nil, corev1.EventTypeWarning, api.ArchiveUnproven, "Verify", "%s",
+			observe.Truncate(unproven.Message, maxMessage))
 	}
 }
 
@@ -246,6 +250,7 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	s.SizeBytes = r.Bytes
 	s.SHA256 = r.SHA256
 	s.Verified = r.Verified
+	s.ArchiveProof = r.ArchiveProof
 	s.Pruning = r.Pruning
 	s.Pruned = r.Pruned
 	s.Warnings = r.Warnings
@@ -253,6 +258,11 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	setOrRemove(&s.Conditions, api.PruningFailed, r.PruningFailed, metav1.Condition{
 		Reason:             api.PruningFailed,
 		Message:            r.Pruning,
+		ObservedGeneration: b.Generation,
+	})
+	setOrRemove(&s.Conditions, api.ArchiveUnproven, r.ArchiveProblem != "", metav1.Condition{
+		Reason:             api.ArchiveUnproven,
+		Message:            r.ArchiveProblem,
 		ObservedGeneration: b.Generation,
 	})
 
@@ -264,5 +274,8 @@ func setResult(b *api.RaftBackup, r admin.JobResult) {
 	}
 	s.Duration = r.Finished.Sub(r.Started).Round(100 * time.Millisecond).String()
 	stored := fmt.Sprintf("revision %d is stored in %s", r.Revision, r.Location)
+	if r.ArchiveProblem != "" {
+		stored += ", but " + r.ArchiveProblem
+	}
 	setState(b, api.BackupReasonSucceeded, strings.Join(append([]string{stored}, r.Warnings...), "; "))
 }

@@ -60,12 +60,15 @@ func TestScheduleMustChooseItsRetention(t *testing.T) {
 	}
 	current := strings.ReplaceAll(strings.TrimPrefix(string(text), "---\n"), api.Group, group)
 
-	// The earlier CRD had no rules on the spec.
+	// The earlier CRD had no rules on the spec, and accepted minutes in maxAge.
 	earlier := parse(current)
 	version := earlier.Object["spec"].(map[string]any)["versions"].([]any)[0].(map[string]any)
 	unstructured.RemoveNestedField(version,
 		"schema", "openAPIV3Schema", "properties", "spec", "x-kubernetes-validations")
+	unstructured.RemoveNestedField(version, "schema", "openAPIV3Schema", "properties", "spec",
+		"properties", "keep", "properties", "maxAge", "x-kubernetes-validations")
 	await(earlier, "")
+	await(schedule("minutes", "keep: {maxAge: 120m}"), "")
 	await(schedule("stored", ""), "")
 
 	const required = "keep is required"
@@ -78,9 +81,17 @@ func TestScheduleMustChooseItsRetention(t *testing.T) {
 		"keep: {all: true}":           "",
 		"keep: {count: 1}":            "",
 		"keep: {maxAge: 24h}":         "",
+		"keep: {maxAge: 1h30m}":       "",
+		"keep: {maxAge: 30d}":         "",
+		"keep: {maxAge: 4w}":          "",
+		"keep: {maxAge: 0d}":          "a number of days or weeks",
+		"keep: {maxAge: 1m}":          "minutes or months",
+		"keep: {maxAge: 120m}":        "minutes or months",
 	} {
 		await(schedule("new", fields), wantError, client.DryRunAll)
 	}
+
+	await(schedule("minutes", "keep: {maxAge: 120m}, suspend: true"), "")
 
 	edited := schedule("stored", "suspend: true")
 	if err := apply(t.Context(), edited); err != nil {

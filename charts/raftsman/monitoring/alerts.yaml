@@ -166,11 +166,14 @@ groups:
             Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} has been waiting for data from
             its peers for 30 minutes.
 
+      # The leader judges whether uploads are late, because it knows the interval. The operator repeats its verdict.
       - alert: RaftsmanArchiveFailing
         expr: |
-          max by (namespace, name) (raftsman_archive_healthy == 0 or raftsman_archive_rpo_seconds > 300)
+          max by (namespace, name) (raftsman_archive_healthy) == 0
           or (
-            max by (namespace, name) (raftsman_cluster_archive_rpo_seconds > 300)
+            max by (namespace, name) (
+              raftsman_cluster_condition{condition="Archiving"} == 0 or raftsman_cluster_archive_rpo_seconds == Inf
+            )
             and on (namespace, name) raftsman_cluster_members{kind="ready"} > 0
           )
         for: 10m
@@ -178,6 +181,20 @@ groups:
         annotations:
           summary: The archive is out of date, or cannot be restored.
           description: The recent writes of cluster {{ $labels.namespace }}/{{ $labels.name }} cannot be restored from its archive.
+
+      # Only a verified backup can raise this alert. If a schedule stops verifying, RaftsmanBackupsFailing reports that.
+      - alert: RaftsmanArchiveUnproven
+        expr: max by (namespace, name) (raftsman_archive_proof_failed or raftsman_cluster_condition{condition="ArchiveUnproven"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A verified backup has found the archive damaged, or could not test it.
+          description: >-
+            A part of the archive of cluster {{ $labels.namespace }}/{{ $labels.name }} is damaged or unchecked.
+            {{- $of := printf "_timestamp_seconds{namespace=%q,name=%q}" $labels.namespace $labels.name }}
+            {{- with query (print "raftsman_archive_proven_from" $of) }} It is proven from {{ first . | value | humanizeTimestamp }}{{ end }}
+            {{- with query (print "raftsman_archive_proven_until" $of) }} to {{ first . | value | humanizeTimestamp }}{{ end }}
+            {{- with query (print "raftsman_archive_last_proof" $of) }}, as of {{ first . | value | humanizeTimestamp }}.{{ end }}
 
       # A hibernated cluster cannot be backed up, and does not change.
       - alert: RaftsmanBackupsFailing

@@ -418,7 +418,8 @@ spec:
                   verify:
                     description: |-
                       Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
-                      of the restored keys matches the member's checksum.
+                      of the restored keys matches the member's checksum. The test also replays the archive since the previous verified
+                      backup, and compares the result with this backup.
                     type: boolean
                   verifyStorage:
                     description: |-
@@ -471,18 +472,22 @@ spec:
                     x-kubernetes-validations:
                     - rule: self == self
                   maxAge:
-                    description: MaxAge is the maximum age of a backup, relative to
-                      the latest backup.
+                    description: |-
+                      MaxAge is the maximum age of a backup, relative to the latest backup. It also accepts days and weeks, such as 30d
+                      or 4w.
                     maxLength: 32
-                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    pattern: ^(([0-9]+(\.[0-9]+)?(ms|s|m|h))+|[0-9]+[dw])$
                     type: string
                     x-kubernetes-validations:
-                    - message: keep.maxAge must be a duration between 1h and 876000h
+                    - message: keep.maxAge must be a duration between 1h and 876000h,
+                        or a number of days or weeks such as 30d or 4w
                       rule: duration(self) >= duration('1h') && duration(self) <=
-                        duration('876000h')
-                    - message: 'a duration has the units ms, s, m and h: write 24h
-                        for a day'
-                      rule: '!self.contains(''d'')'
+                        duration('876000h') || self.matches('^[1-9][0-9]{0,3}[dw]$')
+                    - message: 'the unit m in keep.maxAge could mean minutes or months:
+                        write hours, days or weeks, such as 2h, 30d or 4w'
+                      optionalOldSelf: true
+                      rule: '!self.matches(''^[0-9.]+m'') || (oldSelf.hasValue() &&
+                        self == oldSelf.value())'
                 type: object
                 x-kubernetes-validations:
                 - message: 'keep.all excludes a limit: remove keep.all, or remove

@@ -21,8 +21,9 @@ func normalize(name, flagType, text string) (string, error) {
 
 	switch flagType {
 	case "duration":
-		d, err := ParseDuration(text)
-		return d.String(), err
+		// Keep the other units as they were written, so that a flag can tell 120m from 2h.
+		_, err := ParseDuration(text)
+		return daysOrWeeks.ReplaceAllStringFunc(text, inHours), err
 	case "time":
 		t, err := ParseTime(text)
 		return t.Format(time.RFC3339Nano), err

@@ -102,20 +102,29 @@ func (c Cluster) DeleteBackup(ctx context.Context, d Deletion, out io.Writer, pr
 }
 
 func (c Cluster) backupTarget(ctx context.Context, at BackupLocation) (*api.Location, error) {
+	settings, err := c.backupSettings(ctx, at)
+	return settings.Target, err
+}
+
+// backupSettings returns the spec of a backup to the location, with the defaults from spec.backup.
+func (c Cluster) backupSettings(ctx context.Context, at BackupLocation) (api.RaftBackupSpec, error) {
 	spec, err := c.backupSpec(ctx, BackupOptions{
 		Schedule:        at.Schedule,
 		Claim:           at.Claim,
 		IgnoreSchedules: at.Schedule == "",
 	})
-	switch {
-	case err != nil:
-		return nil, err
-	case spec.Target != nil:
-		return spec.Target, nil
-	case c.Spec.Backup == nil:
-		return nil, fmt.Errorf("neither the schedule nor %s has a backup target: set --claim, or spec.backup", c.Name)
+	if err != nil {
+		return spec, err
 	}
-	return &c.Spec.Backup.Target, nil
+
+	if own := c.Spec.Backup; own != nil {
+		spec.Target = cmp.Or(spec.Target, &own.Target)
+		spec.Encryption = cmp.Or(spec.Encryption, own.Encryption)
+	}
+	if spec.Target == nil {
+		return spec, fmt.Errorf("neither the schedule nor %s has a backup target: set --claim, or spec.backup", c.Name)
+	}
+	return spec, nil
 }
 
 // runBackupCommand runs the command in a temporary Pod, and copies its output to out. If the command fails, it has

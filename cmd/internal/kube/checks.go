@@ -124,6 +124,8 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules readResult[[]api.Raft
 		return
 	}
 
+	c.checkProof(s)
+
 	recorded := cmp.Or(c.Status.Archive, &api.ArchiveStatus{})
 	archiving := c.condition(api.ConditionArchiving)
 	switch {
@@ -361,6 +363,8 @@ func (c Cluster) checkBackups(
 				"RaftBackupSchedule %s: %s", schedule.Name, pruning.Message)
 		}
 	}
+
+	checkRecentProofs(s, backups.value, now)
 
 	// Failures of scheduled backups were reported above. Report a failed manual backup until a later backup succeeds.
 	for _, b := range backups.value {

@@ -159,6 +159,7 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		}
 		earliest := cmp.Or(c.Status.Archive.EarliestRestorableTime, &metav1.Time{})
 		s.Archive = status.DescribeArchive(earliest.Time, c.Status.Archive.Revision, lag, replayBytes)
+		s.Proof = c.recordedProof().Describe()
 	}
 
 	tls := c.Status.TLS

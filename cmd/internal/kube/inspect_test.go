@@ -216,6 +216,31 @@ func TestStatusOfArchive(t *testing.T) {
 			wantText: `could not prune the archive: denied`,
 			wantExit: status.ExitWarning,
 		},
+		"a verified backup has found damage": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchive()
+				w.cluster.Status.Conditions = append(w.cluster.Status.Conditions,
+					metav1.Condition{Type: api.ArchiveUnproven, Status: metav1.ConditionTrue, Message: "a bad delta"})
+			},
+			wantText: `a bad delta +runbook: ArchiveUnproven`,
+			wantExit: status.ExitWarning,
+		},
+		"the leader has not noticed that backup yet": {
+			change: func(w *fakeKube) {
+				w.addPrunedArchive()
+				backup := &api.RaftBackup{ObjectMeta: object("verified"), Spec: api.RaftBackupSpec{ClusterName: "demo"}}
+				backup.Status.Conditions = []metav1.Condition{
+					{Type: api.ArchiveUnproven, Message: "a delta is bad", LastTransitionTime: metav1.Now()},
+				}
+				w.others = append(w.others, backup)
+			},
+			wantText: `RaftBackup verified is complete, but a delta is bad`,
+			wantExit: status.ExitWarning,
+		},
+		"no backup was verified": {
+			change:   func(w *fakeKube) { w.addPrunedArchive() },
+			wantText: `proof +unchecked`,
+		},
 		"a restore needs no RaftBackup": {
 			change:   func(w *fakeKube) { w.addPrunedArchive() },
 			wantText: `has its own base backup; no RaftBackup is complete`,

@@ -31,6 +31,7 @@ const (
 	TopicAlarms       = "alarms"
 	TopicVersions     = "versions"
 	TopicArchive      = "archive"
+	TopicProof        = "proof"
 	TopicCertificates = "certificates"
 )
 
@@ -46,6 +47,7 @@ const (
 	runbookAlarmActive        = "AlarmActive"
 	runbookArchiveFailing     = "ArchiveFailing"
 	runbookNotLocationOwner   = "NotLocationOwner"
+	runbookArchiveUnproven    = "ArchiveUnproven"
 	runbookCertificateProblem = "CertificateProblem"
 	runbookMemberUnreachable  = "MemberUnreachable"
 )
@@ -558,6 +560,28 @@ func (c *Cluster) CheckArchive(leader *admin.Status) {
 	case a.PruneProblem != "":
 		c.WarnOfPruning(a.PruneProblem)
 	}
+
+	c.Proof = a.Proof.Describe()
+	switch {
+	case a.Proof.Problem != "":
+		c.WarnOfProof(a.Proof.Problem)
+	case a.Proof.Damage != "": // the user cannot clear it, because it stays until it is pruned
+		c.Add(TopicProof, Note, "", "the archive is %s, but %s", c.Proof, a.Proof.Damage)
+	}
+	c.CheckProof(a.Proof)
+}
+
+// WarnOfProof adds a warning that a verified backup has found the archive damaged, or could not test it.
+func (c *Cluster) WarnOfProof(problem string) {
+	c.Add(TopicProof, Warning, runbookArchiveUnproven, "%s", problem)
+}
+
+// CheckProof reports the proven period of the archive, unless a problem was reported.
+func (c *Cluster) CheckProof(proof admin.ArchiveProof) {
+	if proof.Time.IsZero() {
+		c.Undetermined(TopicProof, "the archive is %s, because no verified backup has replayed it", admin.Unchecked)
+	}
+	c.Pass(TopicProof, "the archive is %s", proof.Describe())
 }
 
 // WarnOfPruning adds a warning that the leader cannot prune the archive.

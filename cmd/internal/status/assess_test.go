@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -343,6 +344,31 @@ func TestAssessArchive(t *testing.T) {
 			wantText: "could not prune the archive: denied",
 			wantExit: ExitWarning,
 		},
+		"no backup was verified": {
+			change:   func(_ *Cluster, leader *admin.Status) { leader.Archive = &admin.Archive{} },
+			wantText: "unchecked",
+		},
+		"a period is proven": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				proof := admin.ArchiveProof{From: time.Unix(1, 0), Until: time.Unix(2, 0), Time: time.Unix(3, 0)}
+				leader.Archive = &admin.Archive{Proof: proof}
+			},
+			wantText: "proven from 1970-01-01T00:00:01Z to 1970-01-01T00:00:02Z, at 1970-01-01T00:00:03Z",
+		},
+		"a verified backup has found damage": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				proof := admin.ArchiveProof{Problem: "a bad delta", Damage: "a bad delta"}
+				leader.Archive = &admin.Archive{Proof: proof}
+			},
+			wantText: "a bad delta",
+			wantExit: ExitWarning,
+		},
+		"the damage was found earlier": {
+			change: func(_ *Cluster, leader *admin.Status) {
+				leader.Archive = &admin.Archive{Proof: admin.ArchiveProof{Damage: "a bad delta"}}
+			},
+			wantText: "a bad delta",
+		},
 		"a restore would have a problem": {
 			change: func(_ *Cluster, leader *admin.Status) {
 				leader.Archive = &admin.Archive{RestoreProblem: "specify the branch"}
@@ -395,6 +421,7 @@ func TestRunbookNamesMatchAPI(t *testing.T) {
 		runbookLowDiskSpace,
 		runbookAlarmActive,
 		runbookArchiveFailing,
+		runbookArchiveUnproven,
 		runbookCertificateProblem,
 		runbookMemberUnreachable,
 	} {

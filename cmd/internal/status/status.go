@@ -33,6 +33,7 @@ type Cluster struct {
 	Operation    string `json:"operation,omitempty"`
 	Backups      string `json:"backups,omitempty"`
 	Archive      string `json:"archive,omitempty"`
+	Proof        string `json:"proof,omitempty"`
 	Certificates string `json:"certificates,omitempty"`
 
 	LastBackupTime            time.Time `json:"lastBackupTime,omitzero"`

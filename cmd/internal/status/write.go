@@ -44,6 +44,7 @@ func (c *Cluster) WriteHead(w io.Writer) {
 		{"now", c.Operation},
 		{"backups", c.Backups},
 		{"archive", c.Archive},
+		{"proof", c.Proof},
 		{"certificates", c.Certificates},
 	}
 	for _, line := range lines {

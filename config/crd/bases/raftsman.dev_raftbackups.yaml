@@ -400,7 +400,8 @@ spec:
               verify:
                 description: |-
                   Verify enables a test restore into temporary storage in the Job's Pod. The backup is created only if the checksum
-                  of the restored keys matches the member's checksum.
+                  of the restored keys matches the member's checksum. The test also replays the archive since the previous verified
+                  backup, and compares the result with this backup.
                 type: boolean
               verifyStorage:
                 description: |-
@@ -441,6 +442,11 @@ spec:
             description: Status is the observed state. It has a default, because Helm
               and Flux treat an object without a status as ready.
             properties:
+              archiveProof:
+                description: |-
+                  ArchiveProof is the newest period of the archive that this backup and earlier verified backups have proven
+                  restorable, or "unchecked".
+                type: string
               branch:
                 description: Branch is the ID of the history to which the backup belongs.
                 type: string
@@ -451,7 +457,8 @@ spec:
                 description: |-
                   Conditions are the backup's conditions. Complete reports success, Reconciling is set until the backup ends, and
                   Failed and Stalled are set after a permanent failure. PruningFailed is set if the backup is complete, but pruning
-                  has failed or has found a damaged backup.
+                  has failed or has found a damaged backup. ArchiveUnproven is set if the backup is complete, but the archive
+                  before it is damaged or could not be tested.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -270,14 +270,12 @@ spec:
               anonymousAccess:
                 description: |-
                   AnonymousAccess disables authentication, so that every client that can connect has full access. It requires
-                  tls.clients to be Allow or Disable. Defaults to false. However, a cluster that release 0.2 has opened through
-                  tls.clients stays open until you set this field, add a password or require TLS.
+                  tls.clients to be Allow or Disable. Defaults to false.
                 type: boolean
               anonymousMetrics:
                 description: |-
                   AnonymousMetrics lets clients without a certificate read the members' metrics and status on port 2381, over HTTP
-                  or HTTPS. It gives no access to keys. Defaults to false. However, metrics that release 0.2 has opened through
-                  tls.clients stay open until you set this field or require TLS.
+                  or HTTPS. It gives no access to keys. Defaults to false.
                 type: boolean
               auditWrites:
                 description: |-
@@ -9050,7 +9048,8 @@ spec:
                     description: |-
                       EarliestRestorableTime is the earliest time to which the current branch can be restored. Later times can have
                       gaps, and other branches can have earlier times: kubectl raft list-backups shows both. After old backups were
-                      deleted, it can be outdated for a minute, and then absent for a while.
+                      deleted, it can be outdated for a minute, and then absent for a while. It follows any damage that a verified
+                      backup has found.
                     format: date-time
                     pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
@@ -9059,6 +9058,11 @@ spec:
                       Idle is true while archiving works and all writes are archived. LatestRestorableTime does not advance while the
                       archive is idle.
                     type: boolean
+                  lastProofTime:
+                    description: LastProofTime is when that period was last extended.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
                   latestRestorableTime:
                     description: |-
                       LatestRestorableTime is the time of the newest state that can be restored. Its age is the recovery point,
@@ -9069,6 +9073,17 @@ spec:
                   notice:
                     description: Notice reports that the current leader has begun
                       a new branch, or has found a gap in the archive.
+                    type: string
+                  provenFromTime:
+                    description: ProvenFromTime is the start of the newest period
+                      that verified backups have replayed. Other times are unchecked.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                  provenUntilTime:
+                    description: ProvenUntilTime is the end of that period.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                     type: string
                   pruneProblem:
                     description: PruneProblem explains why the leader could not prune

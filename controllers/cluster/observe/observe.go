@@ -144,12 +144,10 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 
 // desired converts the RaftCluster's spec into the planner's input.
 func desired(c *api.RaftCluster, image string) plan.Spec {
-	backup := ptr.Deref(c.Spec.Backup, api.BackupSpec{})
 	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
 	return plan.Spec{
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
-		ArchiveInterval:      backup.Archive.Interval.Or(0),
 		HasBackupTarget:      c.Spec.Backup != nil,
 		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,

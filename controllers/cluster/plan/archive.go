@@ -13,8 +13,8 @@ import (
 )
 
 // The leader continuously uploads the cluster's changes to the backup archive, which enables point-in-time recovery.
-// This file turns the leader's report about the archive into status.archive and the conditions Archiving and
-// PruningFailed.
+// This file turns the leader's report about the archive into status.archive and the conditions Archiving,
+// PruningFailed and ArchiveUnproven.
 
 // describeArchive sets status.archive and the archive's conditions. Without a report from the leader, status.archive
 // keeps its last values.
@@ -23,11 +23,13 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		status.Archive = nil
 		meta.RemoveStatusCondition(&status.Conditions, api.ConditionArchiving)
 		meta.RemoveStatusCondition(&status.Conditions, api.PruningFailed)
+		meta.RemoveStatusCondition(&status.Conditions, api.ArchiveUnproven)
 		return
 	}
 
 	if leader, ok := seen.Leader(); ok && leader.Report.Archive != nil {
-		status.Archive = archiveStatus(want, status.Archive, leader.Report, now)
+		status.Archive = archiveStatus(status.Archive, leader.Report)
+		describeProof(status, generation, leader.Report.Archive, now)
 	} else if status.Archive != nil {
 		status.Archive.Idle = false
 	}
@@ -62,13 +64,9 @@ func describePruning(status *api.RaftClusterStatus, generation int64, now time.T
 	})
 }
 
-// uploadSlack is how long an upload may be overdue before the archive no longer counts as working. The leader advances
-// the archived time even when there are no writes.
-const uploadSlack = 2 * time.Minute
-
 // archiveStatus computes status.archive from the leader's report and the previous value before. The result stays the
 // same while the cluster is idle, so that the status need not be written.
-func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, now time.Time) *api.ArchiveStatus {
+func archiveStatus(before *api.ArchiveStatus, leader *admin.Status) *api.ArchiveStatus {
 	reported := leader.Archive
 	a := &api.ArchiveStatus{
 		Branch:       reported.Branch,
@@ -95,8 +93,7 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 	// The archive is idle if uploads work, nothing was archived since the last status, and the newest write is
 	// restorable. The leader keeps advancing the restorable time even then, so freeze that time in the status,
 	// until it is pruned.
-	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
-	uploadsWork := reported.Problem == "" && !reported.NeedsBackup && punctual
+	uploadsWork := reported.Problem == "" && !reported.NeedsBackup
 	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
 	a.Idle = uploadsWork && unchanged && reported.RestorableRevision == leader.Revision
 	if a.Idle && before.Idle && !before.LatestRestorableTime.Before(a.EarliestRestorableTime) {

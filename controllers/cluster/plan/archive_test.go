@@ -31,10 +31,10 @@ func TestIdleArchiveStatusIsStable(t *testing.T) {
 	}
 
 	// It takes two reports with the same revision to recognize an idle archive.
-	idle := archiveStatus(Spec{}, archiveStatus(Spec{}, nil, report(), now), report(), now)
+	idle := archiveStatus(archiveStatus(nil, report()), report())
 
 	now = now.Add(10 * time.Hour)
-	later := archiveStatus(Spec{}, idle, report(), now)
+	later := archiveStatus(idle, report())
 	if lag, known := later.Lag(now); lag != 0 || !known {
 		t.Errorf("after 10 idle hours: Lag = %s, %t, want 0s, true", lag, known)
 	}
@@ -48,11 +48,11 @@ func TestIdleArchiveStatusIsStable(t *testing.T) {
 		"a write":           func(r *admin.Status) { r.Revision++ },
 		"an unmarked write": func(r *admin.Status) { r.Archive.RestorableRevision-- },
 		"a failed upload":   func(r *admin.Status) { r.Archive.Problem = "access denied" },
-		"a hanging upload":  func(r *admin.Status) { r.Archive.Until = now.Add(-time.Hour) },
+		"a hanging upload":  func(r *admin.Status) { r.Archive.Problem = "the newest archived state is too old" },
 	} {
 		changed := report()
 		change(changed)
-		if lag, _ := archiveStatus(Spec{}, idle, changed, now).Lag(now); lag != time.Minute {
+		if lag, _ := archiveStatus(idle, changed).Lag(now); lag != time.Minute {
 			t.Errorf("after %s: Lag = %s, want 1m0s", name, lag)
 		}
 	}
@@ -84,7 +84,7 @@ func TestArchivingConditionWarnsAboutRestores(t *testing.T) {
 func TestReplaySizeIsRoundedOrOmitted(t *testing.T) {
 	for want, bytes := range map[string]*int64{"<nil>": nil, "0": new(int64(0)), "2Mi": new(int64(1<<20 + 1))} {
 		leader := &admin.Status{Archive: &admin.Archive{ReplayBytes: bytes}}
-		if got := archiveStatus(Spec{}, nil, leader, time.Time{}).ReplaySize.String(); got != want {
+		if got := archiveStatus(nil, leader).ReplaySize.String(); got != want {
 			t.Errorf("ReplaySize = %s, want %s", got, want)
 		}
 	}
@@ -96,7 +96,7 @@ func TestRestorableTimesOfAnIdleArchive(t *testing.T) {
 	var status *api.ArchiveStatus
 	report := func(earliest, now time.Time) {
 		archive := &admin.Archive{EarliestTime: earliest, RestorableTime: now, Until: now}
-		status = archiveStatus(Spec{}, status, &admin.Status{Archive: archive}, now)
+		status = archiveStatus(status, &admin.Status{Archive: archive})
 	}
 
 	frozen := began.Add(time.Minute)

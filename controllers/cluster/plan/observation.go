@@ -67,9 +67,8 @@ type Spec struct {
 	HasPasswords bool
 	// ElectionTimeout is the members' election timeout.
 	ElectionTimeout time.Duration
-	// Archive is true if the members archive their changes. ArchiveInterval is the time between two uploads.
-	Archive         bool
-	ArchiveInterval time.Duration
+	// Archive is true if the members archive their changes.
+	Archive bool
 	// Restore and Migration are nil once the cluster is initialized.
 	Restore   *Restore
 	Migration *Migration

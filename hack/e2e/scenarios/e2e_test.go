@@ -113,6 +113,7 @@ func (s *suite) scenarios() []scenario {
 		{"applied twice: a second cluster waits, and restores once the first is gone", s.appliedTwice, false},
 		{"hibernated source: only a takeover replaces it, and never a rehearsal", s.hibernatedSource, false},
 		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
+		{"damaged backup: a verified backup finds an overwritten delta, and its period is gone", s.damagedDelta, false},
 		{"blocked backup: a schedule reports what holds it up, and continues once that ends", s.blockedSchedule, false},
 		{"local backup: it is restored although the members prefer another node", s.restoreFromOtherNode, false},
 		{"namespace backup: its copy under another name becomes a second cluster", s.namespaceCopied, false},

@@ -26,6 +26,7 @@ var outputs = []output{
 	{"--result-file", "api/admin/shorten.go", "Encode"},
 	{"raftsman inspect log", "cmd/raftsman/inspect.go", "inspectLog"},
 	{"raftsman inspect store", "cmd/raftsman/inspect.go", "inspectStore"},
+	{"raftsman backup list", "cmd/raftsman/backup_list.go", "newBackupListCommand"},
 	{"raftsman status", "cmd/raftsman/status.go", "run"},
 	{"raftsman usage", "cmd/internal/usage/usage.go", "Run"}, // also kubectl raft usage
 	{"kubectl raft status", "cmd/kubectl-raft/status.go", "show"},

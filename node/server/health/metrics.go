@@ -1,6 +1,8 @@
 package health
 
 import (
+	"time"
+
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/metrics"
 )
@@ -56,7 +58,7 @@ func RegisterArchiveMetrics(r *metrics.Registry, status func() *admin.Archive) {
 	}
 
 	gauge("raftsman_archive_healthy",
-		"1 if the last upload has succeeded, and a restore with default settings can replay the archive on a backup.",
+		"1 if uploads succeed on time, and a restore with default settings can replay the archive on a backup.",
 		func(a *admin.Archive, s metrics.Series) {
 			s.Value(metrics.BoolToFloat(a.Problem == "" && a.RestoreProblem == "" && !a.NeedsBackup))
 		})
@@ -77,4 +79,24 @@ func RegisterArchiveMetrics(r *metrics.Registry, status func() *admin.Archive) {
 				s.Value(a.RPOSeconds)
 			}
 		})
+
+	proofTime := func(name, help string, read func(admin.ArchiveProof) time.Time) {
+		gauge(name, help+" It is absent while the archive is unchecked.", func(a *admin.Archive, s metrics.Series) {
+			if at := read(a.Proof); !at.IsZero() {
+				s.Value(float64(at.Unix()))
+			}
+		})
+	}
+	proofTime("raftsman_archive_proven_from_timestamp_seconds",
+		"Start of the newest period that verified backups have proven restorable.",
+		func(p admin.ArchiveProof) time.Time { return p.From })
+	proofTime("raftsman_archive_proven_until_timestamp_seconds",
+		"End of the newest period that verified backups have proven restorable.",
+		func(p admin.ArchiveProof) time.Time { return p.Until })
+	proofTime("raftsman_archive_last_proof_timestamp_seconds",
+		"Time at which a verified backup last extended the proven period.",
+		func(p admin.ArchiveProof) time.Time { return p.Time })
+	gauge("raftsman_archive_proof_failed",
+		"1 if the newest verified backup has found new damage in the archive, or could not test it.",
+		func(a *admin.Archive, s metrics.Series) { s.Value(metrics.BoolToFloat(a.Proof.Problem != "")) })
 }

@@ -32,7 +32,11 @@ const (
 // it is the operator's or begins with a member, as in "1:up". A value "+n" grows by n each minute, and "_" is absent.
 type values map[string]string
 
-const clientExpiry = `raftsman_tls_client_certificate_expiry_timestamp_seconds{user="shop"}`
+const (
+	clientExpiry = `raftsman_tls_client_certificate_expiry_timestamp_seconds{user="shop"}`
+	archiving    = `raftsman_cluster_condition{condition="Archiving"}`
+	unproven     = `raftsman_cluster_condition{condition="ArchiveUnproven"}`
+)
 
 // healthy returns the series of a healthy cluster and its operator.
 func healthy() values {
@@ -59,6 +63,7 @@ func healthy() values {
 		`0:raftsman_archive_owner`:              "1",
 		`0:raftsman_archive_healthy`:            "1",
 		`0:raftsman_archive_rpo_seconds`:        "60",
+		`0:raftsman_archive_proof_failed`:       "0",
 
 		handled + `"OK"}`:          "+600",
 		handled + `"OutOfRange"}`:  "+600",
@@ -93,6 +98,9 @@ func healthy() values {
 		`raftsman_cluster_archive_rpo_seconds`:                "60",
 		`raftsman_backup_schedule_ready`:                      "1",
 		`raftsman_backup_pruning_failed`:                      "0",
+
+		archiving: "1",
+		unproven:  "_",
 	}
 }
 
@@ -157,9 +165,21 @@ func ruleCases() []ruleCase {
 		fires("a store is rebuilt", values{"1:raftsman_is_rebuilding": "1"}, "RaftsmanMemberRebuilding"),
 		fires("a log lacks entries", values{"1:raftsman_lost_entries": "7"}, "RaftsmanMemberRebuilding"),
 		fires("uploads fail", values{"0:raftsman_archive_healthy": "0"}, "RaftsmanArchiveFailing"),
-		fires("uploads lag", values{"0:raftsman_archive_rpo_seconds": "301"}, "RaftsmanArchiveFailing"),
-		fires("the operator reports an old archive", values{"raftsman_cluster_archive_rpo_seconds": "301"},
+		fires("the upload interval is an hour", values{
+			"0:raftsman_archive_rpo_seconds":       "3590",
+			"raftsman_cluster_archive_rpo_seconds": "3590",
+		}),
+		fires("the operator reports a failing archive", values{archiving: "0"}, "RaftsmanArchiveFailing"),
+		fires("the operator knows no archived state", values{"raftsman_cluster_archive_rpo_seconds": "Inf"},
 			"RaftsmanArchiveFailing"),
+		fires("the archive is damaged", values{"0:raftsman_archive_proof_failed": "1"}, "RaftsmanArchiveUnproven"),
+		fires("the operator reports a damaged archive", values{unproven: "1"}, "RaftsmanArchiveUnproven"),
+		fires("there is no archive", values{
+			archiving:                              "_",
+			"0:raftsman_archive_healthy":           "_",
+			"0:raftsman_archive_proof_failed":      "_",
+			"raftsman_cluster_archive_rpo_seconds": "_",
+		}),
 		fires("a backup has failed", values{"raftsman_backup_schedule_ready": "0"}, "RaftsmanBackupsFailing"),
 		fires("another cluster owns the location", values{"0:raftsman_archive_owner": "0"}, "RaftsmanNotLocationOwner"),
 		fires("pruning has failed", values{"raftsman_backup_pruning_failed": "1"}, "RaftsmanPruningFailing"),
