@@ -40,7 +40,7 @@ func TestSigningKeyAloneVerifiesBackups(t *testing.T) {
 			t.Errorf("%s with another key: no error, want one; output:\n%s", command, out)
 		}
 		if out, err := run(command + signingKey); err != nil || !strings.Contains(out, want) {
-			t.Errorf("%s with the signing key: error = %v, want none, and %q in the output:\n%s", command, err, want, out)
+			t.Errorf("%s with its key: error = %v, want none, and %q in the output:\n%s", command, err, want, out)
 		}
 	}
 }
