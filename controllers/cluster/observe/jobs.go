@@ -155,9 +155,10 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	var result admin.JobResult
 	err := json.Unmarshal([]byte(end.Message), &result)
 
-	// A backup whose pruning has failed is complete, although its exit code is 2. That code alone proves nothing,
-	// because a panic has it too. If Kubernetes retries the Job, the request ID prevents a second backup.
-	if end.ExitCode == 0 || result.PruningFailed {
+	// A backup that reports a problem with pruning or with the archive is complete, although its exit code is 2. That
+	// code alone proves nothing, because a panic has it too. If Kubernetes retries the Job, the request ID prevents a
+	// second backup.
+	if end.ExitCode == 0 || result.PruningFailed || result.ArchiveProblem != "" {
 		seen.Result = result
 		seen.Succeeded, seen.Failed = true, false
 		return
