@@ -15,7 +15,7 @@ import (
 func (s *suite) hibernatedSource(t *testing.T) {
 	s.objectStore(t)
 	c := s.inNamespace(t, "hibernated-source", name)
-	signing := "{}"
+	signing := "null"
 	install := func(bootstrap string) {
 		const spec = "{replicas: 1, storage: {retention: {whenDeleted: Delete}}, %s" +
 			"backup: {archive: {interval: 1s}, signing: %s, target: " + s3Target + "}}"
