@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -78,6 +79,10 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	if o.time != "" {
 		if o.request.Point.Time, err = input.ParseTime(o.time); err != nil {
 			return result, fmt.Errorf("--time is %q: %w", o.time, err)
+		}
+		// The fraction of a relative time comes from the clock, and not from the user.
+		if isRelative := !strings.Contains(o.time, ":"); isRelative {
+			o.request.Point.Time = o.request.Point.Time.Truncate(time.Second)
 		}
 	}
 

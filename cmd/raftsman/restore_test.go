@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -91,5 +92,18 @@ func TestRestoreWithQuietPeriod(t *testing.T) {
 	t.Setenv(admin.QuietPeriodVariable, "2s")
 	if result := resultFor(location); !result.InUse || result.Permanent {
 		t.Errorf("result for a location with a writer = %+v, want InUse and not Permanent", result)
+	}
+}
+
+// A relative time is rounded to the second, whereas a fraction that the user has written is rejected.
+func TestRestoreAcceptsARelativeTime(t *testing.T) {
+	for text, want := range map[string]string{
+		"10m ago":                "has no backup",
+		"2026-12-24T14:05:00.5Z": "whole seconds",
+	} {
+		_, err := runImport(t, "restore", "--from", t.TempDir(), "--time", text)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("--time %q: error = %v, want it to contain %q", text, err, want)
+		}
 	}
 }
