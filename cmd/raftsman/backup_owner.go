@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/shell"
 )
 
 // ownerOptions holds the flags of `raftsman backup owner`.
@@ -100,7 +101,8 @@ func checkUser(location string, user int) error {
 func (o *ownerOptions) run(ctx context.Context, r catalog.Repository) (format.Ownership, error) {
 	changes := o.state != "" || o.takeOver
 	if changes != (o.cluster.id != 0) {
-		return format.Ownership{}, errors.New("use --cluster-id together with either --state or --take-over")
+		return format.Ownership{}, errors.New("use --cluster-id together with either --state or --take-over; " +
+			"`raftsman backup list` shows the IDs")
 	}
 	if err := checkUser(r.Store.String(), os.Geteuid()); changes && err != nil {
 		return format.Ownership{}, err
@@ -121,11 +123,31 @@ func (o *ownerOptions) run(ctx context.Context, r catalog.Repository) (format.Ow
 		}
 		return r.TakeOver(ctx, cluster)
 	case state == "":
-		return r.Owner(ctx)
+		owner, err := r.Owner(ctx)
+		if err != nil || owner.Cluster != "" {
+			return owner, err
+		}
+		clusters, err := r.Clusters(ctx)
+		if err == nil && len(clusters) == 0 {
+			err = fmt.Errorf("%s has neither an owner nor a backup: check the location", r.Store)
+		}
+		return owner, err
 	case state == format.OwnerHibernating || state == format.OwnerStopped || state == format.OwnerActive:
 		return r.SetState(ctx, catalog.Claimant{Cluster: cluster, Abandoned: o.abandoned}, state)
 	}
 	return format.Ownership{}, fmt.Errorf("--state is %q: use hibernating, stopped or active", o.state)
+}
+
+// warnOfHibernation returns a warning if the restored cluster will not get the location by itself. The restore has
+// succeeded, so an error only means that there is no warning.
+func warnOfHibernation(ctx context.Context, r catalog.Repository, restored raft.ClusterID) []string {
+	owner, err := r.Owner(ctx)
+	if err != nil || owner.State != format.OwnerHibernating {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s, so restores ignore what the new cluster backs up there; unless this is a "+
+		"rehearsal, run: raftsman backup owner --from %s --take-over --new-cluster --cluster-id %v",
+		catalog.DescribeOwner(owner), shell.Quote(r.Store.Location()), restored)}
 }
 
 // printOwner prints the location's owner, and what its record cannot guarantee.

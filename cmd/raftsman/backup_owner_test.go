@@ -18,16 +18,19 @@ func TestBackupOwner(t *testing.T) {
 		return cluster.Status("a").ClusterID, "raftsman backup create --schedule daily --keep 1 --to " + location +
 			" --endpoints " + cluster.Member("a").ClientAddress()
 	}
-	wantRestored := func(id string) {
+	wantRestored := func(id string, warnings ...string) {
 		t.Helper()
-		if out, err := runImport(t, "restore", "--from", location); !strings.Contains(out, "of branch "+id) {
-			t.Errorf("restore: %v, output:\n%s\nwant cluster %s", err, out, id)
+		out, err := runImport(t, "restore", "--from", location)
+		for _, want := range append(warnings, "of branch "+id) {
+			if !strings.Contains(out, want) {
+				t.Errorf("restore: %v, output:\n%s\nwant %q", err, out, want)
+			}
 		}
 	}
 	production, backUpProduction := start()
 	rehearsal, backUpRehearsal := start()
 
-	wantExit(t, owner, 0, "no owner is recorded")
+	wantExit(t, owner, 1, "") // nothing has written there, so the location may be mistyped
 	wantExit(t, backUpProduction+" --name first", 0, "")
 	wantExit(t, owner+" --state hibernating --cluster-id "+production, 0, production+" (hibernating since")
 	wantExit(t, owner+" --state stopped --cluster-id "+rehearsal, 1, production+" (hibernating since")
@@ -37,7 +40,7 @@ func TestBackupOwner(t *testing.T) {
 	wantExit(t, backUpRehearsal+" --name one", 2, "does not own")
 	wantExit(t, backUpRehearsal+" --name two", 2, "deleted 0 older backups")
 	wantExit(t, "raftsman backup list --from "+location, 0, "has never owned the location")
-	wantRestored(production)
+	wantRestored(production, "never owned the location", "--take-over --new-cluster")
 
 	t.Run("a restore that claims the location is refused at once", func(t *testing.T) {
 		t.Setenv(admin.QuietPeriodVariable, "24h")

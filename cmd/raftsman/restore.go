@@ -123,6 +123,9 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		return result, err
 	}
 
+	if !o.target.Closed { // the operator claims the location, and reports the result in a condition
+		done.Warnings = append(done.Warnings, warnOfHibernation(ctx, r, done.Identity.Cluster)...)
+	}
 	printRestored(cmd, done)
 	return admin.JobResult{
 		Empty:              done.Empty,

@@ -95,9 +95,9 @@ func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) 
 			"location cannot be listed: ", err)
 	case other != "":
 		u.status.RestoreProblem = fmt.Sprintf("a restore returns this cluster's data only if it specifies the branch "+
-			"%s, because the location also has cluster %s: stop that cluster if it runs, and then take the location "+
-			"over or move %s elsewhere; or give this cluster a location of its own",
-			u.status.Branch, other, u.repository.URL(other))
+			"%s, because the location also has cluster %s: stop that cluster if it runs, and then confirm this "+
+			"cluster with `kubectl raft take-over` or `raftsman backup owner --take-over`, or move %s elsewhere; "+
+			"or give this cluster a location of its own", u.status.Branch, other, u.repository.URL(other))
 	}
 
 	if other != "" && u.status.RestoreProblem != before {

@@ -172,8 +172,8 @@ func (c *Catalog) missingFromListing(now time.Time) (problems []string) {
 	for _, b := range c.Branches {
 		problems = append(problems, b.missingDeltas()...)
 		if len(b.Backups) == 0 {
-			problems = append(problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed",
-				b.ID))
+			problems = append(problems, fmt.Sprintf("branch %s has no backup on which its archive can be replayed: "+
+				"take a backup, or delete the directory %s if you no longer need that cluster", b.ID, c.Cluster))
 		}
 	}
 	return append(problems, c.missingManifests(now)...)

@@ -155,7 +155,12 @@ func DescribeOwner(o format.Ownership) string {
 	if o.Cluster == "" {
 		return "no owner is recorded"
 	}
-	return fmt.Sprintf("the owner is cluster %s (%.20s since %s)", o.Cluster, o.State, format.Time(o.Time))
+
+	text := fmt.Sprintf("the owner is cluster %s (%.20s since %s", o.Cluster, o.State, format.Time(o.Time))
+	if len(o.Displaced) > 0 {
+		text += fmt.Sprintf("; final once cluster %.16s has been silent for a few minutes", o.Displaced[0])
+	}
+	return text + ")"
 }
 
 // OwnerCaveat explains what the record o cannot guarantee, or returns "".
@@ -185,7 +190,7 @@ func (r Repository) CheckOwner(o format.Ownership, cluster string) error {
 		restores = "a restore may ask which history is meant"
 	}
 	return fmt.Errorf("cluster %s does not own %s, where %s: it keeps storing its backups, but prunes nothing, "+
-		"and %s; give one of the clusters a location of its own, or take this location over with "+
+		"and %s; give one of the clusters a location of its own, or, if this is the cluster to keep, use "+
 		"`kubectl raft take-over` or `raftsman backup owner --take-over`",
 		cluster, r.Store, DescribeOwner(o), restores)
 }

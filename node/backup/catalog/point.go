@@ -128,6 +128,9 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 func (r Repository) mayStillArchive(branches []*Branch, at time.Time) bool {
 	isOpenAt := func(b *Branch) bool {
 		_, began := b.Beginning()
+		if len(b.Backups) > 0 && b.Backups[0].Started.After(began) { // pruning keeps a delta from before that backup
+			began = b.Backups[0].Started.Truncate(time.Second)
+		}
 		isLater := func(d format.Delta) bool { return d.Until >= at.Unix() }
 		return !began.After(at) && !slices.ContainsFunc(b.OwnDeltas(), isLater)
 	}

@@ -178,6 +178,9 @@ func (route *Route) describeOther(b *Branch) string {
 		return ""
 	}
 	end := fmt.Sprintf("up to revision %d of %s", b.End.Revision, format.Time(b.End.Time))
+	if b.summary.isGuest {
+		return fmt.Sprintf("branch %s has another history, %s, but its cluster has never owned the location", b.ID, end)
+	}
 	if !route.descendsFrom(b.Cluster) || !route.Branch.Replaces(b) {
 		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
 	}
