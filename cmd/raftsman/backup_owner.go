@@ -133,7 +133,9 @@ func (o *ownerOptions) run(ctx context.Context, r catalog.Repository) (format.Ow
 		}
 		return owner, err
 	case state == format.OwnerHibernating || state == format.OwnerStopped || state == format.OwnerActive:
-		return r.SetState(ctx, catalog.Claimant{Cluster: cluster, Abandoned: o.abandoned}, state)
+		c := catalog.Claimant{Cluster: cluster, Abandoned: o.abandoned, QuietPeriod: admin.QuietPeriod(0)}
+		c.Contests = true
+		return r.SetState(ctx, c, state)
 	}
 	return format.Ownership{}, fmt.Errorf("--state is %q: use hibernating, stopped or active", o.state)
 }

@@ -184,13 +184,15 @@ func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) 
 		return Created{}, err
 	}
 
-	created.OwnerProblem, err = r.claim(ctx, m, !snapshot.StoppedAt.IsZero())
+	created.OwnerProblem, err = r.claim(ctx, c, m, !snapshot.StoppedAt.IsZero())
 	return created, err
 }
 
 // claim claims the repository for the cluster of m, and sets m.Guest. The cluster of a stopped member may be gone, so
 // it claims nothing. problem is Created.OwnerProblem, and err is set if the object store fails.
-func (r creator) claim(ctx context.Context, m *format.Manifest, isStopped bool) (problem, err error) {
+func (r creator) claim(
+	ctx context.Context, own *catalog.Catalog, m *format.Manifest, isStopped bool,
+) (problem, err error) {
 	var owner format.Ownership
 	switch {
 	case m.Salvage != nil: // no cluster has the ID of this backup
@@ -206,8 +208,8 @@ func (r creator) claim(ctx context.Context, m *format.Manifest, isStopped bool) 
 		}
 	}
 
-	m.Guest = owner.Excludes(m.ClusterID) || len(owner.Displaced) > 0
-	return cmp.Or(problem, r.CheckOwner(owner, m.ClusterID)), nil
+	m.Guest = owner.Excludes(m.ClusterID) || len(owner.Displaced) > 0 || (owner.Cluster == "" && own.WasGuest())
+	return cmp.Or(problem, r.CheckOwner(owner, m.ClusterID, m.Guest)), nil
 }
 
 // describeIn copies the snapshot's metadata to m.

@@ -26,7 +26,7 @@ import (
 // other outcomes are exact only until a fault is injected.
 
 // claimTime is long enough for every running leader to read the ownership record again.
-const claimTime = 25 * time.Second
+const claimTime = catalog.ContestTime
 
 // contest runs one random incident with several clusters.
 func (w *world) contest() {
@@ -149,6 +149,10 @@ func (w *world) rehearse() {
 		w.genuine = append(w.genuine, guest.history)
 
 		w.write(guest)
+		// Even before the owner has noticed the copy, a restore must not choose the copy.
+		w.waitForArchive()
+		w.requireDefault()
+
 		pause(claimTime + w.between(0, 2*time.Minute))
 		w.requireNoPruning(guest)
 		guest.shutDown(w.chance(2))

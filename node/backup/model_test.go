@@ -444,6 +444,7 @@ func (w *world) simulateDisaster() {
 	w.abandoned = nil
 	w.runRestored(store, done)
 	w.waitForArchive()
+	pause(claimTime) // until then, a default restore waits for the old cluster
 }
 
 // runRestored starts a new cluster under test from a restored store.

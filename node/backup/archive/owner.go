@@ -11,9 +11,8 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// minClaimPause is the shortest pause between two claims. It is well within the quiet period, so that a displaced owner
-// takes the location back in time.
-const minClaimPause = 20 * time.Second
+// minClaimPause is the shortest pause between two claims. It leaves a displaced owner a few seconds for its requests.
+const minClaimPause = catalog.ContestTime - 5*time.Second
 
 // claimIfDue claims the location (see catalog.Repository.Claim), and reports the owner in the status. It returns an
 // error only if the location fails, because a cluster archives whether or not it is the owner.
@@ -28,7 +27,7 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 		Cluster:     cluster,
 		Abandoned:   u.member.Abandoned,
 		QuietPeriod: admin.QuietPeriod(u.cfg.Interval),
-		Archives:    true,
+		Contests:    true,
 	})
 	if errors.Is(err, catalog.ErrUnreachable) {
 		return err
@@ -56,7 +55,7 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 
 func (u *uploader) describeOwnership(owner format.Ownership, claimErr error) admin.Ownership {
 	o := admin.Ownership{Owner: owner.Cluster, Caveat: u.repository.OwnerCaveat(owner)}
-	notOwner := u.repository.CheckOwner(owner, u.member.Cluster())
+	notOwner := u.repository.CheckOwner(owner, u.member.Cluster(), true) // only a guest leaves it unclaimed
 	switch {
 	case claimErr != nil && owner.Cluster != u.member.Cluster():
 		o.Problem = claimErr.Error()

@@ -12,7 +12,7 @@ import (
 // This file decides whether a running cluster gets a location that it does not own (see owner.go):
 //
 //	the owner                       a newcomer     a former owner   a guest
-//	is not recorded                 gets it        gets it          gets it
+//	is not recorded                 gets it        gets it          no
 //	was abandoned for this cluster  gets it        gets it          gets it
 //	has stopped for good            gets it        gets it back     no
 //	hibernates                      no             no               no
@@ -26,6 +26,9 @@ import (
 // that is alive takes the location back (Repository.contest). The claim becomes final once the displaced owner has been
 // silent for the quiet period, according to the object store's clock.
 
+// ContestTime is how long a displaced owner that archives may take to notice the claim.
+const ContestTime = 25 * time.Second
+
 // Claimant is a running cluster that writes to a location.
 type Claimant struct {
 	Cluster string
@@ -33,8 +36,9 @@ type Claimant struct {
 	Abandoned []string
 	// QuietPeriod is how long an owner must be silent to count as lost.
 	QuietPeriod time.Duration
-	// Archives is set for an archiving leader, which claims the location several times in each quiet period.
-	Archives bool
+	// Contests is set if the cluster takes a displaced location back even from a claimant that has data. A scheduled
+	// backup does not, because the result would depend on the minute in which it happens to run.
+	Contests bool
 }
 
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
@@ -44,16 +48,23 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 		switch {
 		case o.Cluster == c.Cluster:
 			return r.confirm(ctx, o, c)
-		case o.Cluster == "" || slices.Contains(c.Abandoned, o.Cluster):
+		case slices.Contains(c.Abandoned, o.Cluster):
 			return r.handOver(o, c.Cluster, format.OwnerActive), nil
 		case slices.Contains(o.Displaced, c.Cluster):
 			return r.contest(ctx, o, c)
 		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
 			return r.takeOver(ctx, o, c.Cluster)
-		case o.Includes(c.Cluster) || !mayBeLeft(o):
+		case o.Includes(c.Cluster) || (o.Cluster != "" && !mayBeLeft(o)):
 			return nil, nil
 		}
 
+		// A guest's manifests remember what it is, even if records have been lost since.
+		if isGuest, err := r.wasGuest(ctx, c.Cluster); isGuest || err != nil {
+			return nil, err
+		}
+		if o.Cluster == "" {
+			return r.handOver(o, c.Cluster, format.OwnerActive), nil
+		}
 		isNewcomer, err := r.isNewcomer(ctx, o, c.Cluster)
 		if !isNewcomer || err != nil {
 			return nil, err
@@ -63,9 +74,19 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 }
 
 // mayBeLeft reports whether the owner can lose the location without a takeover. A state of a later release protects
-// the owner like hibernation.
+// the owner like hibernation, and so does a later record that cannot be read.
 func mayBeLeft(o format.Ownership) bool {
-	return o.State == format.OwnerActive || o.State == format.OwnerClaiming || o.State == format.OwnerStopped
+	isKnown := o.State == format.OwnerActive || o.State == format.OwnerClaiming || o.State == format.OwnerStopped
+	return isKnown && o.Number == o.LastNumber
+}
+
+// wasGuest reports whether the cluster has taken backups, and all of them as a guest. The error wraps ErrUnreachable.
+func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) {
+	manifests, err := r.unverified().listManifests(ctx, &Catalog{Cluster: cluster})
+	if err != nil && !isInaccessible(err) {
+		return false, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	return areOfGuest(manifests), nil
 }
 
 // confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
@@ -131,7 +152,7 @@ func (r Repository) displace(o format.Ownership, cluster string) *format.Ownersh
 // The claimant may then have served clients as the rightful owner, so a restore must ask instead of ignoring its data.
 func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
 	first, _, err := r.storedSpan(ctx, o.Cluster)
-	isInTime := c.Archives && r.Now().Sub(o.Stored) < c.QuietPeriod
+	isInTime := c.Contests && r.Now().Sub(o.Stored) < c.QuietPeriod
 	if err != nil || (!first.IsZero() && !isInTime) {
 		return nil, err
 	}
@@ -193,13 +214,21 @@ func (r Repository) takeOver(ctx context.Context, o format.Ownership, cluster st
 // the owner, and so does a cluster whose abandoned predecessor is still recorded.
 func (r Repository) SetState(ctx context.Context, c Claimant, state format.OwnerState) (format.Ownership, error) {
 	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
+		if slices.Contains(o.Displaced, c.Cluster) && state != format.OwnerStopped {
+			return r.contest(ctx, o, c)
+		}
+
 		isOwner := o.Cluster == c.Cluster || slices.Contains(c.Abandoned, o.Cluster)
 		if o.Cluster == "" {
 			clusters, err := r.Clusters(ctx)
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 			}
-			isOwner = slices.Contains(clusters, c.Cluster)
+			isGuest, err := r.wasGuest(ctx, c.Cluster)
+			if err != nil {
+				return nil, err
+			}
+			isOwner = slices.Contains(clusters, c.Cluster) && !isGuest
 		}
 
 		if !isOwner || (o.Cluster == c.Cluster && o.State == state) {

@@ -20,7 +20,7 @@ import (
 const testQuietPeriod = 90 * time.Second
 
 func (f fixture) claimant() Claimant {
-	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod, Archives: true}
+	return Claimant{Cluster: f.cluster, Abandoned: f.abandoned, QuietPeriod: testQuietPeriod, Contests: true}
 }
 
 // summarizeOwner returns the end of the owner's ID and its state, such as "c1 active".
@@ -347,5 +347,50 @@ func TestPruneWaitsForASilentOwner(t *testing.T) {
 		next.addBackup("x", "own", 100, day)
 		next.prune(next.addBackup("y", "own", 110, 0), 1)
 		old.wantBackups(want)
+	}
+}
+
+// Neither a damaged record nor the loss of all records lets a rehearsal replace a hibernating owner.
+func TestLostRecordsMakeNoOwner(t *testing.T) {
+	production := newOwned(t, format.OwnerActive, 3*day)
+	production.record(format.OwnerHibernating, 3*day)
+	rehearsal := production.restoredAs(otherCluster).asGuest()
+
+	production.put(format.OwnerPath(2), []byte("damaged"), 3*day)
+	rehearsal.wantClaim("c1 active")
+	wantContains(t, rehearsal.Reserve(t.Context(), rehearsal.claimant()), "only a takeover")
+
+	backup := rehearsal.addBackup("x", "own", 100, day)
+	must(t, os.Remove(production.file(format.OwnerPath(2))))
+	rehearsal.wantClaim("c1 active")
+
+	must(t, os.RemoveAll(production.file(format.OwnerDir)))
+	rehearsal.wantClaim(" ")
+	_, err := rehearsal.Prune(t.Context(), backup, Keep{Count: 1})
+	wantContains(t, err, "does not own")
+	production.wantClaim("c1 active")
+	production.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+}
+
+// A copy that release 0.3.0 has backed up is not marked as a guest, so a hibernating owner makes the restore ask.
+func TestUnrecordedCopyOfAHibernatingOwner(t *testing.T) {
+	production := newOwned(t, format.OwnerHibernating, 2*day)
+	production.restoredAs(otherCluster).addBackup("x", "", 100, day)
+	production.wantRoutes(map[Point]string{
+		{}:                           "without having taken the location over",
+		{Cluster: otherCluster}:      "c2-1: x+0=100",
+		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
+	})
+}
+
+func TestDisplacedOwnerCanHibernate(t *testing.T) {
+	owner := newOwned(t, format.OwnerActive, 10*time.Second)
+	next := owner.restoredAs(otherCluster).asGuest()
+	next.wantClaim("c2 claiming")
+	next.addBackup("x", "", 100, 0)
+
+	o, err := owner.SetState(t.Context(), owner.claimant(), format.OwnerHibernating)
+	if got, want := summarizeOwner(o), "c1 hibernating"; got != want || err != nil {
+		t.Errorf("SetState = %q, %v, want %q", got, err, want)
 	}
 }

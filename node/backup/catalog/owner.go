@@ -139,6 +139,9 @@ func (c *Catalog) setOwner(o format.Ownership) {
 	}
 }
 
+// WasGuest reports whether the cluster has taken backups, and all of them as a guest.
+func (c *Catalog) WasGuest() bool { return areOfGuest(c.ownBackups()) }
+
 // areOfGuest reports whether all manifests of a cluster record that it was a guest.
 func areOfGuest(manifests []format.Manifest) bool {
 	return len(manifests) > 0 && !slices.ContainsFunc(manifests, func(m format.Manifest) bool { return !m.Guest })
@@ -179,9 +182,10 @@ func (r Repository) OwnerCaveat(o format.Ownership) string {
 	return ""
 }
 
-// CheckOwner returns an error that explains the consequences if o records another owner than the given cluster.
-func (r Repository) CheckOwner(o format.Ownership, cluster string) error {
-	if !o.Excludes(cluster) {
+// CheckOwner returns an error that explains the consequences if o records another owner than the given cluster, or no
+// owner although the cluster is a guest.
+func (r Repository) CheckOwner(o format.Ownership, cluster string, isGuest bool) error {
+	if o.Cluster == cluster || (o.Cluster == "" && !isGuest) {
 		return nil
 	}
 
@@ -195,9 +199,39 @@ func (r Repository) CheckOwner(o format.Ownership, cluster string) error {
 		cluster, r.Store, DescribeOwner(o), restores)
 }
 
+// isChosen reports whether the restore has chosen the route's cluster, and the user has not specified it.
+func (route *Route) isChosen() bool {
+	p := route.point
+	return p.Branch == "" && p.Backup == "" && p.Cluster != route.catalog.Cluster
+}
+
+// checkHibernation returns an error if the route has chosen a copy of a hibernating owner. Release 0.3.0 does not mark
+// such a copy as a guest, but only a takeover could have made it the owner.
+func (route *Route) checkHibernation() error {
+	c, o := route.catalog, route.catalog.owner
+	isUnrecordedCopy := !o.Includes(c.Cluster) && c.isInLineageOf(o.Cluster)
+	if o.State != format.OwnerHibernating || !route.isChosen() || !isUnrecordedCopy {
+		return nil
+	}
+	return fmt.Errorf("cluster %s continues the owner's data without having taken the location over, and %s: %s: %s",
+		c.Cluster, DescribeOwner(o), chooseBranch, describe(route.lineage()))
+}
+
+// PendingClaim returns how much longer a displaced owner may contest the claim of the cluster that the route has
+// chosen. Until then, that cluster may be a rehearsal beside an idle owner.
+func (r Repository) PendingClaim(route *Route) time.Duration {
+	o := route.catalog.owner
+	mayContest := func(b *Branch) bool { return slices.Contains(o.Displaced, b.Cluster) && len(b.Deltas) > 0 }
+	isClaimant := route.isChosen() && o.Cluster == route.catalog.Cluster
+	if !isClaimant || !slices.ContainsFunc(branchesOf(route.all), mayContest) {
+		return 0
+	}
+	return min(ContestTime-r.Now().Sub(o.Stored), ContestTime)
+}
+
 // OwnerNotes warns if the route's cluster was chosen among several clusters without reliable ownership records.
 func (r Repository) OwnerNotes(route *Route) []string {
-	if len(route.all) < 2 || route.point.Branch != "" || route.point.Backup != "" {
+	if len(route.all) < 2 || !route.isChosen() {
 		return nil
 	}
 

@@ -126,7 +126,7 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 	}
 
 	owner, err := r.Owner(ctx)
-	if err := cmp.Or(err, r.CheckOwner(owner, newest.ClusterID)); err != nil {
+	if err := cmp.Or(err, r.CheckOwner(owner, newest.ClusterID, newest.Guest)); err != nil {
 		return Pruned{}, err
 	}
 

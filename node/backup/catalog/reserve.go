@@ -153,14 +153,13 @@ func (r Repository) possibleOwners(ctx context.Context) (format.Ownership, []str
 
 	var clusters []string
 	for _, id := range all {
-		var manifests []format.Manifest
+		isGuest := false
 		if o.Cluster != "" && !o.Includes(id) {
-			manifests, err = r.unverified().listManifests(ctx, &Catalog{Cluster: id})
-			if err != nil && !isInaccessible(err) {
+			if isGuest, err = r.wasGuest(ctx, id); err != nil {
 				return o, nil, err
 			}
 		}
-		if !areOfGuest(manifests) {
+		if !isGuest {
 			clusters = append(clusters, id)
 		}
 	}

@@ -73,6 +73,9 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 
 	route := Route{point: p, all: all, Branch: b}
 	route.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
+	if err := route.checkHibernation(); err != nil {
+		return route, NoStateError{err}
+	}
 	if err := r.findState(ctx, &route, p); err != nil {
 		return route, err
 	}

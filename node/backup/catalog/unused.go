@@ -100,6 +100,11 @@ func (route *Route) otherClusterNotes(restored time.Time) (notes []string) {
 			continue
 		}
 
+		if c.isGuest {
+			notes = append(notes, route.describeOther(c.NewestBranch()))
+			continue
+		}
+
 		// A cluster that looks unrelated could be a successor that was imported from a snapshot file. Such a file
 		// contains no cluster ID, so no ancestor is recorded.
 		revision, began := c.Branches[0].Beginning()

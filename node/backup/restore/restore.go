@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/wait"
 )
 
 // A restore loads a backup, called the base, and then replays the archive's deltas on it (see package format). A
@@ -182,6 +183,17 @@ func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, ea
 	route, err := r.FindRouteIn(ctx, req.Point, earlierDeltas)
 	if err != nil {
 		return Result{}, err
+	}
+
+	if pending := r.PendingClaim(&route); pending > 0 {
+		r.Progress.Printf("waiting %v, because cluster %s has just claimed the location, and its owner may be alive",
+			pending.Round(time.Second), route.Branch.Cluster)
+		if err := wait.Sleep(ctx, pending); err != nil {
+			return Result{}, err
+		}
+		if route, err = r.FindRouteIn(ctx, req.Point, earlierDeltas); err != nil {
+			return Result{}, err
+		}
 	}
 
 	done, err := r.restoreRoute(ctx, into, &route, req.bump())
