@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/version"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -149,12 +148,11 @@ func (c cluster) checkBackedUpFirst(t *testing.T) string {
 	}
 	completed := meta.FindStatusCondition(backups[0].Status.Conditions, api.BackupComplete).LastTransitionTime
 
-	pods := &corev1.PodList{}
-	ofCluster := client.MatchingLabels{api.LabelCluster: c.name}
-	if err := c.k.API.List(t.Context(), pods, client.InNamespace(c.namespace), ofCluster); err != nil {
+	pods, err := c.k.Pods(t.Context(), c.namespace, api.LabelCluster+"="+c.name)
+	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range pods.Items {
+	for _, p := range pods {
 		if p.CreationTimestamp.Before(&completed) {
 			t.Errorf("Pod %s was replaced at %v, before the backup was complete at %v",
 				p.Name, p.CreationTimestamp, completed)
