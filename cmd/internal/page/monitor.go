@@ -69,8 +69,9 @@ func (m *monitor) run(ctx context.Context) {
 		case reply := <-m.wanted:
 			m.poll(ctx)
 			v := newView(m.seen, m.cfg.Controls != nil, time.Now())
-			reply <- v
+			// Answer the first request last. Its sender's next request would otherwise get this view again.
 			m.shareView(v)
+			reply <- v
 		}
 	}
 }
