@@ -11,8 +11,9 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// minClaimPause is the shortest pause between two claims. It leaves a displaced owner a few seconds for its requests.
-const minClaimPause = catalog.ContestTime - 5*time.Second
+// minClaimPause is the shortest pause between two claims. A claim waits for the next upload, so this leaves a displaced
+// owner the default interval, and a few seconds for its requests.
+const minClaimPause = catalog.ContestTime - 10*time.Second
 
 // claimIfDue claims the location (see catalog.Repository.Claim), and reports the owner in the status. It returns an
 // error only if the location fails, because a cluster archives whether or not it is the owner.
