@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,7 +32,12 @@ func (s *suite) damagedDelta(t *testing.T) {
 	p.expect(t, p.command(ctx, "backup", "--name=newest"), 0)
 	c.putArchived(t, "later")
 	p.expect(t, p.command(ctx, "list-backups"), 0, `unchecked: no verified backup`)
-	p.expect(t, p.command(ctx, "verify"), 0, `^proven: revisions`, `^the test took \S+, of which restoring`)
+	out := c.runDocs(t, docVerify)
+	for _, want := range []string{"\nproven: revisions", "\nthe test took "} {
+		if !strings.Contains(out, want) {
+			t.Errorf("kubectl raft verify prints:\n%s\nwant %q", out, want)
+		}
+	}
 
 	if err := os.WriteFile(lost.Path, make([]byte, lost.Bytes), 0o600); err != nil {
 		t.Fatal(err)
@@ -53,6 +59,9 @@ func (s *suite) damagedDelta(t *testing.T) {
 		}
 		return nil
 	})
+	if out := c.runDocs(t, docProven); strings.Count(out, "Z") != 3 {
+		t.Errorf("the documented command prints %q, want three times", out)
+	}
 }
 
 // newestDeltaWithChanges returns the cluster's newest delta that has events. Its path is the S3 server's file.

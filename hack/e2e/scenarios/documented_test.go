@@ -72,6 +72,9 @@ var (
 
 // The sections about stored backups.
 var (
+	docProven       = section{"guides/backup.md", "Prove that point-in-time recovery works"}
+	docVerify       = section{"guides/backup.md", "Test a restore on demand"}
+	docSavedKey     = section{"guides/restore.md", "Verify signatures with a saved signing key"}
 	docRestorable   = section{"guides/backup.md", "Find out which times you can restore"}
 	docDeleteBackup = section{"guides/backup.md", "Delete old backups"}
 )
@@ -117,7 +120,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
 		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue,
 		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime,
-		docRestorable, docDeleteBackup)
+		docRestorable, docDeleteBackup, docProven, docVerify, docSavedKey)
 
 	// These sections share a page with the sections above, but no scenario takes its commands from them.
 	notRun := []section{

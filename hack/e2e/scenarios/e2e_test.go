@@ -111,7 +111,7 @@ func (s *suite) scenarios() []scenario {
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
 		{"disasters: one manifest restores the newest data after each of three lost namespaces", s.disasters, false},
 		{"applied twice: a second cluster waits, and restores once the first is gone", s.appliedTwice, false},
-		{"hibernated source: only a takeover replaces it, and never a rehearsal", s.hibernatedSource, false},
+		{"hibernated source: a rehearsal cannot replace it without a takeover", s.hibernatedSource, false},
 		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
 		{"damaged backup: a verified backup finds an overwritten delta, and its period is gone", s.damagedDelta, false},
 		{"blocked backup: a schedule reports what holds it up, and continues once that ends", s.blockedSchedule, false},

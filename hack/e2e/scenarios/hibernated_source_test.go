@@ -2,6 +2,8 @@ package scenarios
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -24,19 +26,26 @@ func (s *suite) hibernatedSource(t *testing.T) {
 
 	c.runDocs(t, docCredentials)
 	install("")
-	c.awaitReady(t, 1)
+	publicKey := string(c.awaitReady(t, 1).Status.Signing.PublicKey)
 	c.putArchived(t, "of-production")
 	c.patchSpec(t, "{replicas: 0}")
 	c.awaitCondition(t, api.ConditionOwnsBackupLocation, api.ReasonHibernationRecorded, "")
 
 	secret := c.name + "-backup-signing"
-	key := c.kubectl(t, "get", "secret", "-n", c.namespace, secret, "-o", `jsonpath={.data.signing\.key}`)
+	key := c.kubectl(t, "get", "secret", "-n", c.namespace, secret,
+		"-o", `go-template={{index .data "signing.key" | base64decode}}`)
+	file := filepath.Join(t.TempDir(), "signing.key")
+	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
 	s.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
 	s.restrict(t, c.namespace)
 	c.runDocs(t, docCredentials)
-	c.apply(t, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {name: own-key, namespace: %s}, "+
-		"data: {signing.key: %s}}", c.namespace, strings.TrimSpace(key)))
-	signing = "{secretName: own-key}"
+	if out := c.runDocs(t, docSavedKey, "signing.key", file); !strings.Contains(out, publicKey) {
+		t.Errorf("the documented commands print %q, want the public key %s", out, publicKey)
+	}
+	signing = "{secretName: saved-signing}"
 
 	// A rehearsal that does not restore starts, but only as a guest.
 	events := len(s.seen.Events(0))
