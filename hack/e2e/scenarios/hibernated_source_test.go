@@ -42,7 +42,9 @@ func (s *suite) hibernatedSource(t *testing.T) {
 	s.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
 	s.restrict(t, c.namespace)
 	c.runDocs(t, docCredentials)
-	if out := c.runDocs(t, docSavedKey, "signing.key", file); !strings.Contains(out, publicKey) {
+	// The section ends with a manifest, which is no command.
+	commands, _, _ := strings.Cut(documentedCommands(t, docSavedKey, "signing.key", file), "\nspec:")
+	if out := c.runScript(t, commands); !strings.Contains(out, publicKey) {
 		t.Errorf("the documented commands print %q, want the public key %s", out, publicKey)
 	}
 	signing = "{secretName: saved-signing}"
