@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Unchecked describes stored data that nobody has read or tested.
+// Unchecked describes stored data that has not been read or tested.
 const Unchecked = "unchecked"
 
 // ArchiveProof is what the verified backups have found out about the archive. A verified backup replays the archive

@@ -14,8 +14,8 @@ import (
 )
 
 // A verified backup records in its manifest which periods of the archive it has proven, and which are damaged (see
-// survey.go). This file applies that record to a listing, so that nobody offers a damaged period, although they have
-// not read its deltas themselves.
+// survey.go). This file applies that record to a listing, so that a reader can omit a damaged period without
+// downloading its deltas.
 //
 // The record ages. Pruning deletes the start of the archive, and a user may delete the backup at which a proven period
 // starts. Branch.Proof therefore returns only the part that still applies.
@@ -140,7 +140,7 @@ func isAfter(p format.Period, m format.Manifest) bool {
 }
 
 // endBefore shortens each proven period that overlaps the damage, so that it ends before the damage. The part after the
-// damage is dropped too, because nobody has replayed it from a later backup.
+// damage is dropped too, because it has not been replayed from a later backup.
 func endBefore(proven []format.Proven, damage format.Period) []format.Proven {
 	var remaining []format.Proven
 	for _, p := range proven {

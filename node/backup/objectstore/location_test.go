@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// mistakenLocations lists relative paths that nobody means as a directory, by the cause that the error must name.
+// mistakenLocations lists relative paths that are not meant as directories, by the cause that the error must name.
 var mistakenLocations = map[string][]string{
 	"misspelled URL": {
 		"s3:/bucket/x", "s3:bucket", "S3://bucket", "s3//bucket", `s3:\\bucket`, "s3:", "azblob:/container",
