@@ -304,6 +304,7 @@ func (w *world) checkRecovery() {
 			return
 		}
 		w.requireFault("the restore did not return the current state %v", w.cluster.last())
+		w.followOwnerRunbook()
 		pause(time.Minute)
 	}
 	w.t.Fatalf("%d minutes after the last fault, %v cannot be restored; the leader reports %+v",

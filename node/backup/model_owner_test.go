@@ -253,6 +253,16 @@ func (w *world) returnAsOwner() {
 	w.requireDefault()
 }
 
+// followOwnerRunbook confirms the cluster under test if its leader reports another owner. That happens if a fault has
+// kept the cluster silent while it was replaced. Only a person can then say which history is meant.
+func (w *world) followOwnerRunbook() {
+	status := w.cluster.caughtUpLeader().archiver.Status()
+	if status != nil && status.Ownership.Problem != "" {
+		w.require(false, "the leader reports %s", status.Ownership.Problem)
+		w.takeOver(w.cluster.cluster)
+	}
+}
+
 func (w *world) takeOver(cluster string) {
 	owner, err := w.repository(w.writerKeys).TakeOver(w.t.Context(), cluster)
 	w.logf("takeover: %+v, %v", owner, err)

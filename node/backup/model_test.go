@@ -45,7 +45,8 @@ const archiveInterval = 2 * time.Second
 //   - No restore fails before the first fault. A quarter of the seeds have no faults.
 //   - While the leader reports a healthy archive and no object has been tampered with, the reported revision can be
 //     restored. After a clean stop, every write can be restored.
-//   - After the faults end, new writes become restorable without manual intervention.
+//   - After the faults end, new writes become restorable without manual intervention, except for the takeover that a
+//     cluster asks for if it has lost the location.
 //   - A cluster can be restored onto a volume of the size that it ran on. Half of the seeds use small volumes.
 //   - The retention period remains restorable while the leader takes and prunes frequent backups, which it does in a
 //     third of the seeds.
@@ -90,6 +91,10 @@ var earlierFailures = []uint64{
 
 	67914716,  // a leader extends its branch after scheduled backups have started two later branches
 	189238786, // two leaders upload the same revisions after the newest backup
+	221938619, // a rehearsal displaces a restore that has failed, beside the living cluster
+	221938636, // the owner has uploaded since a rehearsal's claim, but has not noticed the claim yet
+	221939553, // a copy of the cluster uploads a last delta without marks
+	221942301, // a rehearsal displaces a cluster that was confirmed by a takeover, but never started
 }
 
 // seedsToRun returns the seeds that the flags select, plus earlierFailures.

@@ -109,6 +109,19 @@ func (b *Branch) findEnd() format.End {
 	return end
 }
 
+// hasBorrowedTime reports whether the time of End may belong to another history than its revision. That is the case if
+// the last delta has no marks, and an earlier delta was stored after it, for example by a copy of the cluster.
+func (b *Branch) hasBorrowedTime() bool {
+	deltas := b.OwnDeltas()
+	if len(deltas) == 0 {
+		return false
+	}
+
+	last := deltas[len(deltas)-1]
+	isStoredLater := func(d format.Delta) bool { return d.Stored.After(last.Stored) }
+	return last.Until == 0 && slices.ContainsFunc(deltas, isStoredLater)
+}
+
 // OwnBackups returns the backups that were taken in this branch, without the inherited backups.
 func (b *Branch) OwnBackups() []format.Manifest {
 	return filter(b.Backups, func(m *format.Manifest) bool { return m.Branch == b.Number })

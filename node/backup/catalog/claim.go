@@ -22,6 +22,8 @@ import (
 // alive at the same time, and the cluster stays a guest until a person decides (TakeOver). A rehearsal thus never
 // inherits the location from a production cluster that fails later.
 //
+// An owner that never stores a backup, such as a restore that has failed, returns the location to its predecessor.
+//
 // A newcomer cannot know at once whether the owner is lost, so it only records format.OwnerClaiming. A displaced owner
 // that is alive takes the location back (Repository.contest). The claim becomes final once the displaced owner has been
 // silent for the quiet period, according to the object store's clock.
@@ -54,6 +56,8 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 			return r.contest(ctx, o, c)
 		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
 			return r.takeOver(ctx, o, c.Cluster)
+		case len(o.Former) > 0 && o.Former[0].Cluster == c.Cluster:
+			return r.reclaim(ctx, o, c)
 		case o.Includes(c.Cluster) || (o.Cluster != "" && !mayBeLeft(o)):
 			return nil, nil
 		}
@@ -157,6 +161,25 @@ func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant)
 		return nil, err
 	}
 	return takeBack(o, c.Cluster), nil
+}
+
+// reclaim returns the record with which the previous owner gets the location back from a successor that has never
+// started, or nil. Otherwise the living cluster would be unprotected, because the next rehearsal could displace that
+// silent successor.
+func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
+	if len(o.Displaced) > 0 || !mayBeLeft(o) || r.Now().Sub(o.Stored) < c.QuietPeriod {
+		return nil, nil
+	}
+
+	clusters, err := r.Clusters(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	if slices.Contains(clusters, o.Cluster) {
+		return nil, nil
+	}
+	o.Cluster = "" // if the successor starts after all, it is a guest
+	return r.handOver(o, c.Cluster, format.OwnerActive), nil
 }
 
 // takeBack returns the record that undoes the claims since the cluster's own. Their clusters become guests.

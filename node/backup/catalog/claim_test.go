@@ -190,6 +190,32 @@ func TestReplacedOwnerReturns(t *testing.T) {
 	old.wantRoutes(map[Point]string{{}: "c1-1: a+2=30"})
 }
 
+// A restore that has failed does not keep the location from the cluster that it was meant to replace.
+func TestSuccessorThatNeverStarts(t *testing.T) {
+	for name, test := range map[string]struct {
+		state     format.OwnerState
+		age       time.Duration
+		hasBackup bool
+		want      string
+	}{
+		"a failed restore":           {format.OwnerClaiming, time.Hour, false, "c1 active"},
+		"an unused takeover":         {format.OwnerActive, time.Hour, false, "c1 active"},
+		"a restore in progress":      {format.OwnerClaiming, time.Second, false, "c2 claiming"},
+		"a successor that has run":   {format.OwnerActive, time.Hour, true, "c2 active"},
+		"a successor in hibernation": {format.OwnerHibernating, time.Hour, false, "c2 hibernating"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			old := newOwned(t, format.OwnerStopped, day)
+			next := old.restoredAs(otherCluster)
+			next.record(test.state, test.age)
+			if test.hasBackup {
+				next.addBackup("x", "", 100, test.age)
+			}
+			old.wantClaim(test.want)
+		})
+	}
+}
+
 // A new, unrelated cluster gets a free location, but only a takeover lets its data count as the newer data.
 func TestUnrelatedOwner(t *testing.T) {
 	empty := newOwned(t, format.OwnerStopped, day).unrelated(otherCluster)

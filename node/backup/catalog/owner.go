@@ -217,13 +217,21 @@ func (route *Route) checkHibernation() error {
 		c.Cluster, DescribeOwner(o), chooseBranch, describe(route.lineage()))
 }
 
-// PendingClaim returns how much longer a displaced owner may contest the claim of the cluster that the route has
-// chosen. Until then, that cluster may be a rehearsal beside an idle owner.
+// PendingClaim returns how much longer a displaced owner may contest the claim of a cluster that the restore has to
+// consider. Until then, that cluster may be a rehearsal, which must neither be chosen nor make the restore ask. route
+// may be the result of a refusal.
 func (r Repository) PendingClaim(route *Route) time.Duration {
-	o := route.catalog.owner
+	if len(route.all) == 0 {
+		return 0
+	}
+
+	p, o := route.point, route.all[0].owner
+	branches := branchesOf(route.all)
+	isNamed := p.Branch != "" || p.Backup != "" || p.Cluster == o.Cluster
+	isOfClaimant := func(b *Branch) bool { return b.Cluster == o.Cluster }
+	matters := slices.ContainsFunc(branches, isOfClaimant) && (route.Branch == nil || isOfClaimant(route.Branch))
 	mayContest := func(b *Branch) bool { return slices.Contains(o.Displaced, b.Cluster) && len(b.Deltas) > 0 }
-	isClaimant := route.isChosen() && o.Cluster == route.catalog.Cluster
-	if !isClaimant || !slices.ContainsFunc(branchesOf(route.all), mayContest) {
+	if isNamed || !matters || !slices.ContainsFunc(branches, mayContest) {
 		return 0
 	}
 	return min(ContestTime-r.Now().Sub(o.Stored), ContestTime)

@@ -66,12 +66,13 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierDeltas int)
 	if len(branchesOf(all)) == 0 {
 		return Route{}, r.ExplainNoBackup(ctx, all)
 	}
+	route := Route{point: p, all: all}
 	b, err := r.choose(all, p)
 	if err != nil {
-		return Route{}, NoStateError{withOtherFormats(err, all)}
+		return route, NoStateError{withOtherFormats(err, all)}
 	}
 
-	route := Route{point: p, all: all, Branch: b}
+	route.Branch = b
 	route.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
 	if err := route.checkHibernation(); err != nil {
 		return route, NoStateError{err}
@@ -113,6 +114,9 @@ func (r Repository) findState(ctx context.Context, route *Route, p Point) error 
 
 	// The point requests the newest state. If it also specifies the branch, newer backups elsewhere do not matter.
 	route.setEnd(route.Branch.End, route.Branch.Number)
+	if route.Branch.hasBorrowedTime() {
+		route.Time = time.Time{}
+	}
 	if p.Branch != "" {
 		return nil
 	}

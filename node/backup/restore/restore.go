@@ -181,19 +181,16 @@ func (r restorer) restorePoint(ctx context.Context, into Loader, req Request, ea
 		earlierDeltas = math.MaxInt
 	}
 	route, err := r.FindRouteIn(ctx, req.Point, earlierDeltas)
-	if err != nil {
-		return Result{}, err
-	}
-
 	if pending := r.PendingClaim(&route); pending > 0 {
-		r.Progress.Printf("waiting %v, because cluster %s has just claimed the location, and its owner may be alive",
-			pending.Round(time.Second), route.Branch.Cluster)
+		r.Progress.Printf("waiting %v, because a cluster has just claimed the location, and its owner may be alive",
+			pending.Round(time.Second))
 		if err := wait.Sleep(ctx, pending); err != nil {
 			return Result{}, err
 		}
-		if route, err = r.FindRouteIn(ctx, req.Point, earlierDeltas); err != nil {
-			return Result{}, err
-		}
+		route, err = r.FindRouteIn(ctx, req.Point, earlierDeltas)
+	}
+	if err != nil {
+		return Result{}, err
 	}
 
 	done, err := r.restoreRoute(ctx, into, &route, req.bump())
