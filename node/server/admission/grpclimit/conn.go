@@ -2,7 +2,6 @@ package grpclimit
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"net"
 	"os"
@@ -204,14 +203,9 @@ func (c *conn) receiveData(f frame) error {
 		start = start[1:]
 	}
 
-	var announced int64 // the length in the gRPC prefix; meaningful only if the frame starts a message
-	if bytes >= prefixBytes {
-		announced = int64(binary.BigEndian.Uint32(start[1:]))
-	}
-
 	// charge returns nil if it accepts the frame. If it rejects the request, it returns a channel that is closed when
 	// the stream has ended.
-	ended := c.charge(f, bytes, announced)
+	ended := c.charge(f, bytes, start[:max(0, min(bytes, len(start)))])
 	if ended == nil {
 		return nil
 	}

@@ -366,6 +366,21 @@ func TestConcurrentLargeRequests(t *testing.T) {
 	})
 }
 
+// Flow control may split a request within its prefix. The whole request must still be admitted or rejected at once.
+func TestSplitPrefix(t *testing.T) {
+	withServer(t, func(t *testing.T, s *server) {
+		const size = testLimit / 10
+		c := s.dialRaw(t)
+		id := c.open(pb.KV_Put_FullMethodName)
+		_ = c.WriteData(id, false, prefix(size)[:2])
+		_ = c.WriteData(id, false, prefix(size)[2:])
+		s.checkUsed(t, size, testLimit)
+
+		_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
+		s.checkUsed(t, 0, 0)
+	})
+}
+
 // FuzzFrames sends arbitrary frames on open streams, and checks that no memory leaks. It also checks that the scanner
 // finds the same frames regardless of how the input is split.
 func FuzzFrames(f *testing.F) {

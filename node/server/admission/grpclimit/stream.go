@@ -2,6 +2,7 @@ package grpclimit
 
 import (
 	"context"
+	"encoding/binary"
 	"time"
 )
 
@@ -35,13 +36,13 @@ const (
 //	unsent     the outgoing messages, until they are written
 //
 // For example, a watch starts with an allowance of 1 KiB, so frames of 3 KiB have an excess of 2 KiB. A unary request
-// instead raises its allowance at its first frame, to cover the whole message, and so normally has no excess.
+// instead raises its allowance after its prefix, to cover the whole message, and so normally has no excess.
 type stream struct {
 	context.Context
 	cancel context.CancelFunc
 	conn   *conn
 	id     uint32
-	begun  chan struct{} // closed at the first DATA frame of a unary request; nil if no such frame is expected
+	begun  chan struct{} // closed once the size of a unary request is known; nil if no DATA frame is expected
 
 	// These fields are guarded by conn.mu.
 	overhead int64 // bytes charged until the stream ends
@@ -50,7 +51,11 @@ type stream struct {
 	memory   int64 // memory of the frames that contain those bytes
 	unsent   []unsentMessage
 
-	hasData    bool
+	// prefix collects the gRPC prefix of a unary request, because flow control may split even those few bytes.
+	prefix       [prefixBytes]byte
+	prefixFilled int
+
+	hasSize    bool
 	incomplete bool      // a unary request is still arriving
 	progress   time.Time // when the client last sent or read data, or the server started waiting for it
 	abandoned  bool      // either side has reset the stream
@@ -122,17 +127,17 @@ func (s *stream) noteComplete() {
 	s.incomplete = false
 }
 
-// charge charges a DATA frame that contains the given number of message bytes. announced is the size of the whole
-// message, if the frame starts one. The reader calls charge before gRPC sees the frame.
+// charge charges a DATA frame that contains the given number of message bytes. start holds the first of them.
+// The reader calls charge before gRPC sees the frame.
 //
 // A lack of memory is handled in two ways:
 //
-//   - At the first frame of a unary request, the handler can still return a proper error (see awaitRequest). charge
-//     returns a channel on which the reader waits until the stream has ended.
+//   - At the frame that completes the prefix of a unary request, the handler can still return a proper error (see
+//     awaitRequest). charge returns a channel on which the reader waits until the stream has ended.
 //   - At any other frame, charge resets the stream.
 //
 // Except in the first case, the result is nil.
-func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{}) {
+func (c *conn) charge(f frame, bytes int, start []byte) (ended <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -148,10 +153,10 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 
 	// Reserve memory for a whole unary request at once. Otherwise half-received requests could fill the memory, and
 	// none of them could be completed.
-	isFirstUnaryFrame := !s.hasData && s.begun != nil
-	if isFirstUnaryFrame {
-		s.hasData = true
-		s.rejection = s.prepayLocked(announced)
+	s.prefixFilled += copy(s.prefix[s.prefixFilled:], start)
+	if s.begun != nil && !s.hasSize && (s.prefixFilled == prefixBytes || f.flags&flagEndStream != 0) {
+		s.hasSize = true
+		s.rejection = s.prepayLocked(int64(binary.BigEndian.Uint32(s.prefix[1:])))
 		close(s.begun)
 		if s.rejection != nil {
 			s.ended = make(chan struct{})
