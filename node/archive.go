@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/replication/membership"
@@ -27,7 +26,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Failed:       m.hasFailed.Load,
 		Cluster:      func() string { return local.Cluster().String() },
 		Abandoned:    m.abandonedClusters(),
-		Clock:        time.Now,
+		Clock:        m.clock.Now,
 		OpenLocation: m.cfg.OpenLocation,
 		Log:          m.cfg.Log,
 	})

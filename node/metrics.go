@@ -10,6 +10,7 @@ func (m *Member) registerMetrics() {
 	m.runner.RegisterMetrics(m.metrics)
 	m.repair.RegisterMetrics(m.metrics)
 	m.transport.RegisterMetrics(m.metrics)
+	m.clock.RegisterMetrics(m.metrics)
 	m.watch.RegisterMetrics(m.metrics)
 	m.readiness.RegisterMetrics(m.metrics)
 	m.servers.admission.RegisterMetrics(m.metrics)

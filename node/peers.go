@@ -125,12 +125,14 @@ func (env environment) SendSnapshot(ctx context.Context, to raft.MemberID, proto
 // KeepsHistory implements runner.Env.
 func (env environment) KeepsHistory() bool { return env.watch.KeepsHistory() }
 
-// MembershipChanged updates the transport's list of peers. A member that has not joined a cluster has no peers, and
-// waits for the leader to connect to it.
+// MembershipChanged updates the peers of the clock and of the transport. A member that has not joined a cluster has no
+// peers, and waits for the leader to connect to it.
 func (env environment) MembershipChanged(now raft.Membership) {
 	if env.transport == nil {
 		return // open calls this method again once the transport exists
 	}
+
+	env.clock.SetMembership(now)
 
 	var all []transport.Peer
 	for _, x := range now.Members {

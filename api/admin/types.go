@@ -133,6 +133,8 @@ type Status struct {
 	// SnapshotStreams are the snapshots that are being sent to or from this member.
 	SnapshotStreams []SnapshotStream `json:"snapshotStreams,omitempty"`
 
+	// Clock is nil until the member has compared its clock with a majority of the voters' clocks.
+	Clock *Clock `json:"clock,omitempty"`
 	// TLS describes the member's certificates and its plain-text clients.
 	TLS *TLS `json:"tls,omitempty"`
 	// Access is nil if the member has no usable store.
@@ -143,6 +145,14 @@ type Status struct {
 	ArchiveEnd *ArchiveEnd `json:"archiveEnd,omitempty"`
 	// Migration is set while an unjoined member copies another cluster.
 	Migration *Migration `json:"migration,omitempty"`
+}
+
+// Clock compares a member's wall clock with the clocks of the majority.
+type Clock struct {
+	// OffsetSeconds is how far the member's clock is ahead. It is negative if the clock is behind.
+	OffsetSeconds float64 `json:"offsetSeconds"`
+	// Problem explains what is wrong and what to do. It is set if the clocks differ by more than a second.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Direction is the direction of a snapshot transfer, as seen by the member that reports it.

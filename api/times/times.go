@@ -2,7 +2,7 @@
 // at which they were written, and a time to a revision. Any user may call it, because it reveals no keys.
 //
 // The method takes a Request and returns a Response. Each is encoded as JSON in a google.protobuf.BytesValue. All times
-// are Unix times in seconds, by the clock of the member that received the write. A cluster whose version records no
+// are Unix times in seconds, by the clocks of a majority of the members. A cluster whose version records no
 // times responds with the code FailedPrecondition.
 package times
 
@@ -37,9 +37,12 @@ func (r Request) Validate() error {
 // Response answers a Request.
 type Response struct {
 	// Times has one element for each of Request.Revisions. It is 0 for a revision that is compacted, is in the future,
-	// or has no recorded time. The revisions from before an upgrade to 0.3, a restore or a migration have none.
+	// or has no recorded time. The revisions from before an upgrade to 0.3, a restore or a migration have none,
+	// and neither has a write that a member received while no majority of the clocks agreed.
 	Times    []int64  `json:"times,omitempty"`
 	Boundary Boundary `json:"boundary,omitzero"`
+	// NowMillis is the cluster's current Unix time in milliseconds, or 0 if the member cannot confirm it.
+	NowMillis int64 `json:"nowMillis,omitempty"`
 }
 
 // Boundary divides the history at the time Request.Before.
@@ -49,7 +52,7 @@ type Boundary struct {
 	Last int64 `json:"last"`
 	// Compacted is set if Last is compacted. The true boundary may then be earlier still.
 	Compacted bool `json:"compacted,omitempty"`
-	// OutOfOrder is the first revision after Last whose time is nevertheless before that time, or 0. Such a revision
-	// exists only if a member's clock was wrong, or if a member was paused before it could propose a write.
+	// OutOfOrder is 0 if Last is certain. Otherwise it is a later revision, and the times of the revisions up to it are
+	// missing or contradict each other, because a member's clock was wrong or a member was paused.
 	OutOfOrder int64 `json:"outOfOrder,omitempty"`
 }

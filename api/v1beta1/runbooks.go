@@ -37,6 +37,9 @@ const RunbookMarker = "; runbook: "
 // of a condition.
 const RunbookOperatorNotRunning = "OperatorNotRunning"
 
+// RunbookClockSkew is the runbook for a member whose clock is wrong. It is never the reason of a condition.
+const RunbookClockSkew = "ClockSkew"
+
 // Runbooks returns the names of the runbooks that messages refer to. A reason in this list requires manual
 // intervention.
 func Runbooks() []string {
@@ -70,5 +73,6 @@ func Runbooks() []string {
 		ArchiveUnproven,
 		EventCertificateProblem,
 		RunbookOperatorNotRunning,
+		RunbookClockSkew,
 	}
 }

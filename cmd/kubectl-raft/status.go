@@ -152,9 +152,9 @@ func (p plugin) newCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [NAME]",
 		Short: "Run all health checks and show the runbook for each problem",
-		Long: `Check the quorum, members, disks, versions, placement, certificates, backups, archive and operator.
-Unlike status, this command also lists checks that passed or whose result is unknown. The runbooks
-are in docs/guides/runbooks.md.
+		Long: `Check the quorum, members, disks, clocks, versions, placement, certificates, backups, archive and
+operator. Unlike status, this command also lists checks that passed or whose result is unknown. The
+runbooks are in docs/guides/runbooks.md.
 
 ` + status.ExitHelp,
 		Args: argsBetween(0, 1),

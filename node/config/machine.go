@@ -11,8 +11,8 @@ import (
 	"raftsman.dev/node/server/listen"
 )
 
-// Machine holds a member's access to DNS, the network, the disk and object storage. The defaults use the operating
-// system. Tests replace them to inject faults and to run in virtual time.
+// Machine holds a member's access to DNS, the network, the disk, object storage and the time. The defaults use the
+// operating system. Tests replace them to inject faults and to run in virtual time.
 type Machine struct {
 	// LookupHost resolves the host names of peers, of Discover and of client URLs.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
@@ -25,6 +25,8 @@ type Machine struct {
 	FS vfs.FS
 	// OpenLocation opens the object store that holds the backup archive.
 	OpenLocation func(location string) (objectstore.Store, error)
+	// WallClock is this machine's share in the cluster's time.
+	WallClock func() time.Time
 }
 
 func (m *Machine) setDefaults() {
@@ -45,6 +47,9 @@ func (m *Machine) setDefaults() {
 	}
 	if m.OpenLocation == nil {
 		m.OpenLocation = objectstore.Open
+	}
+	if m.WallClock == nil {
+		m.WallClock = time.Now
 	}
 }
 

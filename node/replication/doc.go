@@ -6,6 +6,7 @@
 //	storage     opens, checks and repairs the log and the store, and monitors free space
 //	repair      finds damage in a running store, and decides when the member replaces that store
 //	transport   connects the members, and defines the handshake and the wire format
+//	clustertime derives one time from the members' wall clocks
 //	snapshot    transfers a member's state to another member, resumably and with a rate limit
 //	membership  changes the members of a cluster, and has a quorum confirm a peer's reports
 //	upgrade     records the versions that the members support, and finalizes upgrades

@@ -189,6 +189,10 @@ func (c *client) propose(txn command.Txn) {
 			if c.pending.Swapped && c.pending.Kind == Swap {
 				c.w.count("compare-and-swap")
 			}
+			if o.Result.Succeeded && !c.member.alteration.active && !c.member.diverged {
+				write := timedWrite{revision: o.Result.Revision, sent: c.pending.Call, acked: c.w.now}
+				c.w.clocks.writes = append(c.w.clocks.writes, write)
+			}
 			c.answered()
 		case errors.Is(o.Err, outcome.ErrUnknown) || errors.Is(o.Err, outcome.ErrStopped):
 			c.unknown()

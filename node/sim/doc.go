@@ -84,6 +84,7 @@
 //
 //	replication                 runs in part, as follows
 //	replication/replica         runs, with the batching of proposals
+//	replication/clustertime     runs, with skewed and stepped wall clocks (wall_clocks.go)
 //	replication/storage         runs: opening, damaged stores, recorded divergence, free space, log compaction
 //	replication/storage/ondisk  not used: it connects storage to a real disk and clock
 //	replication/snapshot        runs, with resume and rate limit; events call the steps of Send and Receive

@@ -239,8 +239,11 @@ func (h *host) compactLog(start raft.LogStart) {
 	h.pump()
 }
 
-// MembershipChanged does nothing: the simulated network knows every host.
-func (h *host) MembershipChanged(raft.Membership) {}
+// MembershipChanged updates the host's clock. The simulated network needs no list of peers.
+func (h *host) MembershipChanged(m raft.Membership) {
+	h.clusterTime.SetMembership(m)
+	h.clockVoters, _ = m.Voters()
+}
 
 // Removed does nothing. A removed host keeps running, to verify that it does not disturb the other members.
 func (h *host) Removed() {}

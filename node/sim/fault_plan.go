@@ -37,6 +37,8 @@ type FaultPlan struct {
 	// TailBytes is the size of the log's tail that members keep in memory. Older entries are read from the disk.
 	TailBytes int
 	Clients   int
+	// Finalized starts the cluster at the newest cluster version, instead of the first.
+	Finalized bool
 	// Pebble selects Pebble instead of the in-memory engine for the stores. The run then does not always replay
 	// exactly.
 	Pebble bool
@@ -71,6 +73,7 @@ func recurringFaults() []recurringFault {
 		{"pause", 30, 3000, 20_000, onRunningHost((*host).pause)},
 		{"slow process", 30, 2000, 20_000, onRunningHost((*host).slowProcess)},
 		{"clock", 30, 1000, 15_000, onRunningHost((*host).disturbClock)},
+		{"wall clock", 60, 500, 10_000, onAnyHost((*host).stepWallClock)},
 		{"slow disk", 30, 2000, 20_000, onRunningHost((*host).slowDisk)},
 		{"torn write", 40, 3000, 20_000, onRunningHost((*host).tearWrite)},
 		{"torn write of the store", 40, 1000, 10_000, onRunningHost((*host).tearStore)},
@@ -152,6 +155,7 @@ func RandomFaultPlan(rng *rand.Rand) FaultPlan {
 			p.Intervals[f.name] = mean
 		}
 	}
+	p.Finalized = p.Intervals["upgrade"] == 0 && rng.IntN(4) > 0
 
 	return p
 }

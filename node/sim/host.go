@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/clustertime"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/storage"
@@ -45,7 +46,8 @@ type host struct {
 	// joined is set once the member has definitely joined the cluster.
 	joined bool
 	// upgraded is set if the host runs the next release.
-	upgraded bool
+	upgraded  bool
+	wallClock wallClock
 
 	// The remaining fields describe the running process, and are only valid while it is up.
 	runID   int // changes with every start and crash, so that events from an earlier run are dropped
@@ -71,6 +73,9 @@ type process struct {
 	writing     bool // a run of the log writer is scheduled
 	writes      int  // number of log writer runs
 	applying    bool // a run of the applier is scheduled
+
+	clusterTime *clustertime.Clock
+	clockVoters []raft.MemberID // the voters that clusterTime knows
 
 	incoming       *snapshotTransfer                   // the snapshot being received
 	transfers      map[raft.MemberID]*snapshotTransfer // outgoing snapshots
@@ -154,12 +159,14 @@ func (h *host) start() {
 	h.w.checker.checkStart(h, restored)
 	h.w.trace(h.id, "up, incarnation %d, %+v", h.incarnation, h.replica.BasicStatus())
 	h.later(h.w.between(0, tick), h.tick)
+	h.later(h.w.between(0, tick), h.measureClocks)
 	h.proposeLeaseDecisions()
 	h.measureSpace()
 }
 
 // newReplica creates the replica.
 func (h *host) newReplica(restored raft.Restored) error {
+	h.clusterTime = clustertime.New(h.id, h.readClocks)
 	r, err := replica.New(replica.Config{
 		Core: raft.Config{
 			ID:               h.id,
@@ -189,6 +196,7 @@ func (h *host) newReplica(restored raft.Restored) error {
 	}
 
 	h.replica = r
+	h.MembershipChanged(r.Status().Membership)
 	if err := h.checkRollback(restored); err != nil {
 		h.replica = nil
 		return err

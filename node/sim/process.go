@@ -75,12 +75,6 @@ type clock struct {
 	frozen int64
 }
 
-// unixTime returns the host's wall clock time. The hosts' clocks differ, some by more than the store smooths out.
-func (h *host) unixTime() int64 {
-	const epoch, skew = 1_800_000_000, 4
-	return epoch + h.w.now/second + int64(h.id%8)*skew
-}
-
 // disturbClock makes the host's clock drift, stop or jump ahead.
 func (h *host) disturbClock() {
 	w := h.w

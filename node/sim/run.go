@@ -62,6 +62,7 @@ func Run(seed uint64, plan FaultPlan, report func(string)) (Result, error) {
 // bootstrap creates a cluster on the first host and grows it to the planned size, without faults.
 func (w *World) bootstrap() error {
 	w.noFaults = true
+	w.finalizing = w.plan.Finalized
 	first := w.addHost()
 	if err := first.replica.Bootstrap(first.member()); err != nil {
 		return fmt.Errorf("seed %d: bootstrap: %w", w.seed, err)
@@ -79,6 +80,9 @@ func (w *World) bootstrap() error {
 	}
 
 	w.runUntil(w.now+bootstrapTime, func() bool { return w.leader() != nil })
+	if w.plan.Finalized {
+		w.finalizeAtStart(first)
+	}
 	if !w.grow(learners) {
 		w.fail("the cluster did not reach its size within %d s", bootstrapTime/second)
 	}
@@ -130,6 +134,9 @@ func (w *World) converge() {
 
 	if err := w.checker.checkFinalStates(w.members()); err != nil {
 		w.fail("after all faults ended: %w", err)
+	}
+	if err := w.checkTimes(w.leader()); err != nil {
+		w.fail("%w", err)
 	}
 	for _, h := range w.members() {
 		h.checkWatchersCatchUp()

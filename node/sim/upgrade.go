@@ -5,10 +5,10 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// This file simulates rolling upgrades. Every host begins on the previous release, and may be upgraded or rolled back
-// at any time, even while the command that finalizes the upgrade is in flight. If the two cluster versions behave
-// identically, only the switch itself is tested. `make test-upgrade` therefore also runs the simulator in a build whose
-// versions differ.
+// This file simulates rolling upgrades. Unless FaultPlan.Finalized is set, every host begins on the previous release,
+// and may be upgraded or rolled back at any time, even while the command that finalizes the upgrade is in flight. If
+// the two cluster versions behave identically, only the switch itself is tested. `make test-upgrade` therefore also
+// runs the simulator in a build whose versions differ.
 
 // nextVersion is the version to which hosts are upgraded.
 const nextVersion = version.Highest
@@ -61,6 +61,18 @@ func (w *World) stepUpgrade() {
 	if _, err := w.propose(command.Command{Version: nextVersion, Versions: &change}); err == nil {
 		w.finalizing = true
 		w.count("upgrade finalized")
+	}
+}
+
+// finalizeAtStart raises the version of a cluster that consists only of its founder.
+func (w *World) finalizeAtStart(founder *host) {
+	versions := []command.MemberVersions{{Member: uint64(founder.id), Supported: founder.supported()}}
+	raise := command.Command{Version: nextVersion, Versions: &command.VersionChange{Members: versions, Raise: true}}
+	_, err := founder.propose(raise)
+	founder.failOnError("raise the cluster version", err)
+
+	if !w.runUntil(w.now+bootstrapTime, func() bool { return founder.store.Version() == nextVersion }) {
+		w.fail("the cluster version was not raised within %d s", bootstrapTime/second)
 	}
 }
 

@@ -40,6 +40,7 @@ type World struct {
 	hosts   []*host // all hosts ever created; hosts[i] has member ID i+1
 	net     network
 	checker stateChecker
+	clocks  wallClocks
 	// emit receives the lines of the trace; it may be nil.
 	emit func(string)
 	// Faults counts the faults and other notable events that occurred, by name. The tests use it to measure coverage.

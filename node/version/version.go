@@ -17,6 +17,9 @@ const (
 
 	// RevisionTimes is the version from which commands carry a time, and the store records the time of each revision.
 	RevisionTimes Version = 0x00_03
+	// ConfirmedTimes is the version from which a command carries a time only if a majority of the clocks confirms it,
+	// and the store records the time of any other command as unknown.
+	ConfirmedTimes Version = 0x00_04
 )
 
 // String formats the version, for example as "0.2".

@@ -112,6 +112,16 @@ groups:
             A tenth of the round trips from member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }}
             to member {{ $labels.To }} take more than {{ $value | humanizeDuration }}.
 
+      - alert: RaftsmanClockSkew
+        expr: abs(raftsman_clock_offset_seconds) > 1 or raftsman_clock_uncertainty_seconds > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member's clock differs from the other members' clocks by more than a second.
+          description: >-
+            The clock of member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} differs by
+            {{ $value | humanizeDuration }}.
+
   - name: raftsman.data
     rules:
       - alert: RaftsmanNoSpace

@@ -29,6 +29,7 @@ const (
 	TopicMembers      = "members"
 	TopicDisks        = "disks"
 	TopicAlarms       = "alarms"
+	TopicClocks       = "clocks"
 	TopicVersions     = "versions"
 	TopicArchive      = "archive"
 	TopicProof        = "proof"
@@ -49,6 +50,7 @@ const (
 	runbookNotLocationOwner   = "NotLocationOwner"
 	runbookArchiveUnproven    = "ArchiveUnproven"
 	runbookCertificateProblem = "CertificateProblem"
+	runbookClockSkew          = "ClockSkew"
 	runbookMemberUnreachable  = "MemberUnreachable"
 )
 
@@ -71,6 +73,7 @@ func (c *Cluster) Assess() {
 	c.checkMembers(leader)
 	c.checkDisks(analysis)
 	c.checkAlarms(analysis)
+	c.checkClocks()
 	c.checkVersions(leader)
 	c.CheckArchive(leader)
 }
@@ -466,6 +469,22 @@ func (c *Cluster) checkAlarms(analysis admin.Verdict) {
 	default:
 		c.Undetermined(TopicAlarms, "no member with a quorum has answered")
 	}
+}
+
+func (c *Cluster) checkClocks() {
+	for _, m := range c.Members {
+		if r := m.Report; r != nil && r.Clock != nil && r.Clock.Problem != "" {
+			c.Add(TopicClocks, Warning, runbookClockSkew, "%s: %s", m.Name, r.Clock.Problem)
+		}
+	}
+
+	switch {
+	case len(c.Members) == 1:
+		c.Undetermined(TopicClocks, "a single member has no other clock to compare with")
+	case slices.ContainsFunc(c.Members, func(m Member) bool { return m.Report != nil && m.Report.Clock == nil }):
+		c.Undetermined(TopicClocks, "not all members have compared their clocks")
+	}
+	c.passIfAllAnswer(TopicClocks, "each is within a second of the majority")
 }
 
 func hasReachedQuota(r *admin.Status) bool { return r.Disk != nil && r.Disk.QuotaReached }

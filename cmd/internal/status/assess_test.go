@@ -44,6 +44,21 @@ func freezeDisk(m Member) {
 	m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "frozen"}
 }
 
+func TestClocks(t *testing.T) {
+	for want, clock := range map[Result]*admin.Clock{Passed: {}, Warning: {Problem: "ahead"}, Undetermined: nil} {
+		c, _ := healthy()
+		c.Members[0].Report.Clock = &admin.Clock{}
+		c.Members[1].Report.Clock = &admin.Clock{}
+		c.Members[2].Report.Clock = clock
+		c.Assess()
+
+		checks := slices.DeleteFunc(c.Checks, func(check Check) bool { return check.Topic != TopicClocks })
+		if len(checks) != 1 || checks[0].Result != want {
+			t.Errorf("with the report %+v, the checks are %+v, want one with the result %s", clock, checks, want)
+		}
+	}
+}
+
 func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
 	for _, migration := range []*admin.Migration{nil, {}} {
 		c := &Cluster{Members: []Member{
@@ -424,6 +439,7 @@ func TestRunbookNamesMatchAPI(t *testing.T) {
 		runbookArchiveUnproven,
 		runbookCertificateProblem,
 		runbookMemberUnreachable,
+		runbookClockSkew,
 	} {
 		if !slices.Contains(api.Runbooks(), name) {
 			t.Errorf("api.Runbooks = %q, want it to include %s", api.Runbooks(), name)

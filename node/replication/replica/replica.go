@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // Config configures a Replica. Log and Store must be open, and Restored is the log's content at startup.
@@ -21,8 +22,8 @@ type Config struct {
 	Restored raft.Restored
 	Env      Env
 	Tuning   Tuning
-	// UnixTime returns the wall clock's time in seconds, for command.Command.Time. Any goroutine may call it.
-	UnixTime func() int64
+	// UnixTime returns the time for command.Command.Time, as clustertime.Clock.Unix does. Any goroutine may call it.
+	UnixTime func() (seconds int64, isConfirmed bool)
 }
 
 // Tuning holds the settings that affect performance and timeouts, but never the data.
@@ -74,7 +75,7 @@ type Replica struct {
 	log         *wal.Log
 	env         Env
 	tuning      Tuning
-	unixTime    func() int64
+	unixTime    func() (seconds int64, isConfirmed bool)
 	proposals   *proposalTracker
 	writer      Writer
 	applier     Applier
@@ -248,8 +249,18 @@ func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	}
 
 	cmd.Version = max(cmd.Version, r.applier.store.Version())
-	cmd.Time = r.unixTime()
+	cmd.Time = r.timeFor(cmd.Version)
 	return r.proposals.register(cmd, kind, space.Prefers(kind), now+r.tuning.RequestTicks)
+}
+
+// timeFor returns the time for a command of the given version. Earlier versions cannot record that a time is unknown,
+// so the best estimate does less harm there.
+func (r *Replica) timeFor(v version.Version) int64 {
+	seconds, isConfirmed := r.unixTime()
+	if !isConfirmed && v >= version.ConfirmedTimes {
+		return 0
+	}
+	return seconds
 }
 
 // propose passes registered proposals to the core. It skips those that have timed out since they were registered.

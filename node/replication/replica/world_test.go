@@ -119,7 +119,7 @@ func (h *host) start() {
 		Restored: restored,
 		Env:      h,
 		Tuning:   h.w.tuning,
-		UnixTime: func() int64 { return 1 },
+		UnixTime: func() (int64, bool) { return 1, true },
 	})
 	if err != nil {
 		h.w.t.Fatalf("seed %d: member %d: %v", h.w.seed, h.id, err)

@@ -26,6 +26,8 @@ type Config struct {
 	TickInterval time.Duration
 	// Cluster returns the cluster that the member belongs to, or 0 for none.
 	Cluster func() raft.ClusterID
+	// UnixTime is passed to replica.Config.UnixTime.
+	UnixTime func() (seconds int64, isConfirmed bool)
 	// SnapshotBytesPerSecond limits the total rate at which this member sends snapshots. 0 means no limit.
 	SnapshotBytesPerSecond int
 	// OnApply, if not nil, is called when the applier starts and finishes an iteration. It must not block.
@@ -152,7 +154,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		Restored: restored,
 		Env:      replicaEnv{r},
 		Tuning:   cfg.Tuning,
-		UnixTime: func() int64 { return time.Now().Unix() },
+		UnixTime: cfg.UnixTime,
 	})
 	if err != nil {
 		return nil, err

@@ -237,12 +237,19 @@
 // A reader skips frames of an unknown kind, and unknown fields at the end of an array. Fields that are missing from an
 // array are zero. A newer version can therefore add frame kinds, and append fields to a struct.
 //
-// The dialer sends a ping (kind 16) twice a second. The acceptor sends no frames other than pongs (kind 17). Their
-// bodies are not msgpack:
+// The dialer sends a ping (kind 16) twice a second. The acceptor answers with a pong (kind 17). Their bodies are not
+// msgpack:
 //
 //	offset size
 //	0      8    a timestamp that only the dialer interprets. A pong echoes the timestamp of its ping, or has 0 if
 //	            it reports that other bytes are arriving while a ping is overdue
 //	8      4    Contact.Wait of the sender in milliseconds, plus one; 0 if the frame has no latency report
 //	12     4    Contact.QuorumRoundTrip of the sender in milliseconds
+//
+// On the control lane, the dialer also sends a time request (kind 18) at the start and with each ping, for package
+// clustertime. Release 0.3.0 skips it. The acceptor answers with a time reply (kind 19), and sends no other frames.
+//
+//	offset size
+//	0      8    a timestamp that only the dialer interprets, and that the reply echoes
+//	8      8    the acceptor's Unix time in nanoseconds; 0 in a request
 package transport

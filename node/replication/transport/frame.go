@@ -42,6 +42,8 @@ const (
 	frameSnapshotRequest
 	framePing
 	framePong
+	frameTimeRequest
+	frameTimeReply
 )
 
 // ErrFrame is returned for input that is not a valid frame.

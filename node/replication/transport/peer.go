@@ -333,6 +333,13 @@ func (p *peer) setConnected(up bool, answer hello) {
 // write sends the queued messages and the pings of lane l until the connection fails or ctx is canceled. Writes have no
 // deadline, because they may take long on a slow link. A connection that delivers nothing is detected by watch.
 func (p *peer) write(ctx context.Context, l lane, c net.Conn) error {
+	// Measure the peer's clock at once, so that the first writes after a start get a time.
+	if l == controlLane {
+		if _, err := c.Write(p.t.timeRequest()); err != nil {
+			return err
+		}
+	}
+
 	enc := newEncoder()
 	var sent []raft.Message
 	ping := time.NewTimer(wait.Aligned(p.t.cfg.PingInterval))

@@ -58,13 +58,19 @@ func decodePing(body []byte) (clock, report uint64) {
 	return binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint64(body[8:])
 }
 
-// ping returns the next ping frame for lane l. Pings on the data lane carry no latency report, because the report could
-// be outdated by the time it arrives.
+// ping returns the frames of the next ping for lane l. Pings on the data lane carry no latency report and no time
+// request, because these could be outdated by the time they arrive.
 func (t *Transport) ping(l lane) []byte {
 	if l == dataLane {
 		return pingFrame(framePing, uint64(t.clock()), 0)
 	}
-	return pingFrame(framePing, uint64(t.clock()), t.report.Load())
+	return append(pingFrame(framePing, uint64(t.clock()), t.report.Load()), t.timeRequest()...)
+}
+
+// timeRequest returns a frame that asks for the peer's wall time.
+func (t *Transport) timeRequest() []byte {
+	_, monotonic := t.cfg.Clock.Local()
+	return pingFrame(frameTimeRequest, uint64(monotonic), 0)
 }
 
 func writeFrames(c net.Conn, frames []byte) error {
@@ -106,12 +112,17 @@ func (p *peer) watch(l lane, c net.Conn) error {
 	return errNoPong
 }
 
-// receivePong validates a pong frame and, on the control lane, records the round-trip time. The error matches ErrFrame.
+// receivePong validates a pong or a time reply, and records what it measures. The error matches ErrFrame.
 func (p *peer) receivePong(l lane, frame []byte) error {
 	clock, report := decodePing(frame[frameHeader:])
-	// A pong has a fixed size, so one comparison checks its length, kind and checksum.
-	if !bytes.Equal(frame, pingFrame(framePong, clock, report)) {
+	kind := frame[frameKindAt]
+	// Both frames have a fixed size, so one comparison checks the length and the checksum.
+	if (kind != framePong && kind != frameTimeReply) || !bytes.Equal(frame, pingFrame(kind, clock, report)) {
 		return fmt.Errorf("the peer sends %x instead of a pong: %w", frame, ErrFrame)
+	}
+	if kind == frameTimeReply {
+		p.t.cfg.Clock.Record(p.id, time.Duration(clock), time.Duration(report))
+		return nil
 	}
 
 	p.contact.recordReport(report)
@@ -142,13 +153,18 @@ func (c *pongingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// answerPing answers a ping, and ignores all other frames.
+// answerPing answers a ping or a time request, and ignores all other frames.
 func (c *pongingConn) answerPing(kind uint8, body []byte) error {
-	if kind != framePing || len(body) != pingBodyBytes {
+	if (kind != framePing && kind != frameTimeRequest) || len(body) != pingBodyBytes {
 		return nil
 	}
 
 	clock, report := decodePing(body)
+	if kind == frameTimeRequest {
+		wall, _ := c.peer.t.cfg.Clock.Local()
+		return writeFrames(c.Conn, pingFrame(frameTimeReply, clock, uint64(wall)))
+	}
+
 	c.lastPing = time.Now()
 	c.peer.contact.recordReport(report)
 	return c.pong(clock)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/clustertime"
 	"raftsman.dev/node/replication/handover"
 	"raftsman.dev/node/version"
 )
@@ -79,6 +80,8 @@ type Config struct {
 	// PingInterval is the time between two pings on a connection. It must be at least half of the election timeout. The
 	// default is MinPingInterval.
 	PingInterval time.Duration
+	// Clock answers the peers' time requests, and receives their answers. The default measures nothing.
+	Clock *clustertime.Clock
 	// Log receives debug messages, and Warn receives messages about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
 
@@ -205,6 +208,9 @@ func New(cfg Config) *Transport {
 func (c *Config) setDefaults() {
 	if c.Versions == nil {
 		c.Versions = version.Supported
+	}
+	if c.Clock == nil {
+		c.Clock = clustertime.New(0, clustertime.System(time.Now))
 	}
 	if c.Log == nil {
 		c.Log = func(string, ...any) {}

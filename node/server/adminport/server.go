@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/bootstrap"
+	"raftsman.dev/node/replication/clustertime"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
@@ -58,6 +59,7 @@ type Member struct {
 	Bootstrapper *bootstrap.Bootstrapper
 	Readiness    *health.Readiness
 	Transport    *transport.Transport
+	Clock        *clustertime.Clock
 	// Archive returns the state of the backup archive, or nil if the member is not uploading to one.
 	Archive func() *admin.Archive
 	// ArchiveEnd and Damage return the admin.Status fields with the same names.
@@ -138,6 +140,9 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.Damage = m.Damage()
 	st.Conversion = m.Bootstrapper.Conversion()
 	st.OtherClusters = m.Bootstrapper.Detector.OtherClusters()
+	if now := m.Clock.Read(); now.IsMeasured {
+		st.Clock = &admin.Clock{OffsetSeconds: now.Offset.Seconds(), Problem: now.Problem()}
+	}
 
 	stats := m.Runner.Stats()
 	st.Applied = uint64(m.Runner.Status().Applied)

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/clustertime"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
@@ -67,6 +68,7 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
+	Clock      *clustertime.Clock
 	Timeout    time.Duration // the request timeout
 	Abandoned  []string      // IDs of replaced clusters; see etcdapi.Services
 }
@@ -83,6 +85,7 @@ func (b Backend) services() etcdapi.Services {
 		Maintenance:  b,
 		Auth:         b,
 		Logins:       b.Logins,
+		Time:         b.Clock.Read,
 		Scratch:      b.Disk.Space.Scratch(),
 		Abandoned:    b.Abandoned,
 		ClientScheme: b.Certs.ClientScheme,

@@ -41,22 +41,25 @@ func (s Services) readTimes(ctx context.Context, request times.Request) (respons
 			"the cluster records them only after its upgrade to %v is finalized", version.RevisionTimes)
 	}
 
-	for _, revision := range request.Revisions {
-		time, err := view.TimeOf(kv.Revision(revision))
-		if err != nil {
-			return response, err
-		}
-		response.Times = append(response.Times, time)
-	}
-	if request.Before == 0 {
-		return response, nil
+	now := s.Time()
+	if now.IsConfirmed() {
+		response.NowMillis = now.Time.UnixMilli()
 	}
 
-	last, outOfOrder, err := view.RevisionBefore(request.Before)
+	revisions := make([]kv.Revision, len(request.Revisions))
+	for i, revision := range request.Revisions {
+		revisions[i] = kv.Revision(revision)
+	}
+	response.Times, err = view.TimesOf(revisions)
+	if err != nil || request.Before == 0 {
+		return response, err
+	}
+
+	boundary, err := view.RevisionBefore(request.Before, now.Time.Unix())
 	response.Boundary = times.Boundary{
-		Last:       int64(last),
-		Compacted:  last < view.Compacted(),
-		OutOfOrder: int64(outOfOrder),
+		Last:       int64(boundary.Last),
+		Compacted:  boundary.Last < view.Compacted(),
+		OutOfOrder: int64(boundary.InDoubt),
 	}
 	return response, err
 }

@@ -31,8 +31,9 @@ type Command struct {
 	// Caller is the client that has sent the command. It is set only while authentication is enabled.
 	Caller auth.Caller
 	Limits Limits
-	// Time is the Unix time, in seconds, at which the proposing member received the command, or 0 if it is unknown. It
-	// becomes the time of the revisions that the command writes. Versions before version.RevisionTimes omit it.
+	// Time is the Unix time, in seconds, at which the proposing member received the command, or 0 if it is unknown (see
+	// package clustertime). It becomes the time of the revisions that the command writes. Versions before
+	// version.RevisionTimes omit it.
 	Time int64
 	// At most one of the following fields is set. If none is, the command is the transaction in Txn. Open marks the
 	// cluster as open to clients.

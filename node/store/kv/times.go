@@ -23,10 +23,10 @@ import (
 //
 // Garbage collection drops a span together with the events of its last revision.
 
-// lateSeconds is how far a command's time may be behind the newest time and still count as that time. Commands reach
+// LateSeconds is how far a command's time may be behind the newest time and still count as that time. Commands reach
 // the log slightly out of order, and one may wait for a leader until its request times out after 7 s. A larger step
 // back is recorded as it is. Otherwise a clock that was once a year ahead would stop the store's time for a year.
-const lateSeconds = 10
+const LateSeconds = 10
 
 // timeSpanWork is the work of reading a span, in the units of command.KeyWork.
 const timeSpanWork = 1
@@ -54,11 +54,12 @@ func decodeTimeSpan(key, value []byte) (timeSpan, error) {
 	return timeSpan{last: Revision(binary.BigEndian.Uint64(key[1:])), time: time}, nil
 }
 
-// recordTime records the time of the revisions after before, which a command has just written. A command has no time if
-// its member had not yet applied the raise of the cluster version. Its revisions then extend the newest span.
+// recordTime records the time of the revisions after before, which a command has just written. Before
+// version.ConfirmedTimes, the revisions of a command without a time extend the newest span.
 func (b *batch) recordTime(before Revision, time int64) {
-	isLate := b.meta.time-lateSeconds <= time && time <= b.meta.time
-	if time == 0 || isLate || b.meta.version < version.RevisionTimes {
+	isLate := b.meta.time-LateSeconds <= time && time <= b.meta.time
+	isIgnored := b.meta.version < version.RevisionTimes || (time == 0 && b.meta.version < version.ConfirmedTimes)
+	if isLate || isIgnored {
 		return
 	}
 
@@ -101,39 +102,29 @@ func (v *View) eachTimeSpan(from Revision, f func(timeSpan) bool) error {
 	return engine.WithoutStop(err)
 }
 
-// TimeOf returns the Unix time at which a revision was written. It returns 0 if that time was not recorded, or if the
-// view cannot be read at that revision.
-func (v *View) TimeOf(revision Revision) (time int64, err error) {
-	if revision < max(v.Compacted(), 1) || revision > v.Revision() {
-		return 0, nil
-	}
+// TimesOf returns the Unix times at which the revisions were written. A time is 0 if it was not recorded, or if the
+// view cannot be read at that revision. Ascending revisions of one span take a single lookup.
+func (v *View) TimesOf(revisions []Revision) ([]int64, error) {
+	times := make([]int64, len(revisions))
+	var span timeSpan
+	var from Revision // span is known to contain the revisions from here on
 
-	err = v.eachTimeSpan(revision, func(s timeSpan) bool {
-		time = s.time
-		return false
-	})
-	return time, err
-}
-
-// RevisionBefore returns the revision before the first readable revision that was written at or after a Unix time. The
-// result may be compacted, and is the newest revision if nothing has been written since that time.
-//
-// outOfOrder is the first revision after last that has an earlier time nevertheless, or 0. To find it, RevisionBefore
-// reads all spans, of which there is at most one for each second of the history while the clocks agree.
-func (v *View) RevisionBefore(time int64) (last, outOfOrder Revision, err error) {
-	first := max(v.Compacted(), 1) // the first revision of the next span
-	last = first - 1
-
-	err = v.eachTimeSpan(first, func(s timeSpan) bool {
-		switch {
-		case s.time >= time:
-		case last == first-1: // all spans so far are before the time
-			last = s.last
-		default:
-			outOfOrder = first
+	for i, revision := range revisions {
+		if revision < max(v.Compacted(), 1) || revision > v.Revision() {
+			continue
 		}
-		first = s.last + 1
-		return outOfOrder == 0
-	})
-	return last, outOfOrder, err
+
+		if revision < from || revision > span.last {
+			from = revision
+			err := v.eachTimeSpan(revision, func(s timeSpan) bool {
+				span = s
+				return false
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+		times[i] = span.time
+	}
+	return times, nil
 }

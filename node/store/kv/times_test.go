@@ -14,22 +14,24 @@ import (
 // timedStore is a store at the version that records times, with the times that it should have recorded.
 type timedStore struct {
 	*Store
-	t *testing.T
+	t       *testing.T
+	version version.Version
 	// want holds the time of each revision, starting with the unused revision 0.
 	want []int64
 }
 
-func newTimedStore(t *testing.T) *timedStore {
+func newTimedStore(t *testing.T, v version.Version) *timedStore {
 	s := &timedStore{Store: mustOpen(t, "store", memoryOptions(memory.New())), t: t, want: []int64{0, 0}}
+	s.version = v
 	t.Cleanup(func() { mustClose(t, s.Store) })
-	applyCommands(t, s.Store, Command{Version: version.RevisionTimes, Versions: &command.VersionChange{Raise: true}})
+	applyCommands(t, s.Store, Command{Version: v, Versions: &command.VersionChange{Raise: true}})
 	return s
 }
 
 // write applies a put with the time sent, and expects its revision to get the time recorded.
 func (s *timedStore) write(sent, recorded int64) {
 	c := putCommand(letter(uint64(len(s.want))), "v")
-	c.Version = version.RevisionTimes
+	c.Version = max(s.version, version.RevisionTimes)
 	c.Time = sent
 	applyCommands(s.t, s.Store, c)
 	s.want = append(s.want, recorded)
@@ -42,37 +44,44 @@ func (s *timedStore) check() {
 	defer view.Close()
 
 	first := max(view.Compacted(), 1)
+	var revisions []Revision
+	var wantTimes []int64
 	for revision, want := range append(slices.Clone(s.want), 0) {
 		if Revision(revision) < first {
 			want = 0
 		}
-		if got, err := view.TimeOf(Revision(revision)); got != want || err != nil {
-			s.t.Fatalf("TimeOf(%d) = %d, %v, want %d", revision, got, err, want)
-		}
+		revisions = append(revisions, Revision(revision))
+		wantTimes = append(wantTimes, want)
 	}
 
+	// Both orders matter, because TimesOf reuses a span for the following revisions.
+	for range 2 {
+		if got, err := view.TimesOf(revisions); !slices.Equal(got, wantTimes) || err != nil {
+			s.t.Fatalf("TimesOf(%d) = %d, %v, want %d", revisions, got, err, wantTimes)
+		}
+		slices.Reverse(revisions)
+		slices.Reverse(wantTimes)
+	}
+
+	if !slices.IsSorted(s.want) { // see TestSecondsInDoubt
+		return
+	}
 	for _, recorded := range s.want {
 		time := recorded + 1
-		wantLast, wantOutOfOrder := s.revisionBefore(first, time)
-		last, outOfOrder, err := view.RevisionBefore(time)
-		if last != wantLast || outOfOrder != wantOutOfOrder || err != nil {
-			s.t.Fatalf("RevisionBefore(%d) = %d, %d, %v, want %d, %d", time, last, outOfOrder, err,
-				wantLast, wantOutOfOrder)
+		want := TimeBoundary{Last: s.revisionBefore(first, time)}
+		if got, err := view.RevisionBefore(time, slices.Max(s.want)); got != want || err != nil {
+			s.t.Fatalf("RevisionBefore(%d) = %+v, %v, want %+v", time, got, err, want)
 		}
 	}
 }
 
-// revisionBefore is the naive twin of View.RevisionBefore.
-func (s *timedStore) revisionBefore(first Revision, time int64) (last, outOfOrder Revision) {
-	last = first - 1
+// revisionBefore is the naive twin of View.RevisionBefore, for times that never step back.
+func (s *timedStore) revisionBefore(first Revision, time int64) Revision {
+	last := first - 1
 	for int(last)+1 < len(s.want) && s.want[last+1] < time {
 		last++
 	}
-
-	if i := slices.IndexFunc(s.want[last+1:], func(t int64) bool { return t < time }); i >= 0 {
-		outOfOrder = last + 1 + Revision(i)
-	}
-	return last, outOfOrder
+	return last
 }
 
 func (s *timedStore) timeRows() (count int) {
@@ -85,15 +94,24 @@ func (s *timedStore) timeRows() (count int) {
 
 func TestTimesOfLateCommandsAndWrongClocks(t *testing.T) {
 	const year = 365 * 24 * 60 * 60
-	s := newTimedStore(t)
+	s := newTimedStore(t, version.RevisionTimes)
 	s.write(0, 0) // from a member that has not applied the raise of the version
 	s.write(100, 100)
-	s.write(100-lateSeconds, 100)
+	s.write(100-LateSeconds, 100)
 	s.write(0, 100)
 	s.write(101, 101)
 	s.write(101+year, 101+year)
 	s.write(102, 102) // one wrong clock must not stop the time
-	s.write(102-lateSeconds-1, 102-lateSeconds-1)
+	s.write(102-LateSeconds-1, 102-LateSeconds-1)
+	s.check()
+}
+
+func TestUnconfirmedTimeIsUnknown(t *testing.T) {
+	s := newTimedStore(t, version.ConfirmedTimes)
+	s.write(100, 100)
+	s.write(0, 0)
+	s.write(0, 0)
+	s.write(100, 100)
 	s.check()
 }
 
@@ -113,7 +131,7 @@ func TestNoTimesBeforeFinalization(t *testing.T) {
 func TestTimesLastAsLongAsTheHistory(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		s := newTimedStore(t)
+		s := newTimedStore(t, version.RevisionTimes)
 
 		now := int64(1000)
 		for range 150 {

@@ -50,6 +50,8 @@ func healthy() values {
 		`raftsman_voters`:                       "3",
 		`raftsman_ready`:                        "1",
 		`raftsman_healthy`:                      "1",
+		`raftsman_clock_offset_seconds`:         "-1",
+		`raftsman_clock_uncertainty_seconds`:    "1",
 		`raftsman_no_space`:                     "0",
 		`raftsman_disk_free_bytes`:              "2001",
 		`raftsman_disk_reserve_bytes`:           "1000",
@@ -155,6 +157,9 @@ func ruleCases() []ruleCase {
 			"RaftsmanSlowDisk"),
 		fires("slow round trips", values{`2:etcd_network_peer_round_trip_time_seconds_bucket{To="a",le="0.1"}`: "+10"},
 			"RaftsmanSlowNetwork"),
+		fires("a clock is behind", values{"1:raftsman_clock_offset_seconds": "-2"}, "RaftsmanClockSkew"),
+		fires("no majority of the clocks agrees", values{"1:raftsman_clock_uncertainty_seconds": "2"},
+			"RaftsmanClockSkew"),
 
 		fires("puts are rejected", values{"raftsman_no_space": "1"}, "RaftsmanNoSpace"),
 		fires("a disk fills up", values{"1:raftsman_disk_free_bytes": "1999"}, "RaftsmanDiskLow"),
