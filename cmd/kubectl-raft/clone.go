@@ -9,10 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/controllers/resource"
 )
 
 func (p plugin) newCloneCommand() *cobra.Command {
@@ -72,6 +74,35 @@ To remove the clone and its volume, run: kubectl delete raftcluster CLONE`,
 			fmt.Fprintf(w, "Delete it with: kubectl delete raftcluster -n %s %s\n", c.Namespace, clone.Name)
 		})
 	})
+}
+
+// temporaryName returns the name of a temporary clone of c, within the length limit for cluster names.
+func temporaryName(c kube.Cluster, purpose string) string {
+	const maxLength = 45
+	return fmt.Sprintf("%.*s-%s", maxLength-1-len(purpose), c.Name, purpose)
+}
+
+// createTemporaryClone creates a clone that belongs to c. The caller must call remove, even after an error. remove also
+// works after an interrupt.
+func createTemporaryClone(
+	cmd *cobra.Command, c kube.Cluster, name string, source *api.RestoreOptions,
+) (clone kube.Cluster, remove func() error, err error) {
+	manifest := c.NewClone(name, source)
+	manifest.OwnerReferences = []metav1.OwnerReference{resource.Owner(c.RaftCluster)}
+
+	clone, err = c.CreateClone(cmd.Context(), manifest, progressOf(cmd, name))
+	if errors.Is(err, kube.ErrTrialExists) {
+		err = fmt.Errorf("%w; if that command was killed, delete its temporary cluster with: "+
+			"kubectl delete raftcluster -n %s %s", err, c.Namespace, name)
+	}
+
+	remove = func() error {
+		if clone.UID == "" { // it was never created
+			return nil
+		}
+		return clone.DeleteClone(context.WithoutCancel(cmd.Context()))
+	}
+	return clone, remove, err
 }
 
 // describeClone prints the revision, time, branch and key count of the state that the clone has restored.

@@ -13,7 +13,9 @@ func TestEveryFlagWithEmptyValueAndSpaces(t *testing.T) {
 		NewRoot:    func() *cobra.Command { return newRootCommand(nil) },
 		Samples:    map[string]string{"output": "json"},
 		MayBeEmpty: []string{"--cache-dir"},
-		Verbatim:   []string{"--prefix", "--separator"},
+		Verbatim: []string{
+			"--prefix", "--separator", "--exact-key", "--exclude-prefix", "--exclude-key", "--show-value",
+		},
 	}.Check(t)
 }
 

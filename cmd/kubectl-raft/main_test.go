@@ -139,7 +139,7 @@ func TestInvalidArguments(t *testing.T) {
 	wantResult(t, "kubectl-raft status demo -o wide", exitError, "use text, json or yaml")
 	wantResult(t, "kubectl-raft etcdctl demo get key", exitError, "put -- before")
 	wantResult(t, "kubectl-raft usage demo --depth 9", exitError, "use 1 to 8")
-	wantResult(t, "kubectl-raft revert demo --from shop", exitError, "set either a non-empty --prefix")
+	wantResult(t, "kubectl-raft revert demo --from shop", exitError, "set either --prefix")
 	wantResult(t, "kubectl-raft clone demo copy --to-time=", exitError, "must not be empty")
 	wantResult(t, "kubectl-raft clone demo copy --to-revision=0", exitError, "set it to the state that you want")
 	wantResult(t, "kubectl-raft clone demo copy --to-time 14:05", exitError, "include a time zone")

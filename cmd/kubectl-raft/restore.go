@@ -1,20 +1,17 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
-	"raftsman.dev/controllers/resource"
 )
 
 // This file defines `kubectl raft restore`, which replaces the data of an existing cluster with a state from its
@@ -257,21 +254,13 @@ func (o *restoreOptions) review(cmd *cobra.Command, c kube.Cluster, to *api.Rest
 // user has answered.
 func (o *restoreOptions) confirmAfterTrial(cmd *cobra.Command, c kube.Cluster, to *api.RestoreOptions) (err error) {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
-	manifest := c.NewClone(fmt.Sprintf("%.39s-trial", c.Name), to.DeepCopy())
-	manifest.OwnerReferences = []metav1.OwnerReference{resource.Owner(c.RaftCluster)}
-
+	name := temporaryName(c, "trial")
 	fmt.Fprintf(out, "Trying the restore in the temporary cluster %s, without changing %s. "+
-		"If there is no room for it, use --skip-trial.\n", manifest.Name, c.Name)
-	trial, err := c.CreateClone(ctx, manifest, progressOf(cmd, manifest.Name))
-	// CreateClone may fail after it has created the clone, which must then be deleted too.
-	if trial.UID != "" {
-		defer func() { err = errors.Join(err, trial.DeleteClone(context.WithoutCancel(ctx))) }()
-	}
+		"If there is no room for it, use --skip-trial.\n", name, c.Name)
+	trial, remove, err := createTemporaryClone(cmd, c, name, to.DeepCopy())
+	defer func() { err = errors.Join(err, remove()) }()
 
 	switch {
-	case errors.Is(err, kube.ErrTrialExists):
-		return fmt.Errorf("%w; if that command was killed, delete its temporary cluster with: "+
-			"kubectl delete raftcluster -n %s %s", err, c.Namespace, manifest.Name)
 	case errors.Is(err, kube.ErrNameTaken):
 		return fmt.Errorf("%w\nTry the restore under another name with kubectl raft clone, "+
 			"and then restore without a trial: %s", err, restoreCommand(c, o.state.String()+" --skip-trial"))

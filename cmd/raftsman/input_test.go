@@ -33,7 +33,9 @@ func TestEveryFlagWithEmptyValueAndSpaces(t *testing.T) {
 				"managed":         "false", // true would let later flags be empty
 			},
 			Verbatim: []string{
-				"usage --prefix", "usage --separator", "revert --prefix",
+				"usage --prefix", "usage --separator",
+				"revert --prefix", "revert --exact-key", "revert --exclude-prefix", "revert --exclude-key",
+				"revert --show-value",
 				"etcd --name", "node --name", "restore --name", "migrate --name", "import --name",
 			},
 		}

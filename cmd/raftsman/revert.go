@@ -24,18 +24,20 @@ func newRevertCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revert",
 		Short: revert.Summary,
-		Long:  revert.Help + " It needs permissions only for the prefix, and also works on etcd.",
+		Long:  revert.Help + "\n\nThe command needs permissions only for the selected keys, and also works on etcd.",
 		Example: `  raftsman revert --prefix /shop/
   raftsman revert --prefix /shop/ --to-time 10m
   raftsman revert --prefix /shop/ --to-revision 8811
-  raftsman revert --prefix /shop/ --from 127.0.0.1:12379 --deleted-only`,
+  raftsman revert --prefix /shop/ --from 127.0.0.1:12379 --deleted-only
+  raftsman revert --prefix /shop/ --exclude-prefix /shop/carts/ --to-time 10m --dry-run -o json
+  raftsman revert --kubernetes-namespace shop`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
 	o.client.register(cmd, defaultEndpoint)
 	f := cmd.Flags()
-	f.Lookup("user").Usage = "user with read and write access to the prefix; " +
+	f.Lookup("user").Usage = "user with read and write access to the keys; " +
 		"the password is read from " + passwordVariable
 	f.StringSliceVar(&o.from.endpoints, "from", nil,
 		"client URLs of a restored copy from which to read the earlier state")

@@ -34,13 +34,13 @@ func (s revertStore) putRepeatedly(key string, n int) {
 
 // revertListOfRuns checks that a run of deletions is listed as one line, even if other writes occur during the run.
 func revertListOfRuns(s revertStore) {
-	// An uninterrupted run is listed with the revision that undoes it.
+	// An uninterrupted run is listed with the change before it.
 	s.fill("p/", 40, "secret")
 	want := s.contents()
 	first, last := s.deleteOneByOne("p/", 40, nil)
 	s.requireRevert("--prefix p/", exitOK, fmt.Sprintf(`The latest changes:
-  revisions %d to %d deleted 40 keys one by one: "p/000000", ... (undo with --to-revision %d)
-  revision %d created 40 keys`, first, last, first-1, first-1))
+  revisions %d to %d deleted 40 keys one by one: "p/000000", ...
+`, first, last), fmt.Sprint("before that, revision ", first-1, " created 40 keys"))
 	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", first-1), exitOK)
 	s.requireContents(want)
 

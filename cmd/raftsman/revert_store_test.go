@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -37,6 +38,10 @@ type revertStore struct {
 	input string
 	// beforeAnswer, if not nil, is called when the command reads its input.
 	beforeAnswer func()
+	// stderr, if not nil, separates the command's standard error from its standard output.
+	stderr *strings.Builder
+	// restore is passed to the command as revert.Cluster.Restore.
+	restore func(context.Context, revert.Point) (revert.Copy, error)
 }
 
 // Invoke and NewStream implement grpc.ClientConnInterface.
@@ -69,18 +74,22 @@ func (s revertStore) Read(p []byte) (int, error) {
 func (s revertStore) revert(out *strings.Builder, flags string) int {
 	var o revert.Options
 	cmd := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-	cmd.RunE = func(*cobra.Command, []string) error { return o.Run(cmd, revert.Cluster{Name: "demo", Conn: s}, nil) }
+	cluster := revert.Cluster{Name: "demo", Conn: s, Restore: s.restore}
+	cmd.RunE = func(*cobra.Command, []string) error { return o.Run(cmd, cluster, nil) }
 	o.Register(cmd)
 
 	cmd.SetIn(s)
 	cmd.SetOut(out)
-	cmd.SetErr(out)
+	cmd.SetErr(cmp.Or(s.stderr, out))
 	cmd.SetArgs(strings.Fields(flags))
-	return output.Finish(out, "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
+	return output.Finish(cmd.ErrOrStderr(), "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
 }
 
 // timeColumn matches the time before a listed change, which is missing on etcd.
 var timeColumn = regexp.MustCompile(`(?m)^  \S+Z \(\w+ ago\) +`)
+
+// secretValue matches the value that no output may contain, but not a key with the word "secrets".
+var secretValue = regexp.MustCompile(`secret($|[^s])`)
 
 // requireRevert runs the command, and checks its exit code and that its output contains all the parts. A part may omit
 // the timeColumn. It also checks that the output contains no terminal escape sequence and no value. Tests use "secret"
@@ -98,7 +107,7 @@ func (s revertStore) requireRevert(flags string, code int, parts ...string) {
 			s.Fatalf("%s: output:\n%s\nwant it to contain %q", flags, &out, part)
 		}
 	}
-	if strings.Contains(out.String(), "secret") || strings.Contains(out.String(), "\x1b") {
+	if secretValue.MatchString(out.String()) || strings.Contains(out.String(), "\x1b") {
 		s.Fatalf("%s: output = %q, want no values and no escape sequences", flags, &out)
 	}
 }

@@ -39,6 +39,13 @@ var revertCases = []struct {
 	{"runs", revertListOfRuns},
 	{"no runs", revertListWithoutRuns},
 	{"all keys", revertAllKeys},
+	{"selection", revertSelectedKeys},
+	{"directories", revertShowsEveryDirectory},
+	{"values and JSON", revertShowsValuesAndJSON},
+	{"deleted namespace", revertDeletedNamespace},
+	{"terminating namespace", revertTerminatingNamespace},
+	{"unknown namespace", revertUnknownNamespace},
+	{"list of a deleted namespace", revertListOfADeletedNamespace},
 	{"Kubernetes objects", revertKubernetesObjects},
 	{"large values", revertLargeValues},
 	{"compaction", revertDuringCompaction},
@@ -83,7 +90,9 @@ func revertPlanAndUndo(s revertStore) {
     "p/b"
   delete 1 key
     "p/c"
-A revert is not atomic`)
+By directory:
+  "p/": create 1, change 1, delete 1
+`, "add --show-value KEY", "A revert is not atomic")
 	for _, answer := range []string{"", "\n", "no\n"} {
 		s.input = answer
 		s.requireRevert(flags, exitError, "nothing was changed: canceled at the confirmation prompt")
@@ -332,6 +341,12 @@ func TestRevertFlags(t *testing.T) {
 		"--to-revision 5":                           "--all-keys",
 		"--prefix= --to-revision 5":                 "--all-keys",
 		"--prefix p --all-keys":                     "either",
+		"--prefix p --exclude-prefix=":              "is empty",
+		"--prefix p/a --exclude-prefix p":           "leave no key",
+		"--prefix p --etcd-prefix /t":               "applies only to --kubernetes-namespace",
+		"--kubernetes-namespace a,b":                "one namespace",
+		"--prefix p --to-revision 5 -o json":        "add --dry-run",
+		"--prefix p --to-revision 5 -o yaml":        "use text or json",
 		"--prefix p --to-revision 0":                "at least 1",
 		"--prefix p --to-revision -1":               "at least 1",
 		"--prefix p --yes":                          "set --to-time, --to-revision or --from",

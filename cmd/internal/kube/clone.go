@@ -190,8 +190,8 @@ var ErrCloneBlocked = errors.New("the clone cannot run")
 // message may suggest deleting it.
 var ErrNameTaken = errors.New("the name is taken")
 
-// ErrTrialExists means that the clone's name belongs to the temporary clone of another restore of the same cluster.
-var ErrTrialExists = errors.New("another restore is waiting for confirmation")
+// ErrTrialExists means that the clone's name belongs to the temporary clone of another command for the same cluster.
+var ErrTrialExists = errors.New("another command is using the temporary cluster")
 
 // rejectionTolerance is how long CreateClone keeps waiting while the API server rejects the clone's objects. A
 // ResourceQuota takes a few seconds to reflect the deletion of the previous clone.
@@ -219,7 +219,7 @@ func (c Cluster) cloneFailure() error {
 	return errors.New(c.stalledMessage())
 }
 
-// checkNoCluster returns an error if a RaftCluster with the given name exists. Only the trial of a restore has c as its
+// checkNoCluster returns an error if a RaftCluster with the given name exists. Only a temporary clone has c as its
 // owner.
 func (c Cluster) checkNoCluster(ctx context.Context, name string) error {
 	existing := &api.RaftCluster{}

@@ -1,14 +1,15 @@
 package revert
 
 import (
+	"bufio"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"raftsman.dev/cmd/internal/input"
 	"raftsman.dev/cmd/internal/output"
@@ -16,13 +17,16 @@ import (
 
 // Summary and Help are the short and long descriptions for commands that call Options.Run.
 const (
-	Summary = "Undo accidental writes or deletes under a key prefix, without downtime"
-	Help    = `Revert the keys under a prefix to an earlier state, without downtime. Without --to-time,
---to-revision or --from, the command only lists the latest changes under the prefix, with their
-times. A series of single-key deletes is shown as one line.
+	Summary = "Undo accidental writes or deletes of selected keys, without downtime"
+	Help    = `Revert selected keys to an earlier state, without downtime. Without --to-time, --to-revision or
+--from, the command only lists the latest changes of those keys, with their times. A series of
+single-key deletes is shown as one line, with the changes just before it.
+
+--kubernetes-namespace selects a namespace of an API server that uses this store. By default, it
+reverts to the last revision before the namespace was marked for deletion.
 
 --to-time undoes the changes from the start of that second on. A change has the time at which a
-member received it, by that member's clock. etcd records no times.
+member received it, by the clocks of a majority of the members. etcd records no times.
 
 The command prints a plan and asks for confirmation. A revert is not atomic: clients see the keys
 change in several transactions. A key that needs reverting is skipped and reported if it has a
@@ -30,7 +34,7 @@ lease, had a lease in the earlier state, or was modified after the plan was made
 skipped, the exit code is 2, even with --dry-run.
 
 The old values are buffered in a private temporary file in TMPDIR, so a compaction after the plan
-was made does not affect the revert. The command never prints values.`
+was made does not affect the revert. Only --show-value prints values.`
 )
 
 const (
@@ -42,23 +46,27 @@ const (
 
 // Options holds the flags of the revert command.
 type Options struct {
-	prefix      string
-	allKeys     bool
+	selection   selection
 	toRevision  int64
 	toTime      time.Time
 	keepAfter   int64
 	deletedOnly bool
 	dryRun      bool
 	confirmed   bool
+	showKeys    bool
+	showValues  []string
+	format      output.Format
 	since       int64
 	limit       int64
+
+	// lists is set if the flags ask for the list of changes instead of a plan.
+	lists bool
 }
 
 // Register adds the flags to cmd, and validates them in cmd.PreRunE. The caller must already have added a --from flag.
 func (o *Options) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.prefix, "prefix", "", "include only keys with this prefix")
-	f.BoolVar(&o.allKeys, "all-keys", false, "include all keys in the store, instead of a --prefix")
+	o.selection.register(f)
 	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to revert to, which is the last revision before the mistake")
 	f.TimeVar(&o.toTime, "to-time", time.Time{}, []string{time.RFC3339},
 		"time to revert to, such as 2026-12-24T14:05:00Z, or 10m for ten minutes ago")
@@ -66,16 +74,24 @@ func (o *Options) Register(cmd *cobra.Command) {
 	f.BoolVar(&o.deletedOnly, "deleted-only", false, "only recreate deleted keys; do not modify existing keys")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the plan without changing anything")
 	f.BoolVarP(&o.confirmed, "yes", "y", false, "skip the confirmation prompt")
+
+	f.BoolVar(&o.showKeys, "show-keys", false, fmt.Sprintf("list every key of the plan, even more than %d", fewKeys))
+	f.StringArrayVar(&o.showValues, "show-value", nil,
+		"print the current and the reverted value of this key; can be repeated")
+	input.Verbatim(f, "show-value")
+	f.StringVarP((*string)(&o.format), "output", "o", string(output.Text),
+		"format of the plan: text, or json, which lists every key and needs --dry-run")
+
 	f.Int64Var(&o.since, "since-revision", 0,
 		fmt.Sprintf("list changes starting at this revision (default: the last %d revisions)", searchedRevisions))
 	f.Int64Var(&o.limit, "limit", 10, "number of recent changes to list")
-	input.Verbatim(f, "prefix")
 
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return o.validate(cmd) }
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		return cmp.Or(o.selection.validate(cmd.Flags()), o.validate(cmd.Flags()))
+	}
 }
 
-func (o *Options) validate(cmd *cobra.Command) error {
-	f := cmd.Flags()
+func (o *Options) validate(f *pflag.FlagSet) error {
 	for _, name := range []string{"to-revision", "keep-after", "since-revision", "limit"} {
 		if value, _ := f.GetInt64(name); f.Changed(name) && value < 1 {
 			return fmt.Errorf("--%s is %d: it must be at least 1", name, value)
@@ -83,10 +99,11 @@ func (o *Options) validate(cmd *cobra.Command) error {
 	}
 
 	fromHistory := o.toRevision > 0 || f.Changed("to-time")
-	reverts := fromHistory || f.Changed("from")
+	hasListFlags := f.Changed("since-revision") || f.Changed("limit")
+	hasPlanFlags := o.confirmed || o.deletedOnly || o.keepAfter > 0 || o.showKeys || len(o.showValues) > 0
+	o.lists = !fromHistory && !f.Changed("from") && (hasListFlags || !o.selection.namespace.isSet())
+
 	switch {
-	case o.allKeys == (o.prefix != ""): // an unset variable in a script must not select the whole store
-		return errors.New("set either a non-empty --prefix, or --all-keys")
 	case fromHistory && f.Changed("from"):
 		return errors.New("--from uses the current state of that cluster: remove --to-revision or --to-time")
 	case o.toRevision > 0 && f.Changed("to-time"):
@@ -94,14 +111,34 @@ func (o *Options) validate(cmd *cobra.Command) error {
 	case o.toTime.After(time.Now()):
 		return fmt.Errorf("--to-time is in the future: it is now %s, so check the time zone",
 			time.Now().UTC().Format(time.RFC3339))
-	case !reverts && (o.confirmed || o.deletedOnly || o.keepAfter > 0):
+	case o.format != output.Text && o.format != output.JSON:
+		return fmt.Errorf("--output is %q: use text or json", o.format)
+	case o.lists && (hasPlanFlags || o.format == output.JSON):
 		return errors.New("the state to revert to is missing: set --to-time, --to-revision or --from")
-	case reverts && (f.Changed("since-revision") || f.Changed("limit")):
+	case !o.lists && hasListFlags:
 		return errors.New("--since-revision and --limit apply only to the list of changes: remove them")
 	case o.keepAfter > 0 && o.keepAfter <= o.toRevision:
 		return errors.New("--keep-after must be above --to-revision: the changes between them are undone")
+	case o.format == output.JSON && !o.dryRun:
+		return errors.New("--output json only prints the plan: add --dry-run")
 	}
 	return nil
+}
+
+// run is one execution of the command.
+type run struct {
+	*Options
+	cluster Cluster
+	target  *store
+	hints   hints
+	// out receives the plan. notes receives all other text, which goes to stderr if the plan is JSON.
+	out, notes *printer
+
+	// old is the state to return to, and oldRevision is its revision in the target's history, or 0 with --from.
+	old         state
+	oldRevision int64
+	// temporary is the restored copy that holds old, or nil.
+	temporary *Copy
 }
 
 // Run lists the recent changes in the cluster or reverts them, depending on the flags. from is a restored copy that
@@ -109,7 +146,7 @@ func (o *Options) validate(cmd *cobra.Command) error {
 // if it skipped keys. Other errors include advice for the user.
 func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error {
 	ctx := cmd.Context()
-	target, err := open(ctx, cluster, o.prefix)
+	target, err := open(ctx, cluster, &o.selection)
 	if err != nil {
 		return err
 	}
@@ -117,91 +154,46 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 		return fmt.Errorf("revision %d is in the future: %s is at revision %d", named, target.name, target.revision)
 	}
 
-	out := &printer{Writer: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(), lastProgress: time.Now()}
-	next := newHints(cmd, cluster, o.toTime)
-	if !o.toTime.IsZero() {
-		if err := o.resolveTime(ctx, target, out, &next); err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
+	r := &run{Options: o, cluster: cluster, target: target, hints: newHints(cmd, cluster, o.toTime)}
+	r.out = &printer{Writer: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(), lastProgress: time.Now()}
+	r.notes = r.out
+	if o.format == output.JSON {
+		r.notes = &printer{Writer: cmd.ErrOrStderr(), stderr: cmd.ErrOrStderr()}
 	}
-	if o.toRevision == 0 && from == nil {
-		return o.list(ctx, target, out, next)
+	if o.lists {
+		return r.out.buffered(func() error { return r.list(ctx) })
 	}
 
-	p := &plan{
-		source:       target,
-		target:       target,
-		oldRevision:  o.toRevision,
-		baseRevision: cmp.Or(o.keepAfter, target.revision),
-		deletedOnly:  o.deletedOnly,
-		dryRun:       o.dryRun,
-		out:          out,
-		hints:        next,
-	}
+	p := &plan{run: r}
 	defer p.spool.close()
-
-	if from != nil {
-		if p.source, err = openCopy(ctx, *from, target); err != nil {
-			return err
-		}
-		p.oldRevision = p.source.revision
+	err = r.findOldState(ctx, from)
+	if err == nil {
+		err = r.out.buffered(func() error { return p.make(ctx) })
 	}
-
-	if err := p.compare(ctx); err != nil {
+	// The spool has the old values, so the copy need not wait for the confirmation.
+	if err := errors.Join(err, r.removeCopy()); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
-	p.print()
+	return p.confirmAndApply(cmd)
+}
 
+func (p *plan) confirmAndApply(cmd *cobra.Command) error {
+	writes, skips := p.counts.writes(), p.counts.skips()
 	switch {
-	case p.writes()+p.skips() == 0:
-		fmt.Fprintln(out, "There is nothing to revert.")
+	case writes+skips == 0:
+		fmt.Fprintln(p.notes, "There is nothing to revert.")
 		return nil
-	case p.writes() == 0:
-		fmt.Fprintln(out, "Nothing can be reverted: each key that differs is skipped.")
+	case writes == 0:
+		fmt.Fprintln(p.notes, "Nothing can be reverted: each key that differs is skipped.")
 		return exitSkipped
-	case o.dryRun && p.skips() > 0:
+	case p.dryRun && skips > 0:
 		return exitSkipped
-	case o.dryRun:
+	case p.dryRun:
 		return nil
-	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):
+	case !p.confirmed && !output.Confirm(cmd, "Revert "+output.Count(writes, "key")+"?"):
 		return errors.New("nothing was changed: canceled at the confirmation prompt (--yes skips the prompt)")
 	}
-	return p.apply(ctx)
-}
-
-// resolveTime sets o.toRevision according to o.toTime. The command that resumes the revert gets that revision, because
-// a relative time would mean another state by then.
-func (o *Options) resolveTime(ctx context.Context, target *store, out *printer, next *hints) error {
-	revision, err := target.chooseRevision(ctx, o.toTime, out, *next)
-	if err != nil {
-		return err
-	}
-	if o.keepAfter > 0 && o.keepAfter <= revision {
-		return fmt.Errorf("--keep-after must be above revision %d: the changes between them are undone", revision)
-	}
-
-	// A member whose clock is behind may have written a revision before that time since target was opened.
-	target.revision = max(target.revision, revision)
-	o.toRevision = revision
-	next.resume += fmt.Sprint(" --to-revision ", revision)
-	return nil
-}
-
-// openCopy opens the cluster given by --from, and rejects it if it is the target itself or has no keys.
-func openCopy(ctx context.Context, from Cluster, target *store) (*store, error) {
-	source, err := open(ctx, from, target.prefix)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("--from: %w", err)
-	case source.clusterID == target.clusterID:
-		return nil, fmt.Errorf("%s and %s have the same cluster ID: --from must specify a restored copy (restore a "+
-			"copy of etcd with another --initial-cluster-token)", source.name, target.name)
-	case source.keys == 0: // the plan would be to delete everything
-		return nil, fmt.Errorf("%s has no key below %q: check the prefix, "+
-			"and restore to a point in time before the mistake",
-			source.name, source.prefix)
-	}
-	return source, nil
+	return p.apply(cmd.Context())
 }
 
 // printer writes the command's output. Always print keys with %q, because they may contain terminal escape sequences.
@@ -209,6 +201,18 @@ type printer struct {
 	io.Writer
 	stderr       io.Writer
 	lastProgress time.Time
+}
+
+// buffered buffers the output while write runs, because a line may be printed for each key. It also returns any error
+// from writing the output, so that a plan that was not shown is not applied.
+func (p *printer) buffered(write func() error) error {
+	unbuffered := p.Writer
+	buffer := bufio.NewWriterSize(unbuffered, bufferBytes)
+	p.Writer = buffer
+	defer func() { p.Writer = unbuffered }()
+
+	err := write()
+	return cmp.Or(err, buffer.Flush())
 }
 
 // progressf prints a progress message to stderr, at most once per progressInterval.

@@ -4,7 +4,7 @@ package revert
 // needs the revision of its first. A series of single-key deletions, called a run, is therefore listed as one change:
 //
 //	revision   20     21     22        23     ...  61
-//	           del a  del b  put busy  del c  ...  del z    revisions 20 to 61: return to 19
+//	           del a  del b  put busy  del c  ...  del z    revisions 20 to 61
 //
 // The history records neither clients nor timestamps, so runs are detected heuristically. The following limits keep
 // ordinary traffic from being mistaken for a run.
@@ -14,7 +14,7 @@ const (
 	// maxGapRevisions is the maximum number of revisions between two deletions in a run. It allows for one deletion per
 	// second while other prefixes receive 1,000 writes per second.
 	maxGapRevisions = 1000
-	// maxGapChanges is the maximum number of other changes under the prefix between two deletions in a run. Reverting
+	// maxGapChanges is the maximum number of other listed changes between two deletions in a run. Reverting
 	// the run also reverts those changes.
 	maxGapChanges = 10
 	// maxChurn is the limit for deletionRun.churn. A lock or a queue creates as many keys as it deletes, and exceeds
@@ -24,7 +24,8 @@ const (
 
 // deletionRun collects single-key deletions that may form a run. The zero value is an empty run.
 type deletionRun struct {
-	first []change // the first deletions, at most minRunKeys
+	before []change // the other changes before the first deletion
+	first  []change // the first deletions, at most minRunKeys
 	// total summarizes all deletions as one change.
 	total change
 
@@ -42,12 +43,13 @@ func (r *deletionRun) endsBefore(revision int64) bool {
 }
 
 // addDeletion adds a single-key deletion. The first deletion starts the run, and discards the counts from before it.
-func (r *deletionRun) addDeletion(c change) {
+// recent holds the other changes so far.
+func (r *deletionRun) addDeletion(c change, recent []change) {
 	if len(r.first) < minRunKeys {
 		r.first = append(r.first, c)
 	}
 	if len(r.first) == 1 {
-		*r = deletionRun{first: r.first, total: c}
+		*r = deletionRun{before: recent, first: r.first, total: c}
 		return
 	}
 

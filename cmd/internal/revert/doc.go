@@ -1,6 +1,9 @@
-// Package revert reverts the keys under a prefix to an earlier state while the cluster keeps serving. It uses only
-// Range, Txn and Watch requests within that prefix, so it needs no other permissions, and it also works on etcd. Only
-// the times of changes come from a method that etcd lacks (package times).
+// Package revert reverts selected keys to an earlier state while the cluster keeps serving. It uses only Range, Txn and
+// Watch requests for those keys, so it needs no other permissions, and it also works on etcd. Only the times of changes
+// come from a method that etcd lacks (package times).
+//
+// A run selects the keys (selection.go, kubernetes.go), finds the old state (old_state.go, times.go), makes and shows a
+// plan (plan*.go), and writes it (write.go). Without an old state, it lists the changes (list.go, history.go).
 //
 // # Three states
 //
@@ -28,4 +31,5 @@
 // cannot change the outcome. A repeated run makes a new plan, however, and needs old and base again.
 //
 // While planning, the command holds one page of each state in memory. While writing, it holds one batch of writes.
+// For a namespace, it also holds the order of the writes.
 package revert

@@ -17,16 +17,21 @@ import (
 // raft revert demo`, and the connection flag --context:
 //
 //	user        R --context c --prefix /a --to-revision 7 --deleted-only --yes
-//	resume      R --context c --prefix /a --to-revision 7 --deleted-only
+//	resume      R --context c --prefix /a --deleted-only
 //	base        R --context c --prefix /a
 //	fromCopy    kubectl raft clone demo COPY --context c --to-revision 7
 //	            R --context c --prefix /a --deleted-only --from COPY
 type hints struct {
-	resume string // repeats this revert; the caller may append --keep-after
-	base   string // has only the connection flags and the prefix
+	resume string // repeats this revert; the caller appends --to-revision, and may append --keep-after
+	base   string // has only the connection flags and the selection
 	// fromCopy is the multi-line advice for reverting to a revision that has been compacted. It ends with a command.
 	fromCopy string
+	// ifCompacted is the advice for undoing compacted changes, before the user has specified a state.
+	ifCompacted string
 }
+
+// neverRepeated lists the flags that no hint repeats.
+var neverRepeated = []string{"yes", "keep-after", "since-revision", "limit", "show-keys", "show-value", "output"}
 
 // newHints builds the hints from the flags that the user set on cmd. toTime is the value of --to-time.
 func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
@@ -40,15 +45,15 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		words := flagWords(f)
 		switch {
-		case f.Name == "yes", f.Name == "keep-after", f.Name == "since-revision", f.Name == "limit": // never repeated
-		case f.Name == "to-time": // the caller appends the revision instead
+		case slices.Contains(neverRepeated, f.Name):
+		case f.Name == "to-time", f.Name == "to-revision": // the caller appends the revision that it has found
 		case f.Name == "namespace": // already in cluster.Args
-		case f.Name == "to-revision", strings.HasPrefix(f.Name, "from"): // the state to revert to
+		case strings.HasPrefix(f.Name, "from"): // the copy to revert to
 			resume = append(resume, words...)
 		case f.Name == "deleted-only", f.Name == "dry-run": // how to revert
 			resume = append(resume, words...)
 			copyFlags = append(copyFlags, words...)
-		case f.Name == "prefix", f.Name == "all-keys": // which keys to revert
+		case slices.Contains(selectionFlags, f.Name):
 			resume = append(resume, words...)
 			base = append(base, words...)
 		default: // a connection flag
@@ -66,6 +71,10 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 		state = "--to-time " + toTime.UTC().Format(time.RFC3339)
 	}
 
+	if cluster.Restore == nil { // there is no archive
+		state = "--backup BACKUP"
+	}
+
 	revert := strings.Join(slices.Concat(base, copyFlags), " ")
 	fromCopy := fmt.Sprintf("restore a copy of the cluster, and revert from the copy:\n  %s %s\n  %s --from COPY",
 		strings.Join(clone, " "), state, revert)
@@ -73,7 +82,14 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 		fromCopy = "restore a backup as a second cluster (see docs/guides/undo.md), and revert from that copy:\n  " +
 			revert + " --from COPY_URL"
 	}
-	return hints{resume: strings.Join(resume, " "), base: strings.Join(base, " "), fromCopy: fromCopy}
+
+	h := hints{resume: strings.Join(resume, " "), base: strings.Join(base, " "), fromCopy: fromCopy}
+	h.ifCompacted = fromCopy
+	if cluster.Restore != nil {
+		h.ifCompacted = "set --to-time to a time before the mistake. The command then reads the archive:\n  " +
+			revert + " --to-time TIME"
+	}
+	return h
 }
 
 // flagWords returns the shell words that set the flag to its current value. It replaces kubectl credentials with a

@@ -19,7 +19,8 @@ func TestHints(t *testing.T) {
 	}
 	o.Register(cmd)
 
-	line := "-y --context prod --namespace shop --token secret --prefix it's --from copy --deleted-only --keep-after 7"
+	line := "-y --context prod --namespace shop --token secret --prefix it's --from copy --deleted-only" +
+		" --keep-after 7 --show-keys --show-value k"
 	if err := cmd.ParseFlags(strings.Fields(line)); err != nil {
 		t.Fatal(err)
 	}
@@ -30,9 +31,10 @@ func TestHints(t *testing.T) {
 		resume: `raft revert -n shop db --context prod --deleted-only --from copy --prefix 'it'\''s' --token TOKEN`,
 		base:   `raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN`,
 		fromCopy: `restore a copy of the cluster, and revert from the copy:
-  raft clone -n shop db COPY --context prod --token TOKEN --to-time TIME
+  raft clone -n shop db COPY --context prod --token TOKEN --backup BACKUP
   raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN --deleted-only --from COPY`,
 	}
+	want.ifCompacted = want.fromCopy
 	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}, o.toTime); got != want {
 		t.Errorf("newHints = %+v, want %+v", got, want)
 	}

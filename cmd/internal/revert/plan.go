@@ -2,6 +2,7 @@ package revert
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -24,10 +25,7 @@ import (
 //	-    2     2     delete it
 //	1    2     3     skip it, because a client has written it since
 
-// maxExamples is the number of example keys that a plan prints for each kind of write.
-const maxExamples = 3
-
-// action is the planned action for one key.
+// action is the planned action for one key. The writes come first, and then the reasons to skip a key.
 type action int
 
 const (
@@ -53,32 +51,65 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 	return a.Lease == b.Lease && bytes.Equal(a.Value, b.Value)
 }
 
-// plan describes how to revert target to a state of source. The two are the same cluster unless --from is set, which
-// specifies a copy of target that was restored from a backup.
+// plan describes how to revert the target to the old state.
 type plan struct {
-	source, target *store
-	oldRevision    int64 // a revision of source
-	baseRevision   int64 // a revision of target
-	deletedOnly    bool
-	dryRun         bool
-	out            *printer
-	hints          hints
+	*run
+	base   state
+	report report
 
-	counts   [noAction + 1]int
-	examples [noAction + 1][][]byte
-	spool    spool // a temporary file with the planned writes; empty in a dry run
+	counts      counts
+	directories directories
+	spool       spool // a temporary file with the planned writes; empty in a dry run
+}
+
+// make builds the plan, and shows it.
+func (p *plan) make(ctx context.Context) error {
+	p.base = p.target.at(cmp.Or(p.keepAfter, p.target.revision),
+		"make a new plan without --keep-after, which also undoes the later writes unless you set --deleted-only:"+
+			"\n  "+p.hints.resume)
+	p.directories = newDirectories()
+	p.spool.isRanked = p.selection.namespace.isSet()
+
+	p.report = &textReport{plan: p, shown: map[string]row{}}
+	if p.format == output.JSON {
+		p.report = &jsonReport{plan: p}
+	}
+
+	ranges, err := p.selectedRanges(ctx, p.old, p.base)
+	if err != nil {
+		return err
+	}
+	if err := p.compare(ctx, ranges); err != nil {
+		return err
+	}
+	p.report.finish()
+	return nil
+}
+
+// selectedRanges returns ranges that contain all selected keys of the given states.
+func (r *run) selectedRanges(ctx context.Context, states ...state) ([]keyRange, error) {
+	if !r.selection.namespace.isSet() {
+		return r.selection.ranges(nil), nil
+	}
+
+	var objects []string
+	for _, s := range states {
+		r.out.progressf("searching for the resource types")
+		prefixes, err := r.selection.namespace.objectPrefixes(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		objects = append(objects, prefixes...)
+	}
+	return r.selection.ranges(objects), nil
 }
 
 // rows merges the three states, and yields one row per key in key order. It stops after yielding an error.
-func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
+func (p *plan) rows(ctx context.Context, ranges []keyRange) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
-		// The second argument of cursor is the advice to print if the revision has been compacted. Revision 0 is the
-		// latest.
-		old := p.source.cursor(p.oldRevision, p.hints.fromCopy)
-		base := p.target.cursor(p.baseRevision,
-			"make a new plan without --keep-after, which also undoes the later writes unless you set --deleted-only:"+
-				"\n  "+p.hints.resume)
-		live := p.target.cursor(0, "run the command again")
+		old := p.old.cursor(ranges)
+		base := p.base.cursor(ranges)
+		live := p.target.at(0, "run the command again").cursor(ranges)
 
 		for {
 			key, err := lowestKey(ctx, old, base, live)
@@ -116,49 +147,44 @@ func (p *plan) decide(r row) action {
 	return changeKey
 }
 
-// record adds a key to the plan. It prints a skipped key immediately, for two reasons: a dry run has no file in which
-// to buffer the keys, and the summary stays next to the confirmation prompt even if thousands of keys are skipped.
+// record adds a key to the plan.
 func (p *plan) record(r row) error {
 	a := p.decide(r)
+	if a == noAction {
+		return nil
+	}
+
 	p.counts[a]++
-
-	switch a {
-	case noAction:
-		return nil
-	case skipChanged:
-		p.printSkipped(r.key, p.changedReason())
-		return nil
-	case skipLeased:
-		p.printSkipped(r.key, leaseReason(r))
+	p.directories.add(r.key, a)
+	p.report.add(r, a)
+	if p.dryRun || a >= skipChanged {
 		return nil
 	}
 
-	if len(p.examples[a]) < maxExamples {
-		p.examples[a] = append(p.examples[a], r.key)
+	w := write{
+		key:        r.key,
+		value:      r.old.GetValue(),
+		deletes:    r.old == nil,
+		ifRevision: r.base.GetModRevision(),
+		isAlone:    isKubernetesObject(r.old) || isKubernetesObject(r.base),
 	}
-	if p.dryRun {
-		return nil
+	if p.spool.isRanked {
+		return p.spool.add(w, p.selection.namespace.rankOf(r))
 	}
-	return p.spool.add(write{
-		Key:        r.key,
-		Value:      r.old.GetValue(),
-		Delete:     r.old == nil,
-		IfRevision: r.base.GetModRevision(),
-		Alone:      isKubernetesObject(r.old) || isKubernetesObject(r.base),
-	})
-}
-
-func (p *plan) printSkipped(key []byte, reason string) {
-	fmt.Fprintf(p.out, "skipped %q: %s\n", key, reason)
+	return p.spool.add(w, 0)
 }
 
 func (p *plan) changedReason() string {
-	return fmt.Sprint("it has changed after revision ", p.baseRevision)
+	return fmt.Sprint("it has changed after revision ", p.base.revision)
 }
 
-// leaseReason explains how a key that is skipped because of a lease differs from its old state.
-func leaseReason(r row) string {
+// skipReason explains why a key is skipped, or returns "" if it is not.
+func (p *plan) skipReason(r row, a action) string {
 	switch {
+	case a < skipChanged:
+		return ""
+	case a == skipChanged:
+		return p.changedReason()
 	case r.base == nil:
 		return "it is missing, but had a lease: its owner must create it again"
 	case r.old == nil:
@@ -182,11 +208,11 @@ func leaseReason(r row) string {
 // For a wrong source, compare returns an error, or only warns with --deleted-only. Keys with a lease are ignored in
 // this check, because they expire in the copy. The check cannot detect an unrelated source whose keys are all older
 // than the target's.
-func (p *plan) compare(ctx context.Context) error {
+func (p *plan) compare(ctx context.Context, ranges []keyRange) error {
 	var compared, newestInSource int64
-	oldestOnlyInTarget := p.baseRevision + 1 // this initial value detects a source that is ahead
+	oldestOnlyInTarget := p.base.revision + 1 // this initial value detects a source that is ahead
 
-	for r, err := range p.rows(ctx) {
+	for r, err := range p.rows(ctx, ranges) {
 		if err != nil {
 			return err
 		}
@@ -207,55 +233,20 @@ func (p *plan) compare(ctx context.Context) error {
 	if err := p.spool.rewind(); err != nil {
 		return err
 	}
+	if newestInSource == 0 && p.oldRevision == 0 { // the plan would be to delete everything
+		return fmt.Errorf("%s has no key %v: check the keys, and restore to a point in time before the mistake",
+			p.old.name, &p.selection)
+	}
 	if newestInSource < oldestOnlyInTarget {
 		return nil
 	}
 
 	problem := fmt.Sprintf("the revisions of its keys show that %s is not an earlier state of %s",
-		p.source.name, p.target.name)
+		p.old.name, p.target.name)
 	if !p.deletedOnly {
 		return fmt.Errorf("%s: check that the two are not swapped, "+
 			"or copy only the missing keys with --deleted-only", problem)
 	}
 	fmt.Fprintln(p.out.stderr, "warning:", problem)
 	return nil
-}
-
-func (p *plan) writes() int { return p.counts[createKey] + p.counts[changeKey] + p.counts[deleteKey] }
-
-func (p *plan) skips() int { return p.counts[skipChanged] + p.counts[skipLeased] }
-
-func (p *plan) print() {
-	goal := fmt.Sprint("revision ", p.oldRevision)
-	if p.source != p.target {
-		goal = "the state of " + p.source.name
-	}
-	fmt.Fprintf(p.out, "Plan for the keys below %q in %s, from revision %d back to %s:\n",
-		p.target.prefix, p.target.name, p.baseRevision, goal)
-
-	lines := [noAction]string{
-		createKey:   "  create %s\n",
-		changeKey:   "  change %s\n",
-		deleteKey:   "  delete %s\n",
-		skipChanged: "  skip %s with a later change, listed above\n",
-		skipLeased:  "  skip %s with a lease, listed above\n",
-	}
-	for a := range noAction {
-		isWrite := a <= deleteKey
-		if !isWrite && p.counts[a] == 0 {
-			continue
-		}
-
-		fmt.Fprintf(p.out, lines[a], output.Count(p.counts[a], "key"))
-		for _, key := range p.examples[a] {
-			fmt.Fprintf(p.out, "    %q\n", key)
-		}
-		if isWrite && p.counts[a] > maxExamples {
-			fmt.Fprintln(p.out, "    ...")
-		}
-	}
-
-	if p.writes() > 0 {
-		fmt.Fprintln(p.out, "A revert is not atomic: clients may see some keys change before others.")
-	}
 }

@@ -2,27 +2,46 @@ package revert
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
-	"encoding/gob"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 )
 
 // windowsDeleteOnClose is FILE_FLAG_DELETE_ON_CLOSE, which os.OpenFile passes on to Windows.
 const windowsDeleteOnClose = 0x04000000
 
+// bufferBytes is the size of the buffers for the temporary file and for the output.
+const bufferBytes = 64 << 10
+
 // spool buffers the planned writes in a temporary file. Call add for each write, then rewind, and then next to read the
 // writes back. The zero value is an empty spool. The file is created by the first add, so a plan without writes needs
 // no temporary directory.
+//
+// Each record is a recordHeader, followed by the key and the value.
 type spool struct {
-	file    *os.File
-	buffer  *bufio.Writer
-	encoder *gob.Encoder
-	decoder *gob.Decoder
+	// isRanked makes next return the writes by rank, and otherwise in the order of add. It takes memory for each write.
+	isRanked bool
+	ranked   []rankedRecord
+
+	file   *os.File
+	writer *bufio.Writer
+	reader *bufio.Reader
+	size   int64
 }
+
+type recordHeader struct {
+	KeyBytes, ValueBytes uint32
+	IfRevision           int64
+	Deletes, IsAlone     bool
+}
+
+type rankedRecord struct{ rank, offset int64 }
 
 // createPrivateFile creates a temporary file that disappears when the process exits, even if it is killed. This matters
 // because the values may be secrets.
@@ -47,18 +66,27 @@ func createPrivateFile() (*os.File, error) {
 	return file, nil
 }
 
-func (s *spool) add(w write) error {
+func (s *spool) add(w write, rank int64) error {
 	if s.file == nil {
 		file, err := createPrivateFile()
 		if err != nil {
 			return withSpoolRemedy(err)
 		}
-
 		s.file = file
-		s.buffer = bufio.NewWriter(file)
-		s.encoder = gob.NewEncoder(s.buffer)
+		s.writer = bufio.NewWriterSize(file, bufferBytes)
 	}
-	return withSpoolRemedy(s.encoder.Encode(w))
+	if s.isRanked {
+		s.ranked = append(s.ranked, rankedRecord{rank: rank, offset: s.size})
+	}
+
+	header := recordHeader{uint32(len(w.key)), uint32(len(w.value)), w.ifRevision, w.deletes, w.isAlone}
+	record, err := binary.Append(s.writer.AvailableBuffer(), binary.LittleEndian, &header)
+	if err != nil {
+		return err
+	}
+	written, err := s.writer.Write(append(append(record, w.key...), w.value...))
+	s.size += int64(written)
+	return withSpoolRemedy(err)
 }
 
 // rewind finishes writing and prepares the spool for next. If it succeeds, all writes are stored in the file.
@@ -67,7 +95,7 @@ func (s *spool) rewind() error {
 		return nil
 	}
 
-	if err := s.buffer.Flush(); err != nil {
+	if err := s.writer.Flush(); err != nil {
 		return withSpoolRemedy(err)
 	}
 	// A network file system may not report that it is full until the file is synced.
@@ -75,16 +103,34 @@ func (s *spool) rewind() error {
 		return withSpoolRemedy(err)
 	}
 
-	s.decoder = gob.NewDecoder(s.file)
+	slices.SortStableFunc(s.ranked, func(a, b rankedRecord) int { return cmp.Compare(a.rank, b.rank) })
+	s.reader = bufio.NewReaderSize(s.file, bufferBytes)
 	_, err := s.file.Seek(0, io.SeekStart)
 	return withSpoolRemedy(err)
 }
 
 // next returns the next write. It must not be called more often than add was.
 func (s *spool) next() (write, error) {
-	var w write
-	err := s.decoder.Decode(&w)
-	return w, withSpoolRemedy(err)
+	var in io.Reader = s.reader
+	if s.isRanked {
+		in = io.NewSectionReader(s.file, s.ranked[0].offset, s.size)
+		s.ranked = s.ranked[1:]
+	}
+
+	var h recordHeader
+	if err := binary.Read(in, binary.LittleEndian, &h); err != nil {
+		return write{}, withSpoolRemedy(err)
+	}
+	data := make([]byte, h.KeyBytes+h.ValueBytes)
+	_, err := io.ReadFull(in, data)
+
+	return write{
+		key:        data[:h.KeyBytes],
+		value:      data[h.KeyBytes:],
+		deletes:    h.Deletes,
+		ifRevision: h.IfRevision,
+		isAlone:    h.IsAlone,
+	}, withSpoolRemedy(err)
 }
 
 func (s *spool) close() {

@@ -1,23 +1,17 @@
 package revert
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -25,13 +19,6 @@ const (
 	attemptTimeout = 15 * time.Second
 	// retryPeriod is long enough for an election or a member restart.
 	retryPeriod = 30 * time.Second
-
-	// Keys are read in pages. A page has at most maxPageKeys keys and maxPageBytes bytes, except that a page with a
-	// single key may have any size. The key limit stops growing once a page reaches fullPageBytes, well below the
-	// maximum, so that variations in value size rarely make a response too large.
-	maxPageKeys   = 1024
-	maxPageBytes  = 1 << 20
-	fullPageBytes = 256 << 10
 )
 
 // Cluster is a connection to Raftsman or etcd.
@@ -41,52 +28,50 @@ type Cluster struct {
 	Conn grpc.ClientConnInterface
 	// Args are the arguments that select the cluster in suggested commands. Args is empty if flags select the cluster.
 	Args []string
+	// Restore restores a state from the cluster's archive into a temporary copy. It is nil if that is impossible.
+	Restore func(context.Context, Point) (Copy, error)
 }
 
-// store gives access to a cluster's keys under one prefix.
+// store gives access to a cluster.
 type store struct {
-	name       string
-	conn       grpc.ClientConnInterface
-	kv         pb.KVClient
-	watch      pb.WatchClient
-	prefix     string
-	start, end []byte
+	name  string
+	conn  grpc.ClientConnInterface
+	kv    pb.KVClient
+	watch pb.WatchClient
+	// firstKey is a selected key, which the user may therefore read. It need not exist.
+	firstKey string
 
 	// These fields describe the cluster at the time of open.
 	clusterID uint64
 	revision  int64
-	keys      int64
 }
 
-// open reads the cluster's ID, its revision and the number of keys under the prefix. It does not retry, so that a wrong
-// address or certificate is reported immediately.
-func open(ctx context.Context, c Cluster, prefix string) (*store, error) {
+// open reads the cluster's ID and its revision. It does not retry, so that a wrong address or certificate is reported
+// immediately.
+func open(ctx context.Context, c Cluster, selected *selection) (*store, error) {
 	s := &store{
-		name:   c.Name,
-		conn:   c.Conn,
-		kv:     pb.NewKVClient(c.Conn),
-		watch:  pb.NewWatchClient(c.Conn),
-		prefix: prefix,
-		start:  []byte(cmp.Or(prefix, "\x00")),
-		end:    []byte(clientv3.GetPrefixRangeEnd(prefix)),
+		name:     c.Name,
+		conn:     c.Conn,
+		kv:       pb.NewKVClient(c.Conn),
+		watch:    pb.NewWatchClient(c.Conn),
+		firstKey: selected.ranges(nil)[0].start,
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	r, err := s.kv.Range(ctx, &pb.RangeRequest{Key: s.start, RangeEnd: s.end, CountOnly: true})
+	r, err := s.kv.Range(ctx, &pb.RangeRequest{Key: []byte(s.firstKey), CountOnly: true})
 	if err != nil {
-		return nil, fmt.Errorf("read %q from %s: %w", prefix, s.name, withRemedy(err))
+		return nil, fmt.Errorf("read from %s: %w", s.name, withRemedy(err))
 	}
 
 	s.clusterID = r.GetHeader().GetClusterId()
 	s.revision = r.GetHeader().GetRevision()
-	s.keys = r.GetCount()
 	return s, nil
 }
 
-// read sends a Range request with retries. If request.Limit is greater than 1 and the response exceeds maxPageBytes, it
-// fails with the code ResourceExhausted.
-func (s *store) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
+// rangeOf sends a Range request with retries. If request.Limit is greater than 1 and the response exceeds
+// maxPageBytes, it fails with the code ResourceExhausted.
+func (s *store) rangeOf(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
 	maxBytes := math.MaxInt32
 	if request.Limit > 1 {
 		maxBytes = maxPageBytes
@@ -143,86 +128,4 @@ func withRemedy(err error) error {
 		return fmt.Errorf("%w: check the address, the certificates and the status of the cluster", err)
 	}
 	return err
-}
-
-// cursor iterates over the store's keys at one revision, in key order.
-type cursor struct {
-	store *store
-	// revision is the revision to read. If it is 0, each page is read at the latest revision.
-	revision int64
-	// ifCompacted is the advice to give if the revision has been compacted.
-	ifCompacted string
-
-	page  []*mvccpb.KeyValue
-	next  []byte // the start of the next page; nil after the last page
-	limit int64
-}
-
-func (s *store) cursor(revision int64, ifCompacted string) *cursor {
-	return &cursor{
-		store:       s,
-		revision:    revision,
-		ifCompacted: ifCompacted,
-		next:        s.start,
-		limit:       1,
-	}
-}
-
-// fill reads the next page if the current one is used up. Afterwards, c.page is empty only if no keys are left.
-//
-// A Range request can limit the number of keys, but not their size. The limit therefore starts at 1, and doubles as
-// long as the pages are small. If large values follow, gRPC rejects the response based on its length, without reading
-// it, and the limit restarts at 1.
-func (c *cursor) fill(ctx context.Context) error {
-	for len(c.page) == 0 && c.next != nil {
-		r, err := c.store.read(ctx, &pb.RangeRequest{
-			Key:      c.next,
-			RangeEnd: c.store.end,
-			Revision: c.revision,
-			Limit:    c.limit,
-		})
-		switch {
-		case status.Code(err) == codes.ResourceExhausted && c.limit > 1:
-			c.limit = 1
-			continue
-		case errors.Is(err, rpctypes.ErrGRPCCompacted):
-			return fmt.Errorf("revision %d of %s is compacted: %s", c.revision, c.store.name, c.ifCompacted)
-		case err != nil:
-			return fmt.Errorf("read from %s: %w", c.store.name, withRemedy(err))
-		}
-
-		c.page = r.Kvs
-		c.next = nil
-		if r.More && len(r.Kvs) > 0 {
-			c.next = slices.Concat(r.Kvs[len(r.Kvs)-1].Key, []byte{0})
-		}
-		if proto.Size(r) < fullPageBytes {
-			c.limit = min(2*c.limit, maxPageKeys)
-		}
-	}
-	return nil
-}
-
-// take returns the key's version and advances the cursor. If the cursor is not at that key, it returns nil.
-func (c *cursor) take(key []byte) *mvccpb.KeyValue {
-	if len(c.page) == 0 || !bytes.Equal(c.page[0].Key, key) {
-		return nil
-	}
-
-	version := c.page[0]
-	c.page = c.page[1:]
-	return version
-}
-
-// lowestKey returns the smallest key that any of the cursors is at, or nil if all of them are exhausted.
-func lowestKey(ctx context.Context, cursors ...*cursor) (key []byte, err error) {
-	for _, c := range cursors {
-		if err := c.fill(ctx); err != nil {
-			return nil, err
-		}
-		if len(c.page) > 0 && (key == nil || bytes.Compare(c.page[0].Key, key) < 0) {
-			key = c.page[0].Key
-		}
-	}
-	return key, nil
 }

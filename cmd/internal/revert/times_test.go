@@ -32,7 +32,7 @@ func TestAmbiguousTimeIsRejected(t *testing.T) {
 	}}}
 
 	_, err := s.chooseRevision(t.Context(), time.Unix(600, 0), &printer{Writer: io.Discard}, hints{})
-	for _, want := range []string{"revision 8 was written at 1970-01-01T01:00:00Z", "12 at 1970-01-01T00:02:00Z"} {
+	for _, want := range []string{"revision 8 is dated 1970-01-01T01:00:00Z", "12 is dated 1970-01-01T00:02:00Z"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want it to contain %q", err, want)
 		}

@@ -1,12 +1,10 @@
 package revert
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,34 +27,22 @@ const (
 	maxBatchBytes = 512 << 10
 )
 
-// kubernetesEncodings are the prefixes of the values that kube-apiserver writes: protobuf, encrypted, JSON (two
-// variants) and CBOR.
-var kubernetesEncodings = []string{"k8s\x00", "k8s:enc:", `{"apiVersion":`, `{"kind":`, "\xd9\xd9\xf7"}
-
-func isKubernetesObject(version *mvccpb.KeyValue) bool {
-	return slices.ContainsFunc(kubernetesEncodings, func(start string) bool {
-		return bytes.HasPrefix(version.GetValue(), []byte(start))
-	})
-}
-
-// write is one planned write, which restores a key's old value or deletes the key. The fields are exported so that the
-// spool can encode them with gob.
+// write is one planned write, which restores a key's old value or deletes the key.
 type write struct {
-	Key    []byte
-	Value  []byte
-	Delete bool
-	// IfRevision is the mod revision that the key must still have, or 0 if the key must not exist.
-	IfRevision int64
-	// Alone requests a separate transaction, and thus a separate revision, for this key. See writer.flush.
-	Alone bool
+	key, value []byte
+	deletes    bool
+	// ifRevision is the mod revision that the key must still have, or 0 if the key must not exist.
+	ifRevision int64
+	// isAlone requests a separate transaction, and thus a separate revision, for this key. See writer.flush.
+	isAlone bool
 }
 
 // result returns the content of the key after the write, or nil if the write deletes the key.
 func (w write) result() *mvccpb.KeyValue {
-	if w.Delete {
+	if w.deletes {
 		return nil
 	}
-	return &mvccpb.KeyValue{Value: w.Value}
+	return &mvccpb.KeyValue{Value: w.value}
 }
 
 // writer executes the writes of a plan. It must not read past revisions, because they may have been compacted by now.
@@ -74,26 +60,26 @@ type writer struct {
 func (p *plan) apply(ctx context.Context) error {
 	// Read the current revision, because the confirmation may have taken minutes. If the user later undoes this revert,
 	// that should not also undo what other clients wrote in the meantime.
-	now, err := p.target.read(ctx, &pb.RangeRequest{Key: p.target.start, CountOnly: true})
+	now, err := p.target.at(0, "").read(ctx, &pb.RangeRequest{Key: []byte(p.target.firstKey), CountOnly: true})
 	if err != nil {
-		return fmt.Errorf("nothing was changed: read from %s: %w", p.target.name, withRemedy(err))
+		return fmt.Errorf("nothing was changed: %w", err)
 	}
 
 	// Print these lines before the first write, so that the user has them even if the process is killed.
 	before := now.GetHeader().GetRevision()
 	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
 	fmt.Fprintf(p.out, "If the revert is interrupted, resume it with:\n  %s --keep-after %d\n",
-		p.hints.resume, p.baseRevision)
+		p.hints.resume, p.base.revision)
 
-	w := writer{plan: p, skipped: p.skips()}
+	w := writer{plan: p, skipped: p.counts.skips()}
 	if err := w.writeAll(ctx); err != nil {
 		return fmt.Errorf("the revert is incomplete, after at least %d of %s: %w",
-			w.reverted.Load(), output.Count(p.writes(), "key"), cmp.Or(context.Cause(ctx), err))
+			w.reverted.Load(), output.Count(p.counts.writes(), "key"), cmp.Or(context.Cause(ctx), err))
 	}
 
 	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
 	if w.reverted.Load() > 0 {
-		fmt.Fprintf(p.out, "To undo this revert, and any other writes below the prefix while it ran, use:\n"+
+		fmt.Fprintf(p.out, "To undo this revert, and any other writes to these keys while it ran, use:\n"+
 			"  %s --to-revision %d --keep-after %d\n", p.hints.base, before, w.lastRevision)
 	}
 	if w.skipped > 0 {
@@ -106,16 +92,20 @@ func (p *plan) apply(ctx context.Context) error {
 func (w *writer) writeAll(ctx context.Context) error {
 	var batch []write
 	batchBytes := 0
+	batchKeys := maxBatchKeys
+	if w.plan.spool.isRanked { // the writes of a batch have no order
+		batchKeys = 1
+	}
 
-	for range w.plan.writes() {
+	for range w.plan.counts.writes() {
 		next, err := w.plan.spool.next()
 		if err != nil {
 			return err
 		}
-		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.writes())
+		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.counts.writes())
 
-		size := 2*len(next.Key) + len(next.Value) // the key appears in both the compare and the operation
-		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
+		size := 2*len(next.key) + len(next.value) // the key appears in both the compare and the operation
+		if len(batch) == batchKeys || batchBytes+size > maxBatchBytes {
 			if err := w.flush(ctx, batch); err != nil {
 				return err
 			}
@@ -138,7 +128,7 @@ func (w *writer) flush(ctx context.Context, batch []write) error {
 	var transactions errgroup.Group
 	var shared []write
 	for _, next := range batch {
-		if next.Alone {
+		if next.isAlone {
 			transactions.Go(func() error { return w.commit(ctx, []write{next}) })
 		} else {
 			shared = append(shared, next)
@@ -184,7 +174,7 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return w.commit(ctx, batch[half:])
 
 	case err != nil: // the value fits into a plain put, but not together with a compare
-		w.skip(batch[0].Key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
+		w.skip(batch[0].key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
 		return nil
 	}
 	return w.checkConflict(ctx, batch[0])
@@ -193,19 +183,15 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 // checkConflict handles a key whose compare has failed. If the key already has the intended content, for example from
 // an earlier attempt whose response was lost, it counts as reverted. Otherwise it is skipped.
 func (w *writer) checkConflict(ctx context.Context, failed write) error {
-	r, err := w.plan.target.read(ctx, &pb.RangeRequest{Key: failed.Key})
+	live, err := w.plan.target.at(0, "").get(ctx, string(failed.key))
 	if err != nil {
-		return fmt.Errorf("read from %s: %w", w.plan.target.name, withRemedy(err))
+		return err
 	}
 
-	var live *mvccpb.KeyValue
-	if len(r.Kvs) > 0 {
-		live = r.Kvs[0]
-	}
 	if sameContent(live, failed.result()) {
 		w.reverted.Add(1)
 	} else {
-		w.skip(failed.Key, w.plan.changedReason())
+		w.skip(failed.key, w.plan.changedReason())
 	}
 	return nil
 }
@@ -235,18 +221,18 @@ func transaction(batch []write) *pb.TxnRequest {
 	txn := &pb.TxnRequest{}
 	for _, w := range batch {
 		unchanged := &pb.Compare{
-			Key:         w.Key,
+			Key:         w.key,
 			Target:      pb.Compare_MOD,
 			Result:      pb.Compare_EQUAL,
-			TargetUnion: &pb.Compare_ModRevision{ModRevision: w.IfRevision},
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: w.ifRevision},
 		}
 		txn.Compare = append(txn.Compare, unchanged)
 
 		op := &pb.RequestOp{}
-		if w.Delete {
-			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: w.Key}}
+		if w.deletes {
+			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: w.key}}
 		} else {
-			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: w.Key, Value: w.Value}}
+			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: w.key, Value: w.value}}
 		}
 		txn.Success = append(txn.Success, op)
 	}

@@ -95,6 +95,9 @@ var (
 	docUndoCopy     = section{"guides/undo.md", "Restore a copy"}
 	docUndoFromCopy = section{"guides/undo.md", "Revert from the copy"}
 	docUndoCleanUp  = section{"guides/undo.md", "Delete the copy"}
+
+	docUndoNamespace   = section{"guides/undo.md", "Recover a deleted Kubernetes namespace"}
+	docUndoFromArchive = section{"guides/undo.md", "If the deletion is compacted"}
 )
 
 // commandsOf returns the commands of a page by their heading.
@@ -120,7 +123,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
 		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue,
 		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime,
-		docRestorable, docDeleteBackup, docProven, docVerify, docSavedKey)
+		docRestorable, docDeleteBackup, docProven, docVerify, docSavedKey, docUndoNamespace, docUndoFromArchive)
 
 	// These sections share a page with the sections above, but no scenario takes its commands from them.
 	notRun := []section{

@@ -99,6 +99,7 @@ func (s *suite) scenarios() []scenario {
 		{"access by Secret: the same with an operator that is not a signer", s.accessBySecret, false},
 		{"copied Secret: a client in another namespace is warned about before its expiry", s.copiedSecret, false},
 		{"undo by time: a deleted prefix comes back after the leader was killed", s.undoByTime, false},
+		{"undo a namespace: it comes back from the archive, and nothing else does", s.undoNamespace, false},
 		{
 			"backup: scheduled under load, the namespace is deleted, and a second between two writes is restored",
 			s.backedUp,

@@ -57,7 +57,11 @@ func (p Program) checkFlag(t *testing.T, cmd, reference *cobra.Command, f *pflag
 
 	if isIn(p.Verbatim) {
 		for _, text := range []string{"", " ", padded} {
-			if got, err := parse(cmd, text); err != nil || got != text {
+			got, err := parse(cmd, text)
+			if list, isList := cmd.Flags().Lookup(f.Name).Value.(pflag.SliceValue); isList && err == nil {
+				got = list.GetSlice()[len(list.GetSlice())-1]
+			}
+			if err != nil || got != text {
 				t.Errorf("%q becomes %q with the error %v, want it unchanged", text, got, err)
 			}
 		}

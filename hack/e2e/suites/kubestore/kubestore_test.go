@@ -27,7 +27,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"raftsman.dev/hack/e2e/lib/kube"
+	"raftsman.dev/node/nodetest/errtest"
 )
+
+var must = errtest.Must
 
 // askedFor is the environment variable that enables the test. It needs root, several minutes, and an otherwise idle
 // machine.

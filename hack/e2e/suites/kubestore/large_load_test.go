@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -16,12 +15,11 @@ import (
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/clientcmd"
-	clientconfig "k8s.io/client-go/tools/clientcmd/api"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"raftsman.dev/cmd/raftsman/launch"
+	"raftsman.dev/hack/e2e/lib/apiserver"
 	"raftsman.dev/hack/e2e/lib/kube"
 	"raftsman.dev/hack/e2e/lib/members"
 )
@@ -44,25 +42,18 @@ func (c *largeCluster) startKubernetes() {
 
 	// By default Events are kept for an hour. Even these expire only in a run of several hours: in a shorter run, each
 	// new leader restarts their leases before they run out.
-	server := runAPIServer(c.t, c.group.URLs(), c.group.RootFiles(), "--event-ttl=5m")
-	c.url = server.url
-	c.web = server.web
-	c.stopAPIServer = server.stop
+	server := apiserver.Start(c.t, c.group.URLs(), c.group.RootFiles(), "--event-ttl=5m")
+	c.url = server.URL
+	c.web = server.Web
+	c.stopAPIServer = server.Stop
 	c.ready(c.t)
 
 	var err error
 	log.SetLogger(logr.Discard()) // otherwise the client library prints a warning
-	c.api, err = client.NewWithWatch(server.config, client.Options{HTTPClient: c.web})
+	c.api, err = client.NewWithWatch(server.Config, client.Options{HTTPClient: c.web})
 	must(c.t, err)
 
-	kubeconfig := filepath.Join(c.t.TempDir(), "kubeconfig")
-	must(c.t, clientcmd.WriteToFile(clientconfig.Config{
-		Clusters:       map[string]*clientconfig.Cluster{"large": {Server: c.url, InsecureSkipTLSVerify: true}},
-		AuthInfos:      map[string]*clientconfig.AuthInfo{"admin": {Token: server.config.BearerToken}},
-		Contexts:       map[string]*clientconfig.Context{"large": {Cluster: "large", AuthInfo: "admin"}},
-		CurrentContext: "large",
-	}, kubeconfig))
-
+	kubeconfig := server.WriteKubeconfig(c.t)
 	c.components = map[string]*launch.Process{}
 	c.t.Cleanup(c.stopKubernetes)
 

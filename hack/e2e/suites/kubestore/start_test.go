@@ -22,6 +22,7 @@ import (
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
 
+	"raftsman.dev/hack/e2e/lib/apiserver"
 	"raftsman.dev/hack/e2e/lib/members"
 )
 
@@ -251,10 +252,10 @@ func encodeCRD(n int) []byte {
 
 // startAPIServer starts the API server of the version in KUBERNETES, and waits until it responds.
 func (s *filledStore) startAPIServer() {
-	server := runAPIServer(s.t, s.group.URLs(), s.group.RootFiles())
-	s.url = server.url
-	s.web = server.web
-	s.core = server.core
+	server := apiserver.Start(s.t, s.group.URLs(), s.group.RootFiles())
+	s.url = server.URL
+	s.web = server.Web
+	s.core = server.Core
 
 	s.await("the API server responds", func(ctx context.Context) error {
 		text, err := get(ctx, s.web, s.url+"/version")

@@ -32,6 +32,7 @@ import (
 	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/hack/docpage"
+	"raftsman.dev/hack/e2e/lib/apiserver"
 	"raftsman.dev/hack/e2e/lib/members"
 	"raftsman.dev/hack/recipes"
 	"raftsman.dev/node/server/certs"
@@ -50,7 +51,7 @@ type kamaji struct {
 
 // tenant is a control plane. Its user, its role and its prefix have its name.
 type tenant struct {
-	apiServer
+	apiserver.Server
 	name string
 	// store has the API server's certificate, which is in files.
 	store *clientv3.Client
@@ -209,7 +210,7 @@ func (k *kamaji) add(name string) tenant {
 
 	x.files = k.store(k.issue(name))
 	x.store = k.dial(x.files)
-	x.apiServer = runAPIServer(k.t, k.group.URLs(), x.files, "--etcd-prefix=/"+name, "--etcd-compaction-interval=0")
+	x.Server = apiserver.Start(k.t, k.group.URLs(), x.files, "--etcd-prefix=/"+name, "--etcd-compaction-interval=0")
 	return x
 }
 
@@ -219,12 +220,12 @@ func (k *kamaji) remove(x tenant) {
 	ok(k.root.RoleDelete(ctx, x.name))
 	ok(k.root.Delete(ctx, x.prefix(), clientv3.WithPrefix()))
 	ok(k.root.UserDelete(ctx, x.name))
-	x.stop()
+	x.Stop()
 }
 
 func (k *kamaji) awaitReady(x tenant) {
 	k.await("the API server of "+x.name+" is ready", func(ctx context.Context) error {
-		_, err := get(ctx, x.web, x.url+"/readyz")
+		_, err := get(ctx, x.Web, x.URL+"/readyz")
 		return err
 	})
 }
@@ -232,7 +233,7 @@ func (k *kamaji) awaitReady(x tenant) {
 // createAndList creates a ConfigMap, and waits until the API server's cache has exactly the wanted ones. The cache
 // learns of the new one by a watch on the store.
 func (k *kamaji) createAndList(x tenant, name, want string) {
-	configMaps := x.core.ConfigMaps(metav1.NamespacePublic)
+	configMaps := x.Core.ConfigMaps(metav1.NamespacePublic)
 	object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	k.await("the creation of "+name, func(ctx context.Context) error { // the namespace may not exist yet
 		_, err := configMaps.Create(ctx, object, metav1.CreateOptions{})
@@ -263,7 +264,7 @@ func (k *kamaji) undoDeletion(binary string, x, other tenant) {
 	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
 	defer cancel()
 
-	secrets := x.core.Secrets(metav1.NamespacePublic)
+	secrets := x.Core.Secrets(metav1.NamespacePublic)
 	want := map[string]string{}
 	for i := range objects {
 		secret := &corev1.Secret{
@@ -307,7 +308,7 @@ func (k *kamaji) watchNewSecrets(ctx context.Context, x tenant, after int64, n i
 	resume := metav1.ListOptions{ResourceVersion: fmt.Sprint(after)}
 
 	for i := range n {
-		events, err := x.core.Secrets(metav1.NamespacePublic).Watch(ctx, resume)
+		events, err := x.Core.Secrets(metav1.NamespacePublic).Watch(ctx, resume)
 		must(k.t, err)
 		event := <-events.ResultChan()
 		events.Stop()
@@ -347,7 +348,7 @@ func (k *kamaji) revert(binary string, x tenant, revision int64) {
 
 // updateUntil updates the tenant's ConfigMap again and again. Any other write to it would cause a conflict.
 func (x tenant) updateUntil(ctx context.Context, done <-chan struct{}) error {
-	configMaps := x.core.ConfigMaps(metav1.NamespacePublic)
+	configMaps := x.Core.ConfigMaps(metav1.NamespacePublic)
 	object, err := configMaps.Get(ctx, "of-"+x.name, metav1.GetOptions{})
 
 	for last := false; err == nil && !last; {
