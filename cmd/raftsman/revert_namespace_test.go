@@ -103,24 +103,56 @@ func revertDeletedNamespace(s revertStore) {
 			s.Errorf("%s: the keys were written in the order %q, want %q", encoding, got, want)
 		}
 
-		// A second run must not undo later changes by itself. The printed command undoes the revert.
-		s.requireRevert(shopFlags+" -y", exitError, "but exists again", fmt.Sprint("--to-revision ", deleted-1))
+		// A second run must not undo later changes by itself.
+		s.requireRevert(shopFlags+" -y", exitError,
+			"has been recovered or created again", fmt.Sprint("--to-revision ", deleted-1))
 		s.requireRevert(fmt.Sprint(shopFlags, " -y --to-revision ", deleted), exitError, "before the deletion")
-		s.requireRevert(fmt.Sprint(shopFlags, " -y --to-revision ", deleted, " --keep-after ", s.revision()), exitOK)
-		s.requireContents(nil)
+		s.requireRevert(fmt.Sprint(shopFlags, " --dry-run --to-revision ", deleted-1), exitOK,
+			"stop kube-controller-manager", "nothing to revert")
 	}
 }
 
-// revertTerminatingNamespace checks that a namespace whose deletion is stuck loses its mark before its objects return.
-func revertTerminatingNamespace(s revertStore) {
+// revertCollectedObjects acts as a garbage collector that deletes restored objects. They must return, unless they are
+// deleted every time.
+func revertCollectedObjects(s revertStore) {
 	want, _ := s.deleteShop("protobuf")
-	before := s.revision()
+	s.write(nodetest.OpDelete(shopKey, ""))
 
-	s.requireRevert(shopFlags+" -y", exitOK)
-	s.requireContents(want)
-	if got := s.writtenSince(before); got[0] != shopKey {
-		s.Errorf("the keys were written in the order %q, want the Namespace first", got)
+	adopted, finalized, orphan := shopObjects[1], shopObjects[2], shopObjects[3]
+	puts := map[string]int{}
+	s.intercept = func(request any, send func() error) error {
+		err := send()
+		if txn, isWrite := request.(*pb.TxnRequest); isWrite {
+			key := string(txn.Compare[0].Key)
+			puts[key]++
+			switch {
+			case key == orphan, key == adopted && puts[key] == 1:
+				s.write(nodetest.OpDelete(key, ""))
+			case key == finalized && puts[key] == 1:
+				s.putAll("k8s\x00marked", key)
+			}
+		}
+		return err
 	}
+
+	s.requireRevert(shopFlags+" -y", exitSkipped,
+		orphan+`": Kubernetes keeps deleting it`, "Reverted 10 keys, skipped 1")
+	delete(want, orphan)
+	s.requireContents(want)
+}
+
+// revertTerminatingNamespace checks that a namespace is not reverted while Kubernetes is still deleting it, and that
+// the printed commands recover it.
+func revertTerminatingNamespace(s revertStore) {
+	want, mark := s.deleteShop("protobuf")
+	state := fmt.Sprint(" --to-revision ", mark-1)
+	unmark := "--exact-key " + shopKey + state
+
+	s.requireRevert(shopFlags+" -y", exitError, "is still being deleted", unmark)
+	s.requireRevert(shopFlags+" -y"+state, exitError, "is still being deleted")
+	s.requireRevert(unmark+" -y", exitOK)
+	s.requireRevert(shopFlags+" -y"+state, exitOK)
+	s.requireContents(want)
 	s.requireRevert(shopFlags+" --limit 1", exitOK, `has 11 keys of namespace "shop"`)
 }
 

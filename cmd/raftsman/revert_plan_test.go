@@ -44,6 +44,7 @@ func revertSelectedKeys(s revertStore) {
 	s.requireRevert(fmt.Sprint(flags, " -y --to-revision ", good), exitOK,
 		"Reverted 4 keys", "--exclude-key a/2 --exclude-prefix a/x/y/ --prefix a/ --prefix a/x/")
 	s.requireKeys("secret", selected...)
+	s.requireRevert(fmt.Sprint("--prefix typo/ --to-revision ", good), exitOK, "check the spelling")
 }
 
 // revertShowsEveryDirectory hides a key that was deleted on purpose among many lost keys. The plan must reveal it.

@@ -113,7 +113,9 @@ func (o *Options) validate(f *pflag.FlagSet) error {
 			time.Now().UTC().Format(time.RFC3339))
 	case o.format != output.Text && o.format != output.JSON:
 		return fmt.Errorf("--output is %q: use text or json", o.format)
-	case o.lists && (hasPlanFlags || o.format == output.JSON):
+	case o.lists && o.format == output.JSON:
+		return errors.New("only a plan can be printed as JSON: set --to-time, --to-revision or --from, and --dry-run")
+	case o.lists && hasPlanFlags:
 		return errors.New("the state to revert to is missing: set --to-time, --to-revision or --from")
 	case !o.lists && hasListFlags:
 		return errors.New("--since-revision and --limit apply only to the list of changes: remove them")
@@ -182,6 +184,9 @@ func (p *plan) confirmAndApply(cmd *cobra.Command) error {
 	switch {
 	case writes+skips == 0:
 		fmt.Fprintln(p.notes, "There is nothing to revert.")
+		if p.compared == 0 {
+			fmt.Fprintf(p.notes, "Neither state has a key %v, so check the spelling.\n", &p.selection)
+		}
 		return nil
 	case writes == 0:
 		fmt.Fprintln(p.notes, "Nothing can be reverted: each key that differs is skipped.")

@@ -2,8 +2,8 @@
 // Watch requests for those keys, so it needs no other permissions, and it also works on etcd. Only the times of changes
 // come from a method that etcd lacks (package times).
 //
-// A run selects the keys (selection.go, kubernetes.go), finds the old state (old_state.go, times.go), makes and shows a
-// plan (plan*.go), and writes it (write.go). Without an old state, it lists the changes (list.go, history.go).
+// A run selects the keys (selection.go, kubernetes.go), finds the old state (old_*.go, times.go), makes and shows a
+// plan (plan*.go), and writes it (write*.go). Without an old state, it lists the changes (list.go, history.go).
 //
 // # Three states
 //

@@ -22,8 +22,9 @@ import (
 //	fromCopy    kubectl raft clone demo COPY --context c --to-revision 7
 //	            R --context c --prefix /a --deleted-only --from COPY
 type hints struct {
-	resume string // repeats this revert; the caller appends --to-revision, and may append --keep-after
-	base   string // has only the connection flags and the selection
+	resume  string // repeats this revert; the caller appends --to-revision, and may append --keep-after
+	base    string // has only the connection flags and the selection
+	connect string // has only the connection flags
 	// fromCopy is the multi-line advice for reverting to a revision that has been compacted. It ends with a command.
 	fromCopy string
 	// ifCompacted is the advice for undoing compacted changes, before the user has specified a state.
@@ -39,6 +40,7 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 	// copyFlags are added to base for the revert from that copy.
 	resume := append([]string{cmd.CommandPath()}, cluster.Args...)
 	base := slices.Clone(resume)
+	connect := slices.Clone(resume)
 	clone := slices.Concat([]string{cmd.Root().CommandPath(), "clone"}, cluster.Args, []string{"COPY"})
 	var copyFlags []string
 
@@ -59,6 +61,7 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 		default: // a connection flag
 			resume = append(resume, words...)
 			base = append(base, words...)
+			connect = append(connect, words...)
 			clone = append(clone, words...)
 		}
 	})
@@ -84,6 +87,7 @@ func newHints(cmd *cobra.Command, cluster Cluster, toTime time.Time) hints {
 	}
 
 	h := hints{resume: strings.Join(resume, " "), base: strings.Join(base, " "), fromCopy: fromCopy}
+	h.connect = strings.Join(connect, " ")
 	h.ifCompacted = fromCopy
 	if cluster.Restore != nil {
 		h.ifCompacted = "set --to-time to a time before the mistake. The command then reads the archive:\n  " +

@@ -34,6 +34,7 @@ func TestHints(t *testing.T) {
   raft clone -n shop db COPY --context prod --token TOKEN --backup BACKUP
   raft revert -n shop db --context prod --prefix 'it'\''s' --token TOKEN --deleted-only --from COPY`,
 	}
+	want.connect = "raft revert -n shop db --context prod --token TOKEN"
 	want.ifCompacted = want.fromCopy
 	if got := newHints(cmd, Cluster{Args: []string{"-n", "shop", "db"}}, o.toTime); got != want {
 		t.Errorf("newHints = %+v, want %+v", got, want)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"path"
 	"regexp"
 	"slices"
@@ -145,22 +144,4 @@ func (n namespace) isMarked(
 
 	account, err := s.get(ctx, n.prefixIn(n.root()+"serviceaccounts/")+"default")
 	return account == nil, false, err
-}
-
-// rankOf returns the position of a key's write in the revert of a namespace. The order lets the controllers keep
-// running during the revert:
-//
-//   - Objects return in the order of their creation. Otherwise the garbage collector would delete a Pod whose
-//     ReplicaSet is still missing.
-//   - A missing Namespace returns last. Until then, the API server rejects the objects that controllers would create
-//     in place of the missing objects, such as an empty PersistentVolumeClaim.
-//   - An existing Namespace is reverted first, because its objects are deleted for as long as it is marked.
-func (n namespace) rankOf(r row) int64 {
-	switch {
-	case string(r.key) != n.key():
-		return r.old.GetCreateRevision()
-	case r.base == nil:
-		return math.MaxInt64
-	}
-	return -1
 }

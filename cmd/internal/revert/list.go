@@ -92,7 +92,7 @@ func (r *run) printHistory(ctx context.Context, h *history) error {
 	if timesErr != nil {
 		fmt.Fprintf(r.out, "Note: %v.\n", timesErr)
 	}
-	if table.hasRuns {
+	if table.hasRuns && !r.selection.namespace.isSet() {
 		fmt.Fprintln(r.out, "A mistake may begin before its first deletion. For a deleted Kubernetes namespace, "+
 			"--kubernetes-namespace finds that revision.")
 	}

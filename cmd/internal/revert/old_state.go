@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // This file finds the old state, to which the keys return. It is in the target's own history, in a copy that the user
@@ -41,6 +39,9 @@ func (r *run) findOldState(ctx context.Context, from *Cluster) (err error) {
 	}
 	if err == nil && r.selection.namespace.isSet() {
 		err = r.goBeforeMark(ctx)
+	}
+	if err == nil && r.selection.namespace.isSet() {
+		err = r.checkExistingNamespace(ctx)
 	}
 
 	switch {
@@ -127,110 +128,6 @@ func (r *run) removeCopy() error {
 	}
 	r.temporary = nil
 	return restored.Remove()
-}
-
-// goToLastStateOfNamespace selects the last revision at which a deleted namespace existed, or the current revision if
-// it is still being deleted.
-func (r *run) goToLastStateOfNamespace(ctx context.Context) error {
-	n, now := r.selection.namespace, r.target.at(r.target.revision, "run the command again")
-	object, err := now.get(ctx, n.key())
-	if err != nil {
-		return err
-	}
-	if object != nil {
-		isMarked, _, err := n.isMarked(ctx, now, object)
-		if err != nil {
-			return err
-		}
-		if isMarked {
-			return r.goToRevision(ctx, now.revision)
-		}
-	}
-
-	var deleted int64
-	first, err := r.target.eachEvent(ctx, singleKey(n.key()), 1, func() {}, func(e *mvccpb.Event) {
-		if e.Type == mvccpb.Event_DELETE {
-			deleted = e.Kv.ModRevision
-		}
-	})
-	switch {
-	case err != nil:
-		return err
-	case object != nil && deleted > 0:
-		return fmt.Errorf("namespace %q was deleted at revision %d, but exists again. To return to its state before "+
-			"that deletion, run:\n  %s --to-revision %d", n.name, deleted, r.hints.resume, deleted-1)
-	case object != nil:
-		return fmt.Errorf("namespace %q exists, and is not being deleted. To revert its objects, set --to-time or "+
-			"--to-revision. To list their changes, run:\n  %s --limit 10", n.name, r.hints.base)
-	case deleted > 0:
-		return r.goToRevision(ctx, deleted-1)
-	}
-
-	err = fmt.Errorf("%s has no key %q, and its history has no deletion of that key: check the name and --etcd-prefix",
-		r.target.name, n.key())
-	if first > 1 {
-		err = fmt.Errorf("%w. Changes up to revision %d are compacted. If the namespace was deleted that long ago, %s",
-			err, first-1, r.hints.ifCompacted)
-	}
-	return err
-}
-
-// goBeforeMark moves the old state back to before the namespace was marked for deletion. Kubernetes marks a namespace,
-// deletes its contents, and only then deletes the Namespace object. It would delete a marked namespace again.
-func (r *run) goBeforeMark(ctx context.Context) error {
-	n := r.selection.namespace
-	for hasMoved := false; ; hasMoved = true {
-		object, err := r.old.get(ctx, n.key())
-		switch {
-		case err != nil:
-			return err
-		case object == nil && r.keepAfter > 0 && !hasMoved: // the printed command that undoes a revert
-			return nil
-		case object == nil:
-			return fmt.Errorf("%s has no key %q: check the name and --etcd-prefix, "+
-				"and choose a state before the deletion", r.describeOld(), n.key())
-		}
-
-		isMarked, isCertain, err := n.isMarked(ctx, r.old, object)
-		switch {
-		case err != nil:
-			return err
-		case !isMarked:
-			return r.explainMark(ctx, hasMoved, isCertain)
-		case r.oldRevision == 0:
-			return fmt.Errorf("namespace %q is already being deleted in %s: restore the copy to revision %d or earlier",
-				n.name, r.old.name, object.ModRevision-1)
-		}
-
-		if err := r.goToRevision(ctx, object.ModRevision-1); err != nil {
-			return err
-		}
-	}
-}
-
-// explainMark prints what goBeforeMark has found.
-func (r *run) explainMark(ctx context.Context, hasMoved, isCertain bool) error {
-	name := r.selection.namespace.name
-	if !isCertain {
-		fmt.Fprintf(r.notes.stderr, "warning: the Namespace object is encrypted, so it is unchecked whether it was "+
-			"marked for deletion. After the revert, check that namespace %q is Active\n", name)
-	}
-	if !hasMoved {
-		return nil
-	}
-
-	mark := r.oldRevision + 1
-	written, err := r.target.timesOf(ctx, mark)
-	if err != nil && !errors.Is(err, errNoTimes) {
-		return err
-	}
-
-	fmt.Fprintf(r.notes, "The deletion of namespace %q began with revision %d", name, mark)
-	if len(written) > 0 && written[0] != 0 {
-		fmt.Fprint(r.notes, ", at ", written[0])
-	}
-	fmt.Fprintln(r.notes, ".")
-	return nil
 }
 
 // describeOld names the old state in a message.

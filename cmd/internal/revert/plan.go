@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -60,6 +61,10 @@ type plan struct {
 	counts      counts
 	directories directories
 	spool       spool // a temporary file with the planned writes; empty in a dry run
+	// compared is the number of selected keys that exist in any of the states.
+	compared int
+	// createsNamespace is set if the spool recreates the Namespace object.
+	createsNamespace bool
 }
 
 // make builds the plan, and shows it.
@@ -168,10 +173,13 @@ func (p *plan) record(r row) error {
 		ifRevision: r.base.GetModRevision(),
 		isAlone:    isKubernetesObject(r.old) || isKubernetesObject(r.base),
 	}
-	if p.spool.isRanked {
-		return p.spool.add(w, p.selection.namespace.rankOf(r))
+
+	rank := r.old.GetCreateRevision() // see write_namespace.go
+	if p.spool.isRanked && string(r.key) == p.selection.namespace.key() {
+		rank = math.MaxInt64
+		p.createsNamespace = a == createKey
 	}
-	return p.spool.add(w, 0)
+	return p.spool.add(w, rank)
 }
 
 func (p *plan) changedReason() string {
@@ -209,7 +217,7 @@ func (p *plan) skipReason(r row, a action) string {
 // this check, because they expire in the copy. The check cannot detect an unrelated source whose keys are all older
 // than the target's.
 func (p *plan) compare(ctx context.Context, ranges []keyRange) error {
-	var compared, newestInSource int64
+	var newestInSource int64
 	oldestOnlyInTarget := p.base.revision + 1 // this initial value detects a source that is ahead
 
 	for r, err := range p.rows(ctx, ranges) {
@@ -226,8 +234,8 @@ func (p *plan) compare(ctx context.Context, ranges []keyRange) error {
 			oldestOnlyInTarget = min(oldestOnlyInTarget, r.base.ModRevision)
 		}
 
-		compared++
-		p.out.progressf("compared %d keys so far", compared)
+		p.compared++
+		p.out.progressf("compared %d keys so far", p.compared)
 	}
 
 	if err := p.spool.rewind(); err != nil {

@@ -30,6 +30,10 @@ func (r keyRange) endsAfter(key string) bool { return r.end == unlimited || key 
 
 func (r keyRange) contains(key string) bool { return r.start <= key && r.endsAfter(key) }
 
+func (r keyRange) overlaps(other keyRange) bool {
+	return r.endsAfter(other.start) && other.endsAfter(r.start)
+}
+
 // joined returns the smallest range that contains both ranges.
 func (r keyRange) joined(other keyRange) keyRange {
 	r.start = min(r.start, other.start)
@@ -41,7 +45,7 @@ func (r keyRange) joined(other keyRange) keyRange {
 
 // without returns the parts of r before and after the excluded range.
 func (r keyRange) without(excluded keyRange) (parts []keyRange) {
-	if !r.endsAfter(excluded.start) || !excluded.endsAfter(r.start) {
+	if !r.overlaps(excluded) {
 		return []keyRange{r}
 	}
 
@@ -91,7 +95,28 @@ func (s *selection) validate(f *pflag.FlagSet) error {
 		return errors.New("set either --prefix, --exact-key or --kubernetes-namespace, or --all-keys")
 	case f.Changed("etcd-prefix") && !s.namespace.isSet():
 		return errors.New("--etcd-prefix applies only to --kubernetes-namespace: use --prefix to select a prefix")
-	case len(s.ranges(nil)) == 0:
+	}
+	return s.validateExclusions()
+}
+
+// validateExclusions rejects exclusions that are probably mistyped.
+func (s *selection) validateExclusions() error {
+	var wholeRoot []string
+	if s.namespace.isSet() {
+		wholeRoot = []string{s.namespace.root()}
+	}
+	included := s.included(wholeRoot)
+
+	for _, excluded := range rangesOf(s.excludedPrefixes, s.excludedKeys) {
+		if !slices.ContainsFunc(included, excluded.overlaps) {
+			return fmt.Errorf("the exclusion %q matches none of the included keys: check its spelling", excluded.start)
+		}
+		if s.namespace.isSet() && excluded.contains(s.namespace.key()) {
+			return errors.New("the Namespace object cannot be excluded: to keep an existing one, use --deleted-only")
+		}
+	}
+
+	if len(s.ranges(nil)) == 0 {
 		return errors.New("--exclude-prefix and --exclude-key leave no key: check these flags")
 	}
 	return nil
@@ -107,9 +132,9 @@ func rangesOf(prefixes, keys []string) (ranges []keyRange) {
 	return ranges
 }
 
-// ranges returns the selected keys as sorted ranges that do not overlap. objects are the prefixes of the namespace's
-// objects, which depend on the store's contents.
-func (s *selection) ranges(objects []string) []keyRange {
+// included returns the ranges that the flags include. objects are the prefixes of the namespace's objects, which depend
+// on the store's contents.
+func (s *selection) included(objects []string) []keyRange {
 	included := rangesOf(slices.Concat(s.prefixes, objects), s.keys)
 	if s.allKeys {
 		included = append(included, prefixRange(""))
@@ -117,6 +142,12 @@ func (s *selection) ranges(objects []string) []keyRange {
 	if s.namespace.isSet() {
 		included = append(included, singleKey(s.namespace.key()))
 	}
+	return included
+}
+
+// ranges returns the included keys without the excluded keys, as sorted ranges that do not overlap.
+func (s *selection) ranges(objects []string) []keyRange {
+	included := s.included(objects)
 	slices.SortFunc(included, func(a, b keyRange) int { return strings.Compare(a.start, b.start) })
 
 	var ranges []keyRange
@@ -174,11 +205,11 @@ func (s *selection) String() string {
 	describe(&included, "below %q", s.prefixes)
 	describe(&included, "named %q", s.keys)
 	describe(&excluded, "below %q", s.excludedPrefixes)
-	describe(&excluded, "%q", s.excludedKeys)
+	describe(&excluded, "named %q", s.excludedKeys)
 
 	text := strings.Join(included, " or ")
 	if len(excluded) > 0 {
-		text += " (except " + strings.Join(excluded, " and ") + ")"
+		text += " (but not " + strings.Join(excluded, " or ") + ")"
 	}
 	return text
 }

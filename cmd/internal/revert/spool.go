@@ -19,13 +19,13 @@ const windowsDeleteOnClose = 0x04000000
 // bufferBytes is the size of the buffers for the temporary file and for the output.
 const bufferBytes = 64 << 10
 
-// spool buffers the planned writes in a temporary file. Call add for each write, then rewind, and then next to read the
-// writes back. The zero value is an empty spool. The file is created by the first add, so a plan without writes needs
-// no temporary directory.
+// spool buffers the planned writes in a temporary file. Call add for each write, then rewind, and then next or at to
+// read the writes back. The zero value is an empty spool. The file is created by the first add, so a plan without
+// writes needs no temporary directory.
 //
 // Each record is a recordHeader, followed by the key and the value.
 type spool struct {
-	// isRanked makes next return the writes by rank, and otherwise in the order of add. It takes memory for each write.
+	// isRanked enables at, which takes memory for each write.
 	isRanked bool
 	ranked   []rankedRecord
 
@@ -110,13 +110,14 @@ func (s *spool) rewind() error {
 }
 
 // next returns the next write. It must not be called more often than add was.
-func (s *spool) next() (write, error) {
-	var in io.Reader = s.reader
-	if s.isRanked {
-		in = io.NewSectionReader(s.file, s.ranked[0].offset, s.size)
-		s.ranked = s.ranked[1:]
-	}
+func (s *spool) next() (write, error) { return readRecord(s.reader) }
 
+// at returns the write at position i in the order of the ranks.
+func (s *spool) at(i int) (write, error) {
+	return readRecord(io.NewSectionReader(s.file, s.ranked[i].offset, s.size))
+}
+
+func readRecord(in io.Reader) (write, error) {
 	var h recordHeader
 	if err := binary.Read(in, binary.LittleEndian, &h); err != nil {
 		return write{}, withSpoolRemedy(err)

@@ -52,6 +52,8 @@ type writer struct {
 
 	mu      sync.Mutex // guards the fields below, because flush commits concurrently
 	skipped int
+	// isSkipped holds the skipped keys of a namespace.
+	isSkipped map[string]bool
 	// lastRevision is the highest revision in any transaction response.
 	lastRevision int64
 }
@@ -71,14 +73,19 @@ func (p *plan) apply(ctx context.Context) error {
 	fmt.Fprintf(p.out, "If the revert is interrupted, resume it with:\n  %s --keep-after %d\n",
 		p.hints.resume, p.base.revision)
 
-	w := writer{plan: p, skipped: p.counts.skips()}
-	if err := w.writeAll(ctx); err != nil {
+	w := writer{plan: p, skipped: p.counts.skips(), isSkipped: map[string]bool{}}
+	writeAll := w.writeAll
+	if p.spool.isRanked {
+		writeAll = w.writeNamespace
+	}
+	if err := writeAll(ctx); err != nil {
 		return fmt.Errorf("the revert is incomplete, after at least %d of %s: %w",
 			w.reverted.Load(), output.Count(p.counts.writes(), "key"), cmp.Or(context.Cause(ctx), err))
 	}
 
 	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
-	if w.reverted.Load() > 0 {
+	// Removing a namespace is left to Kubernetes, because the controllers add objects to it at once.
+	if w.reverted.Load() > 0 && !p.createsNamespace {
 		fmt.Fprintf(p.out, "To undo this revert, and any other writes to these keys while it ran, use:\n"+
 			"  %s --to-revision %d --keep-after %d\n", p.hints.base, before, w.lastRevision)
 	}
@@ -92,20 +99,16 @@ func (p *plan) apply(ctx context.Context) error {
 func (w *writer) writeAll(ctx context.Context) error {
 	var batch []write
 	batchBytes := 0
-	batchKeys := maxBatchKeys
-	if w.plan.spool.isRanked { // the writes of a batch have no order
-		batchKeys = 1
-	}
 
 	for range w.plan.counts.writes() {
 		next, err := w.plan.spool.next()
 		if err != nil {
 			return err
 		}
-		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.counts.writes())
+		w.printProgress()
 
 		size := 2*len(next.key) + len(next.value) // the key appears in both the compare and the operation
-		if len(batch) == batchKeys || batchBytes+size > maxBatchBytes {
+		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
 			if err := w.flush(ctx, batch); err != nil {
 				return err
 			}
@@ -116,6 +119,10 @@ func (w *writer) writeAll(ctx context.Context) error {
 	}
 
 	return w.flush(ctx, batch)
+}
+
+func (w *writer) printProgress() {
+	w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.counts.writes())
 }
 
 // flush writes a batch, using a separate transaction for each Kubernetes object and one transaction for all other keys.
@@ -147,20 +154,10 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return nil
 	}
 
-	target := w.plan.target
-	r, err := retry(ctx, func(ctx context.Context) (*pb.TxnResponse, error) {
-		return target.kv.Txn(ctx, transaction(batch))
-	})
-
-	// Record the revision even if a compare failed, because an earlier attempt whose response was lost may have written
-	// the keys.
-	w.mu.Lock()
-	w.lastRevision = max(w.lastRevision, r.GetHeader().GetRevision())
-	w.mu.Unlock()
-
+	r, err := w.send(ctx, batch)
 	switch {
 	case err != nil && !exceedsLimit(err):
-		return fmt.Errorf("write to %s: %w", target.name, withRemedy(err))
+		return fmt.Errorf("write to %s: %w", w.plan.target.name, withRemedy(err))
 
 	case r.GetSucceeded():
 		w.reverted.Add(int64(len(batch)))
@@ -178,6 +175,20 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return nil
 	}
 	return w.checkConflict(ctx, batch[0])
+}
+
+// send sends the transaction for a batch, with retries.
+func (w *writer) send(ctx context.Context, batch []write) (*pb.TxnResponse, error) {
+	r, err := retry(ctx, func(ctx context.Context) (*pb.TxnResponse, error) {
+		return w.plan.target.kv.Txn(ctx, transaction(batch))
+	})
+
+	// Record the revision even if a compare failed, because an earlier attempt whose response was lost may have written
+	// the keys.
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.lastRevision = max(w.lastRevision, r.GetHeader().GetRevision())
+	return r, err
 }
 
 // checkConflict handles a key whose compare has failed. If the key already has the intended content, for example from
@@ -201,6 +212,9 @@ func (w *writer) skip(key []byte, reason string) {
 	defer w.mu.Unlock()
 
 	w.skipped++
+	if w.plan.createsNamespace {
+		w.isSkipped[string(key)] = true
+	}
 	w.plan.printSkipped(key, reason)
 }
 

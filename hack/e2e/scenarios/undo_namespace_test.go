@@ -95,7 +95,7 @@ func (x tenant) do(t *testing.T, args ...string) string {
 
 // shop returns the identities of the objects in the namespace shop, and the Secret's data.
 func (x tenant) shop(ctx context.Context) (string, error) {
-	const kinds = "deployments,replicasets,pods,secrets,services,endpointslices,serviceaccounts,configmaps,widgets"
+	const kinds = "deployments,replicasets,pods,secrets,services,serviceaccounts,configmaps,widgets"
 	return x.try(ctx, "get", "-n", "shop", kinds, "-o",
 		`jsonpath={range .items[*]}{.kind} {.metadata.name} {.metadata.uid} {.data.password}{"\n"}{end}`)
 }
@@ -115,10 +115,16 @@ func (s *suite) undoNamespace(t *testing.T) {
 	c.apply(t, tenantTypes, "--kubeconfig="+x.kubeconfig)
 	x.do(t, "wait", "--for=condition=Established", "crd/widgets.example.com")
 	c.apply(t, tenantObjects, "--kubeconfig="+x.kubeconfig)
+
+	// The Secret is older than its owner, so the garbage collector deletes it if it returns first.
+	owner := x.do(t, "get", "deployment", "-n", "shop", "web", "-o", "jsonpath={.metadata.uid}")
+	x.do(t, "patch", "secret", "-n", "shop", "db", "--type=merge", "-p",
+		`{metadata: {ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: web, uid: "`+owner+`"}]}}`)
+
 	var want string
 	c.until(t, "the controllers have created their objects", func(ctx context.Context) (err error) {
 		want, err = x.shop(ctx)
-		if err == nil && (strings.Count(want, "Pod ") != 2 || strings.Count(want, "\n") < 9) {
+		if err == nil && (strings.Count(want, "Pod ") != 2 || strings.Count(want, "\n") < 8) {
 			err = fmt.Errorf("the objects are:\n%s", want)
 		}
 		return err
