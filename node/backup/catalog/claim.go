@@ -12,7 +12,7 @@ import (
 // This file decides whether a running cluster gets a location that it does not own (see owner.go):
 //
 //	the owner                       a newcomer     a former owner   a guest
-//	is not recorded                 gets it        gets it          no
+//	is not recorded                 see below      gets it          no
 //	was abandoned for this cluster  gets it        gets it          gets it
 //	has stopped for good            gets it        gets it back     no
 //	hibernates                      no             no               no
@@ -22,7 +22,8 @@ import (
 // alive at the same time, and the cluster stays a guest until a person decides (TakeOver). A rehearsal thus never
 // inherits the location from a production cluster that fails later.
 //
-// An owner that never stores a backup, such as a restore that has failed, returns the location to its predecessor.
+// An owner that never stores a backup, such as a restore that has failed, returns the location to its predecessor. If
+// the owner has no backup or is not recorded, a newcomer also displaces the cluster that has stored the last object.
 //
 // A newcomer cannot know at once whether the owner is lost, so it only records format.OwnerClaiming. A displaced owner
 // that is alive takes the location back (Repository.contest). The claim becomes final once the displaced owner has been
@@ -56,9 +57,9 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 			return r.contest(ctx, o, c)
 		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
 			return r.takeOver(ctx, o, c.Cluster)
-		case len(o.Former) > 0 && o.Former[0].Cluster == c.Cluster:
+		case o.Includes(c.Cluster):
 			return r.reclaim(ctx, o, c)
-		case o.Includes(c.Cluster) || (o.Cluster != "" && !mayBeLeft(o)):
+		case o.Cluster != "" && !mayBeLeft(o):
 			return nil, nil
 		}
 
@@ -66,15 +67,33 @@ func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, er
 		if isGuest, err := r.wasGuest(ctx, c.Cluster); isGuest || err != nil {
 			return nil, err
 		}
-		if o.Cluster == "" {
-			return r.handOver(o, c.Cluster, format.OwnerActive), nil
-		}
-		isNewcomer, err := r.isNewcomer(ctx, o, c.Cluster)
-		if !isNewcomer || err != nil {
-			return nil, err
-		}
-		return r.displace(o, c.Cluster), nil
+		return r.claimAsNewcomer(ctx, o, c.Cluster)
 	})
+}
+
+// claimAsNewcomer returns the claim of a cluster that is neither in o nor a known guest, or nil if it is no newcomer.
+func (r Repository) claimAsNewcomer(
+	ctx context.Context, o format.Ownership, cluster string,
+) (*format.Ownership, error) {
+	first, _, err := r.storedSpan(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	switch {
+	case first.IsZero():
+		return r.displaceAll(ctx, o, cluster)
+	case o.Cluster == "": // for example after an upgrade from release 0.3.0
+		return r.handOver(o, cluster, format.OwnerActive), nil
+	case !o.Stored.Before(first): // saves listing the owner's archive
+		return nil, nil
+	}
+
+	_, last, err := r.storedSpan(ctx, o.Cluster)
+	if err != nil || !last.Before(first) {
+		return nil, err
+	}
+	return r.displaceAll(ctx, o, cluster)
 }
 
 // mayBeLeft reports whether the owner can lose the location without a takeover. A state of a later release protects
@@ -113,20 +132,6 @@ func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant)
 	return r.handOver(o, c.Cluster, format.OwnerActive), nil
 }
 
-// isNewcomer reports whether the owner in o has stored nothing since the cluster's first object.
-func (r Repository) isNewcomer(ctx context.Context, o format.Ownership, cluster string) (bool, error) {
-	first, _, err := r.storedSpan(ctx, cluster)
-	if err != nil || first.IsZero() {
-		return true, err
-	}
-	if !o.Stored.Before(first) { // saves listing the owner's archive
-		return false, nil
-	}
-
-	_, last, err := r.storedSpan(ctx, o.Cluster)
-	return last.Before(first), err
-}
-
 // storedSpan returns when the first and the last object of the clusters were stored, or zero if they have none.
 func (r Repository) storedSpan(ctx context.Context, clusters ...string) (first, last time.Time, _ error) {
 	err := r.eachStored(ctx, clusters, func(_ string, stored time.Time) {
@@ -152,6 +157,42 @@ func (r Repository) displace(o format.Ownership, cluster string) *format.Ownersh
 	return &o
 }
 
+// displaceAll is like displace, but also displaces the cluster that really uses the location if o does not name it.
+func (r Repository) displaceAll(ctx context.Context, o format.Ownership, cluster string) (*format.Ownership, error) {
+	_, clusters, err := r.possibleOwners(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+
+	next := r.displace(o, cluster)
+	isNamed := func(id string) bool { return id == o.Cluster || slices.Contains(o.Displaced, id) }
+	if slices.ContainsFunc(clusters, isNamed) || o.State == format.OwnerStopped {
+		return next, nil
+	}
+
+	var user string
+	var latest time.Time
+	for _, id := range clusters {
+		_, last, err := r.storedSpan(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if former, _ := o.FindFormer(id); id != cluster && !former.Stopped && last.After(latest) {
+			user, latest = id, last
+		}
+	}
+
+	if user != "" {
+		next.Displaced = append(next.Displaced, user)
+		next.Former = slices.DeleteFunc(slices.Clone(next.Former), func(f format.FormerOwner) bool {
+			return f.Cluster == user
+		})
+	} else if o.Cluster == "" {
+		next.State = format.OwnerActive
+	}
+	return next, nil
+}
+
 // contest returns the record with which a displaced owner takes the location back, or nil if it is too late for that.
 // The claimant may then have served clients as the rightful owner, so a restore must ask instead of ignoring its data.
 func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
@@ -164,8 +205,7 @@ func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant)
 }
 
 // reclaim returns the record with which the previous owner gets the location back from a successor that has never
-// started, or nil. Otherwise the living cluster would be unprotected, because the next rehearsal could displace that
-// silent successor.
+// started, or nil.
 func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
 	if len(o.Displaced) > 0 || !mayBeLeft(o) || r.Now().Sub(o.Stored) < c.QuietPeriod {
 		return nil, nil
@@ -175,7 +215,9 @@ func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	if slices.Contains(clusters, o.Cluster) {
+	hasStored := func(f format.FormerOwner) bool { return slices.Contains(clusters, f.Cluster) }
+	previous := slices.IndexFunc(o.Former, hasStored)
+	if slices.Contains(clusters, o.Cluster) || previous < 0 || o.Former[previous].Cluster != c.Cluster {
 		return nil, nil
 	}
 	o.Cluster = "" // if the successor starts after all, it is a guest

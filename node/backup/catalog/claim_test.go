@@ -216,6 +216,37 @@ func TestSuccessorThatNeverStarts(t *testing.T) {
 	}
 }
 
+// A rehearsal cannot take the location from a living cluster that the record in force does not name.
+func TestUnnamedClusterCanContest(t *testing.T) {
+	takeOver := func(f fixture, ids ...string) {
+		for _, id := range ids {
+			_, err := f.TakeOver(f.t.Context(), id)
+			must(f.t, err)
+		}
+	}
+
+	for name, unname := range map[string]func(fixture){
+		"lost records":         func(f fixture) { must(f.t, os.RemoveAll(f.file(format.OwnerDir))) },
+		"a damaged record":     func(f fixture) { f.put(format.OwnerPath(1), []byte("damaged"), 0) },
+		"two unused takeovers": func(f fixture) { takeOver(f, "00000000000000e1", "00000000000000e2") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			production := newOwned(t, format.OwnerActive, time.Second)
+			unname(production)
+
+			rehearsal := production.restoredAs(otherCluster).asGuest()
+			rehearsal.wantClaim("c2 claiming")
+			rehearsal.addBackup("x", "", 100, 0)
+			route, err := production.FindRoute(t.Context(), Point{})
+			must(t, err)
+			wantContains(t, production.OwnerNotes(&route), "may be a copy")
+
+			production.wantClaim("c1 active")
+			production.wantRoutes(map[Point]string{{}: "c1-1: a+0=10"})
+		})
+	}
+}
+
 // A new, unrelated cluster gets a free location, but only a takeover lets its data count as the newer data.
 func TestUnrelatedOwner(t *testing.T) {
 	empty := newOwned(t, format.OwnerStopped, day).unrelated(otherCluster)

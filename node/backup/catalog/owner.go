@@ -249,6 +249,10 @@ func (r Repository) OwnerNotes(route *Route) []string {
 		note = cmp.Or(note, fmt.Sprintf("cluster %s has not recorded whether it owns the location, and %s: "+
 			"check that the right cluster was restored", route.catalog.Cluster, DescribeOwner(o)))
 	}
+	if o.Cluster == route.catalog.Cluster && len(o.Displaced) > 0 {
+		note = cmp.Or(note, fmt.Sprintf("cluster %s may be a copy beside a living cluster, because %s: "+
+			"check that the right cluster was restored", route.catalog.Cluster, DescribeOwner(o)))
+	}
 	if note == "" {
 		return nil
 	}
