@@ -8,6 +8,7 @@ import (
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/version"
 )
 
 func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
@@ -27,9 +28,17 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Cluster:      func() string { return local.Cluster().String() },
 		Abandoned:    m.abandonedClusters(),
 		Clock:        m.clock.Now,
+		DoubtsClock:  m.doubtsClock,
 		OpenLocation: m.cfg.OpenLocation,
 		Log:          m.cfg.Log,
 	})
+}
+
+// doubtsClock reports whether the cluster's time is unconfirmed. Before version.ConfirmedTimes, peers may not answer
+// time requests at all, so only a measured disagreement counts.
+func (m *Member) doubtsClock() bool {
+	r := m.clock.Read()
+	return !r.IsConfirmed() && (r.IsMeasured || m.disk.Store.Version() >= version.ConfirmedTimes)
 }
 
 // abandonedClusters returns Config.AbandonedClusters as strings. Backups record these IDs, so that a restore prefers

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/go-logr/logr/funcr"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -117,15 +119,36 @@ func TestRevertByTimeAfterAWriteDatedNextYear(t *testing.T) {
 	s.requireRevert("--prefix p/ -y --to-time "+doubtful, exitError, "is ambiguous", "use --to-revision")
 }
 
-// Two members cannot tell whose clock is wrong, so their writes get no time.
+// Two members cannot tell whose clock is wrong, so they record no times, for writes or for the archive.
 func TestRevertByTimeWithoutAMajorityOfClocks(t *testing.T) {
-	c := startSkewed(t, nil, "a", "b")
+	archive := t.TempDir()
+	c := startSkewed(t, func(cfg *node.Config) {
+		cfg.Archive.Location = archive
+		cfg.Archive.Interval = time.Second
+	}, "a", "b")
 	c.setClock(-time.Minute)
 
 	noted := c.right.nextSecond()
-	c.wrong.write(nodetest.OpPut("p/a", "mistake"))
+	c.right.nextSecond()
+	mistake := c.wrong.write(nodetest.OpPut("p/a", "mistake"))
 	c.right.requireRevert("--prefix p/", exitOK, "unknown time")
-	c.right.requireRevert("--prefix p/ -y --to-time "+noted, exitError, "is ambiguous")
+	c.right.requireRevert("--prefix p/ -y --to-time "+noted, exitError, "is ambiguous", "has no time")
+
+	// The write is archived all the same, but no mark dates it a minute early.
+	nodetest.Eventually(t, "the write is archived", func() error {
+		if a := c.Status("a").Archive; a == nil || a.Revision < mistake {
+			return fmt.Errorf("the archive's status is %+v", a)
+		}
+		return nil
+	})
+	deltas, err := filepath.Glob(filepath.Join(archive, "*", format.ArchiveDir, "*"))
+	nodetest.NoError(t, err)
+	for _, path := range deltas {
+		d, err := format.ParseDeltaName("", filepath.Base(path))
+		if err == nil && d.Until != 0 && time.Since(format.Second(d.Until)) >= time.Minute {
+			t.Errorf("%s ends with a mark at %v, want no mark by the wrong clock", path, format.Second(d.Until))
+		}
+	}
 }
 
 // A user may have read the time from either clock.

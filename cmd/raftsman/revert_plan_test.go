@@ -102,12 +102,12 @@ The key "p/x" is not in the plan.`)
 		],
 		"summary": {
 			"fromRevision": %d, "toRevision": %d, "create": 2, "change": 1, "delete": 0, "skip": 0,
-			"directories": {"p/": {"create": 2, "change": 1, "delete": 0, "skip": 0}}
+			"directories": [{"name": "p/", "create": 2, "change": 1, "delete": 0, "skip": 0}]
 		}}`, bad, good))
 	s.requireJSON(flags+" --exclude-prefix p/b --exclude-prefix p/e --exclude-prefix p/\xff", fmt.Sprintf(`{
 		"keys": [],
 		"summary": {
-			"fromRevision": %d, "toRevision": %d, "create": 0, "change": 0, "delete": 0, "skip": 0, "directories": {}
+			"fromRevision": %d, "toRevision": %d, "create": 0, "change": 0, "delete": 0, "skip": 0, "directories": []
 		}}`, bad, good))
 }
 

@@ -31,7 +31,12 @@ type jsonSummary struct {
 	// ToRevision is unknown with --from.
 	ToRevision int64 `json:"toRevision,omitempty"`
 	jsonCounts
-	Directories map[string]jsonCounts `json:"directories"`
+	Directories []jsonDirectory `json:"directories"`
+}
+
+type jsonDirectory struct {
+	Name string `json:"name"`
+	jsonCounts
 }
 
 type jsonCounts struct {
@@ -76,10 +81,10 @@ func (j *jsonReport) finish() {
 		FromRevision: j.base.revision,
 		ToRevision:   j.oldRevision,
 		jsonCounts:   j.counts.toJSON(),
-		Directories:  map[string]jsonCounts{},
+		Directories:  []jsonDirectory{},
 	}
-	for name, c := range j.directories.counts {
-		summary.Directories[name] = c.toJSON()
+	for _, name := range j.directories.names() {
+		summary.Directories = append(summary.Directories, jsonDirectory{name, j.directories.counts[name].toJSON()})
 	}
 
 	if !j.hasKeys {

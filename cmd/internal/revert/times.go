@@ -38,6 +38,13 @@ func (t writeTime) String() string {
 	return fmt.Sprintf("%s (%s ago)", at.UTC().Format(time.RFC3339), output.Duration(time.Since(at)))
 }
 
+func describeTime(revision int64, t writeTime) string {
+	if t == 0 {
+		return fmt.Sprintf("revision %d has no time", revision)
+	}
+	return fmt.Sprintf("revision %d is dated %v", revision, t)
+}
+
 // convertTimes sends a request of package times, with retries.
 func (s *store) convertTimes(ctx context.Context, request times.Request) (response times.Response, err error) {
 	encoded, err := json.Marshal(request)
@@ -119,9 +126,9 @@ func (s *store) chooseRevision(ctx context.Context, second time.Time, out *print
 
 	switch {
 	case boundary.OutOfOrder > 0:
-		doubtful := fmt.Sprintf("revision %d is dated %v", following, followingTime)
+		doubtful := describeTime(following, followingTime)
 		if boundary.OutOfOrder > following {
-			doubtful += fmt.Sprintf(", and revision %d is dated %v", boundary.OutOfOrder, written[2])
+			doubtful += ", and " + describeTime(boundary.OutOfOrder, written[2])
 		}
 		return 0, fmt.Errorf("the time %s is ambiguous, because a member was paused or its clock was wrong: %s. "+
 			"Instead, %s", wanted, doubtful, byRevision)

@@ -87,6 +87,8 @@ type Member struct {
 
 	// Clock returns the wall-clock time, which may jump. It is not used to measure intervals.
 	Clock func() time.Time
+	// DoubtsClock, unless it is nil, reports whether Clock may currently be wrong. No mark is recorded while it does.
+	DoubtsClock func() bool
 	// OpenLocation is objectstore.Open, except in tests.
 	OpenLocation func(location string) (objectstore.Store, error)
 	Log          logr.Logger

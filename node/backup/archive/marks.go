@@ -147,7 +147,9 @@ func (a *Archiver) recordMarks(ctx context.Context) {
 		if wait.Sleep(ctx, second.Sub(now)) != nil {
 			return
 		}
-		if clock.steady() && a.member.Store.OpenToClients() {
+		// A doubted time must not become the reference of clock either, or its correction would count as a jump.
+		isDoubted := a.member.DoubtsClock != nil && a.member.DoubtsClock()
+		if !isDoubted && clock.steady() && a.member.Store.OpenToClients() {
 			a.recordMark(ctx, second)
 		}
 	}

@@ -15,8 +15,8 @@ func (r Reading) Problem() string {
 	round := func(d time.Duration) time.Duration { return d.Abs().Round(100 * time.Millisecond) }
 	switch {
 	case r.Uncertainty > Tolerance:
-		return fmt.Sprintf("the members' clocks differ by %v, and no majority agrees, so the writes that this member "+
-			"receives cannot be reverted by time: synchronize the clocks with NTP", round(r.Uncertainty))
+		return fmt.Sprintf("the members' clocks differ by %v, and no majority agrees, so reverts and restores "+
+			"by time may not work for the new writes: synchronize the clocks with NTP", round(r.Uncertainty))
 	case r.Offset.Abs() <= Tolerance:
 		return ""
 	}
@@ -59,6 +59,6 @@ func (c *Clock) RegisterMetrics(r *metrics.Registry) {
 		func(r Reading) time.Duration { return r.Offset })
 	gauge("raftsman_clock_uncertainty_seconds",
 		"How far the cluster's time may be wrong because no majority of the clocks agrees. "+
-			"Above 1, the writes that this member receives get no time.",
+			"Above 1, this member records no times, for writes or for the archive.",
 		func(r Reading) time.Duration { return r.Uncertainty })
 }
