@@ -92,6 +92,7 @@ func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
 		},
 		Tuning:       replica.Tuning{KeepEntries: 100},
 		TickInterval: 10 * time.Millisecond,
+		UnixTime:     func() (int64, bool) { return 1, true },
 		Cluster:      func() raft.ClusterID { return 1 },
 		Logger:       log,
 	}, disk, restored, env)
