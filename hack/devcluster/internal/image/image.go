@@ -3,7 +3,8 @@
 // for several architectures.
 //
 // BuildKit's packages parse the Dockerfile. The few instructions of a final stage FROM scratch are applied here,
-// because BuildKit applies them only in its daemon.
+// because BuildKit applies them only in its daemon. go-containerregistry writes the manifests and the image layout.
+// Its helpers for layers cannot set modes, owners or links, so the layer is written with archive/tar.
 package image
 
 import (
@@ -130,7 +131,11 @@ func (s Spec) layer() ([]byte, error) {
 		}
 	}
 
-	return buf.Bytes(), w.Close()
+	// Close pads the last file and writes the end of the archive, so the buffer is complete only afterwards.
+	if err := w.Close(); err != nil {
+		return nil, err
+	}
+	return buf.Bytes(), nil
 }
 
 // directories returns all directories of the image, by their paths without the leading slash.

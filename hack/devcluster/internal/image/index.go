@@ -3,19 +3,19 @@ package image
 import (
 	"archive/tar"
 	"bytes"
-	"crypto/sha256"
 	"debug/elf"
-	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/partial"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
@@ -99,110 +99,53 @@ func WriteIndex(file, ref string, index v1.ImageIndex) error {
 		return fmt.Errorf("image name: %w", err)
 	}
 
-	entry, err := partial.Descriptor(index)
+	dir, err := os.MkdirTemp("", "image-layout-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+
+	files, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return err
 	}
 	// containerd and Docker take the whole name from the first annotation, skopeo the tag from the second.
-	entry.Annotations = map[string]string{
+	names := layout.WithAnnotations(map[string]string{
 		"io.containerd.image.name":          ref,
 		"org.opencontainers.image.ref.name": tag.TagStr(),
-	}
-	top, err := json.Marshal(v1.IndexManifest{
-		SchemaVersion: 2,
-		MediaType:     types.OCIImageIndex,
-		Manifests:     []v1.Descriptor{*entry},
 	})
-	if err != nil {
+	if err := files.AppendIndex(index, names); err != nil {
 		return err
 	}
 
-	files := ociLayout{
-		"oci-layout": []byte(`{"imageLayoutVersion":"1.0.0"}`),
-		"index.json": top,
-	}
-	if err := files.addIndex(index); err != nil {
-		return err
-	}
-	return writeFile(file, files.pack)
+	return writeFile(file, func(w io.Writer) error { return pack(w, os.DirFS(dir)) })
 }
 
-// ociLayout holds the files of an OCI image layout by their paths. The library's own package for layouts is not used,
-// because it depends on a registry client and on Docker's command line.
-type ociLayout map[string][]byte
+// pack writes files as a tar archive. Unlike tar.Writer.AddFS, it omits their owners and times, so that the same files
+// give the same bytes.
+func pack(w io.Writer, files fs.FS) error {
+	archive := tar.NewWriter(w)
+	err := fs.WalkDir(files, ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return err
+		}
+		if entry.IsDir() {
+			return archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: path + "/", Mode: 0o755})
+		}
 
-// addBlob stores the result of read under its digest.
-func (l ociLayout) addBlob(read func() ([]byte, error)) error {
-	data, err := read()
-	if err != nil {
-		return err
-	}
-	l[fmt.Sprintf("blobs/sha256/%x", sha256.Sum256(data))] = data
-	return nil
-}
-
-func (l ociLayout) addIndex(index v1.ImageIndex) error {
-	manifest, err := index.IndexManifest()
-	if err != nil {
-		return err
-	}
-
-	for _, entry := range manifest.Manifests {
-		img, err := index.Image(entry.Digest)
+		data, err := fs.ReadFile(files, path)
 		if err != nil {
 			return err
 		}
-		if err := l.addImage(img); err != nil {
-			return err
-		}
-	}
-
-	return l.addBlob(index.RawManifest)
-}
-
-func (l ociLayout) addImage(img v1.Image) error {
-	layers, err := img.Layers()
-	if err != nil {
-		return err
-	}
-	for _, layer := range layers {
-		if err := l.addBlob(func() ([]byte, error) { return compressed(layer) }); err != nil {
-			return err
-		}
-	}
-
-	if err := l.addBlob(img.RawConfigFile); err != nil {
-		return err
-	}
-	return l.addBlob(img.RawManifest)
-}
-
-func compressed(layer v1.Layer) ([]byte, error) {
-	r, err := layer.Compressed()
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	return io.ReadAll(r)
-}
-
-// pack writes the files as a tar archive. It has no owners and times, so that the same files give the same bytes.
-func (l ociLayout) pack(w io.Writer) error {
-	archive := tar.NewWriter(w)
-	for _, dir := range []string{"blobs/", "blobs/sha256/"} {
-		if err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir, Mode: 0o755}); err != nil {
-			return err
-		}
-	}
-
-	for _, path := range slices.Sorted(maps.Keys(l)) {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: path, Mode: 0o644, Size: int64(len(l[path]))}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: path, Mode: 0o644, Size: int64(len(data))}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}
-		if _, err := archive.Write(l[path]); err != nil {
-			return err
-		}
+		_, err = archive.Write(data)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	return archive.Close()
 }

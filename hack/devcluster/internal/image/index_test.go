@@ -68,9 +68,15 @@ func indexArchive(t *testing.T) []byte {
 	return archive
 }
 
-// untar returns the entries of a tar archive by their names.
+// untar returns the entries of a tar archive by their names. Go's reader accepts an archive that is cut off after the
+// data of its last file, whereas GNU tar rejects it, so untar also checks the end.
 func untar(t *testing.T, archive []byte) map[string][]byte {
 	t.Helper()
+	const block = 512
+	if len(archive)%block != 0 || !bytes.HasSuffix(archive, make([]byte, 2*block)) {
+		t.Fatalf("the archive of %d bytes does not end with two whole blocks of zeros", len(archive))
+	}
+
 	files := map[string][]byte{}
 	r := tar.NewReader(bytes.NewReader(archive))
 	for {
@@ -180,9 +186,15 @@ func TestSingleImageHasDockerFormat(t *testing.T) {
 
 	archive, err := os.ReadFile(out)
 	check(t, err)
-	manifest := untar(t, archive)["manifest.json"]
+	files := untar(t, archive)
+	manifest := files["manifest.json"]
 	if !bytes.Contains(manifest, []byte(`"RepoTags":["example.org/a:1"]`)) {
-		t.Errorf("manifest.json is %s", manifest)
+		t.Fatalf("manifest.json is %s", manifest)
+	}
+
+	layer := files[decode[[]struct{ Layers []string }](t, manifest)[0].Layers[0]]
+	if string(untar(t, layer)["program"]) != program(t, machines[runtime.GOARCH]) {
+		t.Error("the image contains another program")
 	}
 
 	config, err := img.ConfigFile()
