@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -15,12 +16,14 @@ import (
 	"raftsman.dev/hack/programs"
 )
 
-// fakeGo stands in for the go command, so that a release needs no cross build. Only the image builder really runs.
-// Every other command writes its arguments into its output file.
+// fakeGo stands in for the go command, so that a release needs no cross build. Only the image builder and the builds
+// for this machine really run. Every other command writes its arguments into its output file.
 const fakeGo = `#!/bin/sh
-case "$*" in "run -C hack/devcluster . image "*) PATH=${PATH#*:} exec go "$@" ;; esac
+case "$GOOS/$GOARCH $*" in
+  *" run -C hack/devcluster . image "* | "linux/` + runtime.GOARCH + ` build "*) PATH=${PATH#*:} exec go "$@" ;;
+esac
 for word; do
-  case $previous in -o | -output) echo "$*" > "$word" ;; esac
+  case $previous in -o | -output) echo "$*" > "$word" && chmod +x "$word" ;; esac
   previous=$word
 done
 `
@@ -80,12 +83,24 @@ func TestReleaseRequiresRegistryAndURL(t *testing.T) {
 	}
 }
 
-func TestReleaseFillsInRegistryAndURL(t *testing.T) {
-	out, dir, err := makeRelease(t, "IMG="+releaseImage, "REPOSITORY_URL="+releaseURL)
+// TestRelease makes one release for all its subtests, because that takes most of the time.
+func TestRelease(t *testing.T) {
+	key := filepath.Join(t.TempDir(), "release")
+	newShell(t).run(`ssh-keygen -q -t ed25519 -N '' -f "$1"`, key)
+
+	out, dir, err := makeRelease(t, "IMG="+releaseImage, "REPOSITORY_URL="+releaseURL, "SIGNING_KEY="+key)
 	if err != nil {
 		t.Fatalf("make the release: %v\n%s", err, out)
 	}
 
+	t.Run("registry and URL", func(t *testing.T) { checkRegistryAndURL(t, dir) })
+	t.Run("files", func(t *testing.T) { checkFiles(t, dir) })
+	t.Run("signature", func(t *testing.T) { checkSignature(t, dir, key) })
+	t.Run("publish", func(t *testing.T) { checkPublishing(t, dir, key) })
+}
+
+// checkRegistryAndURL checks that the files of a release refer to its image and its repository.
+func checkRegistryAndURL(t *testing.T, dir string) {
 	version := chartVersion(t)
 	image := releaseImage + "@" + indexDigest(t, filepath.Join(dir, "raftsman-"+version+".oci.tar"))
 	operator := filepath.Join(dir, "raftsman-"+version+".tgz")
@@ -134,8 +149,6 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 			t.Errorf("a program of the image has no SBOM: %v", err)
 		}
 	}
-
-	checkChartsArePushed(t, dir)
 }
 
 // indexDigest returns the digest of the image index in an OCI archive, under which a registry serves it.
@@ -184,29 +197,5 @@ func TestWorkflowPublishesNothingUnchecked(t *testing.T) {
 	cmd.Env = []string{"SIGNING_KEY="}
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "RELEASE_SIGNING_KEY") {
 		t.Errorf("the step %q does not stop a release without a key (%v):\n%s", first.Name, err, out)
-	}
-}
-
-// checkChartsArePushed runs the workflow's step for the charts on the files of a release, with a stand-in for Helm.
-func checkChartsArePushed(t *testing.T, dir string) {
-	t.Helper()
-	script := `helm() { if [ "$1" = push ]; then test -s "$2"; echo "$2 $3"; else cat > /dev/null; fi; }; `
-	for _, step := range publishJob(t).Steps {
-		if step.Name == "Push the charts" {
-			script += step.Run
-		}
-	}
-
-	version := filepath.Base(dir)
-	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
-	cmd.Dir = filepath.Dir(dir)
-	cmd.Env = append(os.Environ(), "GITHUB_REF_NAME=v"+version, "IMAGE=registry.example/team/raftsman")
-	out, err := cmd.CombinedOutput()
-
-	for _, chart := range []string{"raftsman", "raftcluster"} {
-		want := chart + "-" + version + ".tgz oci://registry.example/team/charts\n"
-		if err != nil || !strings.Contains(string(out), want) {
-			t.Errorf("err %v, want %q among the pushes:\n%s", err, want, out)
-		}
 	}
 }

@@ -84,6 +84,12 @@ func (c Cache) catalogue() []bundle {
 			version:   "2025.01.20.14.49.07",
 			otherwise: "set RAFTSMAN_PROGRAMS to a directory that has minio",
 		}),
+		single("skopeo", condaForge{
+			packages:  []string{"skopeo"},
+			version:   "1.22.0",
+			otherwise: "put skopeo on PATH",
+		}),
+		single("docker-registry", debian{pkg: "docker-registry"}),
 		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
 }
