@@ -61,6 +61,7 @@ case ${1:-} in
     [[ $selected != *TestEarlier* ]] || programs+=(etcd-3.4 etcd-3.5 etcd-3.6)
     [[ $selected != *TestEarlier* && $selected != *TestRandom* ]] ||
       programs+=(etcd-3.4.3 etcd-3.5.16 etcd-3.6.0 etcd-3.7.0)
+    [[ $selected != *TestNextVersion* && $selected != *TestRandom* ]] || programs+=(etcd-3.8)
     go run -C hack/devcluster . tool "${programs[@]}" > /dev/null
 
     build

@@ -1,5 +1,5 @@
 // Package convert turns a stopped etcd cluster into a Raftsman cluster in place: Raftsman is started on the data
-// directory of each etcd member. It supports the files of etcd 3.4 to 3.7, and never modifies their contents.
+// directory of each etcd member. It supports the files of etcd 3.4 to 3.8, and never modifies their contents.
 //
 // Start reading at converter.go, in which the members agree on a database and create the cluster from it. The package
 // also inspects etcd's files (Read, Source.Digest), imports the database (Source.Import), and offers a dry run (Check).

@@ -116,10 +116,11 @@ func listMembers(inDatabase []string, snapshot v2Snapshot, log *logSummary) ([]s
 // isCurrent reports whether the log continues the snapshot without a gap.
 func (s v2Snapshot) isCurrent(log *logSummary) bool { return s.index >= log.omitted }
 
-// mayHaveRejectedMoves reports whether the snapshot is from etcd 3.7. That release does not validate the changes that
-// it replays at a start. It thereby applies a rejected move to the list in its memory, which it writes to snapshots.
+// mayHaveRejectedMoves reports whether the snapshot is from etcd 3.7 or 3.8. They do not validate the changes that they
+// replay at a start. They thereby apply a rejected move to the list in memory, which they write to snapshots.
 func (s v2Snapshot) mayHaveRejectedMoves() bool {
-	return strings.HasPrefix(s.Root.Children["0"].Children["version"].Value, "3.7.")
+	version := s.Root.Children["0"].Children["version"].Value
+	return strings.HasPrefix(version, "3.7.") || strings.HasPrefix(version, "3.8.")
 }
 
 // decodeMembers decodes the member records from the database, and returns them by ID.

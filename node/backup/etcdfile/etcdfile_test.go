@@ -370,7 +370,7 @@ func TestOpenRejectsInvalidFiles(t *testing.T) {
 			edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketKeys)) }),
 			"not an etcd database",
 		},
-		"newer version":    {with(bucketMeta, []byte(keyStorageVersion), "3.8.0"), `storage version "3.8.0"`},
+		"newer version":    {with(bucketMeta, []byte(keyStorageVersion), "3.9.0"), `storage version "3.9.0"`},
 		"invalid revision": {with(bucketKeys, []byte("x"), ""), "bucket key is damaged"},
 		"invalid version":  {with(bucketKeys, encodeRevision(2, 0), "\xff"), "bucket key is damaged"},
 		"invalid lease":    {with(bucketLeases, []byte("x"), "\xff"), "bucket lease is damaged"},

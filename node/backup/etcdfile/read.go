@@ -38,11 +38,11 @@ var ErrInvalid = errors.New("not a valid snapshot: use another one, or save a ne
 var ErrNoChecksum = errors.New("the file is a database that does not end with a checksum")
 
 // ErrTooNew is wrapped by the error for a file with an unknown storage version.
-var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer version of Raftsman")
+var ErrTooNew = errors.New("use a snapshot of etcd 3.8 or older, or a newer version of Raftsman")
 
 // readableVersions are the etcd storage versions that are known to use this format. Files from etcd 3.5 and older have
-// no storage version.
-var readableVersions = []string{"", "3.6", "3.7"}
+// no storage version. Version 3.8 is known from its first alpha release, whose schema is that of 3.7.
+var readableVersions = []string{"", "3.6", "3.7", "3.8"}
 
 // File is an open etcd snapshot file, which is a bbolt database. Its key bucket holds one record for each version (a
 // put or a deletion) of a key, in revision order. File presents these records as a state, Contents, and the events that

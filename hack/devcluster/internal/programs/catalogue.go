@@ -43,7 +43,7 @@ func (c Cache) catalogue() []bundle {
 	addon := func(name, takes string) bundle {
 		return single(name, goBuild{module: c.addonModule(), pkg: "./" + name, takes: takes})
 	}
-	earlierEtcd := func(name string) bundle {
+	pinnedEtcd := func(name string) bundle {
 		return single(name, goBuild{module: c.Source + "/" + name, pkg: "go.etcd.io/etcd/server/v3"})
 	}
 
@@ -54,14 +54,15 @@ func (c Cache) catalogue() []bundle {
 		inModule("etcd", "go.etcd.io/etcd/server/v3"),
 		inModule("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
 		inModule("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
-		earlierEtcd("etcd-3.5"),
-		earlierEtcd("etcd-3.6"),
+		pinnedEtcd("etcd-3.5"),
+		pinnedEtcd("etcd-3.6"),
 		prebuiltEtcd("3.4", "3.4.16"),
 		// Users run patches that are years old, and etcd has changed its files within each series.
 		prebuiltEtcd("3.4.3", "3.4.3"),
-		earlierEtcd("etcd-3.5.16"),
-		earlierEtcd("etcd-3.6.0"),
-		earlierEtcd("etcd-3.7.0"),
+		pinnedEtcd("etcd-3.5.16"),
+		pinnedEtcd("etcd-3.6.0"),
+		pinnedEtcd("etcd-3.7.0"),
+		pinnedEtcd("etcd-3.8"),
 		inModule("coredns", "./coredns"),
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),

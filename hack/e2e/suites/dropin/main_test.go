@@ -37,6 +37,7 @@ const (
 	etcd34   = "etcd-3.4"
 	etcd35   = "etcd-3.5"
 	etcd36   = "etcd-3.6"
+	etcd38   = "etcd-3.8"
 
 	earlyEtcd34 = "etcd-3.4.3"
 	earlyEtcd35 = "etcd-3.5.16"

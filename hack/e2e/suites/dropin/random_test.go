@@ -90,7 +90,7 @@ func newRound(t *testing.T, seed uint64, counts *tally) *round {
 		random:    random,
 		tally:     counts,
 		updated:   map[*member]bool{},
-		etcd:      pick(random, earlyEtcd34, earlyEtcd35, earlyEtcd35, earlyEtcd36, earlyEtcd37, etcd),
+		etcd:      pick(random, earlyEtcd34, earlyEtcd35, earlyEtcd35, earlyEtcd36, earlyEtcd37, etcd, etcd38),
 		signal:    pick(random, syscall.SIGTERM, syscall.SIGKILL),
 		allAtOnce: pick(random, false, false, true),
 	}
@@ -187,11 +187,11 @@ func (r *round) replace(m *member, asLearner bool) {
 	r.updated[m] = asLearner
 }
 
-// rejectMove adds an accepted move for etcd 3.7, which would otherwise corrupt its own member list at later starts.
-// TestReplayedRejectedMove covers that case.
+// rejectMove adds an accepted move for etcd 3.7 and 3.8, which would otherwise corrupt their own member list at later
+// starts. TestReplayedRejectedMove covers that case.
 func (r *round) rejectMove(m *member) {
 	m.tryTakenURL()
-	if r.etcd == earlyEtcd37 || r.etcd == etcd {
+	if r.etcd == earlyEtcd37 || r.etcd == etcd || r.etcd == etcd38 {
 		m.confirmURL()
 	}
 }

@@ -34,12 +34,16 @@ func TestEarlierTornSnapshot(t *testing.T) {
 // it replays at a start, so a member that restarts before its next snapshot adopts the rejected URL.
 func TestReplayedRejectedMove(t *testing.T) {
 	begin(t)
+	checkReplayedRejectedMove(t, etcd)
+}
+
+func checkReplayedRejectedMove(t *testing.T, program string) {
 	prepare := func(t *testing.T) *cluster {
 		t.Parallel()
-		c := startCluster(t, etcd, 3)
+		c := startCluster(t, program, 3)
 		c.members[0].tryTakenURL()
 		c.awaitServing()
-		c.members[2].restart(etcd, "--snapshot-count=5")
+		c.members[2].restart(program, "--snapshot-count=5")
 		c.write()
 		return c
 	}
@@ -55,11 +59,11 @@ func TestReplayedRejectedMove(t *testing.T) {
 	t.Run("the database is wrong too", func(t *testing.T) {
 		c := prepare(t)
 		first := c.members[0]
-		first.restart(etcd)
+		first.restart(program)
 		c.putAndStop()
 		c.requireRefusal("etcdctl member update")
 
-		c.start(etcd)
+		c.start(program)
 		first.confirmURL()
 		c.putAndStop()
 		c.start(raftsman)
