@@ -349,6 +349,23 @@ func TestIDsOnOpenShift(t *testing.T) {
 	}
 }
 
+// TestPartialSecurityContexts: a value that sets one field keeps the other restrictions of both Pods.
+func TestPartialSecurityContexts(t *testing.T) {
+	out := template(t, "--set=crds.enabled=false",
+		`--set-json=podSecurityContext={"fsGroup":1000}`,
+		`--set-json=securityContext={"capabilities":{"add":["NET_BIND_SERVICE"]}}`)
+
+	const pods = 2 // the operator and its test
+	for _, line := range []string{
+		"fsGroup: 1000", "runAsNonRoot: true", "type: RuntimeDefault",
+		"- NET_BIND_SERVICE", "- ALL", "allowPrivilegeEscalation: false", "readOnlyRootFilesystem: true",
+	} {
+		if got := strings.Count(out, line+"\n"); got != pods {
+			t.Errorf("%d Pods have %q, want %d", got, line, pods)
+		}
+	}
+}
+
 // TestEveryValueIsExplained: each value has a comment directly above it.
 func TestEveryValueIsExplained(t *testing.T) {
 	for _, chart := range []string{"raftsman", "raftcluster"} {

@@ -190,16 +190,16 @@ type RaftClusterSpec struct {
 	// +optional
 	CommonMetadata Metadata `json:"commonMetadata,omitzero"`
 	// PodTemplate customizes the members' Pods. The operator fills in the container named member, and any other
-	// containers are sidecars. A field that you set overrides the operator's default. By default the Pods run as user
-	// 65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard, and prefer different nodes and
-	// zones. A topology spread constraint without a labelSelector selects the members.
+	// containers are sidecars. A field that you set overrides the operator's default, but security contexts are merged.
+	// By default the Pods run as user 65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard,
+	// and prefer different nodes and zones. A topology spread constraint without a labelSelector selects the members.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'member' || has(c.image))",message="a sidecar needs an image; to change the container of the member, name it member"
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the member container in spec.resources of the RaftCluster, from which the Job resources are also derived"
 	PodTemplate PodTemplate `json:"podTemplate,omitzero"`
 	// JobPodTemplate customizes the Pods of backup, restore and recovery Jobs, whose container is named raftsman. These
 	// Pods inherit podTemplate, except for its sidecars, init containers, spread constraints and Pod affinities. A
-	// field that you set here overrides the inherited value, while labels and annotations are merged.
+	// field that you set here overrides the inherited value, while metadata and security contexts are merged.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'raftsman')",message="the only container of a Job is named raftsman, because other containers would keep the Job from completing: add sidecars to initContainers with restartPolicy Always"
 	JobPodTemplate PodTemplate `json:"jobPodTemplate,omitzero"`

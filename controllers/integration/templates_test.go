@@ -25,6 +25,7 @@ serviceTemplate:
   spec: {type: NodePort, externalTrafficPolicy: Local, ports: [{port: 2379, nodePort: 30079, appProtocol: tls}]}
 podTemplate:
   spec:
+    securityContext: {fsGroup: 1000}
     volumes: [{name: shared, emptyDir: {}}]
     containers:
     - name: logs
@@ -33,6 +34,7 @@ podTemplate:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
     - name: member
       env: [{name: TZ, value: UTC}]
+      securityContext: {runAsUser: 1000}
       volumeMounts: [{name: shared, mountPath: /a}, {name: shared, mountPath: /b}]
 `
 
@@ -57,6 +59,8 @@ func TestTemplatesReachAllObjects(t *testing.T) {
 	for _, x := range []struct{ object, fields, want string }{
 		{"pod/demo-0", "{.spec.serviceAccountName} {.spec.containers[*].name}", "cloud member logs"},
 		{"pod/demo-0", "{.spec.containers[0].env[*].name}", "POD_NAME POD_NAMESPACE TZ"},
+		{"pod/demo-0", "{.spec.securityContext['fsGroup', 'runAsNonRoot']}", "1000 true"},
+		{"pod/demo-0", "{.spec.containers[0].securityContext['runAsUser', 'readOnlyRootFilesystem']}", "1000 true"},
 		{"service/demo", "{.metadata.labels.exposed} {.spec.externalTrafficPolicy}", "true Local"},
 		{"service/demo", "{.spec.ports[*]['nodePort', 'appProtocol', 'targetPort']}", "30079 tls client"},
 		{"pvc/data-demo-0", "{.metadata.labels.snapshots}", "daily"},

@@ -91,7 +91,7 @@ func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
 
 // withJobTemplate applies spec.jobPodTemplate to inherited, which comes from inheritedByJobs. Fields that the template
 // sets replace the inherited ones. Variables, volumes and mounts are merged instead, because an inherited mount needs
-// its volume.
+// its volume. So are the security contexts (see security.go).
 func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodSpec {
 	own := c.Spec.JobPodTemplate.Spec
 	container, _ := splitContainers(own.Containers, api.JobContainer)
@@ -101,6 +101,9 @@ func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodS
 	container.VolumeMounts = mergeBy(base.VolumeMounts, container.VolumeMounts,
 		func(m corev1.VolumeMount) string { return m.MountPath })
 	own.Volumes = mergeBy(inherited.Volumes, own.Volumes, func(v corev1.Volume) string { return v.Name })
+
+	container.SecurityContext = mergeContainerSecurity(base.SecurityContext, container.SecurityContext)
+	own.SecurityContext = mergePodSecurity(inherited.SecurityContext, own.SecurityContext)
 
 	own.Containers = []corev1.Container{override(base, container)}
 	return new(override(*inherited, own))

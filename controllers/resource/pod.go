@@ -10,9 +10,6 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// userID is the members' user and group ID. It matches the ID in the image.
-const userID = 65532
-
 // pod returns a deep copy of template with the settings that member Pods and Job Pods share. The named container is
 // moved to the first position.
 func pod(c *api.RaftCluster, d Defaults, template *corev1.PodSpec, container string) corev1.PodSpec {
@@ -21,14 +18,13 @@ func pod(c *api.RaftCluster, d Defaults, template *corev1.PodSpec, container str
 	spec.AutomountServiceAccountToken = cmp.Or(spec.AutomountServiceAccountToken, new(false))
 	spec.EnableServiceLinks = cmp.Or(spec.EnableServiceLinks, new(false))
 	spec.TerminationGracePeriodSeconds = cmp.Or(spec.TerminationGracePeriodSeconds, new(int64(30)))
-	spec.SecurityContext = cmp.Or(spec.SecurityContext, podSecurity(d))
 
 	main, sidecars := splitContainers(spec.Containers, container)
 	main.Image = Image(c, d)
 	main.ImagePullPolicy = cmp.Or(main.ImagePullPolicy, corev1.PullIfNotPresent)
-	main.SecurityContext = cmp.Or(main.SecurityContext, containerSecurity())
 
 	spec.Containers = append([]corev1.Container{main}, sidecars...)
+	harden(&spec, d)
 	return spec
 }
 
@@ -40,32 +36,6 @@ func splitContainers(all []corev1.Container, name string) (named corev1.Containe
 		return corev1.Container{Name: name}, all
 	}
 	return all[i], slices.Concat(all[:i], all[i+1:])
-}
-
-// podSecurity returns the default Pod security context. It meets the restricted Pod Security Standard, and uses fixed
-// IDs unless the platform assigns them.
-func podSecurity(d Defaults) *corev1.PodSecurityContext {
-	s := &corev1.PodSecurityContext{
-		RunAsNonRoot:   new(true),
-		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
-	}
-	if !d.AssignedIDs {
-		s.RunAsUser = new(int64(userID))
-		s.RunAsGroup = new(int64(userID))
-		s.FSGroup = new(int64(userID))
-	}
-
-	return s
-}
-
-// containerSecurity returns the default security context of a container. It is stricter than the restricted Pod
-// Security Standard requires.
-func containerSecurity() *corev1.SecurityContext {
-	return &corev1.SecurityContext{
-		AllowPrivilegeEscalation: new(false),
-		ReadOnlyRootFilesystem:   new(true),
-		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
-	}
 }
 
 // resources returns a member's resource requirements. It adds default requests, because the kubelet evicts Pods without

@@ -172,9 +172,11 @@ func (c Cluster) operatorDefaults(ctx context.Context) (resource.Defaults, error
 	}
 
 	pod := members.Spec.Template.Spec
+	s := pod.SecurityContext
 	return resource.Defaults{
-		Image:       pod.Containers[0].Image,
-		AssignedIDs: pod.SecurityContext == nil || pod.SecurityContext.RunAsUser == nil,
+		Image: pod.Containers[0].Image,
+		// The operator would have added an ID that the spec lacks, unless the platform assigns the IDs.
+		AssignedIDs: s == nil || s.RunAsUser == nil || s.RunAsGroup == nil || s.FSGroup == nil,
 	}, nil
 }
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
@@ -53,5 +55,31 @@ func TestPlanDeletion(t *testing.T) {
 	_, err := c.PlanDeletion(t.Context(), BackupLocation{}, "running", "")
 	if err == nil || !strings.Contains(err.Error(), "has not finished") {
 		t.Errorf("deletion of a running backup: error = %v, want that it has not finished", err)
+	}
+}
+
+// The plugin's Pods must get no default ID that the members lack, because the platform would reject it.
+func TestAssignedIDsAreDetectedFromMembers(t *testing.T) {
+	id := new(int64(1000))
+	for name, test := range map[string]struct {
+		members corev1.PodSecurityContext
+		want    bool
+	}{
+		"all IDs":       {corev1.PodSecurityContext{RunAsUser: id, RunAsGroup: id, FSGroup: id}, false},
+		"only the user": {corev1.PodSecurityContext{RunAsUser: id}, true},
+		"no ID":         {corev1.PodSecurityContext{}, true},
+	} {
+		set := &appsv1.StatefulSet{ObjectMeta: object("demo")}
+		set.Spec.Template.Spec = corev1.PodSpec{SecurityContext: &test.members, Containers: []corev1.Container{{}}}
+		w := newFakeKube()
+		w.others = append(w.others, set)
+
+		d, err := w.open(t).operatorDefaults(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if d.AssignedIDs != test.want {
+			t.Errorf("%s: AssignedIDs = %t, want %t", name, d.AssignedIDs, test.want)
+		}
 	}
 }

@@ -1124,7 +1124,7 @@ spec:
                 description: |-
                   JobPodTemplate customizes the Pods of backup, restore and recovery Jobs, whose container is named raftsman. These
                   Pods inherit podTemplate, except for its sidecars, init containers, spread constraints and Pod affinities. A
-                  field that you set here overrides the inherited value, while labels and annotations are merged.
+                  field that you set here overrides the inherited value, while metadata and security contexts are merged.
                 properties:
                   metadata:
                     description: Metadata contains additional labels and annotations.
@@ -4473,9 +4473,9 @@ spec:
               podTemplate:
                 description: |-
                   PodTemplate customizes the members' Pods. The operator fills in the container named member, and any other
-                  containers are sidecars. A field that you set overrides the operator's default. By default the Pods run as user
-                  65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard, and prefer different nodes and
-                  zones. A topology spread constraint without a labelSelector selects the members.
+                  containers are sidecars. A field that you set overrides the operator's default, but security contexts are merged.
+                  By default the Pods run as user 65532 (on OpenShift, no IDs are set), meet the restricted Pod Security Standard,
+                  and prefer different nodes and zones. A topology spread constraint without a labelSelector selects the members.
                 properties:
                   metadata:
                     description: Metadata contains additional labels and annotations.

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 82855ab5196682e9
+    raftsman.dev/applied: fc96680c2f4307f3
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -277,6 +277,10 @@ spec:
             memory: 1Gi
         securityContext:
           allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
         startupProbe:
           failureThreshold: 600
           httpGet:
@@ -300,6 +304,8 @@ spec:
       priorityClassName: high
       securityContext:
         runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       serviceAccountName: full-member
       terminationGracePeriodSeconds: 60
       tolerations:
