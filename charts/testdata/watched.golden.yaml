@@ -570,16 +570,22 @@ spec:
               containerPort: 8081
             - name: metrics
               containerPort: 8080
+          # On a busy node the operator responds slowly, and a restart would only add load. It is therefore restarted
+          # only if it has not started after five minutes, or has not responded for two.
           startupProbe:
             httpGet: {path: /healthz, port: health}
             periodSeconds: 1
-            failureThreshold: 60
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /healthz, port: health}
-            periodSeconds: 10
+            periodSeconds: 20
+            timeoutSeconds: 10
+            failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: health}
             periodSeconds: 5
+            timeoutSeconds: 10
           resources:
             limits:
               memory: 256Mi
