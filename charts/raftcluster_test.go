@@ -163,6 +163,71 @@ func TestTemplatesInValues(t *testing.T) {
 	}
 }
 
+// TestNullRemovesValue: if a second values file sets a value to null, the result is as if the first did not have it.
+func TestNullRemovesValue(t *testing.T) {
+	render := func(t *testing.T, files ...string) string {
+		args := []string{"template", "shop", "raftcluster", testImage}
+		for _, text := range files {
+			file := filepath.Join(t.TempDir(), "values.yaml")
+			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			args = append(args, "--values="+file)
+		}
+
+		out, err := helm(t, args...)
+		if err != nil {
+			t.Fatalf("helm template: %v\n%s", err, out)
+		}
+		return out
+	}
+
+	const (
+		backup  = "spec: {backup: {target: {s3: {bucket: b}}}}"
+		nightly = backup + "\nschedules: {nightly: {schedule: '@daily'%s}}"
+	)
+	for name, c := range map[string]struct{ first, second, want string }{
+		"spec.backup": {backup, "spec: {backup: null}", "{}"},
+		"spec.access": {"spec: {access: [{user: a}]}", "spec: {access: null}", "{}"},
+		"a nested field": {
+			"spec: {backup: {target: {volume: {claimName: c}}}}",
+			"spec: {backup: {target: {volume: null, s3: {bucket: b}}}}",
+			backup,
+		},
+		"a schedule": {fmt.Sprintf(nightly, ""), "{spec: {backup: null}, schedules: {nightly: null}}", "{}"},
+		"the fields of a schedule": {
+			fmt.Sprintf(nightly, ", timeZone: UTC, suspend: true, keep: {count: 1}, backup: {verify: true}"),
+			"schedules: {nightly: {timeZone: null, suspend: null, keep: null, backup: null}}",
+			fmt.Sprintf(nightly, ""),
+		},
+		"labels and annotations": {
+			"{labels: {a: b, c: ''}, annotations: {a: b}}",
+			"{labels: {a: null}, annotations: {a: null}}",
+			"labels: {c: ''}",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got, want := render(t, c.first, c.second), render(t, c.want); got != want {
+				t.Errorf("rendered:\n%s\nwant:\n%s", got, want)
+			}
+		})
+	}
+
+	// Other empty values have a meaning.
+	out := render(t, "spec: {replicas: 0, anonymousAccess: false, bootstrap: {empty: {}}}")
+	for _, line := range []string{"replicas: 0", "anonymousAccess: false", "empty: {}"} {
+		if !strings.Contains(out, line) {
+			t.Errorf("rendered:\n%s\nwant it to contain %q", out, line)
+		}
+	}
+
+	// Helm treats the values of a dependency differently.
+	cluster := asDependency(t, "--set=etcd.spec.backup=null,etcd.schedules.nightly=null")[api.Kind]
+	if strings.Contains(cluster, "backup") {
+		t.Errorf("rendered as a dependency:\n%s\nwant no spec.backup", cluster)
+	}
+}
+
 // TestRegistryOfParent: the parent's registry applies to the images that are set, and pins no cluster to an image.
 func TestRegistryOfParent(t *testing.T) {
 	const mirror = "--set=global.imageRegistry=mirror.example/all"

@@ -30,12 +30,25 @@ precedence. The argument is a dict of top, and optionally labels and annotations
 */}}
 {{- define "raftcluster.metadata" -}}
 {{- $common := (include "raftcluster.spec" .top | fromYaml).commonMetadata | default dict -}}
+{{- $labels := include "raftcluster.withoutNulls" .labels | fromJson -}}
+{{- $annotations := include "raftcluster.withoutNulls" .annotations | fromJson -}}
 labels:
-  {{- merge (include "raftcluster.labels" .top | fromYaml) (.labels | default dict) ($common.labels | default dict) | toYaml | nindent 2 }}
-{{- with merge (dict) (.annotations | default dict) ($common.annotations | default dict) }}
+  {{- merge (include "raftcluster.labels" .top | fromYaml) $labels ($common.labels | default dict) | toYaml | nindent 2 }}
+{{- with merge $annotations ($common.annotations | default dict) }}
 annotations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- end -}}
+
+{{/* A dict as JSON, without the entries that a later values file has set to null. The dict itself may be null. */}}
+{{- define "raftcluster.withoutNulls" -}}
+{{- $kept := dict -}}
+{{- range $key, $value := . -}}
+  {{- if not (kindIs "invalid" $value) -}}
+    {{- $_ := set $kept $key $value -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $kept -}}
 {{- end -}}
 
 {{/* The spec of the RaftCluster, with its templates expanded. */}}
@@ -53,6 +66,9 @@ same braces, so a string is expanded only if it uses one of Helm's objects or in
 
   {{ .Release.Name }}-tls                        shop-tls
   {{ with secret "x" }}{{ .Data.a }}{{ end }}    unchanged, for Vault
+
+A field that is null is left out. A later values file removes a field in this way, but Helm itself drops the null only if the
+chart has a default for the field.
 */}}
 {{- define "raftcluster.expand" -}}
 {{- $top := index . 0 -}}
@@ -61,8 +77,10 @@ same braces, so a string is expanded only if it uses one of Helm's objects or in
 {{- $parts := list -}}
 {{- if kindIs "map" $value -}}
   {{- range $key, $field := $value -}}
-    {{- $name := include "raftcluster.expand" (list $top $key) -}}
-    {{- $parts = append $parts (printf "%s:%s" $name (include "raftcluster.expand" (list $top $field))) -}}
+    {{- if not (kindIs "invalid" $field) -}}
+      {{- $name := include "raftcluster.expand" (list $top $key) -}}
+      {{- $parts = append $parts (printf "%s:%s" $name (include "raftcluster.expand" (list $top $field))) -}}
+    {{- end -}}
   {{- end -}}
   {{- printf "{%s}" (join "," $parts) -}}
 {{- else if kindIs "slice" $value -}}

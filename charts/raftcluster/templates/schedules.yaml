@@ -1,6 +1,6 @@
 {{- if .Values.enabled }}
 {{- $cluster := include "raftcluster.name" . }}
-{{- range $name, $spec := .Values.schedules }}
+{{- range $name, $spec := include "raftcluster.withoutNulls" .Values.schedules | fromJson }}
 {{- if not (or $.Values.spec.backup ($spec.backup).target) }}
 {{- fail (printf "the schedule %s has no target: set spec.backup.target" $name) }}
 {{- end }}
