@@ -247,6 +247,8 @@ const (
 	AnnotationTLSDigest = "raftsman.dev/tls-digest"
 	// AnnotationKeyNames on a Secret records under which keys the operator has written its files.
 	AnnotationKeyNames = "raftsman.dev/key-names"
+	// AnnotationWrittenData on a Secret records the keys that the operator has written, and a digest of their values.
+	AnnotationWrittenData = "raftsman.dev/written-data"
 	// AnnotationMember on a PersistentVolumeClaim is the ID of the member whose data it holds.
 	AnnotationMember = "raftsman.dev/member-id"
 	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied

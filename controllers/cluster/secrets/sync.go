@@ -52,7 +52,8 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	// s.err is the error from reading the Secrets. The writes update s, so before and after show what they have
 	// changed.
 	before := s.input(seen, now)
-	damaged := s.damaged()
+	isOnlyOutdated := func(name string) bool { return s.found[name] != nil && !wasEdited(s.found[name]) }
+	damaged := slices.DeleteFunc(s.damaged(), isOnlyOutdated)
 	errs := []error{s.err}
 	if s.err == nil && s.mayWrite(want, seen) {
 		errs = s.writeAll(ctx, before)
@@ -187,6 +188,7 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 		renameKeys(want, names)
 		named = "the Secret in the spec"
 	}
+	recordData(want)
 
 	have := s.found[name]
 	if have != nil && s.owned(name) == nil {
@@ -244,12 +246,13 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.M
 	return next, nil
 }
 
-// isUpToDate reports whether have contains the data of want, and belongs to this RaftCluster by label or by owner
-// reference.
+// isUpToDate reports whether have contains and records the data of want, and belongs to this RaftCluster by label or by
+// owner reference.
 func (s *Set) isUpToDate(have, want *corev1.Secret) bool {
 	hasOwner := want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)
 	hasData := authority.Contains(have.Data, want.Data) && maps.Equal(recordedKeys(have), recordedKeys(want))
-	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && hasData
+	hasRecord := have.Annotations[api.AnnotationWrittenData] == want.Annotations[api.AnnotationWrittenData]
+	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && hasData && hasRecord
 }
 
 // checkCluster returns a conflict error if the cached RaftCluster is outdated. Acting on an outdated RaftCluster could
