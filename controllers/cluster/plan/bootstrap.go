@@ -343,10 +343,6 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Reason = api.ReasonForming
 		s.Operation = api.OperationBootstrap
 		s.Message = "waiting for the first member to become leader" + withReason(describeUnhealthy(seen.Pods...))
-		if want.Migration != nil && want.Migration.CutOver {
-			s.Message += "; the source may be frozen: if that member does not return, " +
-				"delete the RaftCluster and its claims, and run etcdctl alarm disarm on the source"
-		}
 		return s
 	}
 	if !allAnswered(want, seen) {

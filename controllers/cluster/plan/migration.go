@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"time"
+
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
@@ -62,6 +64,22 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 		s.Message += "; set spec.bootstrap.migration.cutOver to true"
 	}
 	return s
+}
+
+// cutOverAdvice returns the advice to append to the message of awaitQuorum if a cut-over has produced no leader, or "".
+//
+// Every cut-over has a moment without a leader, between the end of the copy and the first election. The advice destroys
+// the copy, so it waits until that moment has lasted too long. The operation changes from Migrate to Bootstrap when the
+// moment begins.
+func cutOverAdvice(want Spec, seen Observation, now time.Time) string {
+	cutsOver := want.Migration != nil && want.Migration.CutOver && !seen.Persisted.Initialized
+	op := seen.Persisted.Operation
+	isOverdue := op.Name() == api.OperationBootstrap && now.Sub(op.StartTime.Time) > contactPatience
+	if !cutsOver || !isOverdue {
+		return ""
+	}
+	return "; the source may be frozen: if that member does not return, " +
+		"delete the RaftCluster and its claims, and run etcdctl alarm disarm on the source"
 }
 
 // migrationStatus computes status.migration, given its previous value before. A member reports a migration only until

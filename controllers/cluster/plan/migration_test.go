@@ -4,7 +4,9 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -68,4 +70,42 @@ func TestMigratedClusterOpensAfterScalingDown(t *testing.T) {
 
 	w.want.Replicas = 1
 	w.requireDone(t)
+}
+
+// A healthy cut-over has no leader for a moment. The status advises deleting the cluster only if that lasts.
+func TestCutOverAdvisesDeletionOnlyWhenOverdue(t *testing.T) {
+	for name, change := range map[string]func(first *Pod){
+		"the first member does not respond": func(p *Pod) { p.Report = nil },
+		"the first member is not elected yet": func(p *Pod) {
+			p.Report.Role = admin.RoleFollower
+			p.Report.Quorate = false
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 3})
+			if !w.runUntil(maxIterations, func() bool { return len(w.groups) > 0 && w.groups[0].leader != "" }) {
+				t.Fatal("the first member has not become the leader")
+			}
+			w.want.Migration = &Migration{CutOver: true}
+
+			seen := w.observe().seen
+			change(&seen.Pods[0])
+			seen.Persisted.Operation = &api.Operation{
+				Type:             api.OperationMigrate,
+				StartTime:        statusTime(w.now.Add(-time.Hour)),
+				LastProgressTime: statusTime(w.now),
+			}
+
+			for _, elapsed := range []time.Duration{0, time.Second, contactPatience / 2, 2 * contactPatience} {
+				now := w.now.Add(elapsed)
+				step := Next(w.want, seen, now)
+				seen.Persisted.Operation = operation(w.want, seen, step, now)
+
+				got, want := strings.Contains(step.Message, "delete the RaftCluster"), elapsed > contactPatience
+				if got != want {
+					t.Errorf("after %v: message = %q, want advice to delete: %t", elapsed, step.Message, want)
+				}
+			}
+		})
+	}
 }

@@ -198,7 +198,9 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 	}
 	leader, ok := seen.Leader()
 	if !ok {
-		return awaitQuorum(want, seen)
+		s := awaitQuorum(want, seen)
+		s.Message += cutOverAdvice(want, seen, now)
+		return s
 	}
 	for _, r := range quorumRules {
 		if s, ok := r(want, seen, leader, leader.membership()); ok && withheld.allows(s) {
