@@ -68,7 +68,7 @@ func (o recoverOptions) begin(cmd *cobra.Command, c kube.Cluster) (err error) {
 	describeMembers(out, c.Status.Members, time.Now())
 
 	// Show why members do not respond. Some causes, such as a bad image, can be fixed without a recovery.
-	for _, m := range c.Inspect(ctx, nil).Members {
+	for _, m := range c.Inspect(ctx).Members {
 		if m.NoAnswerReason != "" {
 			warn(cmd, m.Name+": "+m.NoAnswerReason)
 		}

@@ -38,9 +38,9 @@ func (p plugin) newStatusCommand() *cobra.Command {
 		Long: `Show the health, failure tolerance, backups, certificates and members of a cluster. If you omit
 NAME, the command prints one line per cluster.
 
-The command prints the RaftCluster's status immediately, and then queries the members with a timeout
-of 3 seconds (see --request-timeout). It works even if the operator is down or quorum is lost. If
-you only have the view role, it shows the status of the RaftCluster and its Pods.
+The command queries the members with a timeout of 3 seconds (see --request-timeout). It works even
+if the operator is down or quorum is lost. If you only have the view role, it shows the status of
+the RaftCluster and its Pods.
 
 ` + status.ExitHelp,
 		Example: `  kubectl raft status demo
@@ -96,16 +96,12 @@ func (o *statusOptions) show(ctx context.Context, w io.Writer, client *kube.Clie
 		return err
 	}
 
-	s := c.Inspect(ctx, func(s *status.Cluster) {
-		if o.format == output.Text {
-			s.WriteHead(w)
-		}
-	})
+	s := c.Inspect(ctx)
 	if ctx.Err() != nil { // after an interrupt, the members would wrongly appear unresponsive
 		return ctx.Err()
 	}
 
-	if err := o.format.Write(w, s, s.WriteMembers); err != nil {
+	if err := o.format.Write(w, s, s.Write); err != nil {
 		return err
 	}
 	return status.Exit(s)
@@ -123,7 +119,7 @@ func (o *statusOptions) list(ctx context.Context, w io.Writer, client *kube.Clie
 	inspections.SetLimit(listConcurrency)
 	for i, c := range clusters {
 		inspections.Go(func() error {
-			all[i] = c.Inspect(ctx, nil)
+			all[i] = c.Inspect(ctx)
 			return ctx.Err()
 		})
 	}
@@ -162,7 +158,7 @@ runbooks are in docs/guides/runbooks.md.
 	format.Register(cmd)
 
 	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
-		s := c.Inspect(cmd.Context(), nil)
+		s := c.Inspect(cmd.Context())
 		if err := cmd.Context().Err(); err != nil {
 			return err
 		}

@@ -87,7 +87,7 @@ func TestStatusReportsServiceWithoutEndpoints(t *testing.T) {
 			serveHealthyMembers(t, c)
 
 			var text strings.Builder
-			c.Inspect(t.Context(), nil).Write(&text)
+			c.Inspect(t.Context()).Write(&text)
 			if !strings.Contains(text.String(), test.want) {
 				t.Errorf("status output:\n%s\nwant it to contain %q", &text, test.want)
 			}

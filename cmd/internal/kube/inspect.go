@@ -56,9 +56,8 @@ func readAsync[T any](ctx context.Context, read func(context.Context) (T, error)
 func (c *Client) timeout() time.Duration { return cmp.Or(c.Timeout, status.Timeout) }
 
 // Inspect collects the status of the cluster within Client.Timeout. Anything that cannot be read in time is reported as
-// a check. If head is not nil, Inspect calls it with the partial status from the RaftCluster and its backups before
-// waiting for the members, so that the caller can print the first lines early.
-func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *status.Cluster {
+// a check.
+func (c Cluster) Inspect(ctx context.Context) *status.Cluster {
 	ctx, cancel := context.WithTimeout(ctx, c.client.timeout())
 	defer cancel()
 
@@ -71,9 +70,6 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	now := time.Now()
 	s := c.describe(now)
 	c.describeBackups(s, backups(), schedules(), now)
-	if head != nil {
-		head(s)
-	}
 
 	s.Members = members().value
 	for i := range s.Members {

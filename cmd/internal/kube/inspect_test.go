@@ -26,23 +26,18 @@ import (
 // These tests cover Inspect, which collects the output of `kubectl raft status`. newFakeKube returns a healthy
 // RaftCluster named demo, with three members that never respond.
 
-// The first lines of the status must be available immediately, even if no member responds.
-func TestHeaderDoesNotWaitForUnresponsiveMembers(t *testing.T) {
+// The status must be complete within the timeout, even if no member responds.
+func TestUnresponsiveMembersDelayTheStatusOnlyUntilTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeKube().open(t)
 		began := time.Now()
+		s := c.Inspect(t.Context())
 
-		// The clock is virtual, so no time has passed if the header arrives before Inspect waits for anything.
-		var head strings.Builder
-		s := c.Inspect(t.Context(), func(s *status.Cluster) {
-			if time.Since(began) == 0 {
-				s.WriteHead(&head)
-			}
-		})
-
+		var text strings.Builder
+		s.Write(&text)
 		const wantHead = "Available; survives 1 failure (according to the operator)"
-		if !strings.Contains(head.String(), wantHead) {
-			t.Errorf("immediate output = %q, want it to contain %q", &head, wantHead)
+		if !strings.Contains(text.String(), wantHead) {
+			t.Errorf("output = %q, want it to contain %q", &text, wantHead)
 		}
 		if took := time.Since(began); took != status.Timeout {
 			t.Errorf("Inspect took %v, want %v", took, status.Timeout)
@@ -64,7 +59,7 @@ func TestRequestTimeoutExtendsTheWait(t *testing.T) {
 		c.client.Timeout = time.Minute
 
 		began := time.Now()
-		c.Inspect(t.Context(), nil)
+		c.Inspect(t.Context())
 		if took := time.Since(began); took != time.Minute {
 			t.Errorf("Inspect took %v, want %v", took, time.Minute)
 		}
@@ -82,7 +77,7 @@ func TestVerdictWhenPodsCannotBeListed(t *testing.T) {
 	c.client.Objects = interceptor.NewClient(c.client.Objects.(client.WithWatch), interceptor.Funcs{
 		List: func(context.Context, client.WithWatch, client.ObjectList, ...client.ListOption) error { return io.EOF },
 	})
-	if v := c.Inspect(t.Context(), nil).Verdict; v.Source != status.SourceOperator {
+	if v := c.Inspect(t.Context()).Verdict; v.Source != status.SourceOperator {
 		t.Errorf("source of the verdict %q = %s, want %s", v, v.Source, status.SourceOperator)
 	}
 }
@@ -103,7 +98,7 @@ func runStatusCases(t *testing.T, cases map[string]statusCase) {
 			w := newFakeKube()
 			w.viewer = true
 			test.change(w)
-			s := w.open(t).Inspect(t.Context(), nil)
+			s := w.open(t).Inspect(t.Context())
 
 			var text strings.Builder
 			s.Write(&text)
@@ -132,7 +127,15 @@ func TestStatusVerdictForUserWithViewRole(t *testing.T) {
 		},
 		"one node is lost": {
 			change:   func(w *fakeKube) { w.loseNode(1) },
-			wantText: `(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
+			wantText: `(?s)^demo +Available \(according to the Pods.*node-demo-1 is not ready +runbook: NodeNotReady`,
+			wantExit: status.ExitWarning,
+		},
+		"the node of a member and the operator is lost": {
+			change: func(w *fakeKube) {
+				w.loseNode(1)
+				w.loseNode(operatorPod)
+			},
+			wantText: `(?s)^demo +Available \(according to the Pods\)\n.*no operator Pod is ready`,
 			wantExit: status.ExitWarning,
 		},
 		"two nodes are lost": {
@@ -140,7 +143,7 @@ func TestStatusVerdictForUserWithViewRole(t *testing.T) {
 				w.loseNode(1)
 				w.loseNode(2)
 			},
-			wantText: `unknown +Unknown: 1 of 3 members are ready`,
+			wantText: `(?s)^demo +Unknown: .*unknown +Unknown: 1 of 3 members are ready`,
 			wantExit: status.ExitUnknown,
 		},
 		"all nodes are lost": {
@@ -149,7 +152,7 @@ func TestStatusVerdictForUserWithViewRole(t *testing.T) {
 				w.loseNode(1)
 				w.loseNode(2)
 			},
-			wantText: `(?s)Unavailable: 0 of 3 members are ready.*still reports Available`,
+			wantText: `(?s)^demo +Unavailable: 0 of 3 members are ready.*still reports Available`,
 			wantExit: status.ExitFailed,
 		},
 		"the Pods are ready, but the operator reports a restore": {
@@ -509,7 +512,7 @@ func TestMemberThatTheOperatorStartsOrRemovesIsNoFailure(t *testing.T) {
 			})
 			test.change(w.cluster)
 
-			s := w.open(t).Inspect(t.Context(), nil)
+			s := w.open(t).Inspect(t.Context())
 
 			var text strings.Builder
 			s.Write(&text)
@@ -554,7 +557,7 @@ func TestHibernationCausesNoWarning(t *testing.T) {
 				recorded.Operation = &api.Operation{Type: api.OperationResume, LastProgressTime: metav1.Now()}
 			}
 
-			s := w.open(t).Inspect(t.Context(), nil)
+			s := w.open(t).Inspect(t.Context())
 			var text strings.Builder
 			s.Write(&text)
 			if got := status.Exit(s); !errors.Is(got, test.wantExit) || strings.Contains(text.String(), "warning") {
@@ -576,7 +579,7 @@ func TestStatusWarnsAboutADeletedClaim(t *testing.T) {
 		Message: problem,
 	})
 
-	s := w.open(t).Inspect(t.Context(), nil)
+	s := w.open(t).Inspect(t.Context())
 
 	var text strings.Builder
 	s.Write(&text)

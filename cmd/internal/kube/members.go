@@ -89,7 +89,7 @@ func (c Cluster) clientsUseTLS() bool { return c.Status.TLS.Clients != api.TLSDi
 // ChooseMember returns the name of a responsive member, preferably one with the given role. It returns an error if no
 // member responds.
 func (c Cluster) ChooseMember(ctx context.Context, role string) (string, error) {
-	best := bestMember(c.Inspect(ctx, nil).Members, role)
+	best := bestMember(c.Inspect(ctx).Members, role)
 	if best == "" && c.DesiredReplicas() == 0 {
 		return "", c.hibernatedError()
 	}

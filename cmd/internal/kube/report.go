@@ -82,7 +82,7 @@ func (c Cluster) Report(ctx context.Context, w io.Writer, pluginVersion string) 
 
 // reportFiles returns the files of a report by name.
 func (c Cluster) reportFiles(ctx context.Context) map[string]reportFile {
-	s := c.Inspect(ctx, nil)
+	s := c.Inspect(ctx)
 	var screen strings.Builder
 	s.Write(&screen)
 

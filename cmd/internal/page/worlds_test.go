@@ -164,7 +164,7 @@ func (a *audit) checkOperator() {
 
 // checkPlugin checks the output of `kubectl raft status` and `kubectl raft check`.
 func (a *audit) checkPlugin(c kube.Cluster) {
-	s := c.Inspect(a.t.Context(), nil)
+	s := c.Inspect(a.t.Context())
 	a.component = "plugin"
 	a.checkScreen(s)
 
@@ -176,7 +176,7 @@ func (a *audit) checkPlugin(c kube.Cluster) {
 		a.check("the list of checks is complete", true, s.Has(topic))
 	}
 
-	// The plugin's first line quotes a verdict from the RaftCluster. It must be true if the operator is running.
+	// The plugin also reports the verdict in the RaftCluster. It must be true if the operator is running.
 	if !a.staleStatus {
 		a.component = "plugin, from the RaftCluster"
 		a.checkVerdict(*s.Recorded)

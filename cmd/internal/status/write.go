@@ -21,16 +21,16 @@ const labelWidth = len("certificates")
 
 // Write prints the full status: the header lines, the member table and the findings.
 func (c *Cluster) Write(w io.Writer) {
-	c.WriteHead(w)
-	c.WriteMembers(w)
+	c.writeHead(w)
+	c.writeMembers(w)
 }
 
-// WriteHead prints the header lines above the member table. If the cluster has a recorded verdict, these lines do not
-// depend on the members, and can be printed before the members have responded.
-func (c *Cluster) WriteHead(w io.Writer) {
+// writeHead prints the header lines above the member table. The first line has the current verdict and never the
+// recorded one, because a lost node may have taken both a member and the operator with it.
+func (c *Cluster) writeHead(w io.Writer) {
 	verdict := c.Verdict.String()
 	if c.Recorded != nil {
-		verdict = fmt.Sprintf("%s (according to the %s)", c.Recorded, c.Recorded.Source)
+		verdict = fmt.Sprintf("%s (according to the %s)", c.Verdict, c.Verdict.Source)
 	}
 
 	identity := c.ClusterID
@@ -54,9 +54,8 @@ func (c *Cluster) WriteHead(w io.Writer) {
 	}
 }
 
-// WriteMembers prints the member table, followed by the findings, worst first. It also prints the current verdict if
-// that differs from the recorded verdict in the header.
-func (c *Cluster) WriteMembers(w io.Writer) {
+// writeMembers prints the member table, followed by the findings, worst first.
+func (c *Cluster) writeMembers(w io.Writer) {
 	if len(c.Members) > 0 {
 		fmt.Fprintln(w)
 		c.writeTable(w)
@@ -64,11 +63,9 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 
 	var findings []Check
 	for _, check := range c.Checks {
-		// The quorum check is printed even if it has passed, if the header shows an outdated verdict.
-		correctsHead := check.Topic == TopicQuorum && c.Recorded != nil && c.Recorded.String() != c.Verdict.String()
 		// One missing source of information leaves many checks undetermined. Print only the cause, not these checks.
 		isConsequence := check.Result == Undetermined && check.Topic != TopicQuorum
-		if (check.Result != Passed && !isConsequence) || correctsHead {
+		if check.Result != Passed && !isConsequence {
 			findings = append(findings, check)
 		}
 	}

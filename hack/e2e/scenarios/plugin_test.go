@@ -172,7 +172,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 	if err := s.dev.Signal(t.Context(), survivor, "STOP"); err != nil {
 		t.Fatal(err)
 	}
-	p.status(t, nil, 3, `^failed +Unavailable: none of the reachable members has a quorum`,
+	p.status(t, nil, 3, `^demo +Unavailable: `, `^failed +Unavailable: none of the reachable members has a quorum`,
 		`no operator Pod is ready`, survivor.Name+`: no answer in time`)
 
 	for i := range 3 {
