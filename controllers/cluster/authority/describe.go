@@ -116,10 +116,10 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	for name := range in.Clients {
 		inUse["the certificate in Secret "+name] = in.Published[name][keyCert]
 	}
+	trusted := parse(in.Directory[pki.FileMemberCA]) // the members' intermediate CA may be only in this file
 	for _, what := range slices.Sorted(maps.Keys(inUse)) {
-		if chain := parse(inUse[what]); len(chain) > 0 && overdue(chain[0], in.Now) {
-			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer",
-				what, formatTime(chain[0].NotAfter)))
+		if when := overdueExpiry(parse(inUse[what]), trusted, in.Now); when != "" {
+			t.Warn(fmt.Sprintf("%s expires at %s and has not been renewed: check its issuer", what, when))
 		}
 	}
 
@@ -151,6 +151,21 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	if !earliest.IsZero() {
 		t.Status.CertificateExpirationTime = new(metav1.NewTime(earliest))
 	}
+}
+
+// overdueExpiry describes when chain expires, if the renewal of its certificate or of a CA in it is overdue. Otherwise
+// it returns "".
+func overdueExpiry(chain, trusted []*x509.Certificate, now time.Time) string {
+	if len(chain) == 0 {
+		return ""
+	}
+
+	validity := pki.ValidityOf(chain, trusted)
+	caIsOverdue := validity.CA != nil && validity.IsOverdue(now)
+	if caIsOverdue || overdue(chain[0], now) {
+		return validity.String()
+	}
+	return ""
 }
 
 // rotation returns the earliest rotation step that any CA is in, and a message that explains what the step is waiting

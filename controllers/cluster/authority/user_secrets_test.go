@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,34 @@ func (w *world) newCA(name string, parent *pki.CA) *pki.CA {
 		w.t.Fatal(err)
 	}
 	return ca
+}
+
+// A company's CA may sign a certificate that outlives the CA. The warning must come before the CA expires.
+func TestExpiringIntermediateCA(t *testing.T) {
+	w := newWorld(t)
+	root := w.newCA("root", nil)
+	intermediate := w.newCA("intermediate", root)
+	w.Now = intermediate.Certificate.NotAfter.Add(-100 * day)
+
+	intermediate.Certificate.NotAfter = w.Now.Add(365 * day) // otherwise Issue shortens the certificate
+	pair, err := intermediate.Issue(pki.Leaf{Hosts: w.Hosts, Server: true}, w.Now, 365*day)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s"}
+	w.UserSecrets = map[string]Data{
+		"s": {keyCert: slices.Concat(pair.Cert, intermediate.Cert), keyKey: pair.Key, keyCA: root.Cert},
+	}
+
+	const want = `(the expiry of its CA "CN=intermediate") and has not been renewed`
+	w.settle()
+	if got := w.tls.Status.Problem; strings.Contains(got, want) {
+		t.Errorf("with 100 days left: Problem = %q, want no warning about the intermediate CA", got)
+	}
+	w.runFor(50 * day)
+	if got := w.tls.Status.Problem; !strings.Contains(got, want) {
+		t.Errorf("with 50 days left: Problem = %q, want %q in it", got, want)
+	}
 }
 
 // A user-provided server certificate is used regardless of its host names and chain, and a client with a Secret from

@@ -16,7 +16,7 @@ import (
 // that never reloads it keeps working after the expiry, and fails when a member restarts.
 
 const (
-	// maxReportedUsers bounds the number of series in the metrics. The users with the earliest expiry are reported.
+	// maxReportedUsers bounds the number of series in the metrics. The most urgent users are reported.
 	maxReportedUsers = 32
 	// maxProjectedLifetime is the longest lifetime of a certificate that the kubelet projects into a Pod.
 	maxProjectedLifetime = 24 * time.Hour
@@ -26,49 +26,62 @@ const (
 
 // clientCertificate is the certificate with which a client has opened a connection.
 type clientCertificate struct {
-	*x509.Certificate
+	pki.Validity
 	user    string
 	address string
 }
 
-func newClientCertificate(leaf *x509.Certificate, c *conn) clientCertificate {
-	user := strings.ToValidUTF8(cmp.Or(pki.UserOf(leaf), "(none)"), "?")
-	return clientCertificate{Certificate: leaf, user: user, address: c.remoteIP()}
+func userOf(leaf *x509.Certificate) string {
+	return strings.ToValidUTF8(cmp.Or(pki.UserOf(leaf), "(none)"), "?")
 }
 
 // isProjected reports whether the kubelet renews the certificate. Its client has to reload it every day, and an open
 // connection normally outlives it, so its expiry is no sign of trouble.
-func (c clientCertificate) isProjected() bool {
-	return strings.HasPrefix(c.user, pki.ServiceAccountPrefix) && lifetimeOf(c.Certificate) <= maxProjectedLifetime
+func isProjected(leaf *x509.Certificate) bool {
+	isShortLived := leaf.NotAfter.Sub(leaf.NotBefore) <= maxProjectedLifetime
+	return isShortLived && strings.HasPrefix(userOf(leaf), pki.ServiceAccountPrefix)
 }
 
-func lifetimeOf(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
+// compareUrgency orders overdue certificates first, and otherwise by expiry. The expiry alone is not enough, because a
+// fresh certificate for one day expires before a one-year certificate whose renewal has been overdue for weeks.
+func compareUrgency(a, b clientCertificate, now time.Time) int {
+	switch {
+	case a.IsOverdue(now) == b.IsOverdue(now):
+		return cmp.Or(a.NotAfter.Compare(b.NotAfter), cmp.Compare(a.user, b.user))
+	case a.IsOverdue(now):
+		return -1
+	}
+	return 1
+}
 
-// isOverdue reports whether c is in the last sixth of its lifetime. An automatic renewal is overdue by then. The alerts
-// about expiring certificates use the same threshold.
-func isOverdue(c *x509.Certificate, now time.Time) bool { return c.NotAfter.Sub(now) < lifetimeOf(c)/6 }
-
-// clientCertificates returns, for each user with open connections, the certificate that expires first. The result is
-// sorted by expiry.
+// clientCertificates returns the most urgent certificate of each user with open connections, for the most urgent users
+// and in that order.
 func (k *Keeper) clientCertificates() []clientCertificate {
 	k.mu.Lock()
-	defer k.mu.Unlock()
+	conns := slices.Collect(maps.Keys(k.mu.conns))
+	k.mu.Unlock()
 
+	now := k.now()
+	trusted := k.policy(Client).cas // the CAs may have been renewed since the handshake
 	byUser := map[string]clientCertificate{}
-	for c := range k.mu.conns {
-		if c.port != Client || len(c.verified) == 0 {
+	for _, c := range conns {
+		if c.port != Client || len(c.verified) == 0 || isProjected(c.chain[0]) {
 			continue
 		}
 
-		used := newClientCertificate(c.chain[0], c)
-		earliest, found := byUser[used.user]
-		if !used.isProjected() && (!found || used.NotAfter.Before(earliest.NotAfter)) {
+		used := clientCertificate{
+			Validity: pki.ValidityOf(slices.Concat(c.verified...), trusted),
+			user:     userOf(c.chain[0]),
+			address:  c.remoteIP(),
+		}
+		other, found := byUser[used.user]
+		if !found || compareUrgency(used, other, now) < 0 {
 			byUser[used.user] = used
 		}
 	}
 
 	sorted := slices.SortedFunc(maps.Values(byUser), func(a, b clientCertificate) int {
-		return cmp.Or(a.NotAfter.Compare(b.NotAfter), cmp.Compare(a.user, b.user))
+		return compareUrgency(a, b, now)
 	})
 	return sorted[:min(len(sorted), maxReportedUsers)]
 }
@@ -81,8 +94,8 @@ type rejection struct {
 
 // recordRejection remembers the latest client whose handshake has failed although it presented the certificate leaf.
 func (k *Keeper) recordRejection(c *conn, leaf *x509.Certificate, err error) {
-	used := newClientCertificate(leaf, c)
-	text := fmt.Sprintf("the certificate of user %.200q from %s was rejected: %s", used.user, used.address, clip(err))
+	text := fmt.Sprintf("the certificate of user %.200q from %s was rejected: %s",
+		userOf(leaf), c.remoteIP(), clip(err))
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -93,10 +106,10 @@ func (k *Keeper) recordRejection(c *conn, leaf *x509.Certificate, err error) {
 func (k *Keeper) clientProblems() (problems []string) {
 	now := k.now()
 	for _, c := range k.clientCertificates() {
-		if isOverdue(c.Certificate, now) {
+		if c.IsOverdue(now) {
 			problems = append(problems, fmt.Sprintf("user %.200q is connected from %s with a certificate that is "+
 				"valid only until %s: renew it, and restart the client unless it reloads its certificate",
-				c.user, c.address, c.NotAfter.Format(time.RFC3339)))
+				c.user, c.address, c.Validity))
 		}
 	}
 

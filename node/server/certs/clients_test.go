@@ -86,6 +86,30 @@ func TestRejectionWithoutCertificateIsNoClientProblem(t *testing.T) {
 	f.wantClientProblem("")
 }
 
+// Fresh short-lived certificates expire first, but must not hide an overdue certificate of the same or another user.
+func TestOverdueUserAmongManyFreshOnes(t *testing.T) {
+	const day = 24 * time.Hour
+	f := newFixture(t)
+	registry := metrics.NewRegistry()
+	f.RegisterMetrics(registry)
+
+	shop := pki.Leaf{CommonName: "shop", Client: true}
+	expiry := f.clock.Add(90 * day)
+	must(f.connect(Client, f.issue(shop, 90*day)))
+
+	f.clock = f.clock.Add(80 * day)
+	must(f.connect(Client, f.issue(shop, 2*day)))
+	for i := range maxReportedUsers {
+		must(f.connect(Client, f.issue(pki.Leaf{CommonName: fmt.Sprint("user-", i), Client: true}, day)))
+	}
+
+	f.wantClientProblem(`user "shop" is connected`)
+	const series = `raftsman_tls_client_certificate_expiry_timestamp_seconds{user="shop"}`
+	if got := metricstest.Scrape(t, registry)[series]; got != float64(expiry.Unix()) {
+		t.Errorf("%s = %v, want %v", series, got, expiry.Unix())
+	}
+}
+
 // The limit on the reported users must drop the certificates that expire last.
 func TestEarliestExpiriesOfManyUsers(t *testing.T) {
 	f := newFixture(t)

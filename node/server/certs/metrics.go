@@ -36,10 +36,10 @@ func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 		"Connections that were refused, or whose TLS handshake failed.",
 		func(s Stats) (float64, bool) { return float64(s.FailedHandshakes), true })
 	byPort("raftsman_tls_certificate_expiry_timestamp_seconds", metrics.TypeGauge,
-		"When the port's certificate expires, in Unix time.",
+		"When the port's certificate or a CA in its chain expires, whichever is first, in Unix time.",
 		func(s Stats) (float64, bool) { return timestamp(s.CertificateExpiry) })
 	byPort("raftsman_tls_certificate_lifetime_seconds", metrics.TypeGauge,
-		"Length of the period in which the port's certificate is valid.",
+		"Validity period of the port's certificate, or of a CA in its chain that expires first and has a shorter one.",
 		func(s Stats) (float64, bool) { return s.CertificateLifetime.Seconds(), s.CertificateLifetime > 0 })
 	byPort("raftsman_tls_ca_expiry_timestamp_seconds", metrics.TypeGauge,
 		"When the last of the CAs that the port trusts expires, in Unix time.",
@@ -54,12 +54,14 @@ func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 		})
 	}
 	byUser("raftsman_tls_client_certificate_expiry_timestamp_seconds",
-		"The earliest expiry among the certificates of the user's open connections, in Unix time. "+
-			"Covers the 32 users with the earliest expiry, and no projected Pod certificates.",
+		"When the most urgent certificate of the user's open connections or a CA in its chain expires, in Unix time. "+
+			"Covers 32 users: those with an overdue renewal, then those with the earliest expiry. "+
+			"Projected Pod certificates are not covered.",
 		func(c clientCertificate) float64 { return float64(c.NotAfter.Unix()) })
 	byUser("raftsman_tls_client_certificate_lifetime_seconds",
-		"Length of the period in which the user's certificate with the earliest expiry is valid.",
-		func(c clientCertificate) float64 { return lifetimeOf(c.Certificate).Seconds() })
+		"Validity period of the user's most urgent certificate, "+
+			"or of a CA in its chain that expires first and has a shorter one.",
+		func(c clientCertificate) float64 { return c.Lifetime.Seconds() })
 }
 
 func timestamp(t time.Time) (seconds float64, exists bool) { return float64(t.Unix()), !t.IsZero() }

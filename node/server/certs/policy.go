@@ -35,6 +35,8 @@ type policy struct {
 	grants  pki.Grants  // the operator's record of valid client certificates; the same ports only
 	server  *tls.Config
 
+	validity pki.Validity // of chain; zero if there is none
+
 	anonymousMetrics *bool // if set, it decides the mode of the metrics port instead of the client mode
 
 	fallback []tls.Certificate // an extra server certificate for host names that pair lacks; at most one
@@ -72,6 +74,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		}
 	}
 
+	p.validity = p.ownValidity()
 	if port.role() == "" {
 		err = o.addClientRules(p, c)
 	} else {
@@ -89,6 +92,17 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		}
 	}
 	return p, nil
+}
+
+// ownValidity returns the validity of the port's own certificate. Other members verify it with the same CAs as the
+// port. Clients often do so too, but they may lack a renewed intermediate CA that is only in the port's CA file.
+func (p *policy) ownValidity() pki.Validity {
+	withCAs := pki.ValidityOf(p.chain, p.cas)
+	presented := pki.ValidityOf(p.chain, nil)
+	if p.port.role() == "" && presented.NotAfter.Before(withCAs.NotAfter) {
+		return presented
+	}
+	return withCAs
 }
 
 // addClientRules sets the fields of p that only the client and metrics ports use.
@@ -318,9 +332,8 @@ func (p *policy) warning(now time.Time) string {
 	}
 
 	switch {
-	case now.After(p.chain[0].NotAfter):
-		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed",
-			p.chain[0].NotAfter.Format(time.RFC3339))
+	case now.After(p.validity.NotAfter):
+		return fmt.Sprintf("the certificate has expired at %s: new connections fail until it is renewed", p.validity)
 	case now.Before(p.chain[0].NotBefore):
 		return fmt.Sprintf("the certificate is not valid before %s: check this machine's clock",
 			p.chain[0].NotBefore.Format(time.RFC3339))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node/logging"
 )
 
@@ -68,15 +69,9 @@ func (k *Keeper) Status() *admin.TLS {
 // expiring describes a certificate of this member whose renewal is overdue, or returns "" if there is none.
 func (k *Keeper) expiring() string {
 	for _, port := range Ports() {
-		chain := k.policy(port).chain
-		if chain == nil {
-			continue
-		}
-
-		c := chain[0]
-		if isOverdue(c, k.now()) {
-			return fmt.Sprintf("the certificate of the %s port is valid only until %s: renew it",
-				port, c.NotAfter.Format(time.RFC3339))
+		p := k.policy(port)
+		if p.chain != nil && p.validity.IsOverdue(k.now()) {
+			return fmt.Sprintf("the certificate of the %s port is valid only until %s: renew it", port, p.validity)
 		}
 	}
 	return ""
@@ -115,8 +110,8 @@ type Stats struct {
 	// certificate.
 	Plain, Anonymous int
 	FailedHandshakes uint64
-	// CertificateExpiry is when the port's own certificate expires, and CAExpiry is when the last trusted CA expires.
-	// Each is zero if there is no such certificate.
+	// CertificateExpiry is when the port's own certificate or a CA in its chain expires, and CAExpiry is when the last
+	// trusted CA expires. Each is zero if there is no such certificate.
 	CertificateExpiry, CAExpiry time.Time
 	CertificateLifetime         time.Duration
 }
@@ -124,10 +119,8 @@ type Stats struct {
 // Stats returns the current statistics for a port.
 func (k *Keeper) Stats(port Port) (s Stats) {
 	p := k.policy(port)
-	if p.chain != nil {
-		s.CertificateExpiry = p.chain[0].NotAfter
-		s.CertificateLifetime = lifetimeOf(p.chain[0])
-	}
+	s.CertificateExpiry = p.validity.NotAfter
+	s.CertificateLifetime = p.validity.Lifetime
 
 	for _, ca := range p.cas {
 		if ca.NotAfter.After(s.CAExpiry) {
@@ -191,7 +184,7 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 		values = append(values,
 			"subject", clip(chain[0].Subject),
 			"issuer", clip(chain[0].Issuer),
-			"expires", chain[0].NotAfter)
+			"expires", pki.ValidityOf(chain, k.policy(c.port).cas).String())
 	}
 	if len(chain) > 0 && c.port == Client {
 		k.recordRejection(c, chain[0], err)
