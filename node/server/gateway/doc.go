@@ -9,6 +9,11 @@
 // clients do, its first request decides. If gRPC requests later arrive on an HTTP connection, for example from a proxy,
 // the HTTP server forwards them to the gRPC server, subject to its own limits.
 //
+// The reverse is not possible: grpc-go answers any other request on its connections with status 415. A proxy must
+// therefore keep separate connections for gRPC. Serving all clients that offer both protocols with the HTTP server, as
+// etcd does, would avoid that. However, their gRPC throughput would fall to a third or less, or to half behind Traefik,
+// and each connection could hold only 250 watch streams.
+//
 // # Identity of the caller
 //
 // The JSON gateway translates each request into a gRPC request to the server in the same process. That request passes

@@ -23,6 +23,12 @@ if [ ! -x "$downloads/compose/bin/docker-compose" ]; then
   micromamba create --quiet --yes --no-deps --prefix "$downloads/compose" --channel conda-forge docker-compose
 fi
 
+# Debian 12 has no Traefik.
+if [ ! -x "$downloads/traefik/bin/traefik" ]; then
+  command -v micromamba > /dev/null || fail "install micromamba, which downloads Traefik"
+  micromamba create --quiet --yes --no-deps --prefix "$downloads/traefik" --channel conda-forge traefik
+fi
+
 # What a sandbox compiles is lost with it. The modules and packages of the image stay in Go's caches if they come first.
 go mod download
 go build ./cmd/raftsman ./cmd/raftsman-operator
