@@ -65,6 +65,7 @@ func dialWithOwnLookup(dialDNS certs.Dial) certs.Dial {
 		dialer := net.Dialer{
 			KeepAlive: 5 * time.Second,
 			Resolver:  &net.Resolver{Dial: dialDNS},
+			Control:   listen.LimitUnsent,
 		}
 		return dialer.DialContext(ctx, network, address)
 	}

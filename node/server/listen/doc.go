@@ -25,4 +25,13 @@
 //
 // A connection is closed if its peer neither acknowledges nor reads sent data for userTimeout (Linux's
 // TCP_USER_TIMEOUT; see tcp(7)). The servers above this package limit the time until the first request.
+//
+// # Memory in the kernel
+//
+// cgroup v2 counts socket buffers against the memory limit, and Linux lets one send buffer grow to 4 MiB. LimitUnsent
+// makes writes block early instead, so a client that has gone holds about 80 KiB there, or more if it had much data in
+// flight. That memory comes from the reserve of package memorylimit.
+//
+// Receive buffers keep the kernel's automatic size, because they fill only while the member does not read. A fixed size
+// would limit the data in flight: with 416 KiB, a put of 1 MB over a round trip of 50 ms takes twice as long.
 package listen

@@ -65,7 +65,7 @@ type Bind func(address string) (net.Listener, error)
 
 // TCP is a Bind that opens a real TCP socket on host:port.
 func TCP(address string) (net.Listener, error) {
-	config := net.ListenConfig{Control: setUserTimeout}
+	config := net.ListenConfig{Control: configureListener}
 	return config.Listen(context.Background(), "tcp", address)
 }
 
