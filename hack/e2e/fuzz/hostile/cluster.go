@@ -58,6 +58,7 @@ const smallLeases = 8
 // cluster is the group under attack.
 type cluster struct {
 	*members.Limited
+	memory       int64 // the limit of each member in bytes
 	certificates map[user]*tls.Config
 	// conns are the lasting connections of users who do not attack with them, by member.
 	conns map[user][]*grpc.ClientConn
@@ -78,7 +79,12 @@ func startWithAuth(ctx context.Context, system members.System, dir string, limit
 		return nil, err
 	}
 
-	c := &cluster{Limited: group, certificates: map[user]*tls.Config{}, conns: map[user][]*grpc.ClientConn{}}
+	c := &cluster{
+		Limited:      group,
+		memory:       limits.Memory,
+		certificates: map[user]*tls.Config{},
+		conns:        map[user][]*grpc.ClientConn{},
+	}
 	if err := errors.Join(c.connect(), c.enableAuth(ctx)); err != nil {
 		return nil, errors.Join(err, c.close())
 	}

@@ -29,6 +29,8 @@
 //
 //   - No member exits. None goes 10 s without serving a linearizable read to root on a new connection, or without
 //     passing its liveness probe.
+//   - A member's anonymous memory and its socket buffers together stay within its limit, as cgroup v2 demands. This is
+//     also checked under cgroup v1 (memory.go).
 //   - In step 2, and until the disks are full, every request of a well-behaved user succeeds within 10 s of its
 //     scheduled time, and it loses no lease. At most 2 % move to another member, because theirs has become unavailable.
 //     No other error is retried. The p99 is only reported.

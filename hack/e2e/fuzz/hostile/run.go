@@ -56,9 +56,10 @@ type run struct {
 	filling  atomic.Bool  // this round has reached the step that fills the disks
 	full     atomic.Bool  // a request of this round has got NOSPACE while a disk was short of space
 
-	mu        sync.Mutex
-	generator *generator
-	running   map[int]string // descriptions of attacks, by their numbers
+	mu            sync.Mutex
+	generator     *generator
+	running       map[int]string // descriptions of attacks, by their numbers
+	mostInSockets uint64         // see takeMostInSockets
 }
 
 func (r *run) say(format string, args ...any) {
@@ -275,7 +276,8 @@ func (r *run) leastFree() int64 {
 	return least
 }
 
-// watched runs a part of the test. If a member exits or stalls meanwhile, it cancels the part and returns that failure.
+// watched runs a part of the test. If a member exits, stalls or exceeds its memory limit meanwhile, it cancels the part
+// and returns that failure.
 func (r *run) watched(ctx context.Context, part func(context.Context) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -286,6 +288,12 @@ func (r *run) watched(ctx context.Context, part func(context.Context) error) err
 			"served root on a new connection": func(ctx context.Context) error { return r.readAsRoot(ctx, member) },
 			"passed its liveness probe":       func(ctx context.Context) error { return r.probe(ctx, member) },
 		}
+
+		watchers = append(watchers, func(ctx context.Context) {
+			if err := r.watchMemory(ctx, member); err != nil {
+				fail(fmt.Errorf("%s: %w%s", m.Name, err, r.current()))
+			}
+		})
 
 		for what, probe := range probes {
 			watchers = append(watchers, func(ctx context.Context) {
@@ -347,8 +355,10 @@ func (r *run) report(ctx context.Context) {
 			r.say("%v", err)
 		}
 
-		r.say("%d hostile calls; revision %d; at most %d MiB of memory, at least %d MiB of disk free; good user: %v",
-			r.attackers.total(), r.revision.Load(), memory>>20, r.leastFree()>>20, r.experience)
+		r.say("%d hostile calls; revision %d; at most %d MiB of memory and %d MiB in sockets, "+
+			"at least %d MiB of disk free; good user: %v",
+			r.attackers.total(), r.revision.Load(), memory>>20, r.takeMostInSockets()>>20,
+			r.leastFree()>>20, r.experience)
 	}
 }
 

@@ -253,6 +253,9 @@ func (l *Limited) Kill() (err error) {
 	return nil
 }
 
+// Cgroup returns the control group of member i, which must have a memory limit.
+func (l *Limited) Cgroup(i int) *Cgroup { return l.cgroups[i] }
+
 // Anonymous returns the anonymous memory of the member that has the most, in bytes.
 func (l *Limited) Anonymous() (most uint64, err error) {
 	for _, c := range l.cgroups {

@@ -235,30 +235,53 @@ func (c *Cgroup) Command(command []string) []string {
 	}, command...)
 }
 
+func (c *Cgroup) isVersion1() bool { return c.limit != "memory.max" }
+
 // Limit limits the memory of the group.
 func (c *Cgroup) Limit(bytes int64) error {
-	return os.WriteFile(filepath.Join(c.dir, c.limit), []byte(strconv.FormatInt(bytes, 10)), 0o600)
+	err := os.WriteFile(filepath.Join(c.dir, c.limit), []byte(strconv.FormatInt(bytes, 10)), 0o600)
+	if err != nil || !c.isVersion1() {
+		return err
+	}
+
+	// Version 1 counts sockets apart from all other memory, and only after their limit has been set. -1 is no limit.
+	return os.WriteFile(filepath.Join(c.dir, "memory.kmem.tcp.limit_in_bytes"), []byte("-1"), 0o600)
 }
 
 // Peak returns the peak memory use of the group in bytes.
-func (c *Cgroup) Peak() (uint64, error) {
-	text, err := os.ReadFile(filepath.Join(c.dir, c.peak))
+func (c *Cgroup) Peak() (uint64, error) { return c.number(c.peak) }
+
+// number returns the content of a file that has a single number.
+func (c *Cgroup) number(file string) (uint64, error) {
+	text, err := os.ReadFile(filepath.Join(c.dir, file))
 	if err != nil {
-		return 0, fmt.Errorf("read the peak memory of a control group: %w", err)
+		return 0, fmt.Errorf("read the memory of a control group: %w", err)
 	}
 	return strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
 }
 
 // Anonymous returns the memory of the group's processes that is not backed by files, in bytes.
-func (c *Cgroup) Anonymous() (uint64, error) {
+func (c *Cgroup) Anonymous() (uint64, error) { return c.Stat("rss|anon") }
+
+// Sockets returns the memory in the buffers of the group's TCP sockets, in bytes. It includes closed sockets whose data
+// the kernel still tries to send. The group must have a limit.
+func (c *Cgroup) Sockets() (uint64, error) {
+	if c.isVersion1() {
+		return c.number("memory.kmem.tcp.usage_in_bytes")
+	}
+	return c.Stat("sock")
+}
+
+// Stat returns a value of memory.stat. "a|b" names a value that has different names in version 1 and version 2.
+func (c *Cgroup) Stat(name string) (uint64, error) {
 	text, err := os.ReadFile(filepath.Join(c.dir, "memory.stat"))
 	if err != nil {
 		return 0, fmt.Errorf("read the memory of a control group: %w", err)
 	}
 
-	line := regexp.MustCompile(`(?m)^(?:rss|anon) (\d+)$`).FindSubmatch(text) // version 1 or 2
+	line := regexp.MustCompile(`(?m)^(?:` + name + `) (\d+)$`).FindSubmatch(text)
 	if line == nil {
-		return 0, fmt.Errorf("no anonymous memory in memory.stat of %s", c.dir)
+		return 0, fmt.Errorf("no %s in memory.stat of %s", name, c.dir)
 	}
 	return strconv.ParseUint(string(line[1]), 10, 64)
 }
