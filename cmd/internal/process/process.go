@@ -40,8 +40,8 @@ func NewLog(level string) (logr.Logger, error) {
 	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
 }
 
-// LimitMemory sets the Go runtime's memory limit for this process. It returns the available memory, from which the
-// caller derives buffer and cache sizes. It fails if the limit cannot be read.
+// LimitMemory sets the Go runtime's memory limit for this process, and turns transparent huge pages off. It returns the
+// available memory, from which the caller derives buffer and cache sizes. It fails if the limit cannot be read.
 func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 	limit, err := memorylimit.Measure()
 	if err != nil {
@@ -55,6 +55,7 @@ func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
 	}
 
 	limit.Apply()
+	disableHugePages()
 	log.Info("sized the caches and buffers, and set Go's memory limit",
 		"sizedFor", limit.Memory, "from", limit.Source, "goLimit", limit.GoLimit)
 	return limit, nil

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package process
+
+// disableHugePages does nothing, because only Linux has transparent huge pages.
+func disableHugePages() {}
