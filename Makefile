@@ -29,7 +29,7 @@ GO_TEST := go test -vet=off
 
 # RUN filters tests by name, like `go test -run`. The other targets reject it, rather than run for an hour unfiltered.
 filterable := test test-integration test-e2e race test-root test-clients test-clients-extra test-storage test-etcd \
-	test-drop-in test-guides test-monitoring test-page test-tools torture hostile mutants partial-failures
+	test-drop-in test-guides test-kernel test-monitoring test-page test-tools torture hostile mutants partial-failures
 ifeq ($(origin RUN),command line)
 ifeq ($(filter $(filterable),$(MAKECMDGOALS)),)
 $(error RUN filters tests, and does not apply to `make $(MAKECMDGOALS)`: see `make help`)
@@ -276,6 +276,11 @@ test-root: ## test members with full disks, small volumes and other file owners 
 	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make $@" >&2; exit 1; }
 	hack/scripts/test-tagged.sh root '$(quoted_run)'
 
+## RUN=PATTERN  PROGRAM=FILE: test another raftsman program
+.PHONY: test-kernel
+test-kernel: build ## test a small member under cgroup v2 in a virtual machine (Debian, QEMU)
+	hack/e2e/suites/kernel/boot.sh "$(or $(PROGRAM),$(BIN)/raftsman)" '$(quoted_run)'
+
 ## RUN=PATTERN  PERF=yes: also run etcdctl check perf
 .PHONY: test-clients
 test-clients: ## compare with etcd through etcdctl, the Go client and HTTP; test backups
@@ -364,7 +369,7 @@ test-all: ## run the suites in full length with all seeds, about 5 hours (root)
 	$(MAKE) test-guides RUN='TestKubeadm$$'
 	$(MAKE) test-guides RUN=TestKubeadmConversion
 	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
-	$(MAKE) test-signer test-root test-etcd
+	$(MAKE) test-signer test-root test-kernel test-etcd
 	$(MAKE) test-drop-in ROUNDS=200
 	$(MAKE) test-upgrade
 	$(MAKE) torture ALL=yes
