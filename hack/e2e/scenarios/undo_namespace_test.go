@@ -119,7 +119,7 @@ func (s *suite) undoNamespace(t *testing.T) {
 	// The Secret is older than its owner, so the garbage collector deletes it if it returns first.
 	owner := x.do(t, "get", "deployment", "-n", "shop", "web", "-o", "jsonpath={.metadata.uid}")
 	x.do(t, "patch", "secret", "-n", "shop", "db", "--type=merge", "-p",
-		`{metadata: {ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: web, uid: "`+owner+`"}]}}`)
+		`metadata: {ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: web, uid: "`+owner+`"}]}`)
 
 	var want string
 	c.until(t, "the controllers have created their objects", func(ctx context.Context) (err error) {
