@@ -129,6 +129,14 @@ var usersOfEtcd = []struct {
 			--warning-apply-duration=200ms --grpc-keepalive-min-time=1s`,
 		want: "a in d bootstraps 1, serves 192.0.2.1:2379, mTLS",
 	},
+	{
+		name: "generous limits",
+		settings: `--name=a --data-dir=d --max-request-bytes=33554432 --max-txn-ops=9223372036854775807
+			--quota-backend-bytes=9223372036854775807 --snapshot-catchup-entries=18446744073709551615
+			--auth-token-ttl=4294967295 --auto-compaction-mode=revision
+			--auto-compaction-retention=9223372036854775807`,
+		want: "a in d bootstraps 1, serves 127.0.0.1:2379, compacts",
+	},
 }
 
 // summarize describes a configuration in one line: the member's name and data directory, the size of the cluster that

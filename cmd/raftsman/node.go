@@ -387,6 +387,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 		return cfg, err
 	}
 	cfg.Log = log.WithValues("name", cfg.Name)
+	cfg.FitLimits()
 
 	if err := errors.Join(o.applyURLs(&cfg), o.checkCertAuth(cmd)); err != nil {
 		return cfg, err
