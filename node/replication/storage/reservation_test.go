@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
+
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -32,7 +34,12 @@ type leasedDisk struct {
 
 // newLeasedDisk returns a disk whose store has the given number of keys, of 4000 bytes each.
 func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
-	store, err := kv.Open(t.TempDir(), kv.Options{})
+	return newLeasedDiskOn(t, pebblefs.Default, keys)
+}
+
+// newLeasedDiskOn is like newLeasedDisk, with the store on the given file system.
+func newLeasedDiskOn(t *testing.T, fs pebblefs.FS, keys int) *leasedDisk {
+	store, err := kv.Open(t.TempDir(), kv.Options{FS: fs})
 	if err != nil {
 		t.Fatal(err)
 	}

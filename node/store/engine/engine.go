@@ -119,7 +119,8 @@ type DB interface {
 	NewLoader() Loader
 	// Flush makes everything that has been committed durable.
 	Flush() error
-	// Size is the generation's size on disk in bytes.
+	// Size is the generation's size on disk in bytes. Size, IndexBytes and Unflushed do not wait for a stalled disk,
+	// and may be outdated during the stall. LiveBytes and Unmerged do wait.
 	Size() int64
 	// LiveBytes is like Size, but omits the files that compactions are writing or have replaced.
 	LiveBytes() int64

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -29,7 +28,7 @@ const (
 // The store's directory can hold several numbered Pebble databases, called generations, of which only one is in use. If
 // the load is interrupted, the next start removes the table directory along with the unused generations.
 type loader struct {
-	db      *pebble.DB
+	db      db
 	fs      vfs.FS
 	dir     string
 	options sstable.WriterOptions
@@ -41,7 +40,8 @@ type loader struct {
 
 var _ engine.Loader = (*loader)(nil)
 
-func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
+func newLoader(d db) *loader {
+	e := d.e
 	options := e.options(func(error) {}) // only used for writing
 	options.EnsureDefaults()
 	writer := options.MakeWriterOptions(lowestLevel, Format.MaxTableFormat())
@@ -50,9 +50,9 @@ func newLoader(db *pebble.DB, e *Engine, number uint64) *loader {
 	writer.DisableValueBlocks = true
 
 	return &loader{
-		db:      db,
+		db:      d,
 		fs:      e.opts.FS,
-		dir:     e.path(generationName(number) + "-tables"),
+		dir:     e.path(generationName(d.number) + "-tables"),
 		limit:   memTables * int(e.opts.MemTableBytes),
 		options: writer,
 	}
@@ -110,6 +110,7 @@ func (l *loader) Finish() error {
 	err := l.seal()
 	if err == nil && len(l.paths) > 0 {
 		err = l.db.Ingest(context.Background(), l.paths)
+		l.db.sizes.measure() // Size must never fall back to the size of the empty database
 	}
 	return errors.Join(err, l.fs.RemoveAll(l.dir))
 }

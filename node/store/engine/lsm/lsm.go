@@ -89,6 +89,8 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
+	sizes := &sizeMeter{db: p}
+	sizes.measure()
 	mover.start(p)
 	return db{
 		DB:     p,
@@ -98,6 +100,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		mover:  mover,
 		cache:  cache,
 		index:  new(indexSize),
+		sizes:  sizes,
 	}, nil
 }
 
@@ -260,15 +263,21 @@ type db struct {
 	mover  *mover
 	cache  *blockCache
 	index  *indexSize
+	sizes  *sizeMeter
 }
 
 func (d db) tablePath(number uint64) string {
 	return d.e.opts.FS.PathJoin(d.e.path(generationName(d.number)), fmt.Sprintf("%06d.sst", number))
 }
 
+// batch is a Pebble batch that adds its size to sizeMeter.committed.
+type batch struct {
+	*pebble.Batch
+	committed *atomic.Int64
+}
+
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
 type (
-	batch    struct{ *pebble.Batch }
 	iterator struct{ *pebble.Iterator }
 	finder   struct{ *pebble.Iterator }
 )
@@ -322,6 +331,7 @@ func (d db) Close() error {
 	defer d.cache.close()
 
 	d.closed.release()
+	d.sizes.calls.Wait()
 	return d.mover.stopAndClose(d.DB)
 }
 
@@ -329,19 +339,10 @@ func (d db) NewFinder() (engine.Finder, error) { return newFinder(d.DB) }
 
 func (d db) NewBatch(size int) engine.Batch {
 	d.e.opts.Work.Add(1)
-	return batch{d.NewBatchWithSize(size)}
+	return batch{d.NewBatchWithSize(size), &d.sizes.committed}
 }
 
-func (d db) NewLoader() engine.Loader { return newLoader(d.DB, d.e, d.number) }
-
-func (d db) Size() int64 { return int64(d.Metrics().DiskSpaceUsage()) }
-
-func (d db) LiveBytes() int64 {
-	m := d.Metrics()
-	return int64(m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize)
-}
-
-func (d db) Unflushed() int64 { return int64(d.Metrics().MemTable.Size) }
+func (d db) NewLoader() engine.Loader { return newLoader(d) }
 
 func (b batch) Set(key, value []byte) error { return b.Batch.Set(key, value, nil) }
 
@@ -351,7 +352,12 @@ func (b batch) DeleteSized(key []byte, valueBytes int) error {
 	return b.Batch.DeleteSized(key, uint32(valueBytes), nil)
 }
 
-func (b batch) Commit() error { return b.Batch.Commit(pebble.NoSync) }
+func (b batch) Commit() error {
+	bytes := b.Len() // Pebble takes the content of a large batch away
+	err := b.Batch.Commit(pebble.NoSync)
+	b.committed.Add(int64(bytes))
+	return err
+}
 
 func (i iterator) Seek(key []byte) bool { return i.SeekGE(key) }
 
