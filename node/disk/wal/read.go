@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
 
@@ -130,30 +131,79 @@ func (x *index) lostEntry(i raft.Index) *raft.Entry {
 // Read returns the entries starting at index from, and the position before them. It returns at least one entry, and
 // about maxBytes in total. The span ends before the first lost entry. Read returns ErrLost if the entry at from is
 // lost, ErrCompacted if from is at or before the log start, and an empty span if from is after the last entry.
+//
+// Read holds no lock while it reads the disk. Otherwise one slow read of an old segment would block the next Append,
+// and behind that Append every call of Stats, on which the member's main loop and its metrics depend.
 func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
+	for {
+		start, runs, err := l.locate(from, maxBytes)
+		if err != nil {
+			return raft.Span{}, err
+		}
+
+		span, err := l.readSpan(runs, from, maxBytes)
+		if err != nil && l.hasRemovedAny(runs) {
+			continue // the error only shows that the file was released in the meantime
+		}
+		if err == nil && from == start.Index+1 {
+			span.Prev = start
+		}
+		return span, err
+	}
+}
+
+// openRun is a copy of a run, with the file of its segment. The file is nil if it is not open.
+type openRun struct {
+	run
+	file vfs.File
+}
+
+// locate returns the log start, and the runs that Read may need. They stay readable until their segments are removed,
+// because records are never rewritten.
+func (l *Log) locate(from raft.Index, maxBytes int) (start raft.Position, runs []openRun, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 
-	start := l.mu.start
+	start = l.mu.start
 	if from <= start.Index {
-		return raft.Span{}, fmt.Errorf("read entry %d of a log that starts after %v: %w", from, start, ErrCompacted)
+		return start, nil, fmt.Errorf("read entry %d of a log that starts after %v: %w", from, start, ErrCompacted)
 	}
 	if lost := l.mu.lostEntry(from); lost != nil {
-		return raft.Span{}, fmt.Errorf("entry %v of log %s: %w", lost.Position(), l.dir, ErrLost)
-	}
-
-	span, bytes := raft.Span{}, 0
-	if from == start.Index+1 {
-		span.Prev = start
+		return start, nil, fmt.Errorf("entry %v of log %s: %w", lost.Position(), l.dir, ErrLost)
 	}
 
 	// Start one entry early, because Prev needs that entry's term.
+	bytes := 0
 	for _, r := range l.mu.runs[l.mu.find(max(from-1, start.Index+1)):] {
 		if bytes >= maxBytes || (r.lost != nil && r.first > from) {
 			break
 		}
 
-		entries, err := l.readRun(r)
+		runs = append(runs, openRun{r, l.mu.segments[r.segment]})
+		if r.first > from { // an earlier run may consist mostly of entries before from
+			bytes += int(r.bytes)
+		}
+	}
+	return start, runs, nil
+}
+
+// hasRemovedAny reports whether the file of one of the runs has left the log since locate.
+func (l *Log) hasRemovedAny(runs []openRun) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+
+	return slices.ContainsFunc(runs, func(r openRun) bool { return r.file != nil && l.mu.segments[r.segment] == nil })
+}
+
+// readSpan reads about maxBytes of entries from the runs, starting at from. It sets Prev if the runs include it.
+func (l *Log) readSpan(runs []openRun, from raft.Index, maxBytes int) (raft.Span, error) {
+	span, bytes := raft.Span{}, 0
+	for _, r := range runs {
+		if bytes >= maxBytes {
+			break
+		}
+
+		entries, err := l.readRun(r.run, r.file)
 		if err != nil {
 			return raft.Span{}, err
 		}
@@ -172,13 +222,12 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 	return span, nil
 }
 
-// readRun returns a run's entries. For a lost entry it returns the placeholder, which has no content.
-func (l *Log) readRun(r run) ([]raft.Entry, error) {
+// readRun returns a run's entries from the file of its segment. For a lost entry it returns the placeholder, which has
+// no content.
+func (l *Log) readRun(r run, file vfs.File) ([]raft.Entry, error) {
 	if r.lost != nil {
 		return []raft.Entry{*r.lost}, nil
 	}
-
-	file := l.mu.segments[r.segment]
 	if file == nil {
 		return nil, fmt.Errorf("segment %s: %w", l.path(r.segment), ErrClosed)
 	}

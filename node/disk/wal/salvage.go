@@ -172,7 +172,7 @@ func (r *SalvageReader) After(index raft.Index) iter.Seq2[raft.Entry, error] {
 				continue
 			}
 
-			entries, err := r.log.readRun(run)
+			entries, err := r.log.readRun(run, r.log.mu.segments[run.segment])
 			if err != nil {
 				yield(raft.Entry{}, err)
 				return
