@@ -119,6 +119,59 @@ func TestQuotaOfTheLeaderAppliesToAllMembers(t *testing.T) {
 	awaitQuotaState(t, cluster, follower, true)
 }
 
+// While the quota is being raised, the followers may still be at the old one. The leader must not take that for full
+// disks, or it would refuse to delete the keys of a large lease.
+func TestLargeLeaseExpiresWhileTheQuotaIsRaised(t *testing.T) {
+	t.Parallel()
+	const keys, perTxn = 20_000, 100
+	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a", "b", "c")
+	ok := nodetest.Expect(t, nil)
+	cluster.RestartWith("a", withQuota(100*quotaBytes))
+	cluster.AwaitReady("a")
+	nodetest.Eventually(t, "a leads", func() error {
+		leader := cluster.Member(cluster.Leader())
+		return leader.Membership.MoveLeader(nodetest.Context(t), cluster.Member("a").Identity.Member)
+	})
+
+	kv := cluster.KV("a")
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	ok(leases.LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: 1, TTL: 5}))
+	renewals, err := leases.LeaseKeepAlive(t.Context())
+	nodetest.NoError(t, err)
+	renew := func() {
+		nodetest.NoError(t, renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		ok(renewals.Recv())
+	}
+
+	for txn := range keys / perTxn {
+		put := func(i int) *pb.RequestOp {
+			op := nodetest.OpPut(fmt.Sprintf("leased/%03d/%03d", txn, i), "")
+			op.GetRequestPut().Lease = 1
+			return op
+		}
+		ok(kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: nodetest.Ops(perTxn, put)}))
+		renew()
+	}
+
+	large := &pb.PutRequest{Key: []byte("large"), Value: nodetest.Incompressible(quotaBytes / 2)}
+	for range 2 {
+		ok(kv.Put(nodetest.Context(t), large))
+	}
+	renew()
+	awaitQuotaState(t, cluster, "b", true)
+	awaitQuotaState(t, cluster, "c", true)
+
+	leased := &pb.RangeRequest{Key: []byte("leased/"), RangeEnd: []byte("leased0"), CountOnly: true}
+	nodetest.Eventually(t, "the lease expires", func() error {
+		left, err := kv.Range(nodetest.Context(t), leased)
+		if err == nil && left.Count > 0 {
+			return fmt.Errorf("%d keys are left", left.Count)
+		}
+		return err
+	})
+	awaitQuotaState(t, cluster, "a", false)
+}
+
 // There is no default quota. As in etcd, a negative value also means none.
 func TestNoQuotaUnlessPositive(t *testing.T) {
 	t.Parallel()

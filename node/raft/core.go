@@ -70,6 +70,7 @@ type Core struct {
 	lastStepDownReason string
 
 	space           Space // free space of this member's own disk
+	quotaReached    bool  // this member's data has reached its storage quota
 	clusterSpace    Space // the cluster's free space as the leader judges it, which limits the commands it accepts
 	replicated      Index // the index that all responsive members hold, according to the last heartbeat
 	leaderCompacted Index // the index up to which the leader has compacted, according to the last heartbeat

@@ -64,6 +64,16 @@ func (c *Core) ReportSpace(s Space) {
 	}
 }
 
+// ReportQuota notifies the core whether this member's data has reached its storage quota. While the member leads, that
+// makes the cluster low on space. A follower does not report its quota, because the leader could not tell it from a
+// nearly full disk. The leader would then have to refuse large deletions, including the expiry of a large lease.
+func (c *Core) ReportQuota(reached bool) {
+	c.quotaReached = reached
+	if c.role == RoleLeader {
+		c.decideSpace()
+	}
+}
+
 // Accepts reports whether a cluster in this state accepts a proposal.
 func (s Space) Accepts(p Proposal) bool {
 	if s.Out {
@@ -79,7 +89,7 @@ func (s Space) Prefers(p Proposal) bool { return s.Low && p.Repairs }
 // decideSpace computes the cluster's space state, which determines the commands that this leader accepts. The cluster
 // is low on space if the leader's own disk is low, or if the members with enough space do not form a quorum. The same
 // rule applies to "out of space". For example, one full follower in a cluster of three does not stop writes. That
-// follower falls behind instead (see peerLacksSpace).
+// follower falls behind instead (see peerLacksSpace). The cluster is also low on space at the leader's quota.
 func (c *Core) decideSpace() {
 	notLow := map[MemberID]bool{c.cfg.ID: !c.space.Low}
 	notOut := map[MemberID]bool{c.cfg.ID: !c.space.Out}
@@ -89,7 +99,7 @@ func (c *Core) decideSpace() {
 	}
 
 	c.setClusterSpace(Space{
-		Low: c.space.Low || quorum.Vote(c.voters, notLow) != quorum.Won,
+		Low: c.space.Low || c.quotaReached || quorum.Vote(c.voters, notLow) != quorum.Won,
 		Out: c.space.Out || quorum.Vote(c.voters, notOut) != quorum.Won,
 	})
 }

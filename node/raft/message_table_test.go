@@ -249,6 +249,8 @@ func passInput(h *harness, kind string) {
 		h.PeerStopped(2)
 	case "ReportDelay":
 		h.ReportDelay(1)
+	case "ReportQuota":
+		h.ReportQuota(true)
 	case "ReportSpace":
 		h.ReportSpace(Space{Low: true})
 	case "Backlogged":
@@ -260,8 +262,8 @@ func passInput(h *harness, kind string) {
 
 // fingerprint formats the parts of a member's state that an input can change, so that they can be compared.
 func fingerprint(h *harness) string {
-	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
-		h.Status(), h.space, h.hard, h.log.start.Position, h.remoteReads,
+	return fmt.Sprintf("%+v %+v %v %+v %v %v %v %v %v %v %v",
+		h.Status(), h.space, h.quotaReached, h.hard, h.log.start.Position, h.remoteReads,
 		h.rounds, h.newReads, h.incarnations, h.backlogged, h.placement)
 }
 
@@ -583,6 +585,9 @@ func inputTable() []tableRow {
 			"updates its state", "updates its state", "updates its state", "updates its state",
 		}},
 		{"ReportDelay", "", [4]string{
+			"updates its state", "updates its state", "updates its state", "updates its state",
+		}},
+		{"ReportQuota", "", [4]string{
 			"updates its state", "updates its state", "updates its state", "updates its state",
 		}},
 		{"ReportSpace", "", [4]string{"answers", "updates its state", "updates its state", "updates its state"}},

@@ -22,6 +22,9 @@ func (r *Replica) ReportSpace(s raft.Space) {
 	}
 }
 
+// ReportQuota tells the Raft core whether this member has reached its storage quota.
+func (r *Replica) ReportQuota(reached bool) { r.core.ReportQuota(reached) }
+
 // ReportLogRoom sets how many segments the log may use without bringing the disk close to being low on space. There is
 // no limit until the first call.
 //

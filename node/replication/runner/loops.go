@@ -231,10 +231,12 @@ func (r *Runner) runDiskWatch() {
 		}
 		r.logQuota(&quota)
 
-		space := r.disk.SpaceWithinQuota()
+		space := r.disk.Space.State()
+		quotaReached := r.disk.QuotaReached()
 		logRoom := r.disk.LogRoom()
 		r.inbox.call(func(x *replica.Replica) {
 			x.ReportSpace(space)
+			x.ReportQuota(quotaReached)
 			x.ReportLogRoom(logRoom)
 		})
 		if r.disk.Space.NeedsRetry() {

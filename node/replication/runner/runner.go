@@ -161,7 +161,8 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 	}
 
 	r.snapshots = newSnapshots(r)
-	r.replica.ReportSpace(disk.SpaceWithinQuota())
+	r.replica.ReportSpace(disk.Space.State())
+	r.replica.ReportQuota(disk.QuotaReached())
 	r.publish()
 	r.applierWatch.lastAtStart = r.Status().Last
 	disk.SetCatchUpIndex(r.Status().Commit)

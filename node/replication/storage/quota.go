@@ -1,13 +1,12 @@
 package storage
 
-import "raftsman.dev/node/raft"
-
 // A quota (Config.QuotaBytes) limits the size of the keys and their history. The log does not count, as in etcd. Nor
 // do the store's files: they grow and shrink with the engine's background work, and differ between members.
 //
-// A member that has reached its quota reports to the leader that it is low on space. The cluster then rejects the same
-// commands as for a low disk, and resumes in the same way. Space still describes only the volume, so the member does
-// not take the measures for a nearly full disk, such as ending slow snapshot downloads.
+// A member that has reached its quota rejects its own clients' commands that add data. If it is the leader, the whole
+// cluster is low on space (see raft.Core.ReportQuota), and resumes in the same way as after a low disk. Space still
+// describes only the volume, so the member does not take the measures for a nearly full disk, such as ending slow
+// snapshot downloads.
 //
 // A command is checked against the size before it. The write that crosses the quota is therefore accepted, and so are
 // the writes in flight beside it. In return, the state follows from the size alone: NOSPACE is listed exactly while
@@ -36,12 +35,4 @@ func (d *Disk) QuotaBytes(stored int64) int64 {
 		return onVolume
 	}
 	return min(d.cfg.QuotaBytes, onVolume)
-}
-
-// SpaceWithinQuota returns the state that the member reports to the leader: the volume's state at the last measurement,
-// but low if the quota is reached.
-func (d *Disk) SpaceWithinQuota() raft.Space {
-	s := d.Space.State()
-	s.Low = s.Low || d.QuotaReached()
-	return s
 }

@@ -205,14 +205,14 @@ func (d *Disk) room(free int64, isRepair bool, cluster Cluster) int64 {
 
 // othersMayHaveSmallerDisks reports whether the cluster lacks space for a reason that this member does not share.
 //
-// A smaller quota on the other members looks the same, because they report it as low space. It must be treated as a
-// small disk, which a large deletion could fill beyond repair. This member's own quota explains why the cluster is low
-// on space, but never why it is out of space.
+// To a follower, a smaller quota on the leader looks the same, because the leader announces it as low space. It must be
+// treated as a small disk, which a large deletion could fill beyond repair. This member's own quota explains why the
+// cluster is low on space, but never why it is out of space.
 func (d *Disk) othersMayHaveSmallerDisks(cluster Cluster) bool {
 	if cluster.Space.Out {
 		return !d.Space.State().Low
 	}
-	return cluster.Space.Low && !d.SpaceWithinQuota().Low
+	return cluster.Space.Low && !d.Space.State().Low && !d.QuotaReached()
 }
 
 // measureDeletion returns the number of bytes that c writes to delete its ranges or leases, and the room available to

@@ -70,7 +70,7 @@ func (l *faultLog) update(o observation, v *Verdict) {
 	}
 }
 
-// spaceRemedy returns the next step for a cluster that is low on space. A member reports a reached quota in the same
+// spaceRemedy returns the next step for a cluster that is low on space. The leader announces its quota in the same
 // way as a low disk, so the other members cannot tell which it is. Only a disk can be out of space.
 func spaceRemedy(o observation) string {
 	switch {
