@@ -107,6 +107,41 @@ func TestQuotaRejectsPutsUntilACompaction(t *testing.T) {
 	}
 }
 
+// kube-apiserver compacts only after it has written compact_rev_key. That write must pass the quota, or the cluster
+// would stay full. The requests are those of Compact in k8s.io/apiserver/pkg/storage/etcd3.
+func TestKubernetesCompactsAtTheQuota(t *testing.T) {
+	t.Parallel()
+	const key = "compact_rev_key"
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), names...)
+	kv := cluster.KV(cluster.Follower())
+	putLargeValues(t, kv)
+	for _, name := range names {
+		awaitQuotaState(t, cluster, name, true)
+	}
+
+	// Each round compacts up to the revision that the previous round has seen.
+	var revision int64
+	for version := range int64(2) {
+		response, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{
+			Compare: []*pb.Compare{{Key: []byte(key), TargetUnion: &pb.Compare_Version{Version: version}}},
+			Success: []*pb.RequestOp{nodetest.OpPut(key, fmt.Sprint(revision))},
+			Failure: []*pb.RequestOp{nodetest.OpGet(key)},
+		})
+		nodetest.NoError(t, err)
+		checkEqual(t, "Succeeded", response.Succeeded, true)
+
+		if revision > 0 {
+			nodetest.Expect(t, nil)(kv.Compact(nodetest.Context(t), &pb.CompactionRequest{Revision: revision}))
+		}
+		revision = response.Header.Revision
+	}
+
+	for _, name := range names {
+		awaitQuotaState(t, cluster, name, false)
+	}
+}
+
 // The leader's quota protects its disk from the clients of the other members too.
 func TestQuotaOfTheLeaderAppliesToAllMembers(t *testing.T) {
 	t.Parallel()

@@ -242,7 +242,7 @@ func (r *Replica) Applier() *Applier { return &r.applier }
 // Register is safe for concurrent use. The error matches ErrBusy, ErrNoSpace, ErrStopped or kv.ErrMalformed, and always
 // means that the command had no effect.
 func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
-	kind := raft.Proposal{Grows: cmd.Grows(), Repairs: r.applier.store.Repairs(&cmd)}
+	kind := raft.Proposal{Grows: cmd.NeedsSpace(), Repairs: r.applier.store.Repairs(&cmd)}
 	space := r.clusterSpace.Load()
 	if !space.Accepts(kind) {
 		return nil, outcome.ErrNoSpace // the leader would reject it

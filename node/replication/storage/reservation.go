@@ -74,7 +74,12 @@ func (r Reservation) Release() {
 // *outcome.DeletionError. Other errors come from the store or from ctx.
 func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (Reservation, error) {
 	// The leader learns of a reached quota only a moment later, in which a fast client could write far beyond it.
-	if d.QuotaReached() && c.Grows() {
+	if d.QuotaReached() && c.NeedsSpace() {
+		return Reservation{}, outcome.ErrNoSpace
+	}
+
+	isFull := cluster.Space.Low || d.QuotaReached()
+	if isFull && c.BeginsCompaction() && !d.compactionAttempts.allow(d.Store.Compacted()) {
 		return Reservation{}, outcome.ErrNoSpace
 	}
 
@@ -102,7 +107,7 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	fits := isAlone || others+r.bytes+headroom <= need.room
 	if !fits && !d.mayExceedRoom(c, need, cluster) {
 		r.Release()
-		if cluster.Space.Low && c.Grows() {
+		if cluster.Space.Low && c.NeedsSpace() {
 			// The leader would reject this command too, so ErrBusy would only invite a useless retry.
 			return Reservation{}, outcome.ErrNoSpace
 		}

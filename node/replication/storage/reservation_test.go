@@ -281,3 +281,44 @@ func TestDeletionWhileOtherMembersAreLowOnSpace(t *testing.T) {
 		}
 	}
 }
+
+// A full cluster accepts kube-apiserver's put before a compaction, even if it is out of space. The number of these puts
+// is bounded until a compaction has followed.
+func TestCompactionAttemptsOfAFullClusterAreBounded(t *testing.T) {
+	key := []byte("compact_rev_key")
+	attempt := &command.Command{Txn: command.Txn{
+		Compares: []command.Compare{{Key: key}},
+		Success:  []command.Op{{Put: &command.PutRequest{Key: key, Value: []byte("2")}}},
+		Failure:  []command.Op{{Range: &command.RangeRequest{Key: key}}},
+	}}
+	d := newLeasedDisk(t, 1)
+	accepted := func(space raft.Space) (count int) {
+		for range 2 * maxCompactionAttempts {
+			reservation, err := d.ReserveFor(t.Context(), attempt, Cluster{Members: 3, Space: space})
+			reservation.Release()
+			if err == nil && space.Accepts(raft.Proposal{Repairs: d.Store.Repairs(attempt)}) {
+				count++
+			}
+		}
+		return count
+	}
+
+	if got := accepted(raft.Space{}); got != 2*maxCompactionAttempts {
+		t.Errorf("%d attempts were accepted while there is space, want all", got)
+	}
+	if got := accepted(raft.Space{Low: true}); got != maxCompactionAttempts {
+		t.Errorf("%d attempts were accepted while space is low, want %d", got, maxCompactionAttempts)
+	}
+
+	compaction := command.Command{
+		ID:      command.ID{Origin: 2, Incarnation: 1, Seq: 1},
+		Compact: &command.Compaction{Revision: d.Store.Revision()},
+	}
+	entry := kv.Entry{Index: d.Store.Applied().Index + 1, Term: 1, Command: compaction.AppendTo(nil)}
+	if _, err := d.Store.Apply([]kv.Entry{entry}, 0, nil); err != nil {
+		t.Fatal(err)
+	}
+	if got := accepted(raft.Space{Low: true, Out: true}); got != maxCompactionAttempts {
+		t.Errorf("%d attempts were accepted after a compaction, want %d", got, maxCompactionAttempts)
+	}
+}

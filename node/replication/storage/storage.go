@@ -127,7 +127,8 @@ type Disk struct {
 	Store *kv.Store
 	Space *Space
 
-	cfg Config
+	cfg                Config
+	compactionAttempts compactionAttempts
 	// quarantined is true while the data directory still holds a quarantined store. That store is deleted once the new
 	// store has applied catchUpIndex. Only the goroutine that calls Recovered uses these two fields.
 	quarantined  bool

@@ -21,6 +21,35 @@ func (c *Command) Grows() bool {
 	return c.Kind() == KindTxn && !c.Txn.All(isNoPut)
 }
 
+// NeedsSpace reports whether the command is rejected at the storage quota and while disk space is low. That holds for
+// every command that Grows, except the one that begins a compaction. The proposer decides this. An alarm that a client
+// has activated is a rule of the state machine instead, and rejects everything that Grows.
+func (c *Command) NeedsSpace() bool { return c.Grows() && !c.BeginsCompaction() }
+
+const (
+	// compactionKey is the key through which the instances of kube-apiserver agree on which of them compacts.
+	compactionKey = "compact_rev_key"
+	// maxCompactionTxnBytes bounds the DiskBytes of their transaction, whose value is a revision in decimal.
+	maxCompactionTxnBytes = 512
+)
+
+// BeginsCompaction reports whether the command is the transaction that kube-apiserver sends before each compaction:
+//
+//	if version(compact_rev_key) = N   then put compact_rev_key REVISION   else get compact_rev_key
+//
+// kube-apiserver does not compact if this transaction fails, so rejecting it would keep a full cluster full.
+func (c *Command) BeginsCompaction() bool {
+	t := &c.Txn
+	if c.Kind() != KindTxn || len(t.Compares) != 1 || len(t.Success) != 1 || len(t.Failure) != 1 {
+		return false
+	}
+
+	put := t.Success[0].Put
+	// IgnoreValue would write the previous value again, which may be large.
+	putsRevision := put != nil && string(put.Key) == compactionKey && !put.IgnoreValue
+	return putsRevision && t.Failure[0].Range != nil && t.diskBytes() <= maxCompactionTxnBytes
+}
+
 // DiskBytes estimates how many bytes the command writes to the log and the store. deletesMany is true if the command
 // deletes ranges or revokes leases. It then writes an additional DeletionBytes for each deleted key.
 func (c *Command) DiskBytes() (size int64, deletesMany bool) {

@@ -14,14 +14,14 @@ import (
 const maxAnonymousRepairBytes = 4 << 10
 
 // Repairs reports whether c may be needed to recover from a full disk, and may therefore use the last free space. A
-// command that grows the data never qualifies. Of the other commands, these qualify:
+// command that NeedsSpace never qualifies. Of the other commands, these qualify:
 //
 //   - A lease checkpoint that resets a lease to its full TTL (RemainingTTL 0), because a renewal waits for that.
 //   - Any other kind of command from the leader or the operator.
 //   - A command from root. While authentication is disabled, every client is root, so the command must also be small.
 func (s *Store) Repairs(c *command.Command) bool {
 	switch {
-	case c.Grows():
+	case c.NeedsSpace():
 		return false
 	case c.Kind() == command.KindCheckpoint:
 		return slices.ContainsFunc(c.Checkpoint.Leases, func(l Lease) bool { return l.RemainingTTL == 0 })
