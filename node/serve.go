@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
@@ -126,9 +127,10 @@ func (m *Member) adminNode() adminport.Member {
 }
 
 // serveAdminAndMetrics starts the admin and metrics servers, which run in every state of a member. It also starts the
-// periodic reloading of certificates.
+// periodic reloading of the certificates and of the number of processors.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
 	m.every(certs.ReloadInterval, m.reloadCertificates())
+	m.every(time.Second, m.servers.admission.UpdateProcessors)
 
 	routes := admin.NewHandler(node)
 	if !m.cfg.Managed {

@@ -79,7 +79,7 @@ func New(cfg Config) *Controller {
 	c := &Controller{
 		cfg:        cfg,
 		memory:     fair.New("memory", cfg.MemoryBytes, "bytes"),
-		processors: fair.New("processors", int64(max(runtime.GOMAXPROCS(0), 2)), "slots"),
+		processors: fair.New("processors", processorSlots(), "slots"),
 		writes:     fair.New("writes", cfg.WriteBytes, "bytes"),
 		logLimits: map[string]*logging.Limit{
 			rejectedMessage: logging.NewLimit(),
@@ -93,6 +93,12 @@ func New(cfg Config) *Controller {
 	c.mu.maxConnections = cfg.Connections
 	return c
 }
+
+func processorSlots() int64 { return int64(max(runtime.GOMAXPROCS(0), 2)) }
+
+// UpdateProcessors resizes the processor queue to the current number of processors. Call it periodically, because Go
+// changes that number when the container's CPU limit changes, as it does if a Pod is resized in place.
+func (c *Controller) UpdateProcessors() { c.processors.SetCapacity(processorSlots()) }
 
 // Limit returns the current size of the request memory in bytes.
 func (c *Controller) Limit() int64 { return c.memory.Capacity() }

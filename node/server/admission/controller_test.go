@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -727,4 +728,29 @@ func TestSetLimit(t *testing.T) {
 	if err := first.CheckResponse(limit / 2); err != nil {
 		t.Errorf("a response of half the full size: error = %v, want nil", err)
 	}
+}
+
+// The processor slots follow a change of the CPU limit in both directions, and a waiting request gets a new slot.
+func TestSlotsFollowTheProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+
+	synctest.Test(t, func(t *testing.T) {
+		c := newController(limit, 10)
+		for range 3 {
+			go func() { _ = c.processors.Ticket(alice).Admit(t.Context(), fair.Request{Cost: 1, Timeout: time.Hour}) }()
+		}
+		synctest.Wait()
+
+		runtime.GOMAXPROCS(3)
+		c.UpdateProcessors()
+		if got := c.processors.Used(); got != 3 {
+			t.Errorf("%d requests have a slot with 3 processors, want 3", got)
+		}
+
+		runtime.GOMAXPROCS(1)
+		c.UpdateProcessors()
+		if got := c.processors.Capacity(); got != 2 {
+			t.Errorf("there are %d slots with 1 processor, want the minimum of 2", got)
+		}
+	})
 }
