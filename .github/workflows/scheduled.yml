@@ -20,7 +20,35 @@ jobs:
       fail-fast: false
       matrix:
         target:
-          - test-all # includes test-upgrade, from all releases
+          # The suites of `make test-all`. Each has a job, so that it gets the whole time limit, and runs even if another
+          # suite fails.
+          - test RAFTSMAN_ALL_SEEDS=1
+          - test-integration RAFTSMAN_ALL_SEEDS=1
+          - test-tools
+          - test-clients
+          - test-storage
+          - race ALL=yes
+          - docs
+          - test-clients-extra
+          - test-page
+          - test-monitoring
+          - test-devcluster
+          - test-guides RUN=TestReadme
+          - test-guides RUN='TestKubeadm$'
+          - test-guides RUN=TestKubeadmConversion
+          - test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
+          - test-signer
+          - test-root
+          - test-etcd
+          - test-drop-in ROUNDS=200
+          - test-upgrade
+          - torture ALL=yes
+          - hostile FOR=30s SEED=1
+          - test-e2e ALL=yes SHARD=1/3
+          - test-e2e ALL=yes SHARD=2/3
+          - test-e2e ALL=yes SHARD=3/3
+
+          # The other long tests, and the searches.
           - test-integration KUBERNETES=1.30
           - test-snapshots
           - sim FOR=1h
@@ -47,7 +75,10 @@ jobs:
       # The development cluster creates control groups, and its containerd cannot keep images on the container's overlay.
       options: --privileged --cgroupns host --volume /var/lib/raftsman-tests:/tmp
     steps:
-      - run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl g++ git libatomic1 make
+      - run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends \
+            bzip2 ca-certificates curl g++ git iproute2 libatomic1 make openssh-client procps
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -79,6 +110,6 @@ jobs:
       - if: failure() || cancelled()
         uses: actions/upload-artifact@v4
         with:
-          name: reports of ${{ matrix.target }}
+          name: reports of job ${{ strategy.job-index }} # some targets have characters that a name must not have
           path: reports.tar.gz
           overwrite: true # the job may be run again

@@ -14,6 +14,7 @@ import (
 // manualTargets are the test targets and suites that no workflow runs, each with the reason.
 var manualTargets = map[string]string{
 	"screenshots": "it rewrites the images in docs/, which a person must review",
+	"test-all":    "the scheduled workflow runs each of its suites in a separate job",
 
 	"bench SUITE=compare":   needsQuietMachine,
 	"bench SUITE=broad":     needsQuietMachine,
@@ -58,6 +59,27 @@ func TestWorkflowsRunAllTests(t *testing.T) {
 	}
 }
 
+// TestScheduledJobsCoverTestAll: the suites of `make test-all` together exceed the time limit of a job, and the first
+// failure would skip the others. So each suite must be a job of its own, with at least the same options.
+func TestScheduledJobsCoverTestAll(t *testing.T) {
+	jobs := readWorkflow(t, ".github/workflows/scheduled.yml").Jobs["make"].Strategy.Matrix.Target
+	if slices.Contains(jobs, "test-all") {
+		t.Error("scheduled.yml runs test-all in one job: list its suites instead")
+	}
+
+	recipe := strings.ReplaceAll(testAllRecipe(t), "$$", "$")
+	for _, m := range makeCall.FindAllStringSubmatch(recipe, -1) {
+		targets, options := m[1], m[2]
+		for target := range strings.FieldsSeq(targets) {
+			suite := target + options
+			runsSuite := func(job string) bool { return strings.HasPrefix(job+" ", suite+" ") }
+			if !slices.ContainsFunc(jobs, runsSuite) {
+				t.Errorf("test-all runs make %s: add it to the matrix of scheduled.yml", suite)
+			}
+		}
+	}
+}
+
 // testTargets returns the targets that run tests, and in place of a target with suites each "TARGET SUITE=NAME".
 //
 // All targets count except those of the groups below, so that a new group of the help is not overlooked. A target whose
@@ -87,17 +109,11 @@ func testTargets(t *testing.T) []string {
 	return names
 }
 
-// targetsOfWorkflows returns what the workflows run, directly or through test-all, named as in testTargets.
+// targetsOfWorkflows returns what the workflows run, named as in testTargets.
 func targetsOfWorkflows(t *testing.T) map[string]bool {
 	t.Helper()
-	suites := makeSuites(t)
-	names := invokedTargets(workflowScripts(t), suites)
-	if slices.Contains(names, "test-all") {
-		names = append(names, invokedTargets(testAllRecipe(t), suites)...)
-	}
-
 	set := map[string]bool{}
-	for _, name := range names {
+	for _, name := range invokedTargets(workflowScripts(t), makeSuites(t)) {
 		set[name] = true
 	}
 	return set
@@ -109,14 +125,16 @@ func testAllRecipe(t *testing.T) string {
 	return regexp.MustCompile(`(?m)^test-all:.*\n(\t.*\n)+`).FindString(readRootFile(t, "Makefile"))
 }
 
+// makeCall matches a make command. Its groups are the targets and the options.
+var makeCall = regexp.MustCompile(`(?m)^\s*(?:\w+=\S* )*(?:make|\$\(MAKE\))((?: [a-z][a-z0-9-]*)+)(.*)`)
+
 // invokedTargets returns the targets of the make commands in a script. A command with a fixed seed does not count,
 // because it searches for nothing new.
 func invokedTargets(script string, suites map[string][]string) []string {
-	command := regexp.MustCompile(`(?m)^\s*(?:\w+=\S* )*(?:make|\$\(MAKE\))((?: [a-z][a-z0-9-]*)+)(.*)`)
 	suiteOption := regexp.MustCompile(` SUITE=\S+`)
 
 	var names []string
-	for _, m := range command.FindAllStringSubmatch(script, -1) {
+	for _, m := range makeCall.FindAllStringSubmatch(script, -1) {
 		targets, options := m[1], m[2]
 		if strings.Contains(options, " SEED=") {
 			continue
@@ -141,6 +159,15 @@ type workflow struct {
 	}
 }
 
+func readWorkflow(t *testing.T, file string) workflow {
+	t.Helper()
+	var w workflow
+	if err := yaml.Unmarshal([]byte(readRootFile(t, file)), &w); err != nil {
+		t.Fatalf("parse the workflow %s: %v", file, err)
+	}
+	return w
+}
+
 // workflowScripts returns the scripts of all steps of all workflows, once for each target of the job's matrix.
 func workflowScripts(t *testing.T) string {
 	t.Helper()
@@ -151,12 +178,7 @@ func workflowScripts(t *testing.T) string {
 
 	var scripts []string
 	for _, file := range files {
-		var w workflow
-		if err := yaml.Unmarshal([]byte(readRootFile(t, file)), &w); err != nil {
-			t.Fatalf("parse the workflow %s: %v", file, err)
-		}
-
-		for _, job := range w.Jobs {
+		for _, job := range readWorkflow(t, file).Jobs {
 			for _, step := range job.Steps {
 				scripts = append(scripts, step.Run)
 				for _, target := range job.Strategy.Matrix.Target {
