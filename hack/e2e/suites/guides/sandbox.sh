@@ -14,16 +14,33 @@ repository=${script%/hack/e2e/suites/guides/*}
 dir=$1
 downloads=$2
 
-# create_groups creates a control group below the caller's in each hierarchy, and lists them in the array groups.
+has_cgroup_v2() { [ -e /sys/fs/cgroup/cgroup.controllers ]; }
+
+# enable_controllers GROUP passes all controllers of a group of version 2 on to its children. The kernel allows that
+# only if the group has no processes, or is the machine's root group.
+enable_controllers() {
+  local controller
+  for controller in $(< "$1/cgroup.controllers"); do
+    echo "+$controller" > "$1/cgroup.subtree_control"
+  done
+}
+
+# create_groups creates a control group in each hierarchy, and lists them in the array groups. In version 1 they are
+# below the caller's groups. In version 2 the group is at the top, because the caller's group has processes.
 create_groups() {
   local name path parent
   groups=()
 
+  if has_cgroup_v2; then
+    enable_controllers /sys/fs/cgroup
+    mkdir "/sys/fs/cgroup/sandbox$$"
+    groups=("/sys/fs/cgroup/sandbox$$")
+    return
+  fi
+
   while IFS=: read -r _ name path; do
     name=${name#name=}
-    parent=/sys/fs/cgroup/${name:-unified}
-    [ -d "$parent" ] || parent=/sys/fs/cgroup
-    parent=$parent$path
+    parent=/sys/fs/cgroup/${name:-unified}$path
     [ -e "$parent/cgroup.procs" ] || continue # this hierarchy is not mounted
 
     mkdir "$parent/sandbox$$"
@@ -41,13 +58,18 @@ supervise() {
   trap 'find "${groups[@]}" -depth -type d -delete' EXIT
   printf '%s\n' "${groups[@]}" > "$dir/groups"
 
-  (
-    for group in "${groups[@]}"; do
-      echo $BASHPID > "$group/cgroup.procs"
-    done
-    exec timeout --foreground --signal KILL 40m \
-      unshare --mount --net --pid --uts --ipc --cgroup --kill-child "$script" "$@"
-  )
+  timeout --foreground --signal KILL 40m unshare --mount --net --pid --uts --ipc --kill-child "$script" "$@"
+}
+
+# join_groups moves process 1 into the sandbox's control groups, and runs this script again with these groups as its
+# root. The supervising processes stay outside, where they do not keep the root from enabling its controllers.
+join_groups() {
+  local group
+  while read -r group; do
+    echo 0 > "$group/cgroup.procs"
+  done < "$dir/groups"
+
+  SANDBOX_HAS_GROUPS=yes exec unshare --cgroup "$script" "$@"
 }
 
 # overlay SOURCE TARGET shows a directory of this machine in the sandbox, which can change it only for itself.
@@ -89,8 +111,11 @@ mount_kernel() {
 }
 
 mount_groups() {
-  if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+  if has_cgroup_v2; then
     mount -t cgroup2 cgroup2 sys/fs/cgroup
+    mkdir sys/fs/cgroup/init.scope # where systemd expects process 1
+    echo 0 > sys/fs/cgroup/init.scope/cgroup.procs
+    enable_controllers sys/fs/cgroup
     return
   fi
 
@@ -144,8 +169,10 @@ boot() {
   exec env --ignore-environment container=sandbox bash --login -c 'exec "$@"' - "${@:3}" 3>&-
 }
 
-if [ $$ = 1 ]; then
-  boot "$@"
-else
+if [ $$ != 1 ]; then
   supervise "$@"
+elif [ -z "${SANDBOX_HAS_GROUPS:-}" ]; then
+  join_groups "$@"
+else
+  boot "$@"
 fi
