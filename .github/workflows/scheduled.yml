@@ -39,6 +39,7 @@ jobs:
           - test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
           - test-signer
           - test-root
+          - test-kernel
           - test-etcd
           - test-drop-in ROUNDS=200
           - test-upgrade
