@@ -52,7 +52,7 @@ the NAME-client Secret.`,
 		}
 		if c.Archives() {
 			target.Restore = func(_ context.Context, at revert.Point) (revert.Copy, error) {
-				return restoreTemporarily(cmd, c, at)
+				return p.restoreTemporarily(cmd, c, at)
 			}
 		}
 		if !cmd.Flags().Changed("from") {
@@ -74,7 +74,7 @@ the NAME-client Secret.`,
 }
 
 // restoreTemporarily restores a state from c's archive into a temporary clone, and connects to it.
-func restoreTemporarily(cmd *cobra.Command, c kube.Cluster, at revert.Point) (revert.Copy, error) {
+func (p plugin) restoreTemporarily(cmd *cobra.Command, c kube.Cluster, at revert.Point) (revert.Copy, error) {
 	ctx := cmd.Context()
 	options := api.RestoreOptions{Revision: at.Revision}
 	if !at.Time.IsZero() {
@@ -87,6 +87,11 @@ func restoreTemporarily(cmd *cobra.Command, c kube.Cluster, at revert.Point) (re
 
 	clone, remove, err := createTemporaryClone(cmd, c, temporaryName(c, "revert"), source)
 	if err != nil {
+		return revert.Copy{}, errors.Join(err, remove())
+	}
+
+	// Use a new client, because c's client may still have a port-forward to the Pod of an earlier clone with this name.
+	if clone, err = p.cluster(ctx, clone.Name); err != nil {
 		return revert.Copy{}, errors.Join(err, remove())
 	}
 	conn, err := dialLeader(ctx, clone)

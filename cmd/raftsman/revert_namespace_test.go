@@ -118,7 +118,9 @@ func revertCollectedObjects(s revertStore) {
 	want, _ := s.deleteShop("protobuf")
 	s.write(nodetest.OpDelete(shopKey, ""))
 
-	adopted, finalized, orphan := shopObjects[1], shopObjects[2], shopObjects[3]
+	adopted := shopObjects[1]
+	finalized := shopObjects[2]
+	orphan := shopObjects[3]
 	puts := map[string]int{}
 	s.intercept = func(request any, send func() error) error {
 		err := send()
