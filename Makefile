@@ -368,7 +368,7 @@ test-all: ## run the suites in full length with all seeds, about 5 hours (root)
 	$(MAKE) test-guides RUN=TestReadme
 	$(MAKE) test-guides RUN='TestKubeadm$$'
 	$(MAKE) test-guides RUN=TestKubeadmConversion
-	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
+	$(MAKE) test-guides RUN='Test(Containers|Systemd|Nginx|Traefik|Space)'
 	$(MAKE) test-signer test-root test-kernel test-etcd
 	$(MAKE) test-drop-in ROUNDS=200
 	$(MAKE) test-upgrade

@@ -36,7 +36,7 @@ jobs:
           - test-guides RUN=TestReadme
           - test-guides RUN='TestKubeadm$'
           - test-guides RUN=TestKubeadmConversion
-          - test-guides RUN='Test(Containers|Systemd|Nginx|Space)'
+          - test-guides RUN='Test(Containers|Systemd|Nginx|Traefik|Space)'
           - test-signer
           - test-root
           - test-kernel
