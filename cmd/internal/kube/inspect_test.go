@@ -130,6 +130,14 @@ func TestStatusVerdictForUserWithViewRole(t *testing.T) {
 			wantText: `(?s)^demo +Available \(according to the Pods.*node-demo-1 is not ready +runbook: NodeNotReady`,
 			wantExit: status.ExitWarning,
 		},
+		"one node is lost, and the operator has reported that": {
+			change: func(w *fakeKube) {
+				w.loseNode(1)
+				w.cluster.Status.FailureTolerance = new(int32(0))
+			},
+			wantText: `^demo +Available; another failure would stop it`,
+			wantExit: status.ExitWarning,
+		},
 		"the node of a member and the operator is lost": {
 			change: func(w *fakeKube) {
 				w.loseNode(1)

@@ -302,6 +302,9 @@ func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 		return Verdict{State: Unavailable, Source: SourcePods, Why: ready}
 	case quorum == admin.QuorumLost || !c.Outdated:
 		return recorded
+	// The operator may notice a failure before the Pod shows it. The Pods then confirm the record.
+	case recorded.Survives != nil && *recorded.Survives == 0 && c.countReady() == admin.Majority(len(c.Members)):
+		return recorded
 	case c.countReady() >= admin.Majority(len(c.Members)):
 		return Verdict{State: Available, Source: SourcePods}
 	}
