@@ -158,12 +158,26 @@ func endBefore(proven []format.Proven, damage format.Period) []format.Proven {
 // listedDamage returns the periods of the own deltas that are suspect or missing.
 func (b *Branch) listedDamage() []format.Damage {
 	damage := b.missingPeriods()
-	for _, d := range b.Deltas {
-		if d.Suspect && d.Branch == b.Number {
-			damage = append(damage, format.Damage{Period: d.Period()})
+	var lastMark time.Time
+	for _, d := range b.OwnDeltas() {
+		if d.Suspect {
+			damage = append(damage, format.Damage{Period: lostWith(d, lastMark)})
+		}
+		if d.Until != 0 {
+			lastMark = format.Second(d.Until)
 		}
 	}
 	return damage
+}
+
+// lostWith returns the period that cannot be restored without d. That includes the unmarked seconds since lastMark, the
+// last mark before d, because their state follows only from the marks on both sides (see mark.go).
+func lostWith(d format.Delta, lastMark time.Time) format.Period {
+	p := d.Period()
+	if !lastMark.IsZero() && lastMark.Before(p.From) {
+		p.From = lastMark.Add(time.Second)
+	}
+	return p
 }
 
 // missingPeriods returns what the deltas held that a later delta refers to as its predecessor, but that are neither

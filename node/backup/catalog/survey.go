@@ -109,7 +109,7 @@ func (s *Survey) noteDelta(d format.Delta, err error) error {
 	switch {
 	case IsLost(err):
 		s.missesDeltas = s.missesDeltas || errors.Is(err, ErrMissing)
-		s.AddDamage(format.Damage{Period: d.Period(), Reason: err.Error()})
+		s.AddDamage(format.Damage{Period: lostWith(d, s.proof.LastMark), Reason: err.Error()})
 	case errors.Is(err, format.ErrKey):
 		s.undecrypted = append(s.undecrypted, d.Period())
 		s.LeaveUnchecked(err)
