@@ -95,6 +95,7 @@ var earlierFailures = []uint64{
 	221938636, // the owner has uploaded since a rehearsal's claim, but has not noticed the claim yet
 	221939553, // a copy of the cluster uploads a last delta without marks
 	221942301, // a rehearsal displaces a cluster that was confirmed by a takeover, but never started
+	546280428, // a copy of the cluster writes briefly to a location with many former clusters
 	546280759, // a delta is damaged that holds the first marks after a hibernation
 	546283932, // the same after a restart
 }

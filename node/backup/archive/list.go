@@ -31,13 +31,17 @@ import (
 //	10-20, 20-30    30       10                         the backup at 10
 //	10-20, 25-30    30       25                         missing, so the uploader takes a new backup
 
-// The pause between two listings is pausePerListing times the duration of the last listing, within these limits. This
-// keeps listing to a small fraction of the time.
 const (
 	pausePerListing = 200
 	minListingPause = time.Minute
 	maxListingPause = 6 * time.Hour
 )
+
+// pauseAfter returns how long to wait before repeating a listing that began at the given time and has just ended. The
+// pause grows with the listing's duration, which keeps listing to a small fraction of the time.
+func pauseAfter(began time.Time) time.Duration {
+	return min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
+}
 
 // list lists the repository, updates the uploader's branch, cursor and base backup, and schedules the next listing.
 func (u *uploader) list(ctx context.Context) error {
@@ -62,14 +66,13 @@ func (u *uploader) list(ctx context.Context) error {
 	if err := u.resume(ctx, c); err != nil {
 		return err
 	}
-	checked := u.checkDefaultRestore(ctx, c)
 
-	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
+	pause := pauseAfter(began)
 	if u.duplicates.problem != nil {
 		// A restore cannot choose the newest state until we notice that the copy has stopped, so check again soon.
 		pause = min(pause, duplicateWriterTimeout)
 	}
-	if !checked {
+	if checked := u.checkDefaultRestore(ctx, c); !checked {
 		pause = minListingPause
 	}
 
@@ -80,15 +83,28 @@ func (u *uploader) list(ctx context.Context) error {
 // checkDefaultRestore reports in the status whether a restore with default settings would choose the uploader's branch.
 // It returns false if it cannot determine that. This is not an error, because a problem with another cluster's
 // directory must not stop the uploads.
+//
+// The check lists every other cluster in the location, so it has a pause of its own. Otherwise a location with many
+// former clusters would delay the listings that notice a copy of this cluster, or a lost backup.
 func (u *uploader) checkDefaultRestore(ctx context.Context, c *catalog.Catalog) (checked bool) {
-	before := u.status.RestoreProblem
-	u.status.RestoreProblem = ""
 	if u.base.missing || u.duplicates.problem != nil || u.status.Ownership.Problem != "" {
 		// The status already reports these problems, and another listing will follow.
+		u.status.RestoreProblem = ""
+		u.nextConflictCheck = time.Time{}
+		return true
+	}
+	began := time.Now()
+	if began.Before(u.nextConflictCheck) {
 		return true
 	}
 
 	other, err := u.repository.FindConflict(ctx, c)
+	if err == nil {
+		u.nextConflictCheck = time.Now().Add(pauseAfter(began))
+	}
+
+	before := u.status.RestoreProblem
+	u.status.RestoreProblem = ""
 	switch {
 	case err != nil:
 		u.status.RestoreProblem = fmt.Sprint("a restore may fail, because the other clusters at the archive's "+

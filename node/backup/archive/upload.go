@@ -39,6 +39,8 @@ type uploader struct {
 	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
 	nextListing time.Time
+	// nextConflictCheck is the earliest time at which a listing also lists the location's other clusters.
+	nextConflictCheck time.Time
 	// nextClaim is when the location must be claimed again, and ownerRecord is the number of the last record.
 	nextClaim   time.Time
 	ownerRecord int
@@ -91,8 +93,11 @@ func (u *uploader) iterate(ctx context.Context) {
 	u.reportStatus(err)
 }
 
-// relist makes the next step list the location again.
-func (u *uploader) relist() { u.nextListing = time.Time{} }
+// relist makes the next step list the whole location again.
+func (u *uploader) relist() {
+	u.nextListing = time.Time{}
+	u.nextConflictCheck = time.Time{}
+}
 
 // reportStatus publishes the archive status. uploadErr is the error from the last upload.
 func (u *uploader) reportStatus(uploadErr error) {
