@@ -99,8 +99,9 @@ func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
 	m := page.members[0]
 	in := func(path ...string) string { return filepath.Join(page.dir, filepath.Join(path...)) }
 	page.replace = []string{
-		"HOST-A:2379", m.Client, "HOST-A:2380", m.Peer, "127.0.0.1:2380", m.Peer, "S3-HOST:9000", s3.address, "/etc/s3",
-		s3.secrets,
+		"HOST-A:2379", m.Client, "0.0.0.0:2379", m.Client,
+		"HOST-A:2380", m.Peer, "0.0.0.0:2380", m.Peer, "127.0.0.1:2380", m.Peer,
+		"S3-HOST:9000", s3.address, "/etc/s3", s3.secrets,
 		"/etc/raftsman", in("certs", certs.DirMember), "/var/lib/raftsman", m.Dir, "/var/lib/etcd", in("etcd"),
 		"/tmp/restored", in("restored"),
 		"raftsman node", "exec raftsman node", "raftsman local", "exec raftsman local", // so that signals reach them
