@@ -74,7 +74,8 @@ var selectionFlags = []string{
 func (s *selection) register(f *pflag.FlagSet) {
 	f.BoolVar(&s.allKeys, "all-keys", false, "include all keys in the store")
 	f.StringArrayVar(&s.prefixes, "prefix", nil, "include the keys with this prefix; can be repeated")
-	f.StringArrayVar(&s.keys, "exact-key", nil, "include only this key, and no longer key; can be repeated")
+	f.StringArrayVar(&s.keys, "exact-key", nil,
+		"include this key, but not the keys that start with it; can be repeated")
 	f.StringArrayVar(&s.excludedPrefixes, "exclude-prefix", nil, "exclude the keys with this prefix; can be repeated")
 	f.StringArrayVar(&s.excludedKeys, "exclude-key", nil, "exclude this key; can be repeated")
 	input.Verbatim(f, "prefix", "exact-key", "exclude-prefix", "exclude-key")
