@@ -330,6 +330,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 			"usable", memory.Memory, "needed", config.MinMemory)
 	}
 	cfg.Sizes = config.SizesWithin(memory)
+	cfg.YieldMemory = memory.Yield
 
 	// gRPC and its JSON gateway log client errors as server errors, in their own format. Demote them to debug level.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))

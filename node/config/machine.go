@@ -27,6 +27,8 @@ type Machine struct {
 	OpenLocation func(location string) (objectstore.Store, error)
 	// WallClock is this machine's share in the cluster's time.
 	WallClock func() time.Time
+	// YieldMemory is memorylimit.Limit.Yield. By default it does nothing, because a process may hold several members.
+	YieldMemory func(bytes int64)
 }
 
 func (m *Machine) setDefaults() {
@@ -50,6 +52,9 @@ func (m *Machine) setDefaults() {
 	}
 	if m.WallClock == nil {
 		m.WallClock = time.Now
+	}
+	if m.YieldMemory == nil {
+		m.YieldMemory = func(int64) {}
 	}
 }
 

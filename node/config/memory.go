@@ -11,6 +11,9 @@ type Sizes struct {
 	// ClientBytes is the size of the request memory, which holds client connections, requests, responses, watchers and
 	// queued watch events. See package admission. Stored data can reduce it; see ClientBytesBeside.
 	ClientBytes int64
+	// SendBufferBytes and ReceiveBufferBytes limit the kernel's buffers of all client connections (listen.Buffers).
+	// They are not on the Go heap, and fit into the reserve that package memorylimit leaves for such memory.
+	SendBufferBytes, ReceiveBufferBytes int64
 	// MemTableBytes is the size of one of the store's memtables. Up to four exist while clients write faster than the
 	// disk.
 	MemTableBytes uint64
@@ -112,14 +115,16 @@ func SizesFor(memory int64) Sizes {
 	share := func(part, maximum int64) int64 { return min((memory-programBytes)/part, maximum) }
 
 	return Sizes{
-		ClientBytes:     memory * 2 / 5,
-		MemTableBytes:   uint64(share(80, 12<<20)),
-		BlockCacheBytes: (memory - programBytes) / 20,
-		RangeCacheBytes: int((memory - uncachedBytes) / 20),
-		WarmBytes:       (memory - programBytes) * 2 / 3,
-		CachedKeys:      int(share(36, 192<<20) / cachedKeyBytes),
-		RecentBytes:     int(share(80, 8<<20)),
-		PendingBytes:    int(share(96, 64<<20)),
-		InflightBytes:   int(share(96, 16<<20)),
+		ClientBytes:        memory * 2 / 5,
+		SendBufferBytes:    memory / 8,
+		ReceiveBufferBytes: memory / 32,
+		MemTableBytes:      uint64(share(80, 12<<20)),
+		BlockCacheBytes:    (memory - programBytes) / 20,
+		RangeCacheBytes:    int((memory - uncachedBytes) / 20),
+		WarmBytes:          (memory - programBytes) * 2 / 3,
+		CachedKeys:         int(share(36, 192<<20) / cachedKeyBytes),
+		RecentBytes:        int(share(80, 8<<20)),
+		PendingBytes:       int(share(96, 64<<20)),
+		InflightBytes:      int(share(96, 16<<20)),
 	}
 }

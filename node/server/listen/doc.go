@@ -30,8 +30,9 @@
 //
 // cgroup v2 counts socket buffers against the memory limit, and Linux lets one send buffer grow to 4 MiB. LimitUnsent
 // makes writes block early instead, so a client that has gone holds about 80 KiB there, or more if it had much data in
-// flight. That memory comes from the reserve of package memorylimit.
+// flight.
 //
-// Receive buffers keep the kernel's automatic size, because they fill only while the member does not read. A fixed size
-// would limit the data in flight: with 416 KiB, a put of 1 MB over a round trip of 50 ms takes twice as long.
+// Hundreds of such sockets would still exceed the reserve of package memorylimit, so the client port also limits the
+// total of its buffers (Buffers). The other ports have few connections, and a peer sends only as much as its own limits
+// for unacknowledged entries allow.
 package listen

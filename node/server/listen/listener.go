@@ -33,6 +33,8 @@ type Options struct {
 	// UntrustedBytes limits the total bytes that the open untrusted connections have sent. Values below 128 KiB are
 	// treated as 128 KiB.
 	UntrustedBytes int
+	// Buffers limits the kernel's memory for the connections. It may be nil.
+	Buffers *Buffers
 	// Idle is how long a connection must have been idle before it may be closed to make room for a waiting connection.
 	Idle time.Duration
 	// Handshake runs on a separate goroutine for each connection. The connection is closed if the handshake fails or
@@ -52,6 +54,7 @@ type Listener struct {
 	waiting   sync.Mutex     // held while a connection waits for a slot, because slots wakes one waiter
 	options   Options
 	slots     *slots
+	budgets   *budgets // nil without Options.Buffers
 	closed    context.Context
 	stop      context.CancelFunc // cancels closed
 	start     sync.Once          // the first Accept starts run, so an unserved port does no handshakes
@@ -80,6 +83,9 @@ func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 		failed:    make(chan error),
 	}
 	l.closed, l.stop = context.WithCancel(context.Background())
+	if o.Buffers != nil {
+		l.budgets = newBudgets(*o.Buffers, o.MaxConnections)
+	}
 
 	for _, address := range addresses {
 		socket, err := bind(address)
@@ -130,6 +136,9 @@ func (l *Listener) run(socket net.Listener, address string) {
 			continue
 		}
 
+		if socket, isTCP := inner.(*net.TCPConn); isTCP && l.budgets != nil {
+			inner = l.budgets.add(socket)
+		}
 		c := &conn{
 			Conn:     inner,
 			slots:    l.slots,

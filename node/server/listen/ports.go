@@ -30,13 +30,20 @@ type Addresses struct{ Client, Peer, Metrics, Admin []string }
 // Handshakes holds the handshake function for each of the four ports.
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 
-// OpenPorts opens all four ports, or none. clients must be a result of d.Clients, and the client port's server must
-// keep at most that many connections. The error identifies the flag whose address cannot be used.
-func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
+// ClientLimits are the limits of the client port.
+type ClientLimits struct {
+	// Connections must be a result of Descriptors.Clients. The port's server must keep at most that many connections.
+	Connections int
+	Buffers     Buffers
+}
+
+// OpenPorts opens all four ports, or none. The error identifies the flag whose address cannot be used.
+func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients ClientLimits) (*Ports, error) {
 	client := Options{
 		Handshake:      h.Client,
-		MaxConnections: clients + handshakeSlots(clients),
-		UntrustedBytes: clients * clientHandshakeBytes,
+		MaxConnections: clients.Connections + handshakeSlots(clients.Connections),
+		UntrustedBytes: clients.Connections * clientHandshakeBytes,
+		Buffers:        &clients.Buffers,
 	}
 
 	p := &Ports{}

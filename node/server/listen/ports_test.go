@@ -36,8 +36,9 @@ func TestAdviceFitsTheBindError(t *testing.T) {
 		syscall.EADDRNOTAVAIL: "an IP address of this machine",
 	} {
 		bind := func(string) (net.Listener, error) { return nil, cause }
+		addresses := Addresses{Client: []string{"192.0.2.1:2379"}}
 
-		_, err := OpenPorts(bind, Addresses{Client: []string{"192.0.2.1:2379"}}, Handshakes{}, Descriptors{}, 1)
+		_, err := OpenPorts(bind, addresses, Handshakes{}, Descriptors{}, ClientLimits{Connections: 1})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("OpenPorts after %q: error = %v, want it to contain %q", cause, err, want)
 		}

@@ -2,7 +2,9 @@ package listen
 
 import (
 	"errors"
+	"net"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -28,6 +30,49 @@ func LimitUnsent(_, _ string, c syscall.RawConn) error {
 		return nil
 	}
 	return err
+}
+
+// bufferBytes returns the memory in a socket's buffers. It returns 0 if the socket is closed, or if a sandbox lacks the
+// option.
+func bufferBytes(c *net.TCPConn) (send, receive int) {
+	// Package unix has no function for this option. Unlike SIOCOUTQ, it includes the overhead of small packets.
+	var info [unix.SK_MEMINFO_VARS]uint32
+	size := uint32(unsafe.Sizeof(info))
+	control(c, func(fd int) {
+		_, _, _ = unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), unix.SOL_SOCKET, unix.SO_MEMINFO,
+			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0) // an error leaves info empty
+	})
+	return int(info[unix.SK_MEMINFO_WMEM_QUEUED]), int(info[unix.SK_MEMINFO_RMEM_ALLOC])
+}
+
+// shrunkWindowPackets is the window that Linux itself offers when it is short of memory. A client would wait for a timer
+// if the window had no room for a full packet.
+const shrunkWindowPackets = 4
+
+// shrinkWindow makes a socket offer its client a window of only a few packets, once the client has used up the current
+// window. The connection also works if that fails.
+func shrinkWindow(c *net.TCPConn) (restore func()) {
+	var before int
+	control(c, func(fd int) {
+		info, infoErr := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		clamp, clampErr := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP)
+		if infoErr == nil && clampErr == nil {
+			before = clamp
+			small := min(clamp, shrunkWindowPackets*int(info.Advmss))
+			_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, small)
+		}
+	})
+
+	return func() {
+		control(c, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, before) })
+	}
+}
+
+// control calls f with the socket's descriptor, unless the socket is closed.
+func control(c *net.TCPConn, f func(fd int)) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
+	}
 }
 
 func setTCPOption(c syscall.RawConn, option, value int) error {

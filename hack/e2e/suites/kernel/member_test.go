@@ -99,7 +99,12 @@ func randomValue(bytes int) []byte {
 
 // put writes valueBytes to each of the first count keys.
 func (m *member) put(ctx context.Context, count int) error {
-	value := randomValue(valueBytes)
+	return m.putValues(ctx, count, valueBytes)
+}
+
+// putValues is like put for values of any size.
+func (m *member) putValues(ctx context.Context, count, bytes int) error {
+	value := randomValue(bytes)
 	for i := range count {
 		if _, err := m.kv.Put(ctx, &pb.PutRequest{Key: key(i), Value: value}); err != nil {
 			return fmt.Errorf("put %s: %w", key(i), err)

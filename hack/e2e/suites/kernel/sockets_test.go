@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -23,42 +24,58 @@ import (
 
 const (
 	smallMemory = 128 << 20
-	clients     = 100
-	// listedKeys is how many keys a client reads first. The kernel grows a socket's buffer as it sends them.
-	listedKeys = 5
+	// The kernel grows the buffers of a socket that has carried much data, so fewClients first transfer large values.
+	fewClients = 100
+	// manyClients is close to the most watchers that smallMemory allows. That many small buffers exceed the reserve too.
+	manyClients = 500
+	// initialWindow is a little less than what Linux lets a new connection send before the receiver reads.
+	initialWindow = 60 << 10
 )
 
 // TestDeadWatchers: the machine of the watchers dies, while their keys keep changing.
 func TestDeadWatchers(t *testing.T) {
-	for _, protocol := range []struct {
+	for _, c := range []struct {
 		name         string
 		listAndWatch func(*machine)
+		clients      int
+		listedKeys   int
 	}{
-		{"gRPC", (*machine).watchOverGRPC},
-		{"HTTP", (*machine).watchOverHTTP},
+		{"gRPC", (*machine).watchOverGRPC, fewClients, 5},
+		{"HTTP", (*machine).watchOverHTTP, fewClients, 5},
+		{"many", (*machine).watchOverGRPC, manyClients, 0},
 	} {
-		t.Run(protocol.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			m := start(t, smallMemory)
-			m.must(m.put(t.Context(), listedKeys))
+			m.must(m.put(t.Context(), c.listedKeys))
 			watchers := &machine{member: m}
-			for range clients {
-				protocol.listAndWatch(watchers)
+			for range c.clients {
+				c.listAndWatch(watchers)
 			}
 
+			// A small event is sent at once, whereas a large one waits for request memory.
 			watchers.die()
-			m.requireSocketsWithin(m.reserve, func(ctx context.Context) error { return m.put(ctx, 10) })
+			m.requireSocketsWithin(m.reserve, func(ctx context.Context) error {
+				return errors.Join(m.putValues(ctx, 20, 5_000), m.put(ctx, 10))
+			})
 		})
 	}
 }
 
-// TestBurst: all clients send a large put at the same moment, which is more than the member's memory. It may reject
-// some of them. Its receive buffers may exceed the reserve for a moment, but it must survive.
+// TestBurst: all clients send a large put while the member is paused, as by CPU throttling. That is more than the
+// member's memory, so it may reject some of them. Its receive buffers exceed the reserve for a moment, but it must
+// survive.
 func TestBurst(t *testing.T) {
+	t.Run("few", func(t *testing.T) { testBurst(t, fewClients, 1_000_000) })
+	t.Run("many", func(t *testing.T) { testBurst(t, manyClients, 1) })
+}
+
+// testBurst runs TestBurst with clients that have sent a request of firstBytes before.
+func testBurst(t *testing.T, clients, firstBytes int) {
 	m := start(t, smallMemory)
 	put := &pb.PutRequest{Key: key(0), Value: randomValue(1_000_000)}
 
-	// The kernel grows the receive buffer of a socket whose data is read promptly.
-	compare := &pb.Compare{Key: put.Key, Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: put.Value}}
+	first := &pb.Compare_Value{Value: put.Value[:firstBytes]}
+	compare := &pb.Compare{Key: put.Key, Target: pb.Compare_VALUE, TargetUnion: first}
 	var writers []pb.KVClient
 	for range clients {
 		kv := pb.NewKVClient(m.connect(m.dial))
@@ -68,6 +85,8 @@ func TestBurst(t *testing.T) {
 	}
 
 	var served atomic.Int64
+	tick := time.Tick(sampleEvery)
+	m.must(m.Process(0).Signal(unix.SIGSTOP))
 	m.requireSocketsWithin(smallMemory, func(ctx context.Context) error {
 		var all errgroup.Group
 		for _, kv := range writers {
@@ -82,7 +101,12 @@ func TestBurst(t *testing.T) {
 				return err
 			})
 		}
-		return all.Wait()
+
+		// The member continues when its buffers are full.
+		for full := uint64(clients) * initialWindow; m.stat("sock") < full && ctx.Err() == nil; {
+			<-tick
+		}
+		return errors.Join(m.Process(0).Signal(unix.SIGCONT), all.Wait())
 	})
 
 	if served.Load() == 0 {
