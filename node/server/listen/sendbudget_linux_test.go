@@ -68,8 +68,8 @@ func TestSendBuffersStayWithinTheBudget(t *testing.T) {
 	}
 }
 
-// TestReaderIsServedWhileThePoolIsFull: the clients that do not read cannot block a client that does.
-func TestReaderIsServedWhileThePoolIsFull(t *testing.T) {
+// TestReaderIsServedBesideFullBuffers: the clients that do not read cannot block a client that does.
+func TestReaderIsServedBesideFullBuffers(t *testing.T) {
 	l, _, _ := fillSendBuffers(t)
 	client, server := connect(t, l)
 	if err := client.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
@@ -96,7 +96,31 @@ func TestReaderIsServedWhileThePoolIsFull(t *testing.T) {
 	}
 }
 
-// TestCloseDropsOnlyAnInterruptedWrite: while the pool is full, a closed socket keeps its data only if that is complete.
+// TestOnlyALivingClientExceedsItsShare: with only its share, a client with a long round trip would wait seconds for a
+// list, and for the lease renewals behind that list.
+func TestOnlyALivingClientExceedsItsShare(t *testing.T) {
+	l := open(t, Options{MaxConnections: testSlots, Buffers: testBuffers(func(int64) {})})
+	client, server := connect(t, l)
+	budget := l.budgets.send
+	budget.mu.nextMeasurement = time.Now().Add(time.Hour)
+	await := func(what string, admits func(bytes int) bool, step func()) {
+		for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); step() {
+			budget.assumed.Store(budget.commonLimit)
+			if admits(server.(*conn).Conn.(*budgetedConn).sender.admit(maxWriteBytes)) {
+				return
+			}
+		}
+		t.Fatalf("the budget does not admit %s", what)
+	}
+
+	await("only the share of a silent client", func(bytes int) bool { return bytes <= budget.shareBytes }, runtime.Gosched)
+	await("more for a client that acknowledges", func(bytes int) bool { return bytes > budget.shareBytes }, func() {
+		sendByte(t, server, client)
+		sendByte(t, client, server) // carries the acknowledgement
+	})
+}
+
+// TestCloseDropsOnlyAnInterruptedWrite: while memory is short, a closed socket keeps its data only if that is complete.
 func TestCloseDropsOnlyAnInterruptedWrite(t *testing.T) {
 	l, clients, servers := fillSendBuffers(t)
 	l.budgets.send.mu.nextMeasurement = time.Now().Add(time.Hour)

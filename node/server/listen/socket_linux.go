@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -43,6 +44,29 @@ func bufferBytes(c *net.TCPConn) (send, receive int) {
 			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0) // an error leaves info empty
 	})
 	return int(info[unix.SK_MEMINFO_WMEM_QUEUED]), int(info[unix.SK_MEMINFO_RMEM_ALLOC])
+}
+
+// ackSlack is how much older than a round trip an acknowledgement may be to count as recent. The kernel records its time
+// in ticks of up to 10 ms.
+const ackSlack = 20 * time.Millisecond
+
+// promptBytes returns how many more bytes TCP would send at once, without queueing them. It returns 0 unless the peer
+// has acknowledged data within about a round trip, and so is alive.
+func promptBytes(c *net.TCPConn) (bytes int) {
+	control(c, func(fd int) {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err != nil {
+			return
+		}
+
+		sinceAck := time.Duration(info.Last_ack_recv) * time.Millisecond
+		if sinceAck <= time.Duration(info.Rtt)*time.Microsecond+ackSlack {
+			packet := int(info.Snd_mss)
+			window := min(int(info.Snd_cwnd)*packet, int(info.Snd_wnd))
+			bytes = max(window-int(info.Unacked)*packet-int(info.Notsent_bytes), 0)
+		}
+	})
+	return bytes
 }
 
 // shrunkWindowPackets is the window that Linux itself offers when it is short of memory. A client would wait for a timer

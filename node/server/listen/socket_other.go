@@ -16,4 +16,6 @@ func LimitUnsent(_, _ string, _ syscall.RawConn) error { return nil }
 // bufferBytes returns 0 for the same reason, so that no budget is ever exceeded.
 func bufferBytes(*net.TCPConn) (send, receive int) { return 0, 0 }
 
+func promptBytes(*net.TCPConn) int { return 0 }
+
 func shrinkWindow(*net.TCPConn) (restore func()) { return func() {} }
