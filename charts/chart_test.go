@@ -302,6 +302,31 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// TestNullTurnsNothingOff: Helm deletes a value that is null, or that a file leaves blank. A template would take the
+// missing value for false, and an upgrade would then delete the cluster, the CRDs or a protection.
+func TestNullTurnsNothingOff(t *testing.T) {
+	for chart, values := range map[string][]string{
+		"raftcluster": {"enabled", "spec", "podMonitor", "test"},
+		"raftsman": {
+			"crds", "crds.enabled", "crds.keep", "rbac.create", "operator.networkPolicies", "operator.concurrency",
+			"metrics", "metrics.port", "metrics.serviceMonitor",
+		},
+	} {
+		for _, value := range values {
+			args := []string{"template", "a", chart, "--set=" + value + "=null"}
+			if chart == "raftsman" {
+				args = append(args, operatorImage)
+			}
+
+			out, err := helm(t, args...)
+			name := value[strings.LastIndex(value, ".")+1:]
+			if err == nil || !strings.Contains(out, "schema") || !strings.Contains(out, name) {
+				t.Errorf("%s with %s=null: error %v, output %.300s; want the schema to name it", chart, value, err, out)
+			}
+		}
+	}
+}
+
 // TestIDsOnOpenShift: on OpenShift, the Pods have no default user or group ID, even if the chart is a subchart. They
 // keep the other restrictions, and IDs that the user has chosen. The null values of earlier guides still work.
 func TestIDsOnOpenShift(t *testing.T) {
