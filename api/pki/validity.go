@@ -74,6 +74,18 @@ func latestIssuer(c *x509.Certificate, candidates []*x509.Certificate) (latest *
 // alerts about expiring certificates use the same threshold.
 func (v Validity) IsOverdue(now time.Time) bool { return v.NotAfter.Sub(now) < v.Lifetime/6 }
 
+// Describe says when the certificate expires or has expired, and what to renew. It continues "the certificate".
+func (v Validity) Describe(now time.Time) string {
+	tense := "is valid only until"
+	if now.After(v.NotAfter) {
+		tense = "expired at"
+	}
+	if v.CA != nil {
+		return fmt.Sprintf("%s %s: renew that CA", tense, v)
+	}
+	return fmt.Sprintf("%s %s: renew it", tense, v)
+}
+
 // String returns the expiry for a message, and the CA if that is the cause.
 func (v Validity) String() string {
 	expiry := v.NotAfter.UTC().Format(time.RFC3339)

@@ -114,7 +114,7 @@ func TestExpiryOfChain(t *testing.T) {
 			if c.first == leaf {
 				f.wantClientProblem("")
 			} else {
-				cause := `(the expiry of its CA "` + c.first.Subject.String() + `")`
+				cause := `(the expiry of its CA "` + c.first.Subject.String() + `"): renew that CA`
 				f.wantClientProblem(cause)
 				if got := f.Status().Expiring; !strings.Contains(got, cause) {
 					t.Errorf("Expiring = %q, want %q in it", got, cause)
@@ -130,6 +130,9 @@ func TestExpiryOfChain(t *testing.T) {
 				if _, err := f.connect(port, client); err == nil {
 					t.Errorf("%s port: a handshake succeeded after the reported expiry", port)
 				}
+			}
+			if got := f.Status().Expiring; !strings.Contains(got, "expired at") {
+				t.Errorf("Expiring = %q after the expiry, want it to say that the certificate has expired", got)
 			}
 		})
 	}

@@ -107,9 +107,8 @@ func (k *Keeper) clientProblems() (problems []string) {
 	now := k.now()
 	for _, c := range k.clientCertificates() {
 		if c.IsOverdue(now) {
-			problems = append(problems, fmt.Sprintf("user %.200q is connected from %s with a certificate that is "+
-				"valid only until %s: renew it, and restart the client unless it reloads its certificate",
-				c.user, c.address, c.Validity))
+			problems = append(problems, fmt.Sprintf("user %.200q is connected from %s with a certificate that %s, "+
+				"and restart the client unless it reloads its certificate", c.user, c.address, c.Describe(now)))
 		}
 	}
 

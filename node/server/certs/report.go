@@ -71,7 +71,7 @@ func (k *Keeper) expiring() string {
 	for _, port := range Ports() {
 		p := k.policy(port)
 		if p.chain != nil && p.validity.IsOverdue(k.now()) {
-			return fmt.Sprintf("the certificate of the %s port is valid only until %s: renew it", port, p.validity)
+			return fmt.Sprintf("the certificate of the %s port %s", port, p.validity.Describe(k.now()))
 		}
 	}
 	return ""
