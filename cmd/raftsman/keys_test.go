@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -69,6 +70,22 @@ func TestPutGetAndDel(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", command, err, want)
 		}
+	}
+}
+
+// The Go client's own limit of 2 MiB must not apply.
+func TestPutIsAsLargeAsTheMemberAllows(t *testing.T) {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 4 << 20 }, "a")
+	put := func(bytes int) error {
+		value := strings.Repeat("v", bytes)
+		return runKeyCommand(t.Context(), cluster.Member("a").ClientAddress(), value, io.Discard, "put", "k")
+	}
+
+	if err := put(3 << 20); err != nil {
+		t.Errorf("a put within the member's limit: %v", err)
+	}
+	if err := put(5 << 20); err == nil {
+		t.Error("a put beyond the member's limit has succeeded")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -54,6 +55,8 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 10 * time.Second,
 		Logger:               zap.NewNop(),
+		// The members decide how large a request may be. The client's own default is 2 MiB.
+		MaxCallSendMsgSize: math.MaxInt32,
 		// Ignore HTTPS_PROXY, which is meant for the backup bucket. Such a proxy is for external traffic, and cannot
 		// reach the members.
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
