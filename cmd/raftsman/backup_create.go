@@ -264,6 +264,9 @@ func (o *createOptions) prune(
 		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
 		result.Pruning = pruned.Describe(r, err)
 		result.PruningFailed = err != nil || pruned.HasProblems()
+		if m.Proof != nil && pruned.Deltas > 0 {
+			result.Pruning += "; the deleted period can no longer be restored, even if it was proven"
+		}
 	// In the next two cases, rejecting the command would leave an unattended script without any backups.
 	case o.keepFor.ambiguity() != "":
 		result.Pruning = o.keepFor.ambiguity()

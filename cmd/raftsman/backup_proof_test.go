@@ -108,6 +108,15 @@ func TestVerifiedBackupProvesAnIntactArchive(t *testing.T) {
 	wantExit(t, verify, 0, "of which restoring revision 5 took ")
 }
 
+// With --keep 1, pruning deletes the period that the backup has just proven, so the output must say that.
+func TestPrunedProofIsNotLeftStanding(t *testing.T) {
+	m := startArchiving(t)
+	wantExit(t, m.create+" --schedule daily --keep 1 --name first", 0, "")
+	m.putArchived(t, "a", "b")
+
+	wantExit(t, m.create+" --schedule daily --keep 1 --verify --name second", 0, "can no longer be restored")
+}
+
 // A backup that is larger than --check-mib is not read, so the list must not call it intact.
 func TestListCallsUnreadBackupsUnchecked(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
