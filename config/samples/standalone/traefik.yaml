@@ -1,6 +1,9 @@
 # Dynamic configuration for Traefik's file provider, if Traefik terminates TLS in front of a member. Every client then has the
 # permissions of Traefik's certificate, so prefer TLS passthrough.
 #
+# This file covers only the connections to the member. Configure TLS and client authentication on Traefik's entry point, or
+# anyone who reaches it has those permissions.
+#
 # A member serves only gRPC on a connection that began with a gRPC request. Traefik keeps a separate connection pool for each
 # serversTransport, so gRPC and the other requests get one each.
 http:
