@@ -69,8 +69,8 @@ func measure(fromCgroup memlimit.Provider) (Limit, error) {
 // debug.FreeOSMemory after a burst does not lower the peak, for which users must provide memory.
 func (l Limit) Apply() { debug.SetMemoryLimit(l.GoLimit) }
 
-// Yield lowers Go's memory limit by bytes that the kernel needs beyond its reserve, so that garbage is collected sooner.
-// Each call replaces the previous one. Half of the limit always remains, because the live heap cannot shrink.
+// Yield lowers Go's memory limit by bytes that the kernel needs beyond its reserve, so that garbage is collected
+// sooner. Each call replaces the previous one. Half of the limit always remains, because the live heap cannot shrink.
 func (l Limit) Yield(bytes int64) { debug.SetMemoryLimit(l.GoLimit - min(bytes, l.GoLimit/2)) }
 
 // selectLimit chooses between the cgroup's limit, which is 0 if there is none, and the machine's memory.

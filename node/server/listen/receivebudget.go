@@ -14,7 +14,8 @@ const measurementsPerBudget = 4
 //
 // These buffers fill only while clients send faster than the member reads. A fixed small size would slow every large
 // request: with 416 KiB, a put of 1 MB over a round trip of 50 ms takes twice as long. The buffers therefore keep the
-// kernel's automatic size, and a burst can exceed the budget by the windows that were open when it began. While it does:
+// kernel's automatic size, and a burst can exceed the budget by the windows that were open when it began. While it
+// does:
 //
 //   - Each connection that reads shrinks its window, so that its client does not refill the buffer.
 //   - The excess is charged, so that the heap leaves room for it.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"testing"
 	"time"
 
@@ -14,7 +13,9 @@ import (
 func windowClamp(t *testing.T, server net.Conn) (clamp int) {
 	t.Helper()
 	var err error
-	control(socketOf(server), func(fd int) { clamp, err = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP) })
+	control(socketOf(server), func(fd int) {
+		clamp, err = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +66,7 @@ func TestBurstIsChargedAndShrinksWindows(t *testing.T) {
 		if err := sender.SetWriteDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := sender.Write(make([]byte, 60<<10)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := sender.Write(make([]byte, 60<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}

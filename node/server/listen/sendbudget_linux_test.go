@@ -113,14 +113,16 @@ func TestOnlyALivingClientExceedsItsShare(t *testing.T) {
 		t.Fatalf("the budget does not admit %s", what)
 	}
 
-	await("only the share of a silent client", func(bytes int) bool { return bytes <= budget.shareBytes }, runtime.Gosched)
-	await("more for a client that acknowledges", func(bytes int) bool { return bytes > budget.shareBytes }, func() {
+	withinShare := func(bytes int) bool { return bytes <= budget.shareBytes }
+	beyondShare := func(bytes int) bool { return bytes > budget.shareBytes }
+	await("only the share of a silent client", withinShare, runtime.Gosched)
+	await("more for a client that acknowledges", beyondShare, func() {
 		sendByte(t, server, client)
 		sendByte(t, client, server) // carries the acknowledgement
 	})
 }
 
-// TestCloseDropsOnlyAnInterruptedWrite: while memory is short, a closed socket keeps its data only if that is complete.
+// TestCloseDropsOnlyAnInterruptedWrite: while memory is short, a closed socket keeps only complete data.
 func TestCloseDropsOnlyAnInterruptedWrite(t *testing.T) {
 	l, clients, servers := fillSendBuffers(t)
 	l.budgets.send.mu.nextMeasurement = time.Now().Add(time.Hour)

@@ -46,8 +46,8 @@ func bufferBytes(c *net.TCPConn) (send, receive int) {
 	return int(info[unix.SK_MEMINFO_WMEM_QUEUED]), int(info[unix.SK_MEMINFO_RMEM_ALLOC])
 }
 
-// ackSlack is how much older than a round trip an acknowledgement may be to count as recent. The kernel records its time
-// in ticks of up to 10 ms.
+// ackSlack is how much older than a round trip an acknowledgement may be to count as recent. The kernel records its
+// time in ticks of up to 10 ms.
 const ackSlack = 20 * time.Millisecond
 
 // promptBytes returns how many more bytes TCP would send at once, without queueing them. It returns 0 unless the peer
@@ -69,8 +69,8 @@ func promptBytes(c *net.TCPConn) (bytes int) {
 	return bytes
 }
 
-// shrunkWindowPackets is the window that Linux itself offers when it is short of memory. A client would wait for a timer
-// if the window had no room for a full packet.
+// shrunkWindowPackets is the window that Linux itself offers when it is short of memory. A client would wait for a
+// timer if the window had no room for a full packet.
 const shrunkWindowPackets = 4
 
 // shrinkWindow makes a socket offer its client a window of only a few packets, once the client has used up the current
