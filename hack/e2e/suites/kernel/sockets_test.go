@@ -26,7 +26,7 @@ const (
 	smallMemory = 128 << 20
 	// The kernel grows the buffers of a socket that has carried much data, so fewClients first transfer large values.
 	fewClients = 100
-	// manyClients is close to the most watchers that smallMemory allows. That many small buffers exceed the reserve too.
+	// manyClients is close to the most watchers that smallMemory allows. Even their small buffers exceed the reserve.
 	manyClients = 500
 	// initialWindow is a little less than what Linux lets a new connection send before the receiver reads.
 	initialWindow = 60 << 10
