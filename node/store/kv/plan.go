@@ -61,8 +61,13 @@ func (p *planner) begin(b *batch, limits command.Limits, noAnswer bool) {
 	p.newest.planner = p
 }
 
-// end resets the planner, so that it keeps no memory of the transaction alive. Only the buffer of unindexed is reused.
+// end resets the planner, so that it keeps no memory of the transaction alive. Only a small buffer for unindexed is
+// reused.
 func (p *planner) end() {
+	const reusedWrites = 1024
+	if cap(p.unindexed) > reusedWrites {
+		p.unindexed = nil
+	}
 	clear(p.unindexed)
 	*p = planner{unindexed: p.unindexed[:0]}
 }

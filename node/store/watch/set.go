@@ -35,6 +35,19 @@ func (s *set[T]) remove(x T) {
 	var none T
 	s.items[last] = none
 	s.items = s.items[:last]
+	s.shrink()
+}
+
+// shrink releases the memory of a set that has lost most of its elements. A map never does that by itself.
+func (s *set[T]) shrink() {
+	const negligible = 256 // elements
+	if cap(s.items) <= negligible || len(s.items) > cap(s.items)/4 {
+		return
+	}
+
+	for _, x := range s.take() {
+		s.add(x)
+	}
 }
 
 // take empties the set and returns its elements.
