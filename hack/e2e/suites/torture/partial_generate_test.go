@@ -47,6 +47,8 @@ type generator struct {
 	*rand.Rand
 	row  row
 	plan mildPlan
+	// listsOnLeader is set if L alone has heavy work. A deletion is work for every member.
+	listsOnLeader bool
 }
 
 // mildRow returns the row of a seed. Its fault ends within five election timeouts each time, or slows all members.
@@ -99,6 +101,7 @@ func (g *generator) drawWork() (words string) {
 		clients := 30 + g.IntN(100)
 		megabytes := 1 + g.IntN(8)
 		g.row.load = largeLists(clients, megabytes, through)
+		g.listsOnLeader = through == roleL
 		words = fmt.Sprintf("; %d clients of %s list %d MB", clients, name, megabytes)
 	}
 
@@ -156,6 +159,7 @@ func (g *generator) drawShortage() string {
 	// Heavy work needs many seconds with such a quota. Beside a busy process, most of it would follow the fault.
 	if g.row.heavy {
 		g.row.fault = cpuLimit(quota, period)
+		g.row.sameLeader = !g.listsOnLeader // only a member with work uses up its quota
 	}
 	g.plan.stall = faultDuration
 	g.plan.stalls = 1
