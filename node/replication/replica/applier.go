@@ -23,13 +23,34 @@ type Applier struct {
 	buffer []kv.Entry // the backing array of taken.entries, kept for reuse
 }
 
-// takenEntries are entries that were removed from the queue but are not applied yet. The fields are the arguments for
-// kv.Store.Apply. config and membership are the index and the payload of the last membership entry that was taken, if
-// there is one.
+// takenEntries are entries that were removed from the queue but are not applied yet. configs holds the membership
+// changes among them.
 type takenEntries struct {
-	entries    []kv.Entry
-	config     uint64
-	membership []byte
+	entries []kv.Entry
+	configs []raft.Entry
+}
+
+// next returns the arguments for the next call of kv.Store.Apply, which takes one membership change at a time.
+func (t *takenEntries) next() (entries []kv.Entry, config uint64, membership []byte) {
+	if len(t.configs) == 0 {
+		return t.entries, 0, nil
+	}
+
+	entries = t.entries
+	if len(t.configs) > 1 {
+		entries = entries[:uint64(t.configs[1].Index)-entries[0].Index]
+	}
+	return entries, uint64(t.configs[0].Index), t.configs[0].Payload
+}
+
+// drop removes the first n entries, and returns the index of the last of them.
+func (t *takenEntries) drop(n int) raft.Index {
+	last := raft.Index(t.entries[n-1].Index)
+	t.entries = t.entries[n:]
+	if len(t.configs) > 0 && t.configs[0].Index <= last {
+		t.configs = t.configs[1:]
+	}
+	return last
 }
 
 // applyWork is one item in the Applier's queue: either consecutive committed entries, or a received snapshot to
@@ -77,14 +98,12 @@ func (a *Applier) Run() (ApplyResult, error) {
 	}
 
 	// Return after one store batch, so that reads do not wait for entries beyond their read index.
-	n, err := a.apply(a.taken.entries, a.taken.config, a.taken.membership)
+	n, err := a.apply(a.taken.next())
 	if err != nil {
 		return ApplyResult{}, err
 	}
 
-	last := a.taken.entries[n-1].Index
-	a.taken.entries = a.taken.entries[n:]
-	return ApplyResult{Index: raft.Index(last), StateHashes: stateHashes(a.store)}, nil
+	return ApplyResult{Index: a.taken.drop(n), StateHashes: stateHashes(a.store)}, nil
 }
 
 // install switches the store to a received snapshot.
@@ -172,8 +191,7 @@ func (a *Applier) take() (install *kv.Import) {
 			case raft.EntryCommand:
 				entry.Command = e.Payload
 			case raft.EntryMembership:
-				a.taken.config = uint64(e.Index)
-				a.taken.membership = e.Payload
+				a.taken.configs = append(a.taken.configs, e)
 			}
 			a.taken.entries = append(a.taken.entries, entry)
 		}

@@ -28,6 +28,32 @@ func payloads(after raft.Index, sizes ...int) applyWork {
 	return w
 }
 
+// The store may end its batch at any entry, so it must get each membership change with that change's own entries.
+func TestMembershipChangesAreAppliedOneAtATime(t *testing.T) {
+	var a Applier
+	work := payloads(0, 1, 1, 1, 1, 1)
+	work.entries[1].Kind = raft.EntryMembership
+	work.entries[3].Kind = raft.EntryMembership
+	a.queue(work)
+	a.take()
+
+	for _, want := range []struct {
+		entries, applied int
+		config           uint64
+	}{
+		{entries: 3, config: 2, applied: 1},
+		{entries: 2, config: 2, applied: 2},
+		{entries: 2, config: 4, applied: 1},
+		{entries: 1, config: 0, applied: 1},
+	} {
+		entries, config, _ := a.taken.next()
+		if len(entries) != want.entries || config != want.config {
+			t.Fatalf("next = %d entries with the change at %d, want %+v", len(entries), config, want)
+		}
+		a.taken.drop(want.applied)
+	}
+}
+
 // An iteration takes whole work items until their payload exceeds maxApplyBytes. Taken entries no longer count as
 // backlog.
 func TestApplyBatchIsBounded(t *testing.T) {
@@ -59,7 +85,7 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		if install != nil {
 			t.Fatalf("iteration %d: take returned a snapshot, want nil", i)
 		}
-		if config, membership := a.taken.config, a.taken.membership; config != 0 || membership != nil {
+		if _, config, membership := a.taken.next(); config != 0 || membership != nil {
 			t.Fatalf("iteration %d: membership = %v at index %d, want none", i, membership, config)
 		}
 		if n := len(entries); n == 0 || entries[0].Index != want.first || entries[n-1].Index != want.last {
@@ -124,8 +150,10 @@ func TestEntriesForTheStore(t *testing.T) {
 			{Index: 6, Term: 2, Command: []byte("c")},
 			{Index: 7, Term: 3},
 		},
-		config:     7,
-		membership: []byte("new"),
+		configs: []raft.Entry{
+			{Index: 5, Term: 2, Kind: raft.EntryMembership, Payload: []byte("old")},
+			{Index: 7, Term: 3, Kind: raft.EntryMembership, Payload: []byte("new")},
+		},
 	}
 	if !reflect.DeepEqual(a.taken, want) {
 		t.Errorf("taken = %+v, want %+v", a.taken, want)
