@@ -212,6 +212,14 @@ func (c connection) Each(ctx context.Context, dir string, visit func(objectstore
 	return err
 }
 
+func (c connection) EachAfter(ctx context.Context, dir, name string, visit func(objectstore.Object)) error {
+	return c.Each(ctx, dir, func(o objectstore.Object) {
+		if o.Name > name {
+			visit(o)
+		}
+	})
+}
+
 func (c connection) Delete(ctx context.Context, name string) error {
 	return c.request(ctx, func() error {
 		if o := c.find(name); o != nil {

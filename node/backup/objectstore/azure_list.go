@@ -20,6 +20,11 @@ func (c *azureContainer) List(ctx context.Context, dir string) ([]Object, error)
 }
 
 func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object)) error {
+	return c.EachAfter(ctx, dir, "", visit)
+}
+
+// EachAfter implements Store.
+func (c *azureContainer) EachAfter(ctx context.Context, dir, after string, visit func(Object)) error {
 	prefix := c.prefixOf(dir)
 	if strings.HasPrefix(prefix, "../") { // outside the container
 		return nil
@@ -29,7 +34,11 @@ func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object
 		return c.explain("list", dir, err)
 	}
 
-	pages := client.NewListBlobsHierarchyPager("/", &container.ListBlobsHierarchyOptions{Prefix: &prefix})
+	options := &container.ListBlobsHierarchyOptions{Prefix: &prefix}
+	if after != "" {
+		options.StartFrom = new(prefix + after)
+	}
+	pages := client.NewListBlobsHierarchyPager("/", options)
 	for pages.More() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -40,12 +49,13 @@ func (c *azureContainer) Each(ctx context.Context, dir string, visit func(Object
 		}
 
 		for _, d := range page.Segment.BlobPrefixes {
-			name := strings.TrimPrefix(valueOf(d.Name), prefix)
-			visit(Object{Name: strings.TrimSuffix(name, "/"), IsDir: true})
+			if name := strings.TrimSuffix(strings.TrimPrefix(valueOf(d.Name), prefix), "/"); name > after {
+				visit(Object{Name: name, IsDir: true})
+			}
 		}
 		for _, b := range page.Segment.BlobItems {
 			name := strings.TrimPrefix(valueOf(b.Name), prefix)
-			if name == "" { // a placeholder blob for the directory itself
+			if name <= after { // which includes a placeholder blob for the directory itself
 				continue
 			}
 			properties := valueOf(b.Properties)

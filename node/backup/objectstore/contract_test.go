@@ -48,6 +48,7 @@ func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 		"missing objects":        checkMissingObjects,
 		"no earlier versions":    checkNoEarlierVersions,
 		"List":                   checkList,
+		"EachAfter":              checkEachAfter,
 		"Delete":                 checkDelete,
 	}
 	for name, check := range checks {
@@ -202,6 +203,21 @@ func checkList(t *testing.T, store objectstore.Store) {
 	}
 	if modified := objects[0].Modified; modified.Before(earliest) || modified.After(time.Now()) {
 		t.Errorf("Modified = %v, want a time between %v and now", modified, earliest)
+	}
+}
+
+func checkEachAfter(t *testing.T, store objectstore.Store) {
+	for _, name := range []string{"d/a", "d/b", "d/b2", "d/c", "e/z"} {
+		put(t, store, name, "content")
+	}
+
+	for after, want := range map[string]string{"": "a b b2 c", "b": "b2 c", "b1": "b2 c", "c": ""} {
+		var names []string
+		err := store.EachAfter(t.Context(), "d", after, func(o objectstore.Object) { names = append(names, o.Name) })
+		slices.Sort(names)
+		if got := strings.Join(names, " "); err != nil || got != want {
+			t.Errorf("EachAfter(%q) visited %q, %v; want %q", after, got, err, want)
+		}
 	}
 }
 

@@ -203,7 +203,11 @@ func (d directory) List(ctx context.Context, dir string) ([]Object, error) {
 	return collect(ctx, d, dir)
 }
 
-func (d directory) Each(_ context.Context, dir string, visit func(Object)) error {
+func (d directory) Each(ctx context.Context, dir string, visit func(Object)) error {
+	return d.EachAfter(ctx, dir, "", visit)
+}
+
+func (d directory) EachAfter(_ context.Context, dir, after string, visit func(Object)) error {
 	file, err := os.Open(d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -215,10 +219,19 @@ func (d directory) Each(_ context.Context, dir string, visit func(Object)) error
 
 	const entriesPerRead = 1000
 	for {
-		infos, err := file.Readdir(entriesPerRead) // skips files that are deleted concurrently
-		for _, info := range infos {
-			if info.Mode()&(fs.ModeNamedPipe|fs.ModeDevice) != 0 { // opening it could block forever
+		entries, err := file.ReadDir(entriesPerRead)
+		for _, entry := range entries {
+			mayBlock := entry.Type()&(fs.ModeNamedPipe|fs.ModeDevice) != 0 // when it is opened
+			if entry.Name() <= after || mayBlock {
 				continue
+			}
+
+			info, err := entry.Info()
+			if errors.Is(err, fs.ErrNotExist) { // it was just deleted
+				continue
+			}
+			if err != nil {
+				return d.explainAccess(err)
 			}
 			visit(Object{Name: info.Name(), IsDir: info.IsDir(), Bytes: info.Size(), Modified: info.ModTime()})
 		}

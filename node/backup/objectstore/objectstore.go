@@ -84,6 +84,9 @@ type Store interface {
 	// Each calls visit for each entry in dir, in any order. Use it instead of List if the entries may not fit in
 	// memory.
 	Each(ctx context.Context, dir string, visit func(Object)) error
+	// EachAfter is like Each, but visits only the entries whose names sort after the given name. A server skips the
+	// others without sending them, if it can.
+	EachAfter(ctx context.Context, dir, name string, visit func(Object)) error
 	// FindDeleted searches at any depth for a deleted object that the store still has a version of, and whose name
 	// matches accepts. Only ctx limits the search, which may have to list millions of versions. The error wraps
 	// ErrNotFound if there is no such object, and ErrInaccessible if the credentials do not permit listing versions.

@@ -266,16 +266,25 @@ func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
 func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) { return collect(ctx, b, dir) }
 
 func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error {
+	return b.EachAfter(ctx, dir, "", visit)
+}
+
+func (b *bucket) EachAfter(ctx context.Context, dir, after string, visit func(Object)) error {
 	prefix := b.prefixOf(dir)
 	if strings.HasPrefix(prefix, "../") { // outside the bucket
 		return nil
 	}
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+
+	options := minio.ListObjectsOptions{Prefix: prefix}
+	if after != "" {
+		options.StartAfter = prefix + after
+	}
+	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
 		if o.Err != nil {
 			return b.explainAccess("list", dir, o.Err)
 		}
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/")
-		if name == "" { // a placeholder object for the directory itself
+		if name <= after { // which includes a placeholder object for the directory itself
 			continue
 		}
 		visit(Object{Name: name, IsDir: isDir, Bytes: o.Size, Modified: o.LastModified})
