@@ -72,7 +72,7 @@ type clusterCollector struct {
 	namespace string
 	list      func(client.ObjectList) error
 
-	conditions, members, disks, active, expiry, plainText, rpo *prometheus.Desc
+	conditions, members, disks, active, expiry, plainText, rpo, standby *prometheus.Desc
 }
 
 func newClusterCollector(namespace string, list func(client.ObjectList) error) *clusterCollector {
@@ -91,6 +91,9 @@ func newClusterCollector(namespace string, list func(client.ObjectList) error) *
 		rpo: describe("raftsman_cluster_archive_rpo_seconds",
 			"Age of the newest state in the archive of a RaftCluster, at the last observation; +Inf if there is none.",
 			"namespace", "name"),
+		standby: describe("raftsman_cluster_standby",
+			"1 if a RaftCluster is meant to serve no clients, as a standby or before a cut-over; otherwise absent.",
+			"namespace", "name"),
 		conditions: describe("raftsman_cluster_condition",
 			"1 while a condition of a RaftCluster is True, 0 while it is False; absent while it is Unknown.",
 			"namespace", "name", "condition"),
@@ -107,7 +110,9 @@ func newClusterCollector(namespace string, list func(client.ObjectList) error) *
 
 // Describe implements prometheus.Collector.
 func (c *clusterCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.active, c.expiry, c.plainText, c.rpo} {
+	for _, d := range []*prometheus.Desc{
+		c.conditions, c.members, c.disks, c.active, c.expiry, c.plainText, c.rpo, c.standby,
+	} {
 		descriptions <- d
 	}
 }
@@ -128,7 +133,10 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 
 		c.collectCluster(r, metrics)
 		c.collectTLS(r, metrics)
-		if r.Archives() {
+		if r.Spec.Standby || r.Migrates() {
+			metrics <- gauge(c.standby, 1, r.Namespace, r.Name)
+		}
+		if r.ExpectsArchive() {
 			metrics <- gauge(c.rpo, archiveRPO(r.Status.Archive), r.Namespace, r.Name)
 		}
 	}

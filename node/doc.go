@@ -5,6 +5,7 @@
 //	server       everything that listens: the etcd API, the operator's endpoint, probes and metrics
 //	convert      the conversion, which starts a cluster on the files of a stopped etcd cluster
 //	migrate      the migration, which copies a running etcd or Raftsman cluster into a new cluster
+//	standby      following another cluster through its archive, and the promotion
 //	backup       backups, the archive and restores
 //	replication  the replicated log: the replica, its goroutines, peer connections, snapshots and membership
 //	store        keys, users, watchers, leases and automatic compaction

@@ -15,5 +15,6 @@ func (m *Member) registerMetrics() {
 	m.readiness.RegisterMetrics(m.metrics)
 	m.servers.admission.RegisterMetrics(m.metrics)
 	m.servers.certs.RegisterMetrics(m.metrics)
+	m.standby.RegisterMetrics(m.metrics)
 	health.RegisterArchiveMetrics(m.metrics, m.archiver.Status)
 }

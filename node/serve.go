@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -42,6 +43,9 @@ func (s *servers) handshakes(plainClients []string) listen.Handshakes {
 // serve starts the servers of the client, admin and metrics ports.
 func (m *Member) serve(guard *intercept.Guard) (err error) {
 	probes := m.readiness.Member(clientport.Versions())
+	if !m.cfg.Managed { // a load balancer reads this probe, whereas Kubernetes needs the members of a standby ready
+		m.readiness.FailOnStandby(probes.Ready)
+	}
 	pages := newPages(probes)
 	m.registerMetrics()
 
@@ -110,19 +114,21 @@ func (m *Member) clientBackend() clientport.Backend {
 // adminNode returns the backend for the admin port of a running member.
 func (m *Member) adminNode() adminport.Member {
 	return adminport.Member{
-		Identity:       m.adminIdentity(),
-		Disk:           m.disk,
-		Runner:         m.runner,
-		Membership:     m.membership,
-		Upgrade:        m.upgrade,
-		Bootstrapper:   m.bootstrap,
-		Readiness:      m.readiness,
-		Transport:      m.transport,
-		Clock:          m.clock,
-		Archive:        m.archiver.Status,
-		ArchiveEnd:     m.archiver.End,
-		Damage:         m.repair.Problem,
-		BeginMigration: m.beginMigration,
+		Identity:      m.adminIdentity(),
+		Disk:          m.disk,
+		Runner:        m.runner,
+		Membership:    m.membership,
+		Upgrade:       m.upgrade,
+		Bootstrapper:  m.bootstrap,
+		Readiness:     m.readiness,
+		Transport:     m.transport,
+		Clock:         m.clock,
+		Archive:       m.archiver.Status,
+		ArchiveEnd:    m.archiver.End,
+		Damage:        m.repair.Problem,
+		Standby:       m.standby,
+		StandbyAccess: &m.access,
+		Migration:     m.migration,
 	}
 }
 
@@ -198,7 +204,26 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", pages)
 	mux.Handle("/v1/status", adminport.ProtectLoopback(status, m.cfg.KnownHosts(certs.Client)))
+	mux.Handle(admin.RolePath, m.roleHandler())
 	return mux
+}
+
+// roleHandler serves `raftsman promote` and `raftsman demote`.
+func (m *Member) roleHandler() http.Handler {
+	handler := adminport.RootHandler{
+		Member:                m.adminNode(),
+		Logins:                m.servers.logins,
+		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
+	}.Handler()
+	handler = adminport.RequireCertificate(handler, m.cfg.HTTPNeedsCertificate, "a URL in --listen-client-urls")
+
+	hosts := m.cfg.KnownHosts(certs.Client)
+	for _, advertised := range m.cfg.AdvertiseClient {
+		if u, err := url.Parse(advertised); err == nil {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return adminport.Protect(handler, hosts, m.cfg.Log)
 }
 
 // sampleActivity records the member's load every second, until ctx ends.

@@ -34,6 +34,7 @@ func (s *fakeNode) Transfer(_ context.Context, r TransferRequest) error   { retu
 func (s *fakeNode) SetAccess(_ context.Context, r AccessRequest) error    { return s.record(r) }
 func (s *fakeNode) Migrate(_ context.Context, r MigrateRequest) error     { return s.record(r) }
 func (s *fakeNode) Finalize(_ context.Context, r FinalizeRequest) error   { return s.record(r) }
+func (s *fakeNode) SetRole(_ context.Context, r RoleRequest) error        { return s.record(r) }
 func (s *fakeNode) Open(_ context.Context, r OpenRequest) error           { return s.record(r) }
 
 // serve starts an admin port for m, and returns its URL.

@@ -70,7 +70,7 @@ func (c Client) SetAccess(ctx context.Context, base string, request AccessReques
 	return c.do(ctx, http.MethodPost, base, "/v1/access", request, nil)
 }
 
-// Migrate starts, changes or cancels the migration of another cluster's data into the member request.MemberID.
+// Migrate gives a member the source of a migration.
 func (c Client) Migrate(ctx context.Context, base string, request MigrateRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/migrate", request, nil)
 }

@@ -74,16 +74,12 @@ type ArchiveEnd struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// MigrateRequest asks the member MemberID, which has not joined a cluster yet, to copy the data of another cluster and
-// then become the first member of the cluster ClusterID. The request can be repeated with a different CutOver or
-// Source.
+// MigrateRequest gives one member of a cluster that was opened for a migration the cluster to copy. Each member needs
+// it, because any of them may become the leader. A RoleRequest for a promotion asks for the cut-over.
 type MigrateRequest struct {
 	ClusterID string `json:"clusterID"`
-	MemberID  string `json:"memberID"`
-	// Source is the cluster to copy. nil cancels the migration.
+	// Source is the cluster to copy. nil stops the member from copying.
 	Source *Source `json:"source,omitempty"`
-	// CutOver asks the member to freeze the source and finish the migration once the copy is complete.
-	CutOver bool `json:"cutOver,omitempty"`
 }
 
 // Source is the etcd or Raftsman cluster to migrate from, with its credentials. The member keeps the credentials only
@@ -124,7 +120,7 @@ const (
 
 // Migration is the state of a migration in progress.
 type Migration struct {
-	// ClusterID, SourceDigest and CutOver come from the newest request.
+	// ClusterID, SourceDigest and CutOver come from the newest requests. Only the leader sets the other fields.
 	ClusterID    string         `json:"clusterID"`
 	SourceDigest string         `json:"sourceDigest"`
 	CutOver      bool           `json:"cutOver,omitempty"`

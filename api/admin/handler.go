@@ -39,10 +39,12 @@ type Node interface {
 	Finalize(ctx context.Context, request FinalizeRequest) error
 	SetAccess(ctx context.Context, request AccessRequest) error
 	Migrate(ctx context.Context, request MigrateRequest) error
+	SetRole(ctx context.Context, request RoleRequest) error
 }
 
 // NewHandler returns the handler of the admin port: GET /v1/status, and POST /v1/form, /v1/change, /v1/transfer,
-// /v1/open, /v1/finalize, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
+// /v1/open, /v1/finalize, /v1/access, /v1/migrate and /v1/role. Every response that is not 2xx has an *Error as its
+// body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { serveStatus(m.Status, w, r) })
@@ -53,12 +55,13 @@ func NewHandler(m Node) http.Handler {
 	handle(mux, "finalize", m.Finalize)
 	handle(mux, "access", m.SetAccess)
 	handle(mux, "migrate", m.Migrate)
+	handle(mux, "role", m.SetRole)
 
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusNotFound, &Error{
 			Reason: ReasonInvalid,
 			Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, "+
-				"/v1/transfer, /v1/open, /v1/finalize, /v1/access or /v1/migrate", r.Method, r.URL.Path),
+				"/v1/transfer, /v1/open, /v1/finalize, /v1/access, /v1/migrate or /v1/role", r.Method, r.URL.Path),
 		})
 	})
 

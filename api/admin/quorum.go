@@ -134,6 +134,8 @@ type Verdict struct {
 
 	// Closed is set if the cluster rejects all clients, because it has not been opened to them yet.
 	Closed bool
+	// IsStandby is set if the cluster rejects all clients, because it is a standby.
+	IsStandby bool
 	// Alarms are the active alarms, which block writes.
 	Alarms []string
 	// NoSpace is set if writes that add data are rejected, for lack of disk space or because of the quota.
@@ -182,6 +184,7 @@ func (o Observation) withRestrictions(v Verdict) Verdict {
 		if !o.provesQuorum(m) {
 			continue
 		}
+		v.IsStandby = v.IsStandby || m.Report.Standby != nil
 		v.NoSpace = v.NoSpace || m.Report.NoSpace
 		if len(v.Alarms) == 0 {
 			v.Alarms = m.Report.Alarms

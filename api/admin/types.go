@@ -81,7 +81,8 @@ type Status struct {
 	// hash. It is set only on request (GET /v1/status?hash=1).
 	StateHash string `json:"stateHash,omitempty"`
 	HashIndex uint64 `json:"hashIndex,omitempty"`
-	// Open is set if the cluster accepts clients. Ready is set if this member is currently serving them.
+	// Open is set once the cluster is complete, and accepts clients unless it is a Standby. Ready is set if this member
+	// is currently serving them, or would be after a promotion.
 	Open  bool `json:"open"`
 	Ready bool `json:"ready"`
 	// Unhealthy is nil if a joined member is healthy.
@@ -143,7 +144,10 @@ type Status struct {
 	Archive *Archive `json:"archive,omitempty"`
 	// ArchiveEnd is set on a member that has an archive and no leader, once it has tried to read the archive.
 	ArchiveEnd *ArchiveEnd `json:"archiveEnd,omitempty"`
-	// Migration is set while an unjoined member copies another cluster.
+	// Standby is set while the cluster is a standby. Promotion describes what became of its last promotion, if any.
+	Standby   *Standby `json:"standby,omitempty"`
+	Promotion string   `json:"promotion,omitempty"`
+	// Migration is set while the cluster is a standby of a live cluster.
 	Migration *Migration `json:"migration,omitempty"`
 }
 
@@ -264,12 +268,16 @@ type TransferRequest struct {
 	To        string `json:"to,omitempty"`
 }
 
-// OpenRequest opens the cluster to clients, permanently and for all members. It is replicated through the log.
+// OpenRequest marks the cluster as complete, permanently and for all members. It is replicated through the log.
 type OpenRequest struct {
 	ClusterID string `json:"clusterID"`
 	// KeepVersion leaves the cluster version unchanged. Otherwise the version is raised to the members' release, as for
 	// a new cluster.
 	KeepVersion bool `json:"keepVersion,omitempty"`
+	// Standby makes the cluster a standby first, so that it never serves clients without data. Migration does the
+	// same for a live source.
+	Standby   bool `json:"standby,omitempty"`
+	Migration bool `json:"migration,omitempty"`
 }
 
 // Reason classifies why a request was rejected, so that the operator can decide what to do next.

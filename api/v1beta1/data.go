@@ -88,7 +88,7 @@ type EncryptionSpec struct {
 	// +listType=atomic
 	Recipients []string `json:"recipients"`
 	// IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
-	// only to restore or verify a backup.
+	// only to restore or verify a backup, and by a standby.
 	// +optional
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
 }
@@ -204,10 +204,25 @@ func (c *RaftCluster) ContinuesBackups() bool {
 // InitialRestore returns a copy of the restore that initializes a new cluster, or nil if the cluster is not initialized
 // by a restore.
 func (c *RaftCluster) InitialRestore() *RestoreSpec {
+	if c.IsStandby() { // its members load the data themselves
+		return nil
+	}
 	if c.RestoresByDefault() {
 		return &RestoreSpec{RestoreOptions: RestoreOptions{Timeout: "12h"}} // the field's default
 	}
 	return c.Spec.Bootstrap.Restore.DeepCopy()
+}
+
+// Migrates reports whether spec.bootstrap.migration is in effect. A standby ignores it, because it is a leftover in
+// its source's manifest.
+func (c *RaftCluster) Migrates() bool {
+	if c.Spec.Bootstrap.Migration == nil {
+		return false
+	}
+	if s := c.Status.Migration; s != nil {
+		return s.Phase != PhaseComplete && s.Phase != PhaseSkipped
+	}
+	return !c.Spec.Standby && c.Status.Standby == nil
 }
 
 // EmptyBootstrap begins a cluster without data. It has no fields.

@@ -66,6 +66,7 @@ func Runbooks() []string {
 		ReasonRestoreFailed,
 		ReasonVolumesCopied,
 		ReasonMigrationFailing,
+		ReasonNotFollowing,
 		ReasonRecoveryRefused,
 		ReasonRecoveryPlanned,
 		BackupReasonFailed,

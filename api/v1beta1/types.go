@@ -24,16 +24,17 @@ import (
 // +kubebuilder:printcolumn:name=Version,type=string,JSONPath=`.status.version`
 // +kubebuilder:printcolumn:name=Available,type=string,JSONPath=`.status.conditions[?(@.type=="Available")].status`
 // +kubebuilder:printcolumn:name=Reason,type=string,JSONPath=`.status.reason`
+// +kubebuilder:printcolumn:name=Lag,type=date,JSONPath=`.status.standby.syncTime`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name=ClusterVersion,type=string,JSONPath=`.status.clusterVersion`,priority=1
 // +kubebuilder:printcolumn:name=ClusterID,type=string,JSONPath=`.status.clusterID`,priority=1
 // +kubebuilder:printcolumn:name=Learners,type=integer,JSONPath=`.status.learners`,priority=1
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, because Services and Pods are named after it"
-// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || has(oldSelf.status.standby) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 // +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore) && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time) ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time)) && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision) && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName) ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName)) && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file) && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file : !has(oldSelf.status.requestedRestore.file)))",message="bootstrap.restore cannot select another state, because the cluster already has data: use kubectl raft restore for that, or remove bootstrap.restore"
-// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them, or use kubectl raft restore"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || has(oldSelf.status.standby) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || (has(self.spec.standby) && self.spec.standby) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them, or use kubectl raft restore"
 // +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Running', 'Failed']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
 // +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedCASecretName) && self.spec.tls.sharedCASecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedCASecretName"
 type RaftCluster struct {
@@ -64,6 +65,7 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.replicas) || self.replicas % 2 == 1 || self.replicas == 0 || (has(self.allowEvenReplicas) && self.allowEvenReplicas)",message="replicas must be odd (or 0 to hibernate): an even number of members tolerates no more failures than one member fewer; choose an odd number or set allowEvenReplicas: true"
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
 // +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName field, or configure spec.backup"
+// +kubebuilder:validation:XValidation:rule="!has(self.standby) || !self.standby || (has(self.backup) && self.backup.archive.enabled) || (has(self.bootstrap.restore) && has(self.bootstrap.restore.from))",message="a standby needs an archive to follow: configure spec.backup with its archive, or set bootstrap.restore.from"
 // +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate are mutually exclusive, because the operator does not change an existing ServiceAccount: remove one"
 // +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedCASecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its access entry"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedCASecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedCASecretName"
@@ -251,6 +253,10 @@ type RaftClusterSpec struct {
 	// +optional
 	// +kubebuilder:default={}
 	Bootstrap BootstrapSpec `json:"bootstrap,omitzero"`
+	// Standby closes the cluster to clients, and makes it follow the archive in bootstrap.restore.from, or else in its
+	// own backup directory. On a serving cluster, true begins a switchover. False promotes a standby.
+	// +optional
+	Standby bool `json:"standby,omitempty"`
 	// Recovery recovers from quorum loss by rebuilding the cluster from one surviving member after a majority has
 	// permanently lost its data. Acknowledged writes may be lost. This field has no effect while the cluster has a
 	// quorum.
@@ -413,9 +419,9 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-// operation, restore, requestedRestore, restoreInPlace, recovery, abandonedClusterIDs, version, clusterVersion,
-// upgrade, image, deferredImage, rollout, operatorNamespace and the condition Initialized as persisted state. It
-// computes all other fields from scratch.
+// operation, restore, requestedRestore, restoreInPlace, standby, recovery, abandonedClusterIDs, version,
+// clusterVersion, upgrade, image, deferredImage, rollout, operatorNamespace and the condition Initialized as persisted
+// state. It computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
 	// observation, and is always set, because Helm and Flux would otherwise treat the cluster as ready.
@@ -518,6 +524,9 @@ type RaftClusterStatus struct {
 	// Migration is the state of spec.bootstrap.migration.
 	// +optional
 	Migration *MigrationStatus `json:"migration,omitempty"`
+	// Standby is the state of spec.standby.
+	// +optional
+	Standby *StandbyStatus `json:"standby,omitempty"`
 	// Recovery is the plan for spec.recovery, and its progress.
 	// +optional
 	Recovery *RecoveryStatus `json:"recovery,omitempty"`

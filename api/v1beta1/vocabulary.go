@@ -132,7 +132,7 @@ const (
 	// ReasonBackupTargetInUse means that a new cluster is not restored yet, because another cluster owns its backup
 	// directory. Stop that cluster, take the directory over, or set a different prefix. The restore is retried.
 	ReasonBackupTargetInUse = "BackupTargetInUse"
-	// ReasonMigrating means that the first member is copying data from a running etcd or Raftsman cluster.
+	// ReasonMigrating means that the members are copying data from a running etcd or Raftsman cluster.
 	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.
 	ReasonMigrationFailing = "MigrationFailing"
@@ -147,6 +147,20 @@ const (
 	// ReasonVolumesCopied means that the only data is on copies of another cluster's volumes. The message says how to
 	// make a new cluster from them.
 	ReasonVolumesCopied = "VolumesCopied"
+)
+
+// Reasons of conditions of a standby.
+const (
+	// ReasonStandby means that the cluster serves no clients, because it is a standby. Ready is True while it follows.
+	ReasonStandby = "Standby"
+	// ReasonCatchingUp means that a standby is loading a backup, or is waiting for its source's next one.
+	ReasonCatchingUp = "CatchingUp"
+	// ReasonSwitchingOver means that the cluster stops serving, and archives its last changes for its successor.
+	ReasonSwitchingOver = "SwitchingOver"
+	// ReasonPromoting means that spec.standby is false, and the promotion has not happened yet. The message says why.
+	ReasonPromoting = "Promoting"
+	// ReasonNotFollowing means that a standby cannot follow its source.
+	ReasonNotFollowing = "NotFollowing"
 )
 
 // ConditionArchiving is True while the archive is up to date, so that point-in-time recovery to a recent state is
@@ -209,6 +223,7 @@ const (
 	EventCARotation             = "CARotation"
 	EventRestored               = "Restored"
 	EventMigrated               = "Migrated"
+	EventPromoted               = "Promoted"
 	EventRecovered              = "Recovered"
 	EventArchiveNotice          = "ArchiveNotice"
 	EventSigningKeyChanged      = "SigningKeyChanged"
@@ -272,6 +287,9 @@ const (
 	// AnnotationFinalizeUpgrade on a RaftCluster is a cluster version, such as 0.3. The upgrade to it is finalized as
 	// soon as all members run it and are healthy. Upgrades to other versions are not affected.
 	AnnotationFinalizeUpgrade = "raftsman.dev/finalize-upgrade"
+	// AnnotationConfirmPromotion on a RaftCluster confirms once that a standby's source is lost, and that writes may
+	// be lost. The value is status.clusterID, a slash and any new text. It has no effect while spec.standby is true.
+	AnnotationConfirmPromotion = "raftsman.dev/confirm-promotion"
 	// AnnotationCreationRetriedAt on a StatefulSet is the time at which the operator last triggered another attempt
 	// to create a Pod.
 	AnnotationCreationRetriedAt = "raftsman.dev/creation-retried-at"

@@ -108,6 +108,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 		p.newVerifyCommand(),
 		p.newDeleteBackupCommand(),
 		p.newTakeOverCommand(),
+		p.newPromoteCommand(),
 		p.newRevertCommand(),
 		p.newCloneCommand(),
 		p.newRestoreCommand(),

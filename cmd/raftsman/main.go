@@ -87,6 +87,8 @@ func withSubcommands(root *cobra.Command) *cobra.Command {
 		newLocalCommand(),
 		newCertsCommand(),
 		newFinalizeCommand(),
+		newPromoteCommand(),
+		newDemoteCommand(),
 	)
 	help.AddCommands(root, "Key", newPutCommand(), newGetCommand(), newDelCommand(), newWatchCommand())
 	help.AddCommands(root, "Diagnostic", newStatusCommand(), newUsageCommand(), newInspectCommand())

@@ -291,6 +291,13 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 		"file with the private key that signs the archive; see raftsman backup keygen")
 	f.DurationVar(&o.cfg.Archive.Interval, "archive-interval", 0,
 		"interval between archive uploads (default 5s)")
+	f.StringVar(&o.cfg.Follow.Location, "follow", "",
+		"backup location whose archive the cluster follows as a standby, without serving clients; "+
+			"the cluster keeps serving once it has been promoted")
+	f.StringVar(&o.cfg.Follow.IdentityFile, "follow-identity", "",
+		"file with the age private keys that decrypt the followed archive")
+	f.StringVar(&o.cfg.Follow.PublicKeyFile, "follow-public-key", "",
+		"file with the public keys of which one must have signed the followed archive")
 	f.BoolVar(&o.cfg.ForceNewCluster, "force-new-cluster", false,
 		"recover from quorum loss: make this member the only member of a new cluster, keeping its data; "+
 			"after one start, the flag is ignored until the member has started without it")

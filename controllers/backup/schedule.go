@@ -183,6 +183,9 @@ func (c *Controller) runIfDue(
 	if s.Spec.Suspend {
 		return notBackingUp(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
 	}
+	if c.isStandby(ctx, s.Namespace, s.Spec.Backup) {
+		return notBackingUp(api.ScheduleReasonSuspended, "the cluster is a standby: backups begin with its promotion")
+	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 
 	isDue := !due.IsZero()

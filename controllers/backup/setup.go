@@ -126,6 +126,12 @@ func (c *Controller) hasOtherOperator(ctx context.Context, namespace string, b a
 	return err == nil && cluster.HasOtherOperator(c.Defaults.OperatorNamespace)
 }
 
+// isStandby reports whether the backup's cluster is known to be a standby.
+func (c *Controller) isStandby(ctx context.Context, namespace string, b api.RaftBackupSpec) bool {
+	cluster := &api.RaftCluster{}
+	return c.Objects.Get(ctx, clusterKey(namespace, b), cluster) == nil && cluster.IsStandby()
+}
+
 func clusterKey(namespace string, b api.RaftBackupSpec) client.ObjectKey {
 	return client.ObjectKey{Namespace: namespace, Name: b.ClusterName}
 }
@@ -158,6 +164,8 @@ func checkCluster(c *api.RaftCluster) error {
 	switch {
 	case c.DesiredReplicas() == 0:
 		return fmt.Errorf("RaftCluster %s is hibernated", c.Name)
+	case c.IsStandby():
+		return fmt.Errorf("RaftCluster %s is a standby: back up the cluster that it follows", c.Name)
 	case !initialized || !available:
 		return fmt.Errorf("RaftCluster %s is not available: see its conditions", c.Name)
 	case c.Status.Signing.Problem != "" || c.Status.Signing.PublicKey == "":

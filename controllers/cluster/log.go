@@ -79,7 +79,9 @@ func describeAction(action plan.Action) (message string, keysAndValues []any) {
 		if a.Source == nil {
 			return "canceled the migration", nil
 		}
-		return "requested the migration", []any{"cutOver", a.CutOver}
+		return "requested the migration", nil
+	case plan.SetRole:
+		return "requested a role", []any{"standby", a.Request.Standby, "confirmed", a.Request.Confirmation != ""}
 
 	case plan.EvictPod:
 		return "evicted the Pod", nil

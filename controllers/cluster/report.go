@@ -87,6 +87,7 @@ func (r *Reconciler) recordStatusChanges(
 	r.recordOperationChange(c, before, step)
 	r.recordQuorumChange(c, before, step)
 	r.recordArchiveFailure(c, before, step)
+	r.recordOpening(c, before, step)
 	r.recordTLSChanges(c, before.TLS)
 	r.recordBackupChanges(c, before, step)
 }
@@ -196,6 +197,20 @@ func showsLostQuorum(s *api.RaftClusterStatus) bool {
 	available := meta.FindStatusCondition(s.Conditions, api.ConditionAvailable)
 	return available != nil && available.Status == metav1.ConditionFalse &&
 		(available.Reason == api.ReasonQuorumLost || available.Reason == api.ReasonDataRefused)
+}
+
+// recordOpening records an event when a promotion or a migration has opened the cluster to clients.
+func (r *Reconciler) recordOpening(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+	if now := c.Status.Standby; before.Standby.IsActive() && now != nil && !now.IsActive() {
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventPromoted, step.Kind(), "%s",
+			observe.Truncate(now.Promotion, maxNote))
+	}
+
+	isComplete := func(m *api.MigrationStatus) bool { return m != nil && m.Phase == api.PhaseComplete }
+	if isComplete(c.Status.Migration) && !isComplete(before.Migration) {
+		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventMigrated, step.Kind(),
+			"the source is frozen, and the cluster continues at revision %d", c.Status.Migration.Revision)
+	}
 }
 
 // recordArchiveFailure records an event when archiving starts to fail.

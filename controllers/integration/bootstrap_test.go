@@ -118,8 +118,8 @@ func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	}
 
 	wantHeader := []string{
-		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERVERSION", "CLUSTERID",
-		"LEARNERS", "UPDATED",
+		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "LAG", "AGE", "CLUSTERVERSION",
+		"CLUSTERID", "LEARNERS", "UPDATED",
 	}
 	if header := strings.Fields(lines[0]); !slices.Equal(header, wantHeader) {
 		t.Errorf("header = %v, want %v", header, wantHeader)

@@ -18,11 +18,12 @@ func (c *cluster) withFirstMember(f func(*member)) {
 	c.suite.sim.withGroup(c.namespace, func(_ *group, members map[string]*process) { f(members[c.name+"-0"].member) })
 }
 
-// In a migration, the first member copies a running etcd cluster and follows its changes. At the cut-over, it freezes
-// etcd and starts the new cluster. The members are simulated, so the test sets the first member's progress itself.
+// In a migration, the leader copies a running etcd cluster and follows its changes. At the cut-over, it freezes etcd
+// and opens the new cluster. The members are simulated, so the test sets the progress itself.
 func TestMigrationCutsOverOnRequest(t *testing.T) {
+	const members = "{replicas: 3, image: 'raftsman:0.4.0'"
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
-	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
+	c := newCluster(t, members+", bootstrap: {migration: {"+source+"}}}")
 	c.runOperator(t)
 
 	// The migration starts only once the Secret with etcd's credentials exists.
@@ -36,51 +37,34 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 	// The member has received the settings from the spec and the Secret. A problem that it reports appears in the
 	// status.
 	c.withFirstMember(func(m *member) {
-		r := m.migrate
-		checkEqual(t, "ClusterID of the request", r.ClusterID, id)
-		checkEqual(t, "CutOver", r.CutOver, false)
+		r := admin.MigrateRequest{Source: m.source}
 		checkEqual(t, "Source.User", r.Source.User, "root")
 		checkEqual(t, "Source.CA", string(r.Source.CA), "roots")
 		checkEqual(t, "Source.AcceptAuthBypass", r.Source.AcceptAuthBypass, true)
 		if want := []string{"https://etcd:2379"}; !slices.Equal(r.Source.Endpoints, want) {
 			t.Errorf("Source.Endpoints = %v, want %v", r.Source.Endpoints, want)
 		}
-		m.migration.Problem = "etcd has no leader"
+		m.group().migration.Problem = "etcd has no leader"
 	})
 	c.waitNotReady(t, api.ReasonMigrationFailing, "etcd has no leader")
 
 	// The copy has caught up, and waits for the user to request the cut-over.
 	c.withFirstMember(func(m *member) {
-		m.migration.Phase = admin.MigrationFollowing
-		m.migration.Problem = ""
-		m.migration.Revision = 40
-		m.migration.SourceRevision = 42
+		m.group().migration.Phase = admin.MigrationFollowing
+		m.group().migration.Problem = ""
+		m.group().migration.Revision = 40
+		m.group().migration.SourceRevision = 42
 	})
 	r := c.waitNotReady(t, api.ReasonReadyForCutOver, "set spec.bootstrap.migration.cutOver")
 	s := r.Status.Migration
 	checkEqual(t, "Migration.Phase", s.Phase, "Following")
 	checkEqual(t, "Migration.Revision", s.Revision, 40)
 	checkEqual(t, "Migration.Lag", s.Lag, 2)
-	checkConditionNotTrue(t, r, api.ConditionInitialized)
-
-	// Request the cut-over. When the request arrives, finish the migration by creating the Raft group, but keep new
-	// members from catching up (slow). The cluster must stay closed to clients while it has a single voter.
-	c.setSpec(t, "{replicas: 3, bootstrap: {migration: {"+source+", cutOver: true}}}")
-	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
-		c.withFirstMember(func(m *member) {
-			if requested = m.migration.CutOver && m.migration.Phase == admin.MigrationFollowing; requested {
-				m.w.createGroup(id, m.name, m.disk)
-				m.migration, m.group().slow = nil, true
-			}
-		})
-		return requested
-	})
-	r = c.waitNotReady(t, api.ReasonWaitingForLearnerCatchUp, "the new cluster will then open to clients")
-	checkEqual(t, "Migration.Phase with one voter", r.Status.Migration.Phase, "CuttingOver")
+	checkEqual(t, "VotingMembers", r.Status.VotingMembers, 3)
 	checkConditionNotTrue(t, r, api.ConditionAvailable)
 
-	// Let the other members join.
-	c.withFirstMember(func(m *member) { m.group().slow = false })
+	c.setSpec(t, members+", bootstrap: {migration: {"+source+", cutOver: true}}}")
+	c.promoteOnRequest(t, "")
 	r = c.waitReady(t)
 	checkEqual(t, "Migration.Phase after the cut-over", r.Status.Migration.Phase, "Complete")
 	checkEqual(t, "ClusterID after the cut-over", r.Status.ClusterID, id)
@@ -89,7 +73,7 @@ func TestMigrationCutsOverOnRequest(t *testing.T) {
 
 	// The migration can now be removed from the spec, and a rollback of the manifest can bring back its first version.
 	// The ID must stay the same, which shows that the migration does not run again.
-	for _, spec := range []string{"{replicas: 3}", "{replicas: 3, bootstrap: {migration: {" + source + "}}}"} {
+	for _, spec := range []string{members + "}", members + ", bootstrap: {migration: {" + source + "}}}"} {
 		c.setSpec(t, spec)
 		checkEqual(t, "ClusterID with "+spec, c.waitReady(t).Status.ClusterID, id)
 	}

@@ -59,6 +59,10 @@ type group struct {
 	alarms    []string
 	// archive is the archive state that the leader reports, if archiving is enabled.
 	archive *admin.Archive
+	// standby is set while the group is a standby. The test sets its progress, and ends it.
+	standby   *admin.Standby
+	migration admin.Migration
+	promotion string
 	// recovered is true once a recovery has made a new cluster from one of its disks.
 	recovered bool
 }
@@ -172,9 +176,8 @@ type member struct {
 	tls         tlsVolume
 	// archives is true if its Pod has the flag --archive.
 	archives bool
-	// migration is the migration in progress, and migrate is the latest request for it.
-	migration *admin.Migration
-	migrate   admin.MigrateRequest
+	// source is the source of a migration.
+	source *admin.Source
 }
 
 func (m *member) group() *group { return m.w.groups[m.disk.cluster] }
@@ -211,9 +214,6 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 		s.Problem = "its group has removed it: it draws a new ID at the next start"
 		return s, nil
 	case m.disk.cluster == "":
-		if m.migration != nil {
-			s.Migration = new(*m.migration)
-		}
 		return s, nil
 	}
 
@@ -233,6 +233,14 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	s.Open = g.open
 	s.ClusterVersion = g.version
 	s.Alarms = g.alarms
+	s.Promotion = g.promotion
+	if g.standby != nil {
+		s.Standby = new(*g.standby)
+	}
+	if g.standby != nil && g.standby.IsMigration {
+		s.Migration = new(g.migration)
+		s.Migration.SourceDigest = m.source.Digest()
+	}
 	s.Ready = m.servesClients()
 	s.Leader = g.leader
 	s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}
@@ -329,28 +337,30 @@ func (w *simulation) createGroup(id, name string, d *disk) {
 	}
 }
 
-// Migrate starts, changes or cancels a migration. The test sets its progress.
+// Migrate sets the source of a migration.
 func (m *member) Migrate(_ context.Context, r admin.MigrateRequest) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 
-	switch {
-	case r.MemberID != m.disk.member:
-		return &admin.Error{Reason: admin.ReasonOtherMember, Message: "the first member is " + r.MemberID}
-	case r.Source == nil || m.disk.cluster == r.ClusterID:
-		m.migration = nil
-		return nil
-	case m.disk.cluster != "":
+	if m.disk.cluster != r.ClusterID {
 		return &admin.Error{Reason: admin.ReasonOtherCluster, Message: "it is in " + m.disk.cluster}
-	case m.migration == nil || m.migration.SourceDigest != r.Source.Digest():
-		m.migration = &admin.Migration{
-			ClusterID:    r.ClusterID,
-			SourceDigest: r.Source.Digest(),
-			Phase:        admin.MigrationChecking,
-		}
 	}
+	m.source = r.Source
+	return nil
+}
 
-	m.migrate, m.migration.CutOver = r, r.CutOver
+// SetRole records the request, and makes the group a standby.
+func (m *member) SetRole(_ context.Context, r admin.RoleRequest) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+
+	g, err := m.ledGroup(r.ClusterID)
+	if err != nil || (g.standby == nil && !r.Standby) {
+		return err
+	}
+	g.standby = cmp.Or(g.standby, &admin.Standby{Phase: admin.StandbyHandingOver})
+	g.standby.Promote = !r.Standby
+	g.standby.Confirmation = r.Confirmation
 	return nil
 }
 
@@ -465,6 +475,10 @@ func (m *member) Open(_ context.Context, r admin.OpenRequest) error {
 		return err
 	}
 	g.version = cmp.Or(g.version, m.minorVersion())
+	if !g.open && (r.Standby || r.Migration) {
+		g.standby = &admin.Standby{Phase: admin.StandbyWaiting, IsMigration: r.Migration}
+		g.migration.Phase = admin.MigrationChecking
+	}
 	g.open = true
 	return nil
 }

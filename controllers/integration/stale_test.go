@@ -146,6 +146,7 @@ func everyAction(seen plan.Observation) []plan.Action {
 		plan.RunJob{Member: pod.Name},
 		plan.DeleteJob{Job: plan.Job{Name: "demo-restore"}},
 		plan.RequestMigration{Pod: pod},
+		plan.SetRole{Leader: pod},
 	}
 }
 

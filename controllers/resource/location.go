@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"reflect"
 	"strings"
 	"time"
 
@@ -45,43 +46,48 @@ func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) str
 // mountLocation mounts the volume or Secrets that the backup location needs, and returns the location as a path or URL
 // in the syntax of package objectstore.
 func mountLocation(pod *corev1.PodSpec, l *api.Location, readOnly bool) string {
+	return mountLocationAs(pod, "", l, readOnly)
+}
+
+// mountLocationAs is like mountLocation for a Pod with several locations. Each needs its own prefix for its volumes.
+func mountLocationAs(pod *corev1.PodSpec, prefix string, l *api.Location, readOnly bool) string {
 	if v := l.Volume; v != nil {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: string(v.ClaimName)}
-		return path.Join(mount(pod, forBackups, corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly),
+		return path.Join(mount(pod, prefix+forBackups, corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly),
 			string(v.Path))
 	}
 
 	if l.Azure != nil {
-		return mountAzure(pod, l.Azure)
+		return mountAzure(pod, prefix, l.Azure)
 	}
-	return mountS3(pod, l.S3)
+	return mountS3(pod, prefix, l.S3)
 }
 
 // mountConnection mounts the Secrets for an object store, and returns the URL parameters that S3 and Azure share.
-func mountConnection(pod *corev1.PodSpec, endpoint string, credentials, ca api.ObjectName) url.Values {
+func mountConnection(pod *corev1.PodSpec, prefix, endpoint string, credentials, ca api.ObjectName) url.Values {
 	query := url.Values{}
 	if endpoint != "" {
 		query.Set("endpoint", endpoint)
 	}
 	if credentials != "" {
-		query.Set("credentials", mountSecret(pod, "credentials-secret", credentials))
+		query.Set("credentials", mountSecret(pod, prefix+"credentials-secret", credentials))
 	}
 	if ca != "" {
-		query.Set("ca", mountSecret(pod, "ca-secret", ca)+"/ca.crt")
+		query.Set("ca", mountSecret(pod, prefix+"ca-secret", ca)+"/ca.crt")
 	}
 	return query
 }
 
-func mountAzure(pod *corev1.PodSpec, azure *api.AzureLocation) string {
-	query := mountConnection(pod, azure.Endpoint, azure.CredentialsSecretName, azure.CASecretName)
+func mountAzure(pod *corev1.PodSpec, prefix string, azure *api.AzureLocation) string {
+	query := mountConnection(pod, prefix, azure.Endpoint, azure.CredentialsSecretName, azure.CASecretName)
 	query.Set("storageAccount", azure.StorageAccount)
 
 	u := url.URL{Scheme: "azblob", Host: azure.Container, Path: "/" + string(azure.Prefix), RawQuery: query.Encode()}
 	return u.String()
 }
 
-func mountS3(pod *corev1.PodSpec, s3 *api.S3Location) string {
-	query := mountConnection(pod, s3.Endpoint, s3.CredentialsSecretName, s3.CASecretName)
+func mountS3(pod *corev1.PodSpec, prefix string, s3 *api.S3Location) string {
+	query := mountConnection(pod, prefix, s3.Endpoint, s3.CredentialsSecretName, s3.CASecretName)
 	if s3.Region != "" {
 		query.Set("region", s3.Region)
 	}
@@ -111,8 +117,12 @@ func addArgs(pod *corev1.PodSpec, args ...string) {
 // addIdentity passes the command the age private keys for decrypting backups. It does nothing if secret is empty.
 func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
 	if secret != "" {
-		addArgs(pod, "--identity="+mountSecret(pod, "identity-secret", secret)+"/identity")
+		addArgs(pod, "--identity="+mountIdentity(pod, secret))
 	}
+}
+
+func mountIdentity(pod *corev1.PodSpec, secret api.ObjectName) string {
+	return mountSecret(pod, "identity-secret", secret) + "/identity"
 }
 
 // mountSigningKey mounts the key that signs backups and the archive, and returns the path of its file.
@@ -120,13 +130,16 @@ func mountSigningKey(pod *corev1.PodSpec, c *api.RaftCluster) string {
 	return path.Join(mountSecret(pod, "signing-secret", api.ObjectName(SigningSecretName(c))), SigningKeyFile)
 }
 
-// addPublicKeys passes the command a file with the public keys for verifying signatures, if there are any. The file is
-// projected from a Pod annotation, so that no additional object is needed.
+// addPublicKeys passes the command a file with the public keys for verifying signatures, if there are any.
 func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
-	if len(keys) == 0 {
-		return
+	if len(keys) > 0 {
+		addArgs(&template.Spec, "--public-key="+mountPublicKeys(template, keys))
 	}
+}
 
+// mountPublicKeys returns the path of a file with the keys. The file is projected from a Pod annotation, so that no
+// additional object is needed.
+func mountPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) string {
 	var text strings.Builder
 	for _, key := range keys {
 		text.WriteString(key.PEM())
@@ -139,7 +152,7 @@ func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
 	}
 	source := &corev1.DownwardAPIVolumeSource{Items: []corev1.DownwardAPIVolumeFile{file}}
 	dir := mount(&template.Spec, "public-keys", corev1.VolumeSource{DownwardAPI: source}, true)
-	addArgs(&template.Spec, "--public-key="+path.Join(dir, file.Path))
+	return path.Join(dir, file.Path)
 }
 
 // addArchive configures the members to continuously archive their changes to the backup target.
@@ -150,12 +163,52 @@ func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
 	addArgs(pod, "--archive-signing-key="+mountSigningKey(pod, c))
 	addRecipients(pod, "--archive-recipient=", b.Encryption)
 
-	// Make the archive's Secrets optional, so that a member can start even if one of them is missing.
-	for _, added := range pod.Volumes[first:] {
-		if added.Secret != nil {
-			added.Secret.Optional = new(true)
+	makeSecretsOptional(pod.Volumes[first:])
+}
+
+// makeSecretsOptional lets a member start even if a Secret of one of the volumes is missing.
+func makeSecretsOptional(volumes []corev1.Volume) {
+	for _, v := range volumes {
+		if v.Secret != nil {
+			v.Secret.Optional = new(true)
 		}
 	}
+}
+
+// addFollow configures the members of a standby to follow its source. A promotion removes all this again, so that a
+// serving cluster's Pods do not have the key that decrypts its backups.
+func addFollow(template *corev1.PodTemplateSpec, c *api.RaftCluster) {
+	source := c.StandbySource()
+	if source.Location == nil {
+		return
+	}
+
+	pod := &template.Spec
+	first := len(pod.Volumes)
+	addArgs(pod, "--follow="+mountSource(pod, c, source.Location))
+	if secret := source.IdentitySecretName; secret != "" {
+		addArgs(pod, "--follow-identity="+mountIdentity(pod, secret))
+	}
+
+	// If the cluster's own key has not been read yet, the empty file keeps the members from following without a check.
+	if len(source.PublicKeys) > 0 || HasOwnSigningKey(c) {
+		addArgs(pod, "--follow-public-key="+mountPublicKeys(template, source.PublicKeys))
+	}
+	makeSecretsOptional(pod.Volumes[first:])
+}
+
+// mountSource is like mountLocation for a standby's source, which is writable because a promotion is recorded there.
+func mountSource(pod *corev1.PodSpec, c *api.RaftCluster, source *api.Location) string {
+	if c.Archives() {
+		own := c.Spec.Backup.Target.DirectoryOf(c.Namespace, c.Name)
+		// The kubelet cannot mount one claim as two volumes.
+		sharesClaim := source.Volume != nil && source.Volume.ClaimName == ArchiveClaim(c)
+		if sharesClaim || reflect.DeepEqual(source, own) {
+			unused := &corev1.PodSpec{Containers: make([]corev1.Container, 1)}
+			return mountLocation(unused, source, false) // addArchive has mounted what it needs
+		}
+	}
+	return mountLocationAs(pod, "source-", source, false)
 }
 
 // addRecipients adds the flag once for each public key to which backups are encrypted.

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/util/version"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -35,6 +36,11 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 		addArgs(&spec, abandonedFlag+strings.Join(ids, ","))
 	}
 
+	template := corev1.PodTemplateSpec{ObjectMeta: podMeta(c, d), Spec: spec}
+	if c.IsStandby() && mayBeStandby(c) {
+		addFollow(&template, c)
+	}
+
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
 		ObjectMeta: meta(c, c.Name),
@@ -50,12 +56,16 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 			// Also copied to new claims as labels.
 			Selector:             &metav1.LabelSelector{MatchLabels: ClusterLabel(c)},
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{claim(c, s.Storage)},
-			Template: corev1.PodTemplateSpec{
-				ObjectMeta: podMeta(c, d),
-				Spec:       spec,
-			},
+			Template:             template,
 		},
 	}
+}
+
+// mayBeStandby reports whether the members can be expected to know the flags of a standby. The planner refuses
+// spec.standby for an earlier cluster version, and that must not make the members crash.
+func mayBeStandby(c *api.RaftCluster) bool {
+	current, err := version.ParseGeneric(c.Status.ClusterVersion)
+	return err != nil || current.AtLeast(version.MustParseGeneric(api.FirstVersionWithStandbys))
 }
 
 // KeepImmutable copies the immutable fields from the live StatefulSet to set. They can differ if an admission webhook

@@ -113,6 +113,8 @@ func adjust(path string, schema object) {
 		adjustEmbedded(schema)
 	case strings.Contains(path, ".networkPolicy.clients."), strings.Contains(path, ".networkPolicy.metrics."):
 		delete(schema, "description") // see adjustEmbedded
+	case strings.HasPrefix(path, ".spec.restoreInPlace.from."): // spec.backup.target describes the same fields
+		delete(schema, "description")
 	case strings.HasPrefix(path, ".status.restoreInPlace.request."): // the operator copies it from a valid spec
 		maps.DeleteFunc(schema, func(key string, _ any) bool {
 			return !slices.Contains([]string{"type", "properties", "items"}, key)

@@ -25,6 +25,7 @@ var stacks = [][]string{
 		"node/server",
 		"node/convert",
 		"node/migrate",
+		"node/standby",
 		"node/backup",
 		"node/replication/bootstrap",
 		"node/replication/splitbrain",

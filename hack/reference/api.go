@@ -232,8 +232,11 @@ func (f *fieldTables) knownType(path string, field schema) string {
 		}
 	}
 
-	if path == "restoreInPlace.request" { // the CRD has no room for the descriptions of its fields
+	switch path { // the CRD has no room for the descriptions of their fields
+	case "restoreInPlace.request":
 		return "as [spec.restoreInPlace](api.md#restore-in-place)"
+	case "restoreInPlace.from":
+		return "as [backup.target](api.md#backups)"
 	}
 
 	for _, shared := range sharedTypes {

@@ -203,6 +203,7 @@ func (r creator) claim(
 		}
 	default:
 		c := catalog.Claimant{Cluster: m.ClusterID, Abandoned: m.Abandoned, QuietPeriod: admin.QuietPeriod(0)}
+		c.IsClosed = true // the cluster may have released the location since the snapshot began
 		if owner, problem = r.Claim(ctx, c); errors.Is(problem, catalog.ErrUnreachable) {
 			return nil, problem
 		}
@@ -223,9 +224,7 @@ func (s *Snapshot) describeIn(m *format.Manifest) {
 	m.SnapshotBytes = s.Bytes
 	m.KeysSum = s.KeysSum
 	m.Bounds = s.Bounds
-	if !s.StoppedAt.IsZero() {
-		m.Started = s.StoppedAt.UTC()
-	}
+	m.Started = cmp.Or(s.FollowedUntil, s.StoppedAt, m.Started).UTC()
 }
 
 // putData compresses, encrypts and uploads the snapshot as it arrives. It sets the size and the checksum in m.

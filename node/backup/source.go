@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -42,6 +43,9 @@ type Snapshot struct {
 	// StoppedAt is only set for a stopped member, and is the time of its last write. Such a snapshot may lack some of
 	// the cluster's writes. Any other snapshot includes all writes that were acknowledged before it was opened.
 	StoppedAt time.Time
+	// FollowedUntil is only set for a standby, and is the time before which the snapshot includes all of the source's
+	// writes.
+	FollowedUntil time.Time
 }
 
 // Description is the snapshot metadata that goes into the backup manifest. See format.Manifest for the fields. A member
@@ -72,6 +76,9 @@ const (
 func Describe(
 	ctx context.Context, cluster string, view *kv.View, export *etcdfile.Export, earlier []int64,
 ) (Description, error) {
+	if !view.Standby().IsComplete() {
+		return Description{}, errors.New("the member belongs to a standby that has not finished loading its data")
+	}
 	head, err := catalog.HeadOf(ctx, view, earlier)
 	if err != nil {
 		return Description{}, err
@@ -208,7 +215,11 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 	}
 	description.Abandoned = s.Abandoned
 
-	content := pipeline.Start(func(out io.Writer) error {
+	snapshot := &Snapshot{Description: description, Bytes: export.Bytes() + sha256.Size, StoppedAt: s.StoppedAt}
+	if standby := view.Standby(); standby.Active && standby.Provenance != kv.Own {
+		snapshot.FollowedUntil = format.Second(standby.Note.Until)
+	}
+	snapshot.ReadCloser = pipeline.Start(func(out io.Writer) error {
 		defer view.Close()
 		sum, err := export.Write(out)
 		if err != nil {
@@ -217,8 +228,7 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 		_, err = out.Write(sum)
 		return err
 	})
-	size := export.Bytes() + sha256.Size
-	return &Snapshot{ReadCloser: content, Description: description, Bytes: size, StoppedAt: s.StoppedAt}, nil
+	return snapshot, nil
 }
 
 type readCloser struct {

@@ -30,6 +30,7 @@ var scripts = map[string]func(*script){
 	"permissions": (*script).permissions,
 	"work":        (*script).work,
 	"sizes":       (*script).sizes,
+	"standby":     (*script).standby,
 	"user-limits": (*script).userLimits,
 }
 

@@ -21,6 +21,7 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/listen"
 	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/standby"
 	"raftsman.dev/node/store/compactor"
 	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/version"
@@ -143,6 +144,8 @@ type Config struct {
 	StoreCheckInterval time.Duration
 	// Archive configures continuous backup of all changes. Its interval defaults to 5 s, and must be at least 1 s.
 	Archive archive.Config
+	// Follow specifies what the cluster follows while it is a standby.
+	Follow standby.Config
 	// AbandonedClusters lists the clusters that a recovery or restore has replaced. If the member's data belongs to one
 	// of them, the member moves that data aside at startup. Backups record the list, so that a restore prefers the
 	// current cluster.
@@ -213,6 +216,7 @@ func (c *Config) Validate() error {
 		c.validateSpace(),
 		c.validateClientLimits(),
 		c.validateArchive(),
+		c.validateFollow(),
 		c.TLS().Validate(),
 		c.validateInitialCluster(),
 		c.validateAddresses(),
@@ -302,6 +306,19 @@ func (c *Config) validateArchive() error {
 	keys := format.Keys{Recipients: c.Archive.Recipients}
 	if err := keys.Check(); err != nil && !c.Managed {
 		return fmt.Errorf("--archive-recipient: %w", err)
+	}
+	return nil
+}
+
+func (c *Config) validateFollow() error {
+	f := c.Follow
+	if f.Location != "" {
+		if err := objectstore.CheckLocation(f.Location); err != nil {
+			return fmt.Errorf("--follow: %w", err)
+		}
+	}
+	if f != (standby.Config{}) && f.Location == "" && c.Archive.Location == "" {
+		return errors.New("--follow-identity or --follow-public-key has no location: set --follow or --archive")
 	}
 	return nil
 }

@@ -115,22 +115,27 @@ func TestMigrationProceedsOnceAuthBypassIsAccepted(t *testing.T) {
 	source := startEtcd(t, "source")
 	source.enableAuth()
 	config := proxyWithVersion(source, "3.5.9", "").config()
-	to := newMigrationTarget(t)
+	m := startManagedMigration(t, "a")
+	nodetest.NoError(t, m.SetAccess("a", true))
 
 	refused := admin.Source{Endpoints: config.Endpoints, User: config.User, Password: config.Password}
-	service := startMigrationService(t, to, admin.MigrateRequest{Source: &refused, CutOver: true})
-	service.awaitStatus("the refusal is reported", func(status *admin.Migration) bool {
-		return strings.Contains(status.Problem, "bootstrap.migration.acceptAuthBypass")
+	m.setSource(&refused)
+	m.await("the refusal is reported", func(st admin.Status) bool {
+		return strings.Contains(st.Migration.Problem, "bootstrap.migration.acceptAuthBypass")
 	})
 
 	accepted := refused
 	accepted.AcceptAuthBypass = true
-	service.Update(admin.MigrateRequest{Source: &accepted, CutOver: true})
-	service.awaitReturn()
-	to.checkCopyOf(source)
-
+	m.setSource(&accepted)
+	m.awaitFollowing(source)
 	warns := func(finding string) bool { return strings.Contains(finding, "stop etcd right after the cut-over") }
-	if findings := service.Status().Findings; !slices.ContainsFunc(findings, warns) {
+	if findings := m.Status("a").Migration.Findings; !slices.ContainsFunc(findings, warns) {
 		t.Errorf("Findings = %q, want the advice to stop etcd right after the cut-over", findings)
 	}
+
+	m.cutOver()
+	m.awaitPromotion()
+	source.checkFrozen()
+	client := dialEtcdClient(t, config, clientEndpoint(m.Cluster, "a"))
+	checkSameState(t, describeKeys(t, client, 0), describeKeys(t, source.client, 0))
 }

@@ -395,3 +395,8 @@ func TestMigrationWithAnEndpointDown(t *testing.T) {
 		t.Errorf("Findings = %q, want one that says that %s does not answer", steps.status.Findings, down)
 	}
 }
+
+func TestManagedMigrationFromEtcd(t *testing.T) {
+	t.Parallel()
+	checkManagedMigration(t, startEtcd(t, "source"))
+}

@@ -1,105 +1,173 @@
-//go:build integration
-
 package integration
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/go-logr/logr/testr"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/migrate"
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/nodetest"
 )
 
-// migrationService is a migrate.Service that runs in the background. Under an operator, this service performs the
-// migration and receives the operator's requests.
-type migrationService struct {
-	*migrate.Service
-	t        *testing.T
-	returned chan struct{}
+// managedMigration is a cluster that copies a source. Its methods send the operator's requests.
+type managedMigration struct {
+	site
+	id string
 }
 
-func startMigrationService(t *testing.T, to *migrationTarget, request admin.MigrateRequest) migrationService {
-	s := migrationService{
-		Service:  migrate.NewService(to.Target, request, testr.New(t)),
-		t:        t,
-		returned: make(chan struct{}),
+func startManagedMigration(t *testing.T, names ...string) managedMigration {
+	m := managedMigration{site: site{Cluster: nodetest.NewCluster(t), t: t}, id: "00000000000000c1"}
+	var joining []admin.Member
+	for _, name := range names {
+		cfg := m.NewConfig(name)
+		cfg.Managed = true
+		address := m.Start(cfg).PeerAddress()
+		joining = append(joining, admin.Member{
+			ID:          m.Status(name).MemberID,
+			Name:        name,
+			PeerAddress: address,
+			Suffrage:    admin.SuffrageLearner,
+		})
 	}
-	go func() {
-		defer close(s.returned)
-		s.Run(t.Context())
-	}()
-	t.Cleanup(func() { <-s.returned })
-	return s
-}
 
-func (s migrationService) awaitStatus(what string, holds func(*admin.Migration) bool) {
-	s.t.Helper()
-	nodetest.Eventually(s.t, what, func() error {
-		if status := s.Status(); !holds(status) {
-			return fmt.Errorf("status = %+v, want: %s", status, what)
+	first := admin.BootstrapRequest{ClusterID: m.id, MemberID: joining[0].ID}
+	m.send(names[0], func(c admin.Client, url string) error { return c.Bootstrap(t.Context(), url, first) })
+	for _, member := range joining[1:] {
+		changes := []admin.ChangeRequest{{AddLearners: []admin.Member{member}}, {Promote: []string{member.ID}}}
+		for _, change := range changes {
+			m.send(m.Leader(), func(c admin.Client, url string) error {
+				change.ClusterID = m.id
+				change.Index = m.Status(names[0]).Membership.Index
+				return c.Change(t.Context(), url, change)
+			})
 		}
-		return nil
+	}
+
+	m.send(m.Leader(), func(c admin.Client, url string) error {
+		return c.Open(t.Context(), url, admin.OpenRequest{ClusterID: m.id, Migration: true})
+	})
+	return m
+}
+
+// send repeats a request until the named member accepts it.
+func (m managedMigration) send(name string, request func(c admin.Client, url string) error) {
+	m.t.Helper()
+	nodetest.Eventually(m.t, "an accepted request", func() error {
+		return request(admin.Client{HTTP: m.HTTPClient(nil)}, nodetest.BaseURL(nil, m.Member(name).AdminAddress()))
 	})
 }
 
-// awaitFollowing waits until the copy is ready for the cut-over, and has all writes of the source.
-func (s migrationService) awaitFollowing(source *migrationSource) {
-	s.t.Helper()
-	revision := source.revision()
-	s.awaitStatus("the copy follows the source", func(status *admin.Migration) bool {
-		return status.Phase == admin.MigrationFollowing && status.Revision == revision && status.Problem == ""
-	})
-}
-
-func (s migrationService) awaitReturn() {
-	s.t.Helper()
-	select {
-	case <-s.returned:
-	case <-nodetest.Context(s.t).Done():
-		s.t.Fatalf("Run is still running with status %+v, want it to return", s.Status())
+func (m managedMigration) setSource(source *admin.Source) {
+	for _, name := range m.names() {
+		m.send(name, func(c admin.Client, url string) error {
+			return c.Migrate(m.t.Context(), url, admin.MigrateRequest{ClusterID: m.id, Source: source})
+		})
 	}
 }
 
-// The user corrects a wrong endpoint, and later requests the cut-over.
-func TestMigrationServiceFollowsItsRequest(t *testing.T) {
-	t.Parallel()
-	source := startEtcd(t, "source")
-	to := newMigrationTarget(t)
-
-	wrong := &admin.Source{Endpoints: []string{"http://" + nodetest.FreeAddress(t)}}
-	service := startMigrationService(t, to, admin.MigrateRequest{Source: wrong})
-	service.awaitStatus("the problem is reported", func(status *admin.Migration) bool {
-		return strings.Contains(status.Problem, "no member reports its status")
+func (m managedMigration) cutOver() {
+	m.send(m.Leader(), func(c admin.Client, url string) error {
+		return c.SetRole(m.t.Context(), url, admin.RoleRequest{ClusterID: m.id})
 	})
-
-	corrected := &admin.Source{Endpoints: source.config.Endpoints}
-	service.Update(admin.MigrateRequest{Source: corrected})
-	updated := service.Status()
-	checkEqual(t, "SourceDigest after the correction", updated.SourceDigest, corrected.Digest())
-	checkEqual(t, "Problem after the correction", updated.Problem, "")
-	service.awaitFollowing(source)
-	source.put("before the request", "v")
-	service.awaitFollowing(source)
-
-	service.Update(admin.MigrateRequest{Source: corrected, CutOver: true})
-	service.awaitReturn()
-	to.checkCopyOf(source)
 }
 
-func TestMigrationServiceIsCanceled(t *testing.T) {
-	t.Parallel()
-	source := startEtcd(t, "source")
-	to := newMigrationTarget(t)
-	request := admin.MigrateRequest{Source: &admin.Source{Endpoints: source.config.Endpoints}}
-	service := startMigrationService(t, to, request)
-	service.awaitFollowing(source)
+// awaitFollowing waits until the copy is ready for the cut-over, and all members have all writes of the source.
+func (m managedMigration) awaitFollowing(source *migrationSource) {
+	m.t.Helper()
+	revision := source.revision()
+	m.await("the copy follows the source", func(st admin.Status) bool {
+		return st.Migration.Phase == admin.MigrationFollowing && st.Revision == revision && st.Migration.Problem == ""
+	})
+	m.AwaitEqual()
+}
 
-	service.Update(admin.MigrateRequest{})
-	service.awaitReturn()
-	to.checkNoMemberStarts()
+func startRaftsmanSource(t *testing.T) *migrationSource {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Login.BcryptCost = 4 }, "source")
+	config := etcdclient.Config{Endpoints: []string{clientEndpoint(cluster, "source")}}
+	return &migrationSource{t: t, config: config, client: dialEtcdClient(t, config, config.Endpoints...)}
+}
+
+// checkManagedMigration corrects a wrong endpoint, loses the leader, and cuts over under load.
+func checkManagedMigration(t *testing.T, source *migrationSource) {
+	source.addUser("reader")
+	source.putMany(200)
+	source.put("leased", "v", clientv3.WithLease(source.grant(time.Hour)))
+	m := startManagedMigration(t, "a", "b", "c")
+
+	m.setSource(&admin.Source{Endpoints: []string{"http://" + nodetest.FreeAddress(t)}})
+	m.await("the problem is reported", func(st admin.Status) bool {
+		return strings.Contains(st.Migration.Problem, "no member reports its status")
+	})
+	corrected := &admin.Source{Endpoints: source.config.Endpoints}
+	m.setSource(corrected)
+	m.awaitFollowing(source)
+	m.checkClosed()
+
+	leftover := filepath.Join(m.Config(m.Leader()).DataDir, "member", "import", "snapshot.db")
+	nodetest.WriteFile(t, leftover, []byte("a part of the source's snapshot"))
+	m.crashLeader()
+	if _, err := os.Stat(leftover); !os.IsNotExist(err) {
+		t.Errorf("Stat of the crashed leader's download = %v, want it deleted", err)
+	}
+	source.put("after the crash", "v", clientv3.WithLease(source.grant(2*time.Hour)))
+	source.grant(3 * time.Hour)
+	m.setSource(corrected)
+	m.awaitFollowing(source)
+
+	waitForWriter := writeUntilRejected(source.ctx(), source.client)
+	for _, name := range m.names() {
+		nodetest.NoError(t, m.SetAccess(name, false))
+	}
+	m.cutOver()
+	checkContains(t, "outcome", m.awaitPromotion(), fmt.Sprint("migrated at revision ", source.revision()))
+	_, err := waitForWriter()
+	checkErrorContains(t, "last write to the source", err, "corrupt")
+
+	source.checkFrozen()
+	client := dialEtcdClient(t, etcdclient.Config{}, clientEndpoint(m.Cluster, "b"))
+	checkSameState(t, describeCluster(t, client), describeCluster(t, source.client))
+}
+
+func TestManagedMigrationFromRaftsman(t *testing.T) {
+	t.Parallel()
+	checkManagedMigration(t, startRaftsmanSource(t))
+}
+
+// The source lets every client do everything. The new cluster must not, not even for a moment.
+func TestCutOverEnforcesTheOperatorsUsers(t *testing.T) {
+	t.Parallel()
+	source := startRaftsmanSource(t)
+	m := startManagedMigration(t, "a")
+	m.cutOver()
+	m.setSource(&admin.Source{Endpoints: source.config.Endpoints})
+	m.awaitFollowing(source)
+	source.put("after the request", "v")
+	m.awaitFollowing(source)
+
+	nodetest.NoError(t, m.SetAccess("a", true))
+	m.awaitPromotion()
+	if !m.Member("a").Disk.Store.Auth().Enabled() {
+		t.Error("the cluster serves clients without authentication")
+	}
+}
+
+func TestManagedMigrationIsCanceled(t *testing.T) {
+	t.Parallel()
+	source := startRaftsmanSource(t)
+	m := startManagedMigration(t, "a")
+	m.setSource(&admin.Source{Endpoints: source.config.Endpoints})
+	m.awaitFollowing(source)
+
+	m.setSource(nil)
+	m.await("the end of the copy", func(st admin.Status) bool { return st.Migration.Phase == admin.MigrationChecking })
+	m.checkClosed()
 	source.checkAlarms()
+	source.checkWritable()
 }

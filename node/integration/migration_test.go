@@ -164,10 +164,7 @@ func writeUntilRejected(ctx context.Context, client *clientv3.Client) (wait func
 // cluster must have the same keys, revisions, leases and users. migration_from_etcd_test.go covers the failures.
 func TestMigrationFromRaftsman(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Login.BcryptCost = 4 }, "source")
-	config := etcdclient.Config{Endpoints: []string{clientEndpoint(cluster, "source")}}
-	source := &migrationSource{t: t, config: config, client: dialEtcdClient(t, config, config.Endpoints...)}
-
+	source := startRaftsmanSource(t)
 	source.addUser("reader")
 	source.enableAuth()
 	source.putMany(200)

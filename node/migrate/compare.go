@@ -51,7 +51,7 @@ func (m *migration) estimateKeys(ctx context.Context) int64 {
 // page's end key is taken from the copy, because without an end key, etcd would count all remaining keys for every
 // page.
 func (m *migration) comparePage(ctx context.Context, c *comparison) error {
-	view := m.in.Store.View()
+	view := m.in.view()
 	defer view.Close()
 
 	if c.next == nil {

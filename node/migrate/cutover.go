@@ -14,13 +14,12 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
-	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/wait"
 )
 
-// A migration copies a running etcd cluster, the source, into the store of a new member, the copy (m.in). The cut-over
+// A migration copies a running etcd cluster, the source, into the store of a new cluster, the copy (m.in). The cut-over
 // is its last step. It freezes the source with a CORRUPT alarm, copies the last events and the leases, and finishes the
-// new member. Clients cannot write while the source is frozen, so all slow work happens before the freeze, and a failed
+// copy. Clients cannot write while the source is frozen, so all slow work happens before the freeze, and a failed
 // attempt unfreezes the source again.
 //
 // m.catchUp applies the source's events to the copy, up to the source's current revision. m.CutOver reports whether the
@@ -95,10 +94,10 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 	if err := m.catchUp(ctx); err != nil {
 		return err
 	}
-	if err := m.in.Store.Flush(); err != nil {
+	if err := m.in.prepare(); err != nil {
 		return err
 	}
-	if err := m.catchUp(ctx); err != nil { // the events that arrived during the flush
+	if err := m.catchUp(ctx); err != nil { // the events that arrived meanwhile
 		return err
 	}
 
@@ -109,8 +108,7 @@ func (m *migration) tryCutOver(ctx context.Context) error {
 }
 
 // refreshAuth reloads the users and roles if they have changed. This requires a new snapshot, because the API does not
-// expose password hashes. withSnapshot itself stores the snapshot's users and roles in m.auth, so its callback is
-// empty.
+// expose password hashes. withSnapshot itself gives the copy the users and roles, so its callback is empty.
 func (m *migration) refreshAuth(ctx context.Context) error {
 	status, err := m.readAuthStatus(ctx)
 	if err != nil {
@@ -132,7 +130,7 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 
 	// Wait for the response even if ctx is canceled. Otherwise, the request that unfreezes the source could overtake
 	// this request.
-	if err := m.setAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE); err != nil {
+	if err := m.setAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE, m.in.alarmID()); err != nil {
 		m.freezeMayArriveUntil = time.Now().Add(etcdclient.RequestTimeout)
 		return err
 	}
@@ -153,27 +151,13 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 		return fmt.Errorf("users or roles have changed during the cut-over: %w", errUnavailable)
 	}
 
-	if err := m.finish(ttls); err != nil {
+	if err := m.in.setLeases(ttls); err != nil {
 		return err
 	}
 	if err := m.checkStillFrozen(ctx); err != nil {
 		return errors.New(err.Error()) // hide errUnavailable, because a finished copy cannot be retried
 	}
-	return nil
-}
-
-// finish completes the copy with the users and roles, and with the leases in ttls.
-func (m *migration) finish(ttls map[int64]int64) error {
-	attached, err := m.in.AttachedLeases()
-	if err != nil {
-		return err
-	}
-
-	var leases []kv.Lease
-	for id, ttl := range ttls {
-		leases = append(leases, kv.Lease{ID: id, TTL: ttl})
-	}
-	return m.in.Finish(kv.Completion{Auth: m.auth, Leases: etcdfile.WithMissingLeases(leases, attached)})
+	return m.in.open()
 }
 
 // checkStillFrozen returns an error if a client has disarmed the alarm, or if the source has accepted a write that the
@@ -197,11 +181,11 @@ func (m *migration) checkStillFrozen(ctx context.Context) error {
 }
 
 // setAlarm freezes or unfreezes the source. While the CORRUPT alarm is active, the source rejects all writes and
-// expires no leases, but still serves reads and watches. The alarm carries the new member's ID, so that another attempt
-// on the same data directory recognizes it.
-func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAction) error {
+// expires no leases, but still serves reads and watches. The alarm carries an ID by which another attempt on the same
+// copy recognizes it.
+func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAction, id uint64) error {
 	maintenance := pb.NewMaintenanceClient(m.client.ActiveConnection())
-	alarm := &pb.AlarmRequest{Action: action, MemberID: uint64(m.in.Member), Alarm: pb.AlarmType_CORRUPT}
+	alarm := &pb.AlarmRequest{Action: action, MemberID: id, Alarm: pb.AlarmType_CORRUPT}
 
 	what := fmt.Sprintf("%s the alarm that freezes the source", action)
 	_, err := request(ctx, what, func(ctx context.Context) (*pb.AlarmResponse, error) {

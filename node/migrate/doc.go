@@ -1,5 +1,5 @@
-// Package migrate copies a running etcd or Raftsman cluster, called the source, into the first member of a new cluster.
-// It preserves all revisions. A migration has these steps:
+// Package migrate copies a running etcd or Raftsman cluster, called the source, into a new cluster (copy.go). It
+// preserves all revisions. A migration has these steps:
 //
 //  1. Check the source's members (preflight.go, bypass.go).
 //  2. Watch all keys from the current revision on, and spool the events to a file. An open watch needs no history, so
@@ -7,9 +7,9 @@
 //  3. Load a snapshot with its history, and then the spooled events. A snapshot from Raftsman has no history.
 //  4. Keep applying the watch events. Compare all keys with the source, one page at a time, each at the then current
 //     revision.
-//  5. On request, cut over: freeze the source, copy its last events and its leases, and finish the member (cutover.go).
+//  5. On request, cut over: freeze the source, copy its last events and its leases, and finish the copy (cutover.go).
 //
-// The new member does not run before the cut-over, so it expires no leases. Leases that expire on the source arrive as
+// The new cluster is closed before the cut-over, so it expires no leases. Leases that expire on the source arrive as
 // deletions. The only change to the source is the alarm that freezes it. After a failure, Run removes that alarm, and
 // the next Run starts over. If the process dies instead, Release or the next Run removes the alarm (unfreeze.go).
 //

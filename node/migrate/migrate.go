@@ -22,7 +22,6 @@ import (
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/progress"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/wait"
@@ -31,6 +30,7 @@ import (
 // Config describes a migration.
 type Config struct {
 	Source etcdclient.Config
+	// Target is the member that Run creates.
 	Target newcluster.Target
 	// AcceptAuthBypass allows a source that stops checking permissions once it is frozen, which is etcd before 3.5.36
 	// with authentication enabled.
@@ -61,8 +61,9 @@ type migration struct {
 	reachable []string
 	// versions maps each source member's ID to the etcd version that it last reported.
 	versions map[uint64]string
-	// in fills the new member's store, which is called the copy.
-	in     *newcluster.Importer
+	// in is the new cluster's store, which is called the copy. source is the ID of the source cluster.
+	in     sourceCopy
+	source uint64
 	watch  *watch
 	status admin.Migration
 	// frozen is set if this migration may have frozen the source, by raising an etcd alarm that makes it reject writes.
@@ -71,9 +72,7 @@ type migration struct {
 	freezeMayArriveUntil time.Time
 	// withoutHistory is set if only the snapshot's current keys are loaded.
 	withoutHistory bool
-	// auth holds the users and roles from the latest snapshot.
-	auth *auth.State
-	// authStatus is the status that the source reported just before that snapshot.
+	// authStatus is the status that the source reported just before the snapshot from which the copy has its users.
 	authStatus authStatus
 }
 
@@ -87,25 +86,35 @@ type migration struct {
 // message states that.
 func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	cfg.Target.Cluster = cmp.Or(cfg.Target.Cluster, raft.ClusterID(datadir.RandomID()))
+	m := newMigration(cfg)
+	err = m.retryWithoutHistory(func(m *migration) error { return m.run(ctx) })
+	return m.status.Revision, err
+}
+
+func newMigration(cfg Config) *migration {
 	m := &migration{Config: cfg, versions: map[uint64]string{}}
 	m.enter(admin.MigrationChecking)
+	return m
+}
 
-	err = m.run(ctx)
-	// If only the history is the problem, start over and copy just the current keys.
-	if errors.Is(err, errHistory) {
-		cause, _, _ := strings.Cut(err.Error(), "\n") // the remaining lines are advice that does not apply
-		m.addFinding("watchers cannot resume from before the copy, because %.500s", cause)
-		m.withoutHistory = true
-		m.reachable = nil
-		err = m.run(ctx)
+// retryWithoutHistory calls run. If only the history is the problem, it starts over and copies just the current keys.
+func (m *migration) retryWithoutHistory(run func(*migration) error) error {
+	err := run(m)
+	if !errors.Is(err, errHistory) {
+		return err
 	}
-	return m.status.Revision, err
+
+	cause, _, _ := strings.Cut(err.Error(), "\n") // the remaining lines are advice that does not apply
+	m.addFinding("watchers cannot resume from before the copy, because %.500s", cause)
+	m.withoutHistory = true
+	m.reachable = nil
+	return run(m)
 }
 
 // run fills the data directory from scratch, and unfreezes the source after a failure.
 func (m *migration) run(ctx context.Context) error {
 	_, err := newcluster.Import(m.Target, func(in *newcluster.Importer) error {
-		m.in = in
+		m.in = &directoryCopy{Importer: in}
 		return m.fill(ctx)
 	})
 	if m.client != nil {
@@ -141,15 +150,24 @@ func (m *migration) enter(phase admin.MigrationPhase) {
 	m.Report(m.status)
 }
 
-// copy loads a snapshot, and then the events that arrived in the meantime.
+// copy loads a snapshot, and then the events that arrived in the meantime. It does nothing but open the watch if the
+// copy has a state of the source already.
 func (m *migration) copy(ctx context.Context) error {
 	m.enter(admin.MigrationCopying)
 	m.watch = &watch{ctx: ctx, client: m.client}
+	if users, isComplete := m.in.resume(m.source); isComplete {
+		m.authStatus = users
+		m.watch.received = int64(m.in.Revision())
+		return nil
+	}
 	if err := m.watch.begin(ctx); err != nil {
 		return err
 	}
 
-	spool, err := os.Create(filepath.Join(m.in.Scratch, "events"))
+	if err := os.MkdirAll(m.in.scratchDir(), 0o700); err != nil {
+		return err
+	}
+	spool, err := os.Create(filepath.Join(m.in.scratchDir(), "events"))
 	if err != nil {
 		return err
 	}
@@ -253,14 +271,14 @@ func (m *migration) loadHistory(ctx context.Context, file *etcdfile.File) error 
 	}))
 }
 
-// withSnapshot downloads a snapshot, records its users and roles, and passes it to use.
+// withSnapshot downloads a snapshot, passes it to use, and then gives the copy its users and roles.
 func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) error) error {
 	status, err := m.readAuthStatus(ctx)
 	if err != nil {
 		return err
 	}
 
-	path := filepath.Join(m.in.Scratch, "snapshot.db")
+	path := filepath.Join(m.in.scratchDir(), "snapshot.db")
 	defer os.Remove(path)
 	if err := m.download(ctx, path); err != nil {
 		return fmt.Errorf("download a snapshot of the source: %w", err)
@@ -270,7 +288,7 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 	if m.withoutHistory {
 		open = etcdfile.OpenAtHead
 	}
-	file, err := open(ctx, path, m.in.Scratch)
+	file, err := open(ctx, path, m.in.scratchDir())
 	if err != nil {
 		return err
 	}
@@ -279,9 +297,11 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 	for _, note := range file.Notes() {
 		m.addFinding("%s", note)
 	}
-	m.auth = file.Contents.Auth
+	if err := use(file); err != nil {
+		return err
+	}
 	m.authStatus = status
-	return use(file)
+	return m.in.setUsers(file.Contents.Auth, status)
 }
 
 // download saves a snapshot of the source at path. The error wraps errUnavailable unless the local disk caused it.
@@ -334,6 +354,13 @@ func (m *migration) receive(snapshot *etcdclient.Snapshot, file *os.File) error 
 
 // replay applies and commits the events, which must end with a complete revision.
 func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, error]) error {
+	if err := m.addEvents(ctx, events); err != nil {
+		return err
+	}
+	return m.commit()
+}
+
+func (m *migration) addEvents(ctx context.Context, events iter.Seq2[kv.KeyValue, error]) error {
 	for e, err := range events {
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
@@ -342,7 +369,10 @@ func (m *migration) replay(ctx context.Context, events iter.Seq2[kv.KeyValue, er
 			return err
 		}
 	}
+	return nil
+}
 
+func (m *migration) commit() error {
 	err := m.in.Commit()
 	m.status.Revision = int64(m.in.Revision())
 	return err
@@ -419,19 +449,22 @@ func (m *migration) catchUp(ctx context.Context) error {
 	}
 
 	m.status.SourceRevision = head
-	for int64(m.in.Revision()) < head {
+	// Commit once, because a commit of a standby takes a log entry.
+	for max(int64(m.in.Revision()), m.watch.received) < head {
 		waiting, cancel := context.WithTimeout(ctx, etcdclient.RequestTimeout)
 		events, err := m.watch.next(waiting)
 		cancel()
 		if err != nil {
-			return err
+			return cmp.Or(m.commit(), err)
 		}
 
 		// The watch does not deliver these events again, so a timeout must not interrupt applying them.
-		if err := m.replay(context.WithoutCancel(ctx), events); err != nil {
+		if err := m.addEvents(context.WithoutCancel(ctx), events); err != nil {
 			return err
 		}
 	}
+
+	err = m.commit()
 	m.status.SourceRevision = m.status.Revision
-	return nil
+	return err
 }

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,8 +18,7 @@ import (
 const hashTimeout = 5 * time.Minute
 
 // preflight returns an error if the source cluster cannot be migrated. Anything else that the user should know before
-// the cut-over is added to the status as a finding, which is a warning that does not stop the migration. m.in imports
-// the data into the new member's store.
+// the cut-over is added to the status as a finding, which is a warning that does not stop the migration.
 func (m *migration) preflight(ctx context.Context) error {
 	members, err := m.readMembers(ctx)
 	if err != nil {
@@ -71,6 +71,7 @@ func (m *migration) checkMembers(members []etcdclient.Member) (size int64, err e
 			return 0, err
 		}
 		m.reachable = append(m.reachable, member.Endpoint)
+		m.source = member.Status.GetHeader().GetClusterId()
 		size = max(size, member.Status.GetDbSize())
 	}
 	return size, nil
@@ -118,9 +119,9 @@ func (m *migration) checkAlarms(ctx context.Context) error {
 	return nil
 }
 
-// readAlarms reports whether this migration has frozen the source, which it does by raising a CORRUPT alarm. It returns
-// an error if the source really is corrupt, or was frozen by another migration, whose new cluster may already be
-// accepting writes.
+// readAlarms reports whether this migration has frozen the source, which it does by raising a CORRUPT alarm. It removes
+// the alarms of earlier leaders. It returns an error if the source really is corrupt, or was frozen by another
+// migration, whose new cluster may already be accepting writes.
 func (m *migration) readAlarms(ctx context.Context) (frozen bool, err error) {
 	r, err := request(ctx, "list the alarms of the source", m.client.AlarmList)
 	if err != nil {
@@ -132,9 +133,10 @@ func (m *migration) readAlarms(ctx context.Context) (frozen bool, err error) {
 		switch {
 		case alarm.GetAlarm() != pb.AlarmType_CORRUPT:
 			m.addFinding("the source has the alarm %s, which is not copied", alarm.GetAlarm())
-		// A migration raises the alarm under the ID of its new member.
-		case alarm.GetMemberID() == uint64(m.in.Member):
+		case alarm.GetMemberID() == m.in.alarmID():
 			frozen = true
+		case m.in.isEarlierAlarm(alarm.GetMemberID()):
+			foreign = cmp.Or(foreign, m.setAlarm(ctx, pb.AlarmRequest_DEACTIVATE, alarm.GetMemberID()))
 		default:
 			foreign = fmt.Errorf("the source has the alarm CORRUPT for member %x: "+
 				"it is corrupt, or another migration has frozen it; "+

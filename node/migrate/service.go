@@ -3,6 +3,7 @@ package migrate
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -10,9 +11,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup/etcdclient"
-	"raftsman.dev/node/backup/newcluster"
-	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/standby"
+	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/wait"
 )
 
@@ -23,81 +24,90 @@ const (
 	lastRetry  = 5 * time.Minute
 )
 
-// Service runs the migration that the operator has requested, and retries until it has finished or is canceled. It is
-// safe for concurrent use.
+// Member provides the Service's access to the member that it runs in.
+type Member struct {
+	Log    standby.Log
+	Store  *kv.Store
+	Access *standby.Access
+	// Cluster returns the cluster ID.
+	Cluster func() uint64
+	// Scratch is a directory for temporary files, and FreeBytes returns the room on its volume.
+	Scratch   string
+	FreeBytes func() int64
+	Logger    logr.Logger
+}
+
+// Service runs the migration of a standby on one of its members. It is safe for concurrent use.
 type Service struct {
-	target newcluster.Target
-	log    logr.Logger
+	member Member
 
 	mu struct {
 		sync.Mutex
-		request admin.MigrateRequest
-		status  admin.Migration
+		source  *admin.Source
+		status  admin.Migration    // zero unless Lead is running
 		restart context.CancelFunc // cancels the attempts for the current source
 	}
 }
 
-// NewService returns a Service for the request, which must specify a source.
-func NewService(target newcluster.Target, request admin.MigrateRequest, log logr.Logger) *Service {
-	s := &Service{target: target, log: log}
-	s.mu.request = request
-	s.mu.status = admin.Migration{Phase: admin.MigrationChecking}
+// NewService returns a Service that has no source yet.
+func NewService(m Member) *Service {
+	s := &Service{member: m}
 	s.mu.restart = func() {}
 	return s
 }
 
-// Update replaces the request. A different source restarts the migration, and a request without a source cancels it.
-func (s *Service) Update(request admin.MigrateRequest) {
+// SetSource sets the cluster to copy, with its credentials. A different source restarts the migration.
+func (s *Service) SetSource(source *admin.Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if request.Source.Digest() != s.mu.request.Source.Digest() {
+	if source.Digest() != s.mu.source.Digest() {
 		s.mu.restart()
-		s.mu.status = admin.Migration{Phase: admin.MigrationChecking}
 	}
-	s.mu.request = request
+	s.mu.source = source
 }
 
-// Status returns the migration's status.
+// Status returns the migration's status, or nil unless the cluster is a standby of a live source.
 func (s *Service) Status() *admin.Migration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	state := s.member.Store.Standby()
+	if !state.Active || !state.Request.IsMigration {
+		return nil
+	}
 	status := s.mu.status
-	status.ClusterID = s.target.Cluster.String()
-	status.SourceDigest = s.mu.request.Source.Digest()
-	status.CutOver = s.mu.request.CutOver
+	status.ClusterID = fmt.Sprintf("%016x", s.member.Cluster())
+	status.CutOver = state.Request.Promote
+	status.SourceDigest = s.mu.source.Digest()
 	return &status
 }
 
-// Run returns when the migration has finished or is canceled, or when ctx is done.
-func (s *Service) Run(ctx context.Context) {
+// Lead runs the migration in the given term until ctx is done, which must happen when the term or the standby ends.
+func (s *Service) Lead(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
-		if s.runRequest(ctx) {
-			return
-		}
-	}
-}
+		attempting, restart := context.WithCancel(ctx)
+		s.mu.Lock()
+		source := s.mu.source
+		s.mu.restart = restart
+		s.mu.status = admin.Migration{Phase: admin.MigrationChecking}
+		s.mu.Unlock()
 
-// runRequest migrates from the current request's source. done is false if Update has replaced the source, or if ctx is
-// done.
-func (s *Service) runRequest(ctx context.Context) (done bool) {
-	ctx, restart := context.WithCancel(ctx)
-	defer restart()
+		if source != nil {
+			s.attempt(attempting, ctx, term, *source)
+		}
+		<-attempting.Done()
+		restart()
+	}
 
 	s.mu.Lock()
-	source := s.mu.request.Source
-	s.mu.restart = restart
-	s.mu.Unlock()
-
-	if source == nil { // the migration is canceled
-		return true
-	}
-	return s.attempt(ctx, *source)
+	defer s.mu.Unlock()
+	s.mu.status = admin.Migration{}
 }
 
-// attempt retries the migration until it succeeds or ctx is done.
-func (s *Service) attempt(ctx context.Context, source admin.Source) (done bool) {
+// attempt retries the migration until it succeeds or ctx is done. leading is the context of the whole term.
+func (s *Service) attempt(ctx, leading context.Context, term uint64, source admin.Source) {
+	store := s.member.Store
 	failure := "" // the previous attempt's error message
 	cfg := Config{
 		Source: etcdclient.Config{
@@ -108,26 +118,47 @@ func (s *Service) attempt(ctx context.Context, source admin.Source) (done bool) 
 			User:      source.User,
 			Password:  source.Password,
 		},
-		Target:           s.target,
 		AcceptAuthBypass: source.AcceptAuthBypass,
-		CutOver:          func() bool { return s.Status().CutOver },
+		CutOver:          func() bool { return store.Standby().Request.Promote && s.member.Access.Check() == nil },
 		Report:           func(status admin.Migration) { s.report(ctx, status, failure) },
 	}
 
+	startsOver := false
 	for retry := firstRetry; ctx.Err() == nil; retry = min(2*retry, lastRetry) {
-		revision, err := Run(ctx, cfg)
-		if err == nil || errors.Is(err, datadir.ErrImported) {
-			s.log.Info("migration is complete, and the source is frozen", "revision", revision)
-			return true
+		err := newMigration(cfg).retryWithoutHistory(func(m *migration) error {
+			in := &standbyCopy{Member: s.member, term: term, startsOver: startsOver || m.withoutHistory}
+			return m.runOnStandby(ctx, leading, in)
+		})
+		if !store.IsStandby() || ctx.Err() != nil {
+			return
 		}
 
+		standby.MakeRoom(ctx, s.member.Log, store, err)
+		startsOver = !errors.Is(err, errUnavailable) && !errors.Is(err, errLog)
+
 		err = outcome.OneLine(err)
-		s.log.Error(err, "migration has stopped")
+		s.member.Logger.Error(err, "migration has stopped")
 		failure = err.Error()
 		cfg.Report(admin.Migration{Phase: admin.MigrationChecking})
 		_ = wait.Sleep(ctx, retry) // the loop checks ctx
 	}
-	return false
+}
+
+// runOnStandby makes one attempt, and unfreezes the source after a failure unless the cluster may be open.
+func (m *migration) runOnStandby(ctx, leading context.Context, in *standbyCopy) error {
+	m.in = in
+	if err := in.begin(ctx); err != nil {
+		return err
+	}
+
+	err := m.fill(ctx)
+	if m.client != nil {
+		defer m.client.Close()
+	}
+	if err != nil && in.awaitOutcome(leading) && m.frozen {
+		return errors.Join(err, m.unfreeze(ctx))
+	}
+	return err
 }
 
 // report publishes an attempt's status, unless the attempt's ctx is done. The previous attempt's failure stays in the
@@ -137,7 +168,7 @@ func (s *Service) report(ctx context.Context, status admin.Migration, failure st
 	defer s.mu.Unlock()
 
 	if status.Phase != s.mu.status.Phase {
-		s.log.Info("migration entered a new phase", "phase", status.Phase, "revision", status.Revision)
+		s.member.Logger.Info("migration entered a new phase", "phase", status.Phase, "revision", status.Revision)
 	}
 	if status.Phase == admin.MigrationChecking || status.Phase == admin.MigrationCopying {
 		status.Problem = failure

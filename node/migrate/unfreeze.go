@@ -61,7 +61,7 @@ func Release(ctx context.Context, source etcdclient.Config, target newcluster.Ta
 // newcluster.Import.
 func (m *migration) whileUnfinished(f func() error) (called bool, err error) {
 	_, importErr := newcluster.Import(m.Target, func(in *newcluster.Importer) error {
-		m.in = in
+		m.in = &directoryCopy{Importer: in}
 		called = true
 		err = f()
 		return nil // the import then aborts, because Finish was not called
@@ -107,7 +107,7 @@ func (m *migration) unfreeze(ctx context.Context) error {
 		// An earlier request to raise the alarm may still arrive until m.freezeMayArriveUntil, so only a later removal
 		// is final.
 		isFinal := time.Now().After(m.freezeMayArriveUntil)
-		err := m.setAlarm(retrying, pb.AlarmRequest_DEACTIVATE)
+		err := m.setAlarm(retrying, pb.AlarmRequest_DEACTIVATE, m.in.alarmID())
 		if err == nil && isFinal {
 			m.frozen = false
 			m.status.Problem = ""

@@ -102,6 +102,7 @@
 //	server                      not used: the simulated clients call the replica directly
 //	convert                     not used: its tests use real members and files
 //	migrate                     not used: its tests use real members
+//	standby                     not used: its tests use real members in virtual time
 //	backup                      not used: its tests use real members and files
 //	config                      not used: the fault plan holds the settings
 //	invariants                  not used: the simulator calls the checks itself

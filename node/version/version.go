@@ -20,6 +20,8 @@ const (
 	// ConfirmedTimes is the version from which a command carries a time only if a majority of the clocks confirms it,
 	// and the store records the time of any other command as unknown.
 	ConfirmedTimes Version = 0x00_04
+	// Standbys is the version from which a cluster can be a standby, and its archive has what a standby needs.
+	Standbys Version = 0x00_04
 )
 
 // String formats the version, for example as "0.2".

@@ -15,6 +15,7 @@ groups:
             max by (namespace, name) (raftsman_cluster_condition{condition="Available"}) == 0
             and on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 1
             and on (namespace, name) raftsman_cluster_members{kind="desired"} > 0
+            unless on (namespace, name) raftsman_cluster_standby == 1
           )
           or (
             2 * count by (namespace, name) (raftsman_ready == 0 and etcd_server_is_learner == 0 and raftsman_voters > 0)
@@ -206,11 +207,26 @@ groups:
             {{- with query (print "raftsman_archive_proven_until" $of) }} to {{ first . | value | humanizeTimestamp }}{{ end }}
             {{- with query (print "raftsman_archive_last_proof" $of) }}, as of {{ first . | value | humanizeTimestamp }}.{{ end }}
 
-      # A hibernated cluster cannot be backed up, and does not change.
+      # An idle source reports only once a minute. A lag alone may be explained by a long archive interval.
+      - alert: RaftsmanStandbyBehind
+        expr: |
+          max by (namespace, name) (raftsman_standby_following) == 0
+          or (
+            max by (namespace, name) (raftsman_standby_lag_seconds) > 120
+            and on (namespace, name) raftsman_standby_lag_revisions > 0
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A standby does not follow its source, or cannot keep up.
+          description: A failover to cluster {{ $labels.namespace }}/{{ $labels.name }} would lose more writes than expected.
+
+      # A hibernated cluster cannot be backed up, and does not change. A standby's source is backed up instead.
       - alert: RaftsmanBackupsFailing
         expr: |
           max by (namespace, name, schedule) (raftsman_backup_schedule_ready) == 0
           unless on (namespace, name) raftsman_cluster_members{kind="desired"} == 0
+          unless on (namespace, name) raftsman_cluster_standby == 1
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -51,6 +51,9 @@ spec:
     - jsonPath: .status.reason
       name: Reason
       type: string
+    - jsonPath: .status.standby.syncTime
+      name: Lag
+      type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -405,7 +408,7 @@ spec:
                       identitySecretName:
                         description: |-
                           IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
-                          only to restore or verify a backup.
+                          only to restore or verify a backup, and by a standby.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -8197,17 +8200,12 @@ spec:
                       otherwise to this cluster's own directory.
                     properties:
                       azure:
-                        description: Azure is a container in Azure Blob Storage.
                         properties:
                           caSecretName:
-                            description: |-
-                              CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
-                              the public CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           container:
-                            description: Container is the name of an existing container.
                             maxLength: 63
                             type: string
                             x-kubernetes-validations:
@@ -8216,17 +8214,10 @@ spec:
                                 hyphens: write the rest of the path as prefix'
                               rule: self.size() >= 3 && self.matches('^[a-z0-9]+(-[a-z0-9]+)*$')
                           credentialsSecretName:
-                            description: |-
-                              CredentialsSecretName is the name of a Secret with either the key AZURE_STORAGE_KEY or the key
-                              AZURE_STORAGE_SAS_TOKEN. Defaults to the Pod's own identity: the workload identity of the members'
-                              ServiceAccount, or the node's managed identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           endpoint:
-                            description: |-
-                              Endpoint is the URL of the account's Blob service, for a national cloud or an emulator. Defaults to
-                              https://STORAGEACCOUNT.blob.core.windows.net.
                             maxLength: 512
                             type: string
                             x-kubernetes-validations:
@@ -8234,14 +8225,10 @@ spec:
                                 or a SAS token, for example https://example.blob.core.usgovcloudapi.net
                               rule: self.matches('^https?://[^/@?#[:space:]]+(/[a-z0-9]+)?/?$')
                           prefix:
-                            description: Prefix is the name prefix for all blobs in
-                              the container.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
                           storageAccount:
-                            description: StorageAccount is the name of the storage
-                              account.
                             maxLength: 24
                             type: string
                             x-kubernetes-validations:
@@ -8253,11 +8240,8 @@ spec:
                         - storageAccount
                         type: object
                       s3:
-                        description: S3 is a bucket in Amazon S3 or an S3-compatible
-                          object store.
                         properties:
                           bucket:
-                            description: Bucket is the name of an existing bucket.
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
@@ -8266,22 +8250,14 @@ spec:
                                 s3://, and write the rest of the path as prefix'
                               rule: '!self.contains(''/'')'
                           caSecretName:
-                            description: |-
-                              CASecretName is the name of a Secret whose ca.crt contains the CA bundle for verifying the server. Defaults to
-                              the public CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
-                            description: |-
-                              CredentialsSecretName is the name of a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Defaults
-                              to the Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           endpoint:
-                            description: Endpoint is the URL of the server. Defaults
-                              to Amazon S3.
                             maxLength: 512
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
@@ -8289,19 +8265,13 @@ spec:
                             - message: endpoint must be a URL, for example https://minio:9000
                               rule: self.startsWith('http://') || self.startsWith('https://')
                           objectLock:
-                            description: ObjectLock protects new objects from deletion.
-                              The bucket must have Object Lock enabled.
                             properties:
                               mode:
-                                description: Mode is Governance, which privileged
-                                  users can override, or Compliance.
                                 enum:
                                 - Governance
                                 - Compliance
                                 type: string
                               retention:
-                                description: Retention is how long an object is protected,
-                                  in whole days, such as 720h.
                                 maxLength: 32
                                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                 type: string
@@ -8319,37 +8289,22 @@ spec:
                             - retention
                             type: object
                           pathStyle:
-                            description: |-
-                              PathStyle enables path-style addressing, which puts the bucket name in the URL path instead of the host name. If
-                              false, Amazon S3 and Google Cloud Storage get the name in the host name. Other servers get it in the path, unless
-                              they respond that they require the host name.
                             type: boolean
                           prefix:
-                            description: Prefix is the key prefix for all objects
-                              in the bucket.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
                           region:
-                            description: Region is the bucket's region. If unset,
-                              the region is requested from the server.
                             maxLength: 64
                             type: string
                           serverSideEncryption:
-                            description: |-
-                              ServerSideEncryption requests server-side encryption for new objects. Defaults to the bucket's setting. It is not
-                              required for reading.
                             properties:
                               algorithm:
-                                description: Algorithm is AES256 for SSE-S3, or aws:kms
-                                  for SSE-KMS.
                                 enum:
                                 - AES256
                                 - aws:kms
                                 type: string
                               kmsKeyID:
-                                description: KMSKeyID is the ID or ARN of the key
-                                  for aws:kms. If unset, the server chooses the key.
                                 maxLength: 2048
                                 pattern: ^[!-~]+$
                                 type: string
@@ -8374,17 +8329,12 @@ spec:
                             && self.endpoint == oldSelf.value().endpoint && has(oldSelf.value().serverSideEncryption)
                             && oldSelf.value().serverSideEncryption.algorithm == ''aws:kms'')'
                       volume:
-                        description: Volume is a directory on a volume.
                         properties:
                           claimName:
-                            description: |-
-                              ClaimName is the name of a PersistentVolumeClaim. If the volume stores the archive, it must be ReadWriteMany,
-                              because all members mount it.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           path:
-                            description: Path of the directory within the volume.
                             maxLength: 512
                             pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                             type: string
@@ -8692,6 +8642,11 @@ spec:
                       rule: '!has(self.externalTrafficPolicy) || (has(self.type) &&
                         self.type != ''ClusterIP'')'
                 type: object
+              standby:
+                description: |-
+                  Standby closes the cluster to clients, and makes it follow the archive in bootstrap.restore.from, or else in its
+                  own backup directory. On a serving cluster, true begins a switchover. False promotes a standby.
+                type: boolean
               storage:
                 default: {}
                 description: Storage configures the volume of each member.
@@ -8982,6 +8937,10 @@ spec:
                 field, or configure spec.backup'
               rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from)
                 || has(self.bootstrap.restore.backupName) || has(self.backup)'
+            - message: 'a standby needs an archive to follow: configure spec.backup
+                with its archive, or set bootstrap.restore.from'
+              rule: '!has(self.standby) || !self.standby || (has(self.backup) && self.backup.archive.enabled)
+                || (has(self.bootstrap.restore) && has(self.bootstrap.restore.from))'
             - message: 'serviceAccountName and serviceAccountTemplate are mutually
                 exclusive, because the operator does not change an existing ServiceAccount:
                 remove one'
@@ -9839,6 +9798,35 @@ spec:
                     pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                     type: string
                 type: object
+              standby:
+                description: Standby is the state of spec.standby.
+                properties:
+                  lagRevisions:
+                    description: LagRevisions is the number of revisions that the
+                      source has archived, and that the standby lacks.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: Phase is Waiting, Loading, Following, Stalled, HandingOver,
+                      HandedOver, Diverged or Promoted.
+                    type: string
+                  promotion:
+                    description: Promotion is the outcome of the last promotion, including
+                      which writes were lost.
+                    type: string
+                  revision:
+                    description: Revision is the revision of the standby's data.
+                    format: int64
+                    type: integer
+                  syncTime:
+                    description: SyncTime is the time up to which the standby has
+                      all of the source's writes. Its age is the lag.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                required:
+                - phase
+                type: object
               tls:
                 description: TLS is the state of encryption and certificates.
                 properties:
@@ -9961,8 +9949,8 @@ spec:
         - message: 'bootstrap.restore cannot be removed before it is complete, because
             the cluster would start empty: correct it, or delete the RaftCluster'
           rule: has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore)
-            || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
-            in ['Complete', 'Skipped'])
+            || has(oldSelf.status.standby) || (has(oldSelf.status) && has(oldSelf.status.restore)
+            && oldSelf.status.restore.phase in ['Complete', 'Skipped'])
         - message: 'bootstrap.restore cannot select another state, because the cluster
             already has data: use kubectl raft restore for that, or remove bootstrap.restore'
           rule: '!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore)
@@ -9984,15 +9972,16 @@ spec:
         - message: 'bootstrap.migration cannot be removed before it is complete, because
             the cluster would start empty: correct it, or delete the RaftCluster'
           rule: has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration)
-            || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase
-            in ['Complete', 'Skipped'])
+            || has(oldSelf.status.standby) || (has(oldSelf.status) && has(oldSelf.status.migration)
+            && oldSelf.status.migration.phase in ['Complete', 'Skipped'])
         - message: 'bootstrap.restore and bootstrap.migration cannot be added to an
             existing RaftCluster, because they never replace data: create a new RaftCluster
             with them, or use kubectl raft restore'
           rule: 'has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
-            || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
-            || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)
-            && (oldSelf.status.restore.phase in [''Running'', ''Failed''] || !(has(self.spec.bootstrap.restore.from)
+            || (has(self.spec.standby) && self.spec.standby) || !(has(self.spec.bootstrap.restore)
+            || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore)
+            && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase
+            in [''Running'', ''Failed''] || !(has(self.spec.bootstrap.restore.from)
             || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch)
             || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))
             || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore)

@@ -120,7 +120,7 @@ func passOnRecord(s *status.Cluster, topic, message string) {
 // checkArchive checks that continuous archiving works, and that something prunes the archive.
 func (c Cluster) checkArchive(s *status.Cluster, schedules readResult[[]api.RaftBackupSchedule]) {
 	const topic = status.TopicArchive
-	if !c.Archives() {
+	if !c.ExpectsArchive() {
 		return
 	}
 

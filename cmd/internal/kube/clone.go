@@ -87,6 +87,7 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	spec.DisruptionBudget.Enabled = new(false)
 
 	spec.Paused = false
+	spec.Standby = false
 	spec.Recovery = nil
 	spec.RestoreInPlace = api.RestoreInPlaceSpec{}
 

@@ -219,6 +219,8 @@ func (c Cluster) recordedVerdict() status.Verdict {
 		}
 	case available.Status == metav1.ConditionFalse && available.Reason == api.ReasonHibernated:
 		v.State = status.Hibernated
+	case available.Status == metav1.ConditionFalse && available.Reason == api.ReasonStandby:
+		v.State = status.Standby
 	case available.Status == metav1.ConditionFalse:
 		v.State, v.Why = status.Unavailable, available.Reason
 		v.Runbook = runbookOf(available)

@@ -79,6 +79,8 @@ func (p *currentState) outage(s summary) (level, string) {
 		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
 	case p.verdict.Closed:
 		return levelCritical, "The cluster is not serving: it is not open to clients yet."
+	case p.verdict.IsStandby:
+		return levelWarning, "The cluster is not serving: it is a standby."
 	case len(p.verdict.Alarms) > 0:
 		return levelCritical, "The cluster is not serving writes: an alarm blocks them."
 	case hasQuorum && slices.ContainsFunc(p.members, isReady):

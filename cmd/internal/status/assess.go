@@ -32,6 +32,7 @@ const (
 	TopicClocks       = "clocks"
 	TopicVersions     = "versions"
 	TopicArchive      = "archive"
+	TopicStandby      = "standby"
 	TopicProof        = "proof"
 	TopicCertificates = "certificates"
 )
@@ -50,6 +51,7 @@ const (
 	runbookNotLocationOwner   = "NotLocationOwner"
 	runbookArchiveUnproven    = "ArchiveUnproven"
 	runbookCertificateProblem = "CertificateProblem"
+	runbookNotFollowing       = "NotFollowing"
 	runbookClockSkew          = "ClockSkew"
 	runbookMemberUnreachable  = "MemberUnreachable"
 )
@@ -75,6 +77,7 @@ func (c *Cluster) Assess() {
 	c.checkAlarms(analysis)
 	c.checkClocks()
 	c.checkVersions(leader)
+	c.checkStandby(leader)
 	c.CheckArchive(leader)
 }
 
@@ -119,9 +122,6 @@ func (c *Cluster) countReady() (n int) {
 
 // isUnknown reports whether there is no evidence of whether the member currently serves clients.
 func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.ProbeUnknown }
-
-// isMigrating reports whether the member is copying data from another cluster in a live migration.
-func (m Member) isMigrating() bool { return m.Report != nil && m.Report.Migration != nil }
 
 // isConverting reports whether the member is converting an etcd data directory.
 func (m Member) isConverting() bool { return m.Report != nil && m.Report.Conversion != "" }
@@ -242,6 +242,11 @@ func (c *Cluster) verdict(analysis admin.Verdict, leader *admin.Status) Verdict 
 		v.Why = "the cluster is not open to clients yet"
 	case analysis.DisksFail:
 		v.Why = "too few voters can write to their disks"
+	case leader != nil && leader.Migration != nil:
+		v.Why = "the cluster is not open to clients before the migration's cut-over"
+	case analysis.IsStandby:
+		v.State = Standby
+		v.Survives = analysis.Survives
 	default:
 		v.State = Available
 		v.Survives = analysis.Survives
@@ -305,6 +310,8 @@ func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
 	// The operator may notice a failure before the Pod shows it. The Pods then confirm the record.
 	case recorded.Survives != nil && *recorded.Survives == 0 && c.countReady() == admin.Majority(len(c.Members)):
 		return recorded
+	case recorded.State == Standby: // its Pods are ready too
+		return Verdict{State: Unknown, Source: SourcePods, Why: ready}
 	case c.countReady() >= admin.Majority(len(c.Members)):
 		return Verdict{State: Available, Source: SourcePods}
 	}
@@ -326,6 +333,8 @@ func (c *Cluster) checkQuorum() {
 		c.Add(TopicQuorum, result, "", "%s", message)
 	case Unavailable:
 		c.Add(TopicQuorum, Failed, c.outageRunbook(), "%s", message)
+	case Standby:
+		c.Add(TopicQuorum, Passed, "", "%s", message)
 	case Hibernated:
 		c.Add(TopicQuorum, Note, "", "%s", message)
 	default:
@@ -415,8 +424,6 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return r.Problem
 	case r.Conversion != "":
 		return r.Conversion
-	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.isMigrating):
-		return "" // there is no cluster to join until the migration cuts over
 	case r.State != admin.StateJoined && obstacleTo(leader, m.ID) != "":
 		return "it has not joined the cluster: the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case r.State != admin.StateJoined:

@@ -59,21 +59,14 @@ func TestClocks(t *testing.T) {
 	}
 }
 
-func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
-	for _, migration := range []*admin.Migration{nil, {}} {
-		c := &Cluster{Members: []Member{
-			{Name: "a", Report: &admin.Status{State: admin.StateUnjoined, Migration: migration}},
-			{Name: "b", Report: &admin.Status{State: admin.StateUnjoined}},
-		}}
-		c.Assess()
-
-		var text strings.Builder
-		c.Write(&text)
-		warns := strings.Contains(text.String(), "has not joined")
-		if want := migration == nil; warns != want {
-			t.Errorf("migration %v: warns about unjoined members = %t, want %t:\n%s", migration, warns, want, &text)
-		}
+func TestAssessStandby(t *testing.T) {
+	inPhase := func(phase admin.StandbyPhase) func(*Cluster, *admin.Status) {
+		return func(_ *Cluster, leader *admin.Status) { leader.Standby = &admin.Standby{Phase: phase} }
 	}
+	runAssessCases(t, map[string]assessCase{
+		"following": {change: inPhase(admin.StandbyFollowing), wantText: "Standby; survives 1 failure"},
+		"stalled":   {change: inPhase(admin.StandbyStalled), wantText: "runbook: NotFollowing", wantExit: ExitWarning},
+	})
 }
 
 // assessCase changes the cluster that healthy returns, and specifies the resulting status. The cluster's Members hold

@@ -31,6 +31,7 @@ type Cluster struct {
 
 	// Each of these fields is a human-readable summary line, or empty if it does not apply.
 	Operation    string `json:"operation,omitempty"`
+	Standby      string `json:"standby,omitempty"`
 	Backups      string `json:"backups,omitempty"`
 	Archive      string `json:"archive,omitempty"`
 	Proof        string `json:"proof,omitempty"`
@@ -97,6 +98,7 @@ const (
 	Available   State = "Available"
 	Unavailable State = "Unavailable"
 	Hibernated  State = "Hibernated"
+	Standby     State = "Standby"
 	Unknown     State = "Unknown"
 )
 

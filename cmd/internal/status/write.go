@@ -42,6 +42,7 @@ func (c *Cluster) writeHead(w io.Writer) {
 		{cmp.Or(c.Name, "status"), verdict},
 		{"cluster", identity},
 		{"now", c.Operation},
+		{"standby", c.Standby},
 		{"backups", c.Backups},
 		{"archive", c.Archive},
 		{"proof", c.Proof},

@@ -91,7 +91,7 @@ spec:
                   identitySecretName:
                     description: |-
                       IdentitySecretName is the name of a Secret whose key "identity" contains age private keys. The Secret is read
-                      only to restore or verify a backup.
+                      only to restore or verify a backup, and by a standby.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string

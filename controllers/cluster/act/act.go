@@ -150,7 +150,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		if c.InitialRestore() != nil {
 			s.Restore = &api.RestoreStatus{Phase: api.PhaseSkipped}
 		}
-		if c.Spec.Bootstrap.Migration != nil {
+		if c.Migrates() && p.Initialized { // the status continues if the members turn out to be migrating
 			s.Migration = &api.MigrationStatus{Phase: api.PhaseSkipped}
 		}
 	case p.AbandonCluster:
@@ -236,6 +236,8 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{
 			ClusterID:   id,
 			KeepVersion: c.Status.ClusterVersion != "", // set only after an in-place restore
+			Standby:     s.Standby,
+			Migration:   s.Migration,
 		})
 	case plan.FinalizeUpgrade:
 		to = s.Leader
@@ -245,12 +247,11 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})
 	case plan.RequestMigration:
 		to = s.Pod
-		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{
-			ClusterID: id,
-			MemberID:  s.Pod.Report.MemberID,
-			Source:    s.Source,
-			CutOver:   s.CutOver,
-		})
+		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{ClusterID: id, Source: s.Source})
+	case plan.SetRole:
+		to = s.Leader
+		s.Request.ClusterID = id
+		err = members.SetRole(ctx, observe.AdminURL(to), s.Request)
 	default:
 		return fmt.Errorf("unknown step %s", step.Kind())
 	}

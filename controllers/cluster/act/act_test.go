@@ -76,6 +76,7 @@ func examples() []example {
 		{plan.TransferLeadership{Leader: first, To: plannedPod(1)}, request},
 		{plan.SetAccess{Pod: first}, request},
 		{plan.RequestMigration{Pod: first}, request},
+		{plan.SetRole{Leader: first}, request},
 	}
 }
 

@@ -145,10 +145,14 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 // desired converts the RaftCluster's spec into the planner's input.
 func desired(c *api.RaftCluster, image string) plan.Spec {
 	minReadySeconds := ptr.Deref(c.Spec.MinReadySeconds, api.DefaultMinReadySeconds)
+	confirmation, detach := c.PromotionConfirmation()
 	return plan.Spec{
+		Standby:              c.Spec.Standby,
+		Confirmation:         confirmation,
+		Detach:               detach,
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
-		HasBackupTarget:      c.Spec.Backup != nil,
+		HasBackupTarget:      c.Spec.Backup != nil && !c.IsStandby() && !c.Migrates(),
 		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,
 		MinReady:             time.Duration(minReadySeconds) * time.Second,
@@ -190,6 +194,7 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		Restore:            c.Status.Restore,
 		InPlace:            c.Status.RestoreInPlace,
 		Recovery:           c.Status.Recovery,
+		Standby:            c.Status.Standby,
 		AbandonedClusters:  c.Status.AbandonedClusterIDs,
 		Counts: plan.Counts{
 			OutdatedPods: c.Status.Replicas - c.Status.UpdatedReplicas,

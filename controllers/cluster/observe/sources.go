@@ -36,8 +36,7 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 		return err
 	}
 
-	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
-	if c.Spec.Bootstrap.Migration != nil && !s.Seen.Persisted.Initialized && !skipped {
+	if c.Migrates() {
 		s.Want.Migration = o.migration(ctx, c)
 	}
 

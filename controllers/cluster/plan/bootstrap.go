@@ -3,6 +3,7 @@ package plan
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"raftsman.dev/api/admin"
@@ -120,7 +121,8 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 		Operation: api.OperationBootstrap,
 		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", clusterID),
 	}
-	if want.Restore != nil || want.Migration != nil {
+	migrates := func(p Pod) bool { return p.joined() && p.Report.Migration != nil }
+	if want.Restore != nil || (want.Migration != nil && servedClients && !slices.ContainsFunc(seen.Pods, migrates)) {
 		s.Message += "; spec.bootstrap is skipped, because it never replaces data"
 	}
 	return s, true
@@ -308,8 +310,7 @@ func withReason(reason string) string {
 }
 
 // requestBootstrap is the rule that asks the member from which the cluster ID was derived to bootstrap the cluster. If
-// the spec requests a restore or a migration, it starts that instead. It never applies once the cluster has been
-// initialized.
+// the spec requests a restore, it starts that instead. It never applies once the cluster has been initialized.
 func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == "" {
 		return Step{}, false
@@ -319,8 +320,6 @@ func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	switch {
 	case !ok || p.Report.State != admin.StateUnjoined:
 		return Step{}, false
-	case want.Migration != nil || p.Report.Migration != nil:
-		return migrate(want, seen, p), true
 	case want.Restore != nil:
 		return beginRestore(want), true
 	}

@@ -53,7 +53,15 @@ func (s Step) RetryKey() string {
 	case AnnotateClaim:
 		return fmt.Sprint(s.Kind(), a.Claim.UID, a.MemberID)
 	case SetAccess:
-		return fmt.Sprint(s.Kind(), a.Access.Enabled, admin.UsersDigest(a.Access.Users))
+		key := fmt.Sprint(s.Kind(), a.Access.Enabled, admin.UsersDigest(a.Access.Users))
+		if report := a.Pod.Report; report != nil && report.Standby != nil { // each leader of a standby needs the users
+			key += fmt.Sprint(" in term ", report.Term)
+		}
+		return key
+	case SetRole:
+		return fmt.Sprint(s.Kind(), a.Leader.Report.Term, a.Request)
+	case RequestMigration:
+		return fmt.Sprint(s.Kind(), a.Pod.UID, a.Source.Digest())
 	case SetClaimOwner:
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
 	case ModifyClaim:
@@ -66,6 +74,12 @@ func (s Step) RetryKey() string {
 		}
 	}
 	return ""
+}
+
+// isDeferred reports whether a step with an action of the same type is waiting for its retry.
+func (o Observation) isDeferred(action Action) bool {
+	kind := Step{Action: action}.Kind()
+	return slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool { return d.Step.Kind() == kind })
 }
 
 // AssumeDone returns a copy of the observation that looks as if the deferred step p had succeeded, and that lists p in

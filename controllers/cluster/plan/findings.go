@@ -78,6 +78,8 @@ var checks = []func(*situation) finding{
 	checkClosedAfterRestore,
 	checkStrandedAfterRecovery,
 	checkRefusedData,
+	checkStandby,
+	checkMigration,
 }
 
 // add merges finding f into the step.

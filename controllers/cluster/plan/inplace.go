@@ -101,6 +101,8 @@ func checkRestoreInPlace(want Spec, seen Observation) string {
 	case named != seen.Persisted.ClusterID:
 		return fmt.Sprintf("the request specifies cluster %s, but status.clusterID is %s",
 			named, seen.Persisted.ClusterID)
+	case want.Standby || want.Migration != nil:
+		return "the spec makes the cluster follow another one: restore that cluster instead, or change the spec"
 	case want.InPlace.Restore.Problem != "":
 		return want.InPlace.Restore.Problem
 	case seen.Persisted.Recovery.InProgress():
@@ -416,7 +418,7 @@ func checkCancelableRestore(s *situation) finding {
 	}
 }
 
-// checkClosedAfterRestore tells the user when a restored or migrated cluster that is waiting for its other members will
+// checkClosedAfterRestore tells the user when a restored cluster that is waiting for its other members will
 // open to clients, and how to open it if they cannot join.
 func checkClosedAfterRestore(s *situation) finding {
 	leader, ok := s.seen.Leader()
@@ -425,7 +427,7 @@ func checkClosedAfterRestore(s *situation) finding {
 	}
 
 	// A cluster that is bootstrapped from a backup (isNew) waits for its voters before it is initialized. After an
-	// in-place restore or a migration, it waits afterwards.
+	// in-place restore, it waits afterwards.
 	m, initial := leader.membership(), s.seen.Persisted.Restore
 	isNew := !s.seen.Persisted.Initialized && initial != nil && !initial.StartedEmpty
 	isRestored := isNew || len(s.seen.Persisted.AbandonedClusters) > 0

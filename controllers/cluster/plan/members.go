@@ -54,20 +54,8 @@ func pendingChangeReason(seen Observation, m *Membership) string {
 }
 
 // initialize is the rule that records in the status that the cluster has reached the desired number of voters for the
-// first time. After a migration one voter is enough, because the source is frozen, and the copy must no longer be
-// abandoned. The cluster still opens to clients only with all its voters.
+// first time.
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
-	if want.Migration != nil && !seen.Persisted.Initialized {
-		return Step{
-			Action:    PatchStatus{Initialized: true},
-			Reason:    api.ReasonOpeningToClients,
-			Operation: api.OperationBootstrap,
-			Event:     api.EventMigrated,
-			Message: fmt.Sprintf("the source is frozen, and %s continues at revision %d",
-				leader.Name, leader.Report.Revision),
-		}, true
-	}
-
 	voters := m.Voters()
 	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) ||
 		countKeepingUp(leader, voters, nil) < int32(len(voters)) {
@@ -88,13 +76,26 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	if !seen.Persisted.Initialized || leader.Report.Open || awaitsVoters(want, seen, m) {
 		return Step{}, false
 	}
+
+	isEmpty := leader.Report.Revision <= 1 // otherwise it has been restored
+	open := OpenToClients{
+		Leader:    leader,
+		Standby:   isStandby(want, seen) && (want.Standby || isEmpty),
+		Migration: want.Migration != nil && isEmpty,
+	}
+	if open.Standby || open.Migration {
+		s := Step{Action: open, Reason: api.ReasonForming, Operation: api.OperationBootstrap}
+		s.Message = "making the new cluster a standby"
+		return s, standbyProblem(leader) == ""
+	}
+
 	// Do not open the cluster while clients could get more access than the spec allows. The rule updateAccess will
 	// correct the permissions. Until then, let the later rules replace lost members.
 	if exceedsAccess(want, seen, leader) {
 		return Step{}, false
 	}
 	return Step{
-		Action:    OpenToClients{leader},
+		Action:    open,
 		Reason:    api.ReasonOpeningToClients,
 		Operation: api.OperationBootstrap,
 		Message:   "opening the cluster to clients",
@@ -102,8 +103,8 @@ func openToClients(want Spec, seen Observation, leader Pod, m *Membership) (Step
 }
 
 // awaitsVoters reports whether a closed cluster still has too few voters to be opened to clients. An in-place
-// restore and a migration both start with a single voter, so an acknowledged write would exist on only one volume. A
-// recovered cluster does not wait, because the user has confirmed a plan that puts availability first.
+// restore starts with a single voter, so an acknowledged write would exist on only one volume. A recovered
+// cluster does not wait, because the user has confirmed a plan that puts availability first.
 func awaitsVoters(want Spec, seen Observation, m *Membership) bool {
 	return !seen.isRecovered() && len(m.Voters()) < int(want.Replicas)
 }

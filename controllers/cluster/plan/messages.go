@@ -60,6 +60,7 @@ func reasons(conditions []metav1.Condition) string {
 	needsPerson := func(reason string) bool { return slices.Contains(api.Runbooks(), reason) }
 
 	add(api.ConditionProgressing, func(reason string) bool { return reason != api.ReasonQuorumHealthy })
+	add(api.ConditionAvailable, func(reason string) bool { return reason == api.ReasonStandby })
 	add(api.ConditionStalled, needsPerson)
 	add(api.ConditionDegraded, needsPerson)
 	add(api.ConditionArchiving, needsPerson)

@@ -1,18 +1,16 @@
 package plan
 
 import (
-	"time"
+	"cmp"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A migration creates the cluster as a copy of another running cluster, the source. The first member copies the
-// source's data and follows its changes. At the cut-over, which the user requests in the spec, the member freezes the
-// source and becomes the first voter of the new cluster. The cluster opens to clients once the other members have
-// joined.
+// A migration creates the cluster as a standby of another running cluster, the source. All members therefore have the
+// data before the cut-over, at which the leader freezes the source and opens the cluster.
 
-// Migration is spec.bootstrap.migration, for a cluster that is not initialized yet.
+// Migration is spec.bootstrap.migration, until it is complete.
 type Migration struct {
 	// Source is nil if the credentials cannot be read, in which case Problem explains why.
 	Source  *admin.Source
@@ -20,100 +18,77 @@ type Migration struct {
 	CutOver bool
 }
 
-// migrate returns the next step of a migration, and is used instead of a normal bootstrap. The member in the Pod first
-// performs the migration, and reports the request that it is working on. migrate sends a new request whenever that
-// report differs from the spec. After the cut-over, that member is the only voter, and the cluster is initialized
-// immediately, because the source is frozen.
-//
-// The operator passes on the user's cut-over request only once the member has caught up. Otherwise the member could
-// freeze the source hours later, when the operator may be down. Only the operator can open the new cluster to clients,
-// so neither cluster would then accept writes.
-func migrate(want Spec, seen Observation, first Pod) Step {
-	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
-	spec, report := want.Migration, first.Report.Migration
-	if spec == nil { // the RaftCluster was recreated without the migration
-		// A request without a source cancels the migration.
-		s.Action = RequestMigration{Pod: first}
-		s.Message = "spec.bootstrap.migration is not set: canceling the migration"
-		return s
+// sendMigrationSource is the rule that gives each member the source, because any of them may become the leader. They
+// keep the credentials only in memory.
+func sendMigrationSource(want Spec, seen Observation) (Step, bool) {
+	var source *admin.Source // nil cancels the migration of a RaftCluster that was recreated without it
+	if want.Migration != nil {
+		source = want.Migration.Source
 	}
-	if spec.Problem != "" {
-		s.Action = None{}
-		s.Reason, s.Message = api.ReasonMigrationFailing, spec.Problem
-		return s
+	isUnreadable := want.Migration != nil && source == nil
+
+	p, found := find(seen.Pods, func(p Pod) bool {
+		return seen.isMigrating(p) && p.Report.Migration.SourceDigest != source.Digest()
+	})
+	return Step{
+		Action:    RequestMigration{Pod: p, Source: source},
+		Reason:    api.ReasonMigrating,
+		Operation: seen.Persisted.Operation.Name(),
+		Message:   "sending spec.bootstrap.migration to " + p.Name,
+	}, found && !isUnreadable && !seen.isDeferred(RequestMigration{})
+}
+
+func (o Observation) isMigrating(p Pod) bool { return o.isMember(p) && p.Report.Migration != nil }
+
+// checkMigration reports the progress of a migration in a cluster that has nothing else to do.
+func checkMigration(s *situation) finding {
+	leader, ok := s.seen.Leader()
+	if !ok || leader.Report.Migration == nil || !s.ready() {
+		return finding{}
 	}
 
-	// The report is current if it concerns this cluster and the source in the spec.
-	current := report != nil && report.ClusterID == seen.Persisted.ClusterID &&
-		report.SourceDigest == spec.Source.Digest()
-	caughtUp := current && (report.Phase == admin.MigrationFollowing || report.Phase == admin.MigrationCuttingOver)
-	cutOver := spec.CutOver && caughtUp
-	if !current || report.CutOver != cutOver {
-		s.Action = RequestMigration{Pod: first, Source: spec.Source, CutOver: cutOver}
-		s.Message = "sending spec.bootstrap.migration to " + first.Name
-		return s
-	}
-
-	// Wait means that the migration is making progress by itself, and None that it needs the user.
-	s.Action, s.Message = Wait{}, report.Describe()
+	// Without pending, the step shows that the migration needs the user.
+	spec, report := s.want.Migration, leader.Report.Migration
+	f := finding{reason: api.ReasonMigrationFailing, operation: api.OperationMigrate, message: report.Describe()}
 	switch {
+	case spec == nil:
+		f.message = "the volumes hold an unfinished migration: set spec.bootstrap.migration, " +
+			"or delete the RaftCluster and its volume claims"
+	case spec.Problem != "":
+		f.message = spec.Problem
 	case report.Problem != "":
-		s.Reason = api.ReasonMigrationFailing
+		f.pending = true
 	case report.Phase == admin.MigrationFollowing && !spec.CutOver:
-		s.Action, s.Reason = None{}, api.ReasonReadyForCutOver
-		s.Message += "; set spec.bootstrap.migration.cutOver to true"
+		f.reason = api.ReasonReadyForCutOver
+		f.message += "; set spec.bootstrap.migration.cutOver to true"
+	default:
+		f.pending = true
+		f.reason = api.ReasonMigrating
 	}
-	return s
+	return f
 }
 
-// cutOverAdvice returns the advice to append to the message of awaitQuorum if a cut-over has produced no leader, or "".
-//
-// Every cut-over has a moment without a leader, between the end of the copy and the first election. The advice destroys
-// the copy, so it waits until that moment has lasted too long. The operation changes from Migrate to Bootstrap when the
-// moment begins.
-func cutOverAdvice(want Spec, seen Observation, now time.Time) string {
-	cutsOver := want.Migration != nil && want.Migration.CutOver && !seen.Persisted.Initialized
-	op := seen.Persisted.Operation
-	isOverdue := op.Name() == api.OperationBootstrap && now.Sub(op.StartTime.Time) > contactPatience
-	if !cutsOver || !isOverdue {
-		return ""
-	}
-	return "; the source may be frozen: if that member does not return, " +
-		"delete the RaftCluster and its claims, and run etcdctl alarm disarm on the source"
-}
-
-// migrationStatus computes status.migration, given its previous value before. A member reports a migration only until
-// it has joined the new cluster. The cut-over then continues until the cluster opens, because users switch their
-// clients when the phase is Complete.
+// migrationStatus computes status.migration, given its previous value before. Users switch their clients when the phase
+// is Complete.
 func migrationStatus(want Spec, seen Observation, before *api.MigrationStatus) *api.MigrationStatus {
-	if before != nil && (before.Phase == api.PhaseComplete || before.Phase == api.PhaseSkipped) {
-		return before
-	}
-	migrates := want.Migration != nil || before != nil
+	leader, hasLeader := seen.Leader()
+	hasEnded := before != nil && (before.Phase == api.PhaseComplete || before.Phase == api.PhaseSkipped)
 
-	// Any member may show that the cluster is open, because the first member can be lost once the others have joined.
-	open, isOpen := find(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
-	if migrates && isOpen {
-		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: open.Report.Revision}
-	}
-
-	first, answers := seen.podOfMember(seen.Persisted.BootstrapMember)
 	switch {
-	case !answers:
-		return before
-	case first.Report.Migration != nil:
-		m := first.Report.Migration
+	case hasLeader && leader.Report.Migration != nil:
+		m := leader.Report.Migration
 		return &api.MigrationStatus{
-			Phase:         api.Phase(m.Phase),
+			Phase:         api.Phase(cmp.Or(m.Phase, admin.MigrationChecking)),
 			CopiedBytes:   m.CopiedBytes,
 			SnapshotBytes: m.SnapshotBytes,
 			Revision:      m.Revision,
 			Lag:           max(m.SourceRevision-m.Revision, 0),
 			Findings:      m.Findings,
 		}
-	case seen.isMember(first) && migrates:
-		return &api.MigrationStatus{Phase: api.Phase(admin.MigrationCuttingOver), Revision: first.Report.Revision}
+	case hasEnded || (want.Migration == nil && before == nil):
+		return before
+	case hasLeader && leader.Report.Open:
+		return &api.MigrationStatus{Phase: api.PhaseComplete, Revision: leader.Report.Revision}
 	}
-
-	return nil
+	return &api.MigrationStatus{Phase: api.Phase(admin.MigrationChecking)}
 }

@@ -2,110 +2,58 @@ package plan
 
 import (
 	"math/rand/v2"
-	"strings"
 	"testing"
-	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
-// newWorldAfterCutOver returns a world whose first member has just become the only voter, and that the operator has
-// initialized because of a migration.
-func newWorldAfterCutOver(t *testing.T, replicas int32) *world {
+func newMigratingWorld(t *testing.T) *world {
 	t.Helper()
-	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: replicas})
-	if !w.runUntil(maxIterations, func() bool { return len(w.groups) > 0 && w.groups[0].leader != "" }) {
-		t.Fatal("the first member has not become the leader")
-	}
-
-	w.want.Migration = &Migration{CutOver: true}
-	if step := w.reconcile(); step.Event != api.EventMigrated {
-		t.Fatalf("step = %s, want the end of the migration", step)
-	}
-	w.want.Migration = nil // as in package observe
+	migration := &Migration{Source: &admin.Source{Endpoints: []string{"http://etcd:2379"}}}
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3, Migration: migration})
+	w.awaitReason(t, api.ReasonReadyForCutOver)
 	return w
 }
 
-// The world reports a violation if a cluster of three opens with one voter. A cluster of one has nothing to wait for.
-func TestMigratedClusterOpensWithAllVoters(t *testing.T) {
-	for _, replicas := range []int32{1, 3} {
-		w := newWorldAfterCutOver(t, replicas)
-		status := &api.MigrationStatus{Phase: "Following"}
-		isComplete := func() bool {
-			status = migrationStatus(w.want, w.observe().seen, status)
-			return status.Phase == api.PhaseComplete
-		}
-		if !w.runUntil(maxIterations, isComplete) {
-			t.Fatalf("%d replicas: phase = %s, want Complete", replicas, status.Phase)
-		}
-
-		if w.serving == nil {
-			t.Fatalf("%d replicas: the migration is Complete before the cluster serves clients", replicas)
-		}
-		if got := len(w.serving.membership.Voters()); got != int(replicas) {
-			t.Errorf("the cluster has opened with %d voters, want %d", got, replicas)
-		}
-		w.requireDone(t)
+func TestAllMembersHaveTheCopyBeforeTheCutOver(t *testing.T) {
+	w := newMigratingWorld(t)
+	status := w.status()
+	if status.VotingMembers != 3 || status.Migration.Phase != "Following" {
+		t.Errorf("%d voters in the phase %s, want 3 that follow", status.VotingMembers, status.Migration.Phase)
 	}
-}
-
-// If the other members cannot join, the status explains how to end the downtime, and that remedy works.
-func TestMigratedClusterOpensAfterScalingDown(t *testing.T) {
-	w := newWorldAfterCutOver(t, 3)
-	w.unreachable[1] = true
-	w.runFor(30)
-
-	const want = "the new cluster opens to clients once 3 members have joined; if they cannot join, scale it down: " +
-		"kubectl scale raftcluster -n shop db --replicas=1"
-	at := w.observe()
-	if step := w.next(at); strings.Contains(step.Message, "scale it down") {
-		t.Errorf("message = %q, want no advice while the members may still be starting", step.Message)
+	for _, kind := range []string{api.ConditionReady, api.ConditionAvailable} {
+		if meta.IsStatusConditionTrue(status.Conditions, kind) {
+			t.Errorf("%s is True before the cut-over", kind)
+		}
 	}
 
-	at.seen.Pods[1].RunningFor = 2 * contactPatience
-	if step := w.next(at); !strings.Contains(step.Message, want) {
-		t.Errorf("message = %q, want it to contain %q", step.Message, want)
+	// Restarted members have forgotten the source.
+	for _, p := range w.pods[:3] {
+		p.running = false
 	}
-
-	w.want.Replicas = 1
+	w.want.Migration.CutOver = true
+	if !w.runUntil(maxIterations, func() bool { return w.status().Migration.Phase == api.PhaseComplete }) {
+		t.Fatalf("status = %+v, want a complete migration", w.status())
+	}
+	if w.serving.isStandby {
+		t.Error("the migration is Complete before the cluster serves clients")
+	}
+	w.want.Migration = nil // as in package observe
 	w.requireDone(t)
 }
 
-// A healthy cut-over has no leader for a moment. The status advises deleting the cluster only if that lasts.
-func TestCutOverAdvisesDeletionOnlyWhenOverdue(t *testing.T) {
-	for name, change := range map[string]func(first *Pod){
-		"the first member does not respond": func(p *Pod) { p.Report = nil },
-		"the first member is not elected yet": func(p *Pod) {
-			p.Report.Role = admin.RoleFollower
-			p.Report.Quorate = false
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Namespace: "shop", Replicas: 3})
-			if !w.runUntil(maxIterations, func() bool { return len(w.groups) > 0 && w.groups[0].leader != "" }) {
-				t.Fatal("the first member has not become the leader")
-			}
-			w.want.Migration = &Migration{CutOver: true}
+// A RaftCluster that is recreated without the migration must not take the missing field for a cut-over.
+func TestUnfinishedMigrationIsNeverOpened(t *testing.T) {
+	w := newMigratingWorld(t)
+	w.want.Migration = nil
+	w.persisted = PersistedState{}
 
-			seen := w.observe().seen
-			change(&seen.Pods[0])
-			seen.Persisted.Operation = &api.Operation{
-				Type:             api.OperationMigrate,
-				StartTime:        statusTime(w.now.Add(-time.Hour)),
-				LastProgressTime: statusTime(w.now),
-			}
-
-			for _, elapsed := range []time.Duration{0, time.Second, contactPatience / 2, 2 * contactPatience} {
-				now := w.now.Add(elapsed)
-				step := Next(w.want, seen, now)
-				seen.Persisted.Operation = operation(w.want, seen, step, now)
-
-				got, want := strings.Contains(step.Message, "delete the RaftCluster"), elapsed > contactPatience
-				if got != want {
-					t.Errorf("after %v: message = %q, want advice to delete: %t", elapsed, step.Message, want)
-				}
-			}
-		})
+	w.awaitReason(t, api.ReasonMigrationFailing)
+	w.runFor(30)
+	if !w.serving.isStandby || w.pods[0].sourceDigest != "" {
+		t.Errorf("standby = %t, source = %q; want a canceled migration", w.serving.isStandby, w.pods[0].sourceDigest)
 	}
 }

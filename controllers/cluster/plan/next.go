@@ -48,6 +48,10 @@ var rules = []rule{
 	foreignMembers,
 	adoptCluster,
 
+	// Tell a standby what to follow, and whether to serve.
+	sendMigrationSource,
+	updateRole,
+
 	// Update the Kubernetes objects, which disrupts no member. After awaitStatefulSet, the StatefulSet exists.
 	applyObjects,
 	awaitStatefulSet,
@@ -198,9 +202,7 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 	}
 	leader, ok := seen.Leader()
 	if !ok {
-		s := awaitQuorum(want, seen)
-		s.Message += cutOverAdvice(want, seen, now)
-		return s
+		return awaitQuorum(want, seen)
 	}
 	for _, r := range quorumRules {
 		if s, ok := r(want, seen, leader, leader.membership()); ok && withheld.allows(s) {

@@ -51,7 +51,7 @@ type Spec struct {
 	FinalizeAfter time.Duration
 	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.
 	FinalizeUpgrade string
-	// HasBackupTarget is true if the spec has a backup target.
+	// HasBackupTarget is true if the spec has a backup target, and the cluster can be backed up.
 	HasBackupTarget bool
 	// MinReady is how long an updated Pod must have been ready before the next working Pod is updated.
 	MinReady time.Duration
@@ -69,7 +69,11 @@ type Spec struct {
 	ElectionTimeout time.Duration
 	// Archive is true if the members archive their changes.
 	Archive bool
-	// Restore and Migration are nil once the cluster is initialized.
+	// Standby is spec.standby. Confirmation and Detach are the result of api.RaftCluster.PromotionConfirmation.
+	Standby      bool
+	Confirmation string
+	Detach       bool
+	// Restore is nil once the cluster is initialized, and Migration once it is complete.
 	Restore   *Restore
 	Migration *Migration
 	Recovery  *api.RecoverySpec
@@ -193,6 +197,7 @@ type PersistedState struct {
 	Restore  *api.RestoreStatus
 	InPlace  *api.RestoreInPlaceStatus
 	Recovery *api.RecoveryStatus
+	Standby  *api.StandbyStatus
 	// AbandonedClusters are the IDs of the clusters that recoveries and in-place restores have replaced.
 	AbandonedClusters []string
 }

@@ -29,7 +29,8 @@ const firstVersionWithOwners = "0.4.0"
 
 // CanRecordOwner reports whether the cluster has a backup location, and a program that can record its state there.
 func CanRecordOwner(c *api.RaftCluster) bool {
-	return c.Spec.Backup != nil && c.Status.ClusterID != "" && !isLater(firstVersionWithOwners, c.Status.Version)
+	hasLocation := c.Spec.Backup != nil && c.Status.ClusterID != "" && !c.IsStandby() && !c.Migrates()
+	return hasLocation && !isLater(firstVersionWithOwners, c.Status.Version)
 }
 
 // OwnerStateToRecord returns the state that a Job must record for c now, or "".

@@ -38,6 +38,29 @@ func runWorld(seed uint64, all []fault, into *tally, verbose bool) (*world, erro
 	return w, w.runWithFaults(all, func() {})
 }
 
+// runStandbyWorld is like runWorld, but spec.standby keeps changing. It is separate because any additional random draw
+// would change the worlds that TestEarlierFailures repeats.
+func runStandbyWorld(seed uint64, all []fault, into *tally, verbose bool) (*world, error) {
+	w := newRandomWorld(seed, into, verbose)
+	w.want.Standby = w.oneIn(2)
+	return w, w.runWithFaults(all, func() {
+		if w.oneIn(12) {
+			w.want.Standby = !w.want.Standby
+			w.resourceVersion++
+			w.logf("spec.standby = %t", w.want.Standby)
+		}
+	})
+}
+
+// runAnyWorld runs the seed's world, and for every fifth seed also its world with a standby.
+func runAnyWorld(seed uint64, all []fault, into *tally, verbose bool) (*world, error) {
+	w, err := runWorld(seed, all, into, verbose)
+	if err != nil || seed%5 != 0 {
+		return w, err
+	}
+	return runStandbyWorld(seed, all, into, verbose)
+}
+
 // newRandomWorld returns a world with a random spec. In two of three cases the cluster is already running.
 func newRandomWorld(seed uint64, into *tally, verbose bool) *world {
 	rng := rand.New(rand.NewPCG(seed, 7))
@@ -124,7 +147,7 @@ func runWorlds(t *testing.T, first uint64, n int) (sum *tally, failed []uint64) 
 
 				var err error
 				seeds.Try(t, fmt.Sprint("make fuzz-planner N=1 SEED=", first+i), func() bool {
-					_, err = runWorld(first+i, all, own, false)
+					_, err = runAnyWorld(first+i, all, own, false)
 					return err == nil
 				})
 				if err != nil {
@@ -163,7 +186,7 @@ func TestRandomWorlds(t *testing.T) {
 		t.Logf("failed seeds: %v", failed)
 
 		// Run the first failed world again, this time with a log.
-		w, err := runWorld(failed[0], faults(), newTally(), true)
+		w, err := runAnyWorld(failed[0], faults(), newTally(), true)
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}
 
@@ -190,7 +213,7 @@ func checkCoverage(t *testing.T, sum *tally) {
 		ChangeMembership{}, TransferLeadership{},
 		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
 		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{}, RunJob{}, DeleteJob{}, CreateClaim{},
-		ModifyClaim{}, CreateUpgradeBackup{},
+		ModifyClaim{}, CreateUpgradeBackup{}, SetRole{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))

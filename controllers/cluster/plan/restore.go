@@ -155,6 +155,9 @@ func restoredMessage(r api.RestoreStatus) string {
 // runRestore returns the next step in the phases Running and Failed. Once the Job has succeeded, that step records the
 // Job's result and enters the phase Starting.
 func runRestore(want Spec, seen Observation, s Step) Step {
+	if isStandby(want, seen) {
+		return cancelRestoreOfStandby(seen, s)
+	}
 	if want.Restore == nil { // the API server rejects removing the field, so this should not happen
 		return failedRestore(s, "spec.bootstrap.restore is missing: delete the RaftCluster")
 	}

@@ -53,11 +53,13 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 
 	status.Operation = operation(want, seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
+	status.Standby = standbyStatus(want, seen)
 	describeRestore(want, status.Restore, seen.Job, step)
 	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
 	describeRecovery(status.Recovery, step)
-	describeArchive(status, generation, want, seen, now)
-	describeOwner(status, generation, want, seen, now)
+	backups := want.backupsInEffect(seen)
+	describeArchive(status, generation, backups, seen, now)
+	describeOwner(status, generation, backups, seen, now)
 
 	conditions(status, generation, want, seen, step, now)
 	access := metav1.Condition{
@@ -294,6 +296,10 @@ func availableCondition(want Spec, seen Observation, step Step) (_ metav1.Condit
 	switch {
 	case verdict.Closed:
 		return metav1.ConditionFalse, step.Reason, step.Message
+	case verdict.IsStandby && slices.ContainsFunc(seen.Pods, seen.isMigrating):
+		return metav1.ConditionFalse, step.Reason, step.Message
+	case verdict.IsStandby:
+		return metav1.ConditionFalse, api.ReasonStandby, "the cluster has a quorum, but a standby serves no clients"
 	// Failing disks are reported by Degraded. Available stays True while reads work, so that backups are still taken.
 	case verdict.Quorum == admin.QuorumPresent:
 		// The client Service uses only ready Pods, and a broken sidecar can affect all of them.
@@ -346,7 +352,7 @@ func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bo
 		return false, step.Message + "; without the pause: " + pending
 	}
 
-	resting := step.Done() && step.Stalled == "" && !want.Deleting
+	resting := step.Done() && step.Stalled == "" && step.Operation != api.OperationMigrate && !want.Deleting
 	return resting && (seen.Available() || step.Reason == api.ReasonHibernated), step.Message
 }
 

@@ -108,11 +108,16 @@ type RunJob struct {
 // DeleteJob deletes a Job and its Pods.
 type DeleteJob struct{ Job Job }
 
-// RequestMigration asks the member in Pod to copy the cluster Source. If Source is nil, it cancels the migration.
+// RequestMigration gives the member in Pod the cluster to copy. If Source is nil, it cancels the migration.
 type RequestMigration struct {
-	Pod     Pod
-	Source  *admin.Source
-	CutOver bool
+	Pod    Pod
+	Source *admin.Source
+}
+
+// SetRole asks the leader to make the cluster a standby, or to promote it.
+type SetRole struct {
+	Leader  Pod
+	Request admin.RoleRequest
 }
 
 // BootstrapCluster asks the member in Pod to bootstrap the cluster.
@@ -130,8 +135,11 @@ type ChangeMembership struct {
 // TransferLeadership asks the leader to transfer leadership to the member in Pod To.
 type TransferLeadership struct{ Leader, To Pod }
 
-// OpenToClients asks the leader to open the cluster to clients.
-type OpenToClients struct{ Leader Pod }
+// OpenToClients asks the leader to open the cluster to clients. The other fields are as in admin.OpenRequest.
+type OpenToClients struct {
+	Leader             Pod
+	Standby, Migration bool
+}
 
 // FinalizeUpgrade asks the leader to raise the cluster version.
 type FinalizeUpgrade struct {

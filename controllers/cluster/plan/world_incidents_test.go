@@ -202,7 +202,7 @@ func (w *world) restoreDuringIncident(int) bool {
 	hasSilentNode := slices.ContainsFunc(w.claims[:], func(c *claimState) bool { return c != nil && c.isLost() })
 	nothingToProtect := isKnownDown && !hasSilentNode && w.refusedKind != kindPod
 	switch {
-	case refused && (harmless || nothingToProtect):
+	case refused && (harmless || nothingToProtect) && !w.want.Standby:
 		w.violation("a restore is rejected needlessly: %s", answer.Message)
 	// The first answer must predict the outcome: a rejected restore must not start, and a planned one must.
 	case refused == begun:

@@ -221,6 +221,7 @@ func (w *world) observePod(s *snapshot, n int) Pod {
 		r.NoSpace = c.disk.Low && g.leader == c.member
 		r.Membership, r.Quorate = (*admin.Membership)(g.membership), g.leader != ""
 		w.reportHealth(r, n)
+		w.reportStandby(r, g, p)
 		w.reportQuorumLoss(r, g, c)
 		if e, _ := g.membership.Find(c.member); e.Suffrage == admin.SuffrageLearner {
 			r.Role = admin.RoleLearner

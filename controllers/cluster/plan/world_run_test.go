@@ -35,6 +35,9 @@ func (w *world) runUntilDone() error {
 		}
 
 		// Act as the user, who restores destroyed data and fixes whatever the operator cannot.
+		if r := w.persisted.InPlace; r != nil && r.Phase == api.PhaseRefused {
+			w.want.Standby = false
+		}
 		w.restoreLostData()
 		// Make the members that are slow because of their Pod template healthy again.
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
@@ -144,6 +147,9 @@ func (w *world) checkDone() error {
 		if w.claims[n].annotated != w.claims[n].member {
 			return fmt.Errorf("claim %d is annotated with member %q, want %q", n, c.annotated, c.member)
 		}
+	}
+	if err := w.checkRole(g); err != nil {
+		return err
 	}
 
 	return nil

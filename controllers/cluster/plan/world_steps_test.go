@@ -45,6 +45,7 @@ func (w *world) reconcileOrCrash(crash bool) Step {
 	w.persistOperation(operation(s.want, s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
 	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, step)
+	w.persisted.Standby = standbyStatus(s.want, s.seen)
 	w.persistVersions(s)
 	if w.oneIn(16) {
 		w.checkStatus(s, step)
@@ -97,6 +98,8 @@ func (w *world) checkStatus(s *snapshot, step Step) {
 			status.VotingMembers, status.UpdatedReplicas, s.want.Replicas)
 	case isTrue[api.ConditionAvailable] && !s.seen.Available():
 		w.violation("Available although no member answers")
+	case isTrue[api.ConditionAvailable] && w.serving != nil && w.serving.isStandby:
+		w.violation("a standby is Available")
 	case !ready && !reconcilingOrStalled && !s.want.Paused:
 		w.violation("neither Ready nor Reconciling nor Stalled: %s", step)
 	}
@@ -203,7 +206,15 @@ func (w *world) perform(at *snapshot, s Step) {
 	case OpenToClients:
 		if g := w.groupLedBy(a.Leader); g != nil {
 			w.checkRedundancy(at, g)
-			w.openGroup(g)
+			w.openGroupAs(at, g, a)
+		}
+	case SetRole:
+		if g := w.groupLedBy(a.Leader); g != nil {
+			g.setRole(a.Request)
+		}
+	case RequestMigration:
+		if w.receiver(a.Pod) != nil {
+			w.pods[w.ordinal(a.Pod.Name)].sourceDigest = a.Source.Digest()
 		}
 	}
 }

@@ -168,6 +168,8 @@ type podState struct {
 	createdAt, lastReadyAt, lastRunningAt time.Time
 	// lastUnreadyAt is the last iteration in which the Pod was not ready.
 	lastUnreadyAt time.Time
+	// sourceDigest identifies the source of a migration, which the member keeps in memory.
+	sourceDigest string
 }
 
 // claimState is a simulated claim, together with its disk, the member whose data is on the disk, and the disk's node.
@@ -226,6 +228,8 @@ type group struct {
 	minor int
 	// revision is the last acknowledged write, and archived is the last write in the archive.
 	revision, archived int64
+
+	standbyState
 }
 
 // ids is a small set of member IDs.
@@ -321,6 +325,7 @@ func (w *world) tick() {
 
 	for _, g := range w.groups {
 		w.runGroup(g)
+		w.runStandby(g)
 	}
 	w.recordPodTimes()
 	w.acknowledgeWrite()
@@ -514,6 +519,7 @@ func (w *world) runMember(n int32) {
 	p.running = true
 	if starting {
 		c.incarnation++
+		p.sourceDigest = ""
 	}
 	if c.member == "" {
 		c.member = w.newID("m")

@@ -86,7 +86,7 @@ func (d *deployment) migrateWithFaults(t *testing.T, r runningLoad) {
 }
 
 func (c cluster) checkFollowing(ctx context.Context) error {
-	m, err := c.k.Member(ctx, c.pod(0), admin.StatusOptions{})
+	m, err := c.findLeader(ctx)
 	if err == nil && (m.Migration == nil || m.Migration.Phase != admin.MigrationFollowing) {
 		err = fmt.Errorf("its migration is %+v", m.Migration)
 	}

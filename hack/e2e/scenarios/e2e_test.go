@@ -113,6 +113,7 @@ func (s *suite) scenarios() []scenario {
 		{"disasters: one manifest restores the newest data after each of three lost namespaces", s.disasters, false},
 		{"applied twice: a second cluster waits, and restores once the first is gone", s.appliedTwice, false},
 		{"hibernated source: a rehearsal cannot replace it without a takeover", s.hibernatedSource, false},
+		{"standby: it takes over, hands back, and replaces a lost site", s.standby, false},
 		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
 		{"damaged backup: a verified backup finds an overwritten delta, and its period is gone", s.damagedDelta, false},
 		{"blocked backup: a schedule reports what holds it up, and continues once that ends", s.blockedSchedule, false},

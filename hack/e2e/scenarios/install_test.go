@@ -151,6 +151,7 @@ func (s *suite) columns(t *testing.T) {
 	}
 
 	head, row := strings.Fields(rows[0]), strings.Fields(rows[1])
+	head = slices.DeleteFunc(head, func(title string) bool { return title == "LAG" }) // only a standby has a value
 	want := map[string]string{
 		"NAME":           name,
 		"DESIRED":        "3",

@@ -112,6 +112,10 @@ type Archiver struct {
 	// end describes where the archive ends. A member without a leader reads that from the location itself (see
 	// readEnd).
 	end atomic.Pointer[admin.ArchiveEnd]
+	// claimed is the number of the last ownership record that an uploader has seen.
+	claimed atomic.Int64
+	// handedOver is the kv.Standby.Requests at which the cluster, closed to clients, has found another owner.
+	handedOver atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -166,9 +170,9 @@ func (a *Archiver) Run(ctx context.Context) {
 	var last *uploader
 	for wait.Sleep(ctx, leadershipInterval) == nil {
 		term := a.member.LeaderTerm()
+		a.releaseUnarchivedHistory()
 		switch {
-		// Before the cluster opens to clients, for example during an import, there is nothing to archive.
-		case !a.member.Store.OpenToClients():
+		case !a.archives():
 		case term != 0:
 			last = a.lead(ctx, term)
 		// A follower must find out how far the leader has archived before it can purge compacted history.
@@ -187,7 +191,12 @@ func (a *Archiver) Run(ctx context.Context) {
 // lead uploads deltas until the member's leadership in term ends or ctx is done, and then uploads once more. It returns
 // the uploader, so that uploadAtStop can continue from its position.
 func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
-	u := &uploader{Archiver: a, term: term}
+	u := &uploader{Archiver: a, term: term, adopted: a.member.Store.Standby().Adopted}
+	watching, stopWatching := context.WithCancel(ctx)
+	ownerChanged := make(chan struct{}, 1)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { a.watchOwner(watching, ownerChanged) })
+
 	for ctx.Err() == nil && u.leads() {
 		next := time.NewTimer(a.cfg.Interval)
 		u.iterate(ctx)
@@ -196,12 +205,16 @@ func (a *Archiver) lead(ctx context.Context, term uint64) *uploader {
 		// A backup that was running in the background has ended.
 		case result := <-u.base.result:
 			u.backupEnded(result)
+		case <-ownerChanged:
+			u.nextClaim = time.Time{}
 		case <-next.C:
 		case <-a.retention.uploadWanted:
 		case <-ctx.Done():
 		}
 		next.Stop()
 	}
+	stopWatching()
+	watcher.Wait()
 
 	if err := u.finish(ctx); err != nil {
 		a.member.Log.Error(err, "cannot archive the last changes; the next leader will archive them",
@@ -251,7 +264,7 @@ func (a *Archiver) Status() *admin.Archive {
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.term == 0 || a.mu.term != a.member.LeaderTerm() {
+	if a.mu.term == 0 || a.mu.term != a.member.LeaderTerm() || !a.archives() {
 		return nil
 	}
 

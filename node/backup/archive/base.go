@@ -80,6 +80,19 @@ func (u *uploader) wantsBackup() bool {
 	return u.base.missing || u.base.neededToPrune || u.cfg.Policy.isTooLong(u.base.replay)
 }
 
+// abort cancels the running attempt, if any, and waits for it.
+func (b *baseState) abort() {
+	if b.result == nil {
+		return
+	}
+
+	b.cancel()
+	<-b.result
+	b.cancel = nil
+	b.result = nil
+	b.meanwhile = nil
+}
+
 // await waits for the running attempt, if any. It cancels the attempt when ctx is done.
 func (b *baseState) await(ctx context.Context) {
 	if b.result == nil {

@@ -36,6 +36,9 @@ const maxCompressedBytes = 16 << 20
 // errTooLarge means that a revision does not fit in a delta.
 var errTooLarge = errors.New("a revision deletes too many keys for the archive")
 
+// errFollows means that a standby has changed the store since the uploader last checked that it archives.
+var errFollows = errors.New("the store has no state to archive")
+
 // pendingDelta is a delta that has not been uploaded yet.
 type pendingDelta struct {
 	*format.Draft
@@ -98,6 +101,9 @@ func (u *uploader) cut() (*pendingDelta, error) {
 	marks := u.marks.from(u.nextMark) // read before opening the view, so that the view includes their revisions
 	view := u.member.Store.View()
 	defer view.Close()
+	if s := view.Standby(); !s.IsComplete() || (s.Active && s.Provenance != kv.Own && !s.Note.Archives) {
+		return nil, errFollows
+	}
 
 	until, backupUsers := u.boundary.deltaEnd(u.revision, view)
 	d, err := u.collect(view, until)
@@ -120,6 +126,7 @@ func (u *uploader) cut() (*pendingDelta, error) {
 			last, view.Revision(), kv.ErrCorrupt)
 	}
 
+	d.SetCompacted(view.Compacted())
 	if last == until {
 		d.backupUsers = backupUsers
 	}

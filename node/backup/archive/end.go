@@ -40,7 +40,7 @@ func (a *Archiver) readEndWhileLeaderless(ctx context.Context) {
 	var nextRead time.Time
 	for wait.Sleep(ctx, leaderlessInterval) == nil {
 		switch {
-		case a.member.HasLeader() || !a.member.Store.OpenToClients():
+		case a.member.HasLeader() || !a.archives():
 			a.end.Store(nil)
 			nextRead = time.Time{}
 		case time.Now().After(nextRead):

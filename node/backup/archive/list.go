@@ -158,6 +158,12 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 		return err
 	}
 
+	if placement.Branch == nil && placement.Number == head.FirstBranch {
+		if next, err = cursorAtPromotion(ctx, view); err != nil {
+			return err
+		}
+	}
+
 	u.status.Schedule = c.Schedule()
 	u.planPruning(c, placement.Branch)
 	u.switchTo(placement, next)
@@ -316,6 +322,17 @@ func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, 
 		}
 	}
 	return cursor{revision: view.Revision(), historySum: view.HistorySum()}, nil
+}
+
+// cursorAtPromotion returns the position at which the cluster was promoted, or the current position if the history
+// since then is purged. The former owner follows from there, and any other standby does too.
+func cursorAtPromotion(ctx context.Context, view *kv.View) (cursor, error) {
+	at := view.Standby().Adopted
+	sums, err := view.HistorySums(ctx, []kv.Revision{at})
+	if sum, isKnown := sums[at]; isKnown {
+		return cursor{revision: at, historySum: sum}, err
+	}
+	return cursor{revision: view.Revision(), historySum: view.HistorySum()}, err
 }
 
 // candidate is the position of a backup, or the end of a delta.

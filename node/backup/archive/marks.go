@@ -71,6 +71,16 @@ func (l *markLog) add(m mark) {
 	}
 }
 
+// clear drops all marks.
+func (l *markLog) clear() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.marks = nil
+	l.latest = 0
+	l.earlierAuthBytes = 0
+}
+
 // dropOldest drops the oldest mark. The log must contain at least two marks.
 func (l *markLog) dropOldest() {
 	users := l.marks[0].auth
@@ -149,7 +159,7 @@ func (a *Archiver) recordMarks(ctx context.Context) {
 		}
 		// A doubted time must not become the reference of clock either, or its correction would count as a jump.
 		isDoubted := a.member.DoubtsClock != nil && a.member.DoubtsClock()
-		if !isDoubted && clock.steady() && a.member.Store.OpenToClients() {
+		if !isDoubted && clock.steady() && a.member.Store.OpenToClients() && !a.member.Store.IsStandby() {
 			a.recordMark(ctx, second)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// minClaimPause is the shortest pause between two claims. A claim waits for the next upload, so this leaves a displaced
-// owner the default interval, and a few seconds for its requests.
-const minClaimPause = catalog.ContestTime - 10*time.Second
+// minClaimPause is the shortest pause between two claims, unless watchOwner has found a new record. The claims repair
+// lost records, and make a claim final.
+const minClaimPause = 15 * time.Second
 
 // claimIfDue claims the location (see catalog.Repository.Claim), and reports the owner in the status. It returns an
 // error only if the location fails, because a cluster archives whether or not it is the owner.
@@ -24,12 +24,7 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 	}
 
 	cluster := u.member.Cluster()
-	owner, err := u.repository.Claim(ctx, catalog.Claimant{
-		Cluster:     cluster,
-		Abandoned:   u.member.Abandoned,
-		QuietPeriod: admin.QuietPeriod(u.cfg.Interval),
-		Contests:    true,
-	})
+	owner, err := u.repository.Claim(ctx, u.claimant())
 	if errors.Is(err, catalog.ErrUnreachable) {
 		return err
 	}
@@ -47,11 +42,22 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 	}
 
 	// The owner decides which history a restore chooses, and a listing checks that.
-	if u.ownerRecord != 0 && u.ownerRecord != owner.Number {
+	if u.owner.Number != 0 && u.owner.Number != owner.Number {
 		u.relist()
 	}
-	u.ownerRecord = owner.Number
+	u.owner = owner
+	u.claimed.Store(int64(owner.LastNumber))
 	return nil
+}
+
+func (a *Archiver) claimant() catalog.Claimant {
+	return catalog.Claimant{
+		Cluster:     a.member.Cluster(),
+		Abandoned:   a.member.Abandoned,
+		QuietPeriod: admin.QuietPeriod(a.cfg.Interval),
+		Contests:    true,
+		IsClosed:    a.member.Store.IsStandby(),
+	}
 }
 
 func (u *uploader) describeOwnership(owner format.Ownership, claimErr error) admin.Ownership {

@@ -120,7 +120,7 @@ func (a *Archiver) pruneRegularly(ctx context.Context) {
 func (a *Archiver) pruneFrom() *format.Manifest {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.term != a.member.LeaderTerm() {
+	if a.mu.term != a.member.LeaderTerm() || !a.archives() {
 		return nil
 	}
 	return a.mu.report.pruneFrom

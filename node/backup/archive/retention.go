@@ -48,6 +48,14 @@ type retention struct {
 // setArchived allows the store to purge the history up to the given revision.
 func (r *retention) setArchived(revision kv.Revision) { r.update(func() { r.archived = revision }) }
 
+// requestUpload makes the uploader act without waiting for its interval. It does not block.
+func (r *retention) requestUpload() {
+	select {
+	case r.uploadWanted <- struct{}{}:
+	default:
+	}
+}
+
 // update runs change under the lock, passes the new limit to the store, and triggers a purge if one is needed.
 func (r *retention) update(change func()) {
 	r.mu.Lock()
@@ -91,10 +99,7 @@ func (r *retention) enforceBound(ctx context.Context) {
 		if r.holdsHistory() {
 			// Upload early. With a long upload interval, the history could exceed the limit no matter how fast the
 			// uploads are.
-			select {
-			case r.uploadWanted <- struct{}{}:
-			default:
-			}
+			r.requestUpload()
 		}
 		if r.guardQuota(ctx) != nil {
 			return

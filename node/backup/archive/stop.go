@@ -28,7 +28,7 @@ const (
 // uploadAtStop uploads the store's last changes after ctx is done. last is the uploader from the member's last term as
 // leader, or nil.
 func (a *Archiver) uploadAtStop(ctx context.Context, last *uploader) error {
-	if !a.member.Store.OpenToClients() || a.member.Failed() {
+	if !a.archives() || a.member.Store.IsStandby() || a.member.Failed() {
 		return nil
 	}
 

@@ -33,6 +33,8 @@ const (
 type uploader struct {
 	*Archiver
 	term uint64
+	// adopted is the kv.Standby.Adopted at the start.
+	adopted kv.Revision
 	// ended is the time at which finish was called.
 	ended time.Time
 
@@ -41,9 +43,11 @@ type uploader struct {
 	nextListing time.Time
 	// nextConflictCheck is the earliest time at which a listing also lists the location's other clusters.
 	nextConflictCheck time.Time
-	// nextClaim is when the location must be claimed again, and ownerRecord is the number of the last record.
-	nextClaim   time.Time
-	ownerRecord int
+	// nextClaim is when the location must be claimed again, and owner is the last record.
+	nextClaim time.Time
+	owner     format.Ownership
+	// requests is the kv.Standby.Requests at the last claim.
+	requests uint64
 	// distrusted holds the deltas that this uploader found to be missing or damaged.
 	distrusted []format.Delta
 	// readsBack is set after a delta could not be read back. New deltas are then verified immediately after their
@@ -76,8 +80,11 @@ type cursor struct {
 	uploaded time.Time
 }
 
-// leads reports whether the member is still the leader in the uploader's term.
-func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
+// leads reports whether the member is still the leader in the uploader's term, and has something to archive. A
+// promotion needs a new uploader, because it begins a new branch.
+func (u *uploader) leads() bool {
+	return u.member.LeaderTerm() == u.term && u.archives() && u.member.Store.Standby().Adopted == u.adopted
+}
 
 // iterate uploads all pending changes, and publishes the archive status.
 func (u *uploader) iterate(ctx context.Context) {
@@ -86,6 +93,9 @@ func (u *uploader) iterate(ctx context.Context) {
 	if hasGap { // list the location to find out where to continue
 		u.relist()
 		err = u.catchUp(ctx)
+	}
+	if errors.Is(err, errFollows) {
+		return
 	}
 	if err != nil {
 		u.relist()
@@ -150,12 +160,26 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	u.pollVerification()
 	u.checkEarliestIfDue(ctx)
 	u.checkProofIfDue(ctx)
+
+	standby := u.member.Store.Standby()
+	if standby.Requests != u.requests { // the record may have changed since the last switchover
+		u.requests = standby.Requests
+		u.nextClaim = time.Time{}
+	}
 	if err := u.refresh(ctx); err != nil {
 		return false, err
 	}
 
+	// Even a mark would make this cluster's history appear to have continued beside its successor's.
+	if former, _ := u.owner.FindFormer(u.member.Cluster()); former.Released && isHandingOver(standby) {
+		return false, u.handOver(ctx, standby)
+	}
+
 	more, err = u.uploadNext(ctx)
-	if err == nil {
+	if err == nil && !more && isHandingOver(standby) {
+		err = u.handOver(ctx, standby)
+	}
+	if err == nil && u.leads() && (u.base.missing || !isHandingOver(standby)) {
 		u.startBackupIfDue(ctx)
 	}
 	return more, err
@@ -185,6 +209,11 @@ func (u *uploader) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 
+	// A standby's store may have moved on to another cluster's writes.
+	if !u.archives() || u.member.Store.Standby().Adopted != u.adopted {
+		u.branch = 0
+		u.base.abort()
+	}
 	err := u.uploadRest(ctx)
 	u.base.await(ctx)
 	return err

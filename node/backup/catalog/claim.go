@@ -15,7 +15,7 @@ import (
 //	is not recorded                 see below      gets it          no
 //	was abandoned for this cluster  gets it        gets it          gets it
 //	has stopped for good            gets it        gets it back     no
-//	hibernates                      no             no               no
+//	hibernates, or has released it  no             no               no
 //	is active, or is claiming       displaces it   no               no
 //
 // A cluster is a newcomer if the owner has stored nothing since the cluster's first object. Otherwise the two have been
@@ -32,6 +32,14 @@ import (
 // ContestTime is how long a displaced owner that archives may take to notice the claim.
 const ContestTime = 25 * time.Second
 
+const (
+	// OwnerPollInterval is how often an archiving leader looks for a new ownership record.
+	OwnerPollInterval = 2 * time.Second
+	// ChallengeTime is how long a leader that works normally needs to answer a claim. Unlike ContestTime, it allows for
+	// no fault, so it is only enough if a person has confirmed that the owner is lost.
+	ChallengeTime = 5 * time.Second
+)
+
 // Claimant is a running cluster that writes to a location.
 type Claimant struct {
 	Cluster string
@@ -42,6 +50,9 @@ type Claimant struct {
 	// Contests is set if the cluster takes a displaced location back even from a claimant that has data. A scheduled
 	// backup does not, because the result would depend on the minute in which it happens to run.
 	Contests bool
+	// IsClosed is set if the cluster has stopped serving for a switchover. Any other cluster revokes its own release,
+	// which it can only find after a rollback of its volumes.
+	IsClosed bool
 }
 
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
@@ -114,7 +125,8 @@ func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) 
 
 // confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
 func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
-	if o.State == format.OwnerActive && o.Number == o.LastNumber {
+	isSettled := o.State == format.OwnerActive || (o.State == format.OwnerReleased && c.IsClosed)
+	if isSettled && o.Number == o.LastNumber {
 		return nil, nil
 	}
 
@@ -196,9 +208,12 @@ func (r Repository) displaceAll(ctx context.Context, o format.Ownership, cluster
 // contest returns the record with which a displaced owner takes the location back, or nil if it is too late for that.
 // The claimant may then have served clients as the rightful owner, so a restore must ask instead of ignoring its data.
 func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
+	if isInTime := c.Contests && r.Now().Sub(o.Stored) < c.QuietPeriod; isInTime {
+		return takeBack(o, c.Cluster), nil
+	}
+
 	first, _, err := r.storedSpan(ctx, o.Cluster)
-	isInTime := c.Contests && r.Now().Sub(o.Stored) < c.QuietPeriod
-	if err != nil || (!first.IsZero() && !isInTime) {
+	if err != nil || !first.IsZero() {
 		return nil, err
 	}
 	return takeBack(o, c.Cluster), nil
@@ -233,7 +248,12 @@ func takeBack(o format.Ownership, cluster string) *format.Ownership {
 
 // handOver returns the record in which the cluster has the given state, and all other clusters of o are former owners.
 func (r Repository) handOver(o format.Ownership, cluster string, state format.OwnerState) *format.Ownership {
-	former := []format.FormerOwner{{Cluster: o.Cluster, Until: r.Now(), Stopped: o.State == format.OwnerStopped}}
+	former := []format.FormerOwner{{
+		Cluster:  o.Cluster,
+		Until:    r.Now(),
+		Stopped:  o.State == format.OwnerStopped,
+		Released: o.State == format.OwnerReleased,
+	}}
 	for _, id := range o.Displaced {
 		former = append(former, format.FormerOwner{Cluster: id, Until: r.Now()})
 	}
@@ -242,7 +262,11 @@ func (r Repository) handOver(o format.Ownership, cluster string, state format.Ow
 	})
 
 	former = former[:min(len(former), format.MaxReplaced)]
-	return &format.Ownership{Cluster: cluster, State: state, Former: former, Ends: o.Ends}
+	next := &format.Ownership{Cluster: cluster, State: state, Former: former, Ends: o.Ends}
+	if cluster == o.Cluster && len(o.Displaced) == 0 {
+		next.FirstBranch = o.FirstBranch
+	}
+	return next
 }
 
 // TakeOver makes the cluster the active owner, whatever the current owner has recorded. A default restore then prefers
@@ -296,7 +320,8 @@ func (r Repository) SetState(ctx context.Context, c Claimant, state format.Owner
 			isOwner = slices.Contains(clusters, c.Cluster) && !isGuest
 		}
 
-		if !isOwner || (o.Cluster == c.Cluster && o.State == state) {
+		// A release stays in force, so that a standby can still be promoted without loss.
+		if !isOwner || (o.Cluster == c.Cluster && (o.State == state || o.State == format.OwnerReleased)) {
 			return nil, nil
 		}
 		return r.handOver(o, c.Cluster, state), nil

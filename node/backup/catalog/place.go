@@ -39,6 +39,8 @@ type Head struct {
 	AuthVersion uint64 `json:"authVersion"`
 	// Earlier holds the store's digests at selected earlier revisions.
 	Earlier map[int64]format.Digest `json:"earlier,omitempty"`
+	// FirstBranch is the lowest branch number that the store may write to (kv.Standby.Branch).
+	FirstBranch int `json:"firstBranch,omitempty"`
 }
 
 // HeadOf returns the head of the view. Head.Earlier contains a digest for each revision in earlier that the view's
@@ -62,6 +64,7 @@ func HeadOf(ctx context.Context, view *kv.View, earlier []int64) (Head, error) {
 		Position:    format.PositionAt(view.Revision(), view.HistorySum()),
 		AuthVersion: users.Version(),
 		Earlier:     make(map[int64]format.Digest, len(sums)),
+		FirstBranch: int(view.Standby().Branch),
 	}
 	for revision, sum := range sums {
 		head.Earlier[int64(revision)] = format.PositionAt(revision, sum).Digest
@@ -102,7 +105,16 @@ type Placement struct {
 // store continues that branch. Even if the histories differ, a restore cannot mix them: all new objects start at later
 // revisions, so a gap separates them from the earlier objects.
 func (c *Catalog) Place(head Head) Placement {
-	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
+	return head.allow(c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) }))
+}
+
+// allow returns p, or a new branch if the cluster was promoted after p's branch. That branch lacks the writes that the
+// cluster has followed meanwhile, and another cluster's branch has replaced it.
+func (h Head) allow(p Placement) Placement {
+	if p.Number < h.FirstBranch || (p.Number == h.FirstBranch && p.Branch == nil) {
+		return Placement{Number: h.FirstBranch}
+	}
+	return p
 }
 
 // maxUnverifiedNumber is the highest branch number that a writer adopts from objects whose signatures it cannot verify.
@@ -144,7 +156,7 @@ func (r Repository) PlaceBackup(
 	stopped := !stoppedAt.IsZero()
 	placement := c.Place(head)
 	if stopped {
-		placement = c.place(func(b *Branch) bool { return head.mayBeIn(b, stoppedAt) })
+		placement = head.allow(c.place(func(b *Branch) bool { return head.mayBeIn(b, stoppedAt) }))
 	}
 	m.Branch = placement.Number
 
@@ -279,7 +291,8 @@ func unverifiedEnds(lineage []*Catalog, m format.Manifest) map[string]format.End
 	ends := map[string]format.End{}
 	for _, c := range lineage {
 		// A descendant of m's cluster is newer than that cluster, so m must not replace the descendant's branches.
-		isOwnOrDescendant := c.isInLineageOf(m.ClusterID)
+		// After a switchover and back, however, that descendant is an ancestor too.
+		isOwnOrDescendant := c.isInLineageOf(m.ClusterID) && !slices.Contains(m.Ancestors, c.Cluster)
 		for _, b := range c.Branches {
 			isOwnEarlierBranch := c.Cluster == m.ClusterID && b.Number < m.Branch
 			if !isOwnOrDescendant || isOwnEarlierBranch {

@@ -3,6 +3,7 @@ package format
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -16,7 +17,9 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
 	"raftsman.dev/node/version"
@@ -60,6 +63,14 @@ type DeltaHeader struct {
 	// LeaseTTLs maps the ID of each lease that the events use to its granted TTL in seconds. It omits leases that had
 	// already ended when the delta was created.
 	LeaseTTLs map[int64]int64 `json:"leaseTTLs,omitempty"`
+
+	// The remaining fields are for standbys, and are written from version.Standbys on.
+
+	// Compacted is the revision at which the history was compacted, or the delta's last revision if that is lower.
+	Compacted int64 `json:"compacted,omitempty"`
+	// FinalLeases is set in the last delta of a cluster that has stopped serving for a switchover. It lists all leases,
+	// as a sequence of the lists that command.AppendLeases writes.
+	FinalLeases []byte `json:"finalLeases,omitempty"`
 }
 
 // valid reports whether Auth is not empty, and every mark refers to an element of Auth.
@@ -70,6 +81,51 @@ func (h DeltaHeader) valid() bool {
 
 // LastAuth returns the encoded users and roles at the end of the delta.
 func (h DeltaHeader) LastAuth() []byte { return h.Auth[len(h.Auth)-1] }
+
+// DecodeFinalLeases decodes FinalLeases. The error wraps ErrDamaged, also if the header has no such list.
+func (h DeltaHeader) DecodeFinalLeases() ([]kv.Lease, error) {
+	d := codec.NewDecoder(h.FinalLeases)
+	leases := command.DecodeLeases(&d)
+	for d.Len() > 0 && !d.Failed() {
+		leases = append(leases, command.DecodeLeases(&d)...)
+	}
+
+	if d.Failed() {
+		return nil, fmt.Errorf("%w: the last delta lacks the list of leases", ErrDamaged)
+	}
+	return leases, nil
+}
+
+// HistorySumAt reads all of the delta's events, and returns the history sum at a revision that the delta covers.
+func (h DeltaHeader) HistorySumAt(revision kv.Revision, events iter.Seq2[kv.KeyValue, error]) (uint64, error) {
+	sum := h.HistorySum
+	for event, err := range events {
+		if err != nil {
+			return 0, err
+		}
+		if event.ModRevision <= revision {
+			sum += mvcc.EventSum(&event)
+		}
+	}
+	return sum, nil
+}
+
+// TimeOf returns the Unix time of the second in which a revision of the delta was written, or 0 if the marks do not
+// show it. A mark includes the revisions of the second before it, but an earlier mark must exclude them too.
+func (h DeltaHeader) TimeOf(revision kv.Revision) int64 {
+	i, _ := slices.BinarySearchFunc(h.Marks, int64(revision), func(m Mark, r int64) int {
+		return cmp.Compare(m.Revision, r)
+	})
+	switch {
+	case len(h.Marks) == 0:
+		return 0
+	case i == len(h.Marks) && h.Cut.Unix() == h.Marks[i-1].Time:
+		return h.Marks[i-1].Time
+	case i == len(h.Marks), i > 0 && h.Marks[i-1].Time != h.Marks[i].Time-1:
+		return 0
+	}
+	return h.Marks[i].Time - 1
+}
 
 // Mark records which revision was current at the start of a given second, so that a restore can convert a time to a
 // revision. The revision includes all writes that were acknowledged before that moment. It includes no write that
@@ -231,6 +287,22 @@ func (d *Draft) CompressedBytes() (n int) {
 
 // AddLease records the TTL of a lease that one of the events uses.
 func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
+
+// SetCompacted records the revision at which the history is compacted. Call it after the last event.
+func (d *Draft) SetCompacted(revision kv.Revision) {
+	if d.version >= version.Standbys {
+		d.header.Compacted = int64(max(min(revision, d.chain.revision), 0))
+	}
+}
+
+// SetFinalLeases makes the delta the last one before a switchover.
+func (d *Draft) SetFinalLeases(leases []kv.Lease) {
+	const listLeases = 1 << 16
+	d.header.FinalLeases = command.AppendLeases(nil, nil) // so that the field is present without leases
+	for part := range slices.Chunk(leases, listLeases) {
+		d.header.FinalLeases = command.AppendLeases(d.header.FinalLeases, part)
+	}
+}
 
 // AddMark appends a mark, together with the users and roles at the time of the mark.
 //

@@ -28,6 +28,9 @@ const (
 	OwnerHibernating OwnerState = "hibernating"
 	// OwnerStopped means that the cluster has stopped for good.
 	OwnerStopped OwnerState = "stopped"
+	// OwnerReleased means that the cluster has stopped serving, and has archived everything, so that a standby can
+	// take its place without loss.
+	OwnerReleased OwnerState = "released"
 )
 
 // Ownership is one ownership record. The record with the highest number is in force, and repeats all that is still
@@ -45,6 +48,10 @@ type Ownership struct {
 	// Ends records where the other clusters' branches ended when an owner took the location over or took it back. The
 	// keys are branch IDs.
 	Ends map[string]End `json:"ends,omitempty"`
+	// FinalDelta is the name of the cluster's last delta. It is empty unless State is OwnerReleased.
+	FinalDelta string `json:"finalDelta,omitempty"`
+	// FirstBranch is set if the cluster was promoted from a standby. Its branches with lower numbers are outdated.
+	FirstBranch int `json:"firstBranch,omitempty"`
 	// Unguarded is set if the object store ignores conditional writes, so that two claims may both succeed.
 	Unguarded bool `json:"unguarded,omitempty"`
 
@@ -59,8 +66,9 @@ type Ownership struct {
 type FormerOwner struct {
 	Cluster string    `json:"clusterID"`
 	Until   time.Time `json:"until"`
-	// Stopped is set if the cluster had recorded OwnerStopped. Any other former owner may still be alive.
-	Stopped bool `json:"stopped,omitempty"`
+	// Stopped and Released are set if the cluster had recorded that state. Any other former owner may still serve.
+	Stopped  bool `json:"stopped,omitempty"`
+	Released bool `json:"released,omitempty"`
 }
 
 // FindFormer returns the cluster's entry in o.Former.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"raftsman.dev/node/store/kv"
@@ -46,6 +47,12 @@ func (d *Digest) UnmarshalText(text []byte) error {
 // BranchID returns the ID of a branch. If two copies of a cluster wrote to the same branch, package catalog appends a
 // suffix to the ID of the second history.
 func BranchID(cluster string, number int) string { return fmt.Sprintf("%s-%d", cluster, number) }
+
+// ClusterOfBranch returns the cluster ID in a branch's ID.
+func ClusterOfBranch(id string) string {
+	cluster, _, _ := strings.Cut(id, "-")
+	return cluster
+}
 
 // End is the newest state that a branch has recorded. This state is not necessarily restorable.
 type End struct {

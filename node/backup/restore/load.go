@@ -18,14 +18,29 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Loader is the store that a restore fills. newcluster.Importer implements it. See kv.Loader for the methods.
-type Loader interface {
+// KeyLoader is a store that takes the keys of a backup.
+type KeyLoader interface {
 	// Load discards anything that an earlier call loaded.
 	Load(kv.Contents) error
+}
+
+// Loader is the store that a restore fills. newcluster.Importer implements it. See kv.Loader for the methods.
+type Loader interface {
+	KeyLoader
 	Replay(event kv.KeyValue) error
 	Compact(at kv.Revision) error
 	AttachedLeases() ([]int64, error)
 	Finish(kv.Completion) error
+}
+
+// LoadBackup loads the keys of a backup, and returns its other contents. The keys are valid only if it returns no
+// error. Errors come from Repository.Read or from the store, or wrap format.ErrKey.
+func LoadBackup(ctx context.Context, from catalog.Repository, into KeyLoader, m format.Manifest) (kv.Contents, error) {
+	file, err := restorer{from}.loadBackup(ctx, into, m)
+	if err != nil {
+		return kv.Contents{}, err
+	}
+	return file.Contents, nil
 }
 
 // loadBackup loads the backup's snapshot into the store while it downloads. The returned File is already closed, and
@@ -35,7 +50,7 @@ type Loader interface {
 // store before Loader.Finish. After an error, the caller must not call Finish, but may load another backup.
 //
 // Errors come from Repository.Read or from the store, or wrap format.ErrKey.
-func (r restorer) loadBackup(ctx context.Context, into Loader, m format.Manifest) (file *etcdfile.File, err error) {
+func (r restorer) loadBackup(ctx context.Context, into KeyLoader, m format.Manifest) (file *etcdfile.File, err error) {
 	load := func(scanned *etcdfile.File) error {
 		file = scanned
 		if int64(file.Head) != m.Revision {
@@ -170,7 +185,7 @@ func (r restorer) describeFile(file *etcdfile.File) {
 
 // loadFile loads the keys of the snapshot file, and stops if ctx is done. It loads nothing if the file is already known
 // to exceed one of the store's fixed limits.
-func (r restorer) loadFile(ctx context.Context, into Loader, file *etcdfile.File) error {
+func (r restorer) loadFile(ctx context.Context, into KeyLoader, file *etcdfile.File) error {
 	if err := file.CheckLimits(); err != nil {
 		return err
 	}
@@ -193,7 +208,7 @@ func (r restorer) loadFile(ctx context.Context, into Loader, file *etcdfile.File
 }
 
 // loadStream is like loadFile, for a file that is verified while it is loaded.
-func (r restorer) loadStream(ctx context.Context, into Loader, file *etcdfile.File) error {
+func (r restorer) loadStream(ctx context.Context, into KeyLoader, file *etcdfile.File) error {
 	meter := r.Progress.Bytes("importing", file.Bytes)
 	defer meter.Done()
 
@@ -216,7 +231,7 @@ func (r restorer) loadStream(ctx context.Context, into Loader, file *etcdfile.Fi
 }
 
 // loadContents loads c into the store, and calls observe for each key version. It stops if ctx is done.
-func loadContents(ctx context.Context, into Loader, c kv.Contents, observe func(kv.KeyValue)) error {
+func loadContents(ctx context.Context, into KeyLoader, c kv.Contents, observe func(kv.KeyValue)) error {
 	versions := c.Versions
 	c.Versions = func(yield func(kv.KeyValue, error) bool) {
 		for v, err := range versions {

@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/progress"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
@@ -30,9 +31,6 @@ import (
 // Leases, users and roles have no events. Instead, each delta has a header with the lease TTLs, the successive versions
 // of the users and roles, and marks. A mark records the revision and the version of the users at a given second. In
 // this file, "users" always includes the roles.
-
-// unknownTTL is the TTL in seconds for a lease that ended before the archive could record its real TTL.
-const unknownTTL = 60
 
 // maxTTLs is the number of lease TTLs above which a replay drops the TTLs of leases without keys. It is a quarter above
 // the number of leases that a cluster allows by default, so that this is rarely necessary.
@@ -295,7 +293,7 @@ func (p *replayer) attachedLeases() ([]kv.Lease, error) {
 
 	var leases []kv.Lease
 	for _, id := range ids {
-		leases = append(leases, kv.Lease{ID: id, TTL: cmp.Or(p.ttls[id], unknownTTL)})
+		leases = append(leases, kv.Lease{ID: id, TTL: cmp.Or(p.ttls[id], command.UnknownTTL)})
 	}
 	return leases, nil
 }

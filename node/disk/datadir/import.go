@@ -90,6 +90,9 @@ func (d *Dir) UndoImport() error {
 // Scratch returns the directory for an import's temporary files.
 func (d *Dir) Scratch() string { return filepath.Join(d.path, scratchDir) }
 
+// DeleteScratch deletes the directory of Scratch.
+func (d *Dir) DeleteScratch() error { return d.fs.RemoveAll(d.Scratch()) }
+
 // FinishImport makes the member part of the cluster. The log and the store must already be durable.
 func (d *Dir) FinishImport(cluster raft.ClusterID) error {
 	if err := errors.Join(d.remove(scratchDir), d.syncParents()); err != nil {

@@ -42,6 +42,8 @@ type Config struct {
 	Stop func(error)
 	// RejectClients is the same function as membership.Reports.RejectClients.
 	RejectClients func()
+	// BeforeOpen is called by OpenToClients once the cluster has its version.
+	BeforeOpen func(context.Context) error
 	// Forced is true if the member runs with --force-new-cluster.
 	Forced bool
 

@@ -12,6 +12,9 @@ func (b *Bootstrapper) OpenToClients(ctx context.Context) error {
 	if err := b.Upgrade.FinalizeNew(ctx); err != nil {
 		return err
 	}
+	if err := b.BeforeOpen(ctx); err != nil {
+		return err
+	}
 	return b.OpenWithSameVersion(ctx)
 }
 

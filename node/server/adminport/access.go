@@ -32,6 +32,10 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	}
 
 	wanted := admin.AccessStatus{Enabled: request.Enabled, UsersDigest: admin.UsersDigest(request.Users)}
+	if m.Disk.Store.IsStandby() {
+		m.StandbyAccess.Set(managed, wanted)
+		return nil
+	}
 	if *accessStatus(m.Disk.Store.Auth()) == wanted {
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/migrate"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/bootstrap"
@@ -26,6 +27,7 @@ import (
 	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/replication/upgrade"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/standby"
 	"raftsman.dev/node/version"
 )
 
@@ -63,10 +65,11 @@ type Member struct {
 	// Archive returns the state of the backup archive, or nil if the member is not uploading to one.
 	Archive func() *admin.Archive
 	// ArchiveEnd and Damage return the admin.Status fields with the same names.
-	ArchiveEnd func() *admin.ArchiveEnd
-	Damage     func() string
-	// BeginMigration stops the member and starts a migration.
-	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
+	ArchiveEnd    func() *admin.ArchiveEnd
+	Damage        func() string
+	Standby       *standby.Service
+	StandbyAccess *standby.Access
+	Migration     *migrate.Service
 }
 
 // Status implements admin.Node.
@@ -135,6 +138,12 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.StoreBytes = store.UsedBytes()
 	st.Open = store.OpenToClients()
 	st.Access = accessStatus(store.Auth())
+	st.Standby = m.Standby.Status()
+	if st.Standby != nil && m.StandbyAccess.IsRequired {
+		st.Access = m.StandbyAccess.Status()
+	}
+	st.Promotion = store.Standby().Note.Outcome
+	st.Migration = m.Migration.Status()
 	st.Archive = m.Archive()
 	st.ArchiveEnd = m.ArchiveEnd()
 	st.Damage = m.Damage()
@@ -211,6 +220,28 @@ func (m Member) Bootstrap(ctx context.Context, request admin.BootstrapRequest) e
 		return m.otherCluster(request.ClusterID)
 	}
 	return err
+}
+
+// checkFirstMember validates the IDs in a request that makes this member the first member of a new cluster. It returns
+// the cluster's ID.
+func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, error) {
+	cluster, err := parseID[raft.ClusterID]("clusterID", clusterID)
+	if err != nil {
+		return 0, err
+	}
+
+	member, err := parseID[raft.MemberID]("the member's ID", memberID)
+	if err != nil {
+		return 0, err
+	}
+	if member != i.Member {
+		return 0, &admin.Error{
+			Reason:  admin.ReasonOtherMember,
+			Message: fmt.Sprintf("the request is for member %v, but this is member %v", member, i.Member),
+		}
+	}
+
+	return cluster, nil
 }
 
 func (m Member) otherCluster(requested string) error {
@@ -323,11 +354,16 @@ func (m Member) Open(ctx context.Context, request admin.OpenRequest) error {
 		return nil
 	}
 
-	open := m.Bootstrapper.OpenToClients
-	if request.KeepVersion {
-		open = m.Bootstrapper.OpenWithSameVersion
+	var err error
+	if !request.KeepVersion {
+		err = m.Upgrade.FinalizeNew(ctx)
 	}
-	err := open(ctx)
+	if err == nil && (request.Standby || request.Migration) {
+		err = m.Standby.BeginNew(ctx, request.Migration)
+	}
+	if err == nil {
+		err = m.Bootstrapper.OpenWithSameVersion(ctx)
+	}
 	if errors.Is(err, outcome.ErrNoLeader) {
 		return m.notLeader()
 	}

@@ -54,6 +54,9 @@ func (m UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { 
 // Migrate implements admin.Node.
 func (m UnusableMember) Migrate(context.Context, admin.MigrateRequest) error { return m.notJoined() }
 
+// SetRole implements admin.Node.
+func (m UnusableMember) SetRole(context.Context, admin.RoleRequest) error { return m.notJoined() }
+
 func (m UnusableMember) notJoined() error {
 	return &admin.Error{Reason: admin.ReasonNotJoined, Message: m.Problem}
 }

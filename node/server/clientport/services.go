@@ -115,7 +115,13 @@ func (b Backend) Propose(ctx context.Context, c command.Command) (kv.Result, err
 
 // Barrier implements etcdapi.KV. It waits until this member has applied everything that was committed at the time of
 // the call, and counts the call as a linearizable client read in the metrics.
-func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarrier(ctx) }
+func (b Backend) Barrier(ctx context.Context) error {
+	if err := b.Runner.ClientBarrier(ctx); err != nil {
+		return err
+	}
+	// A member that lags learns only now that another cluster may have taken over, and has newer writes.
+	return b.Readiness.CheckNotStandby(ctx)
+}
 
 // Read implements etcdapi.KV.
 func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err error) {

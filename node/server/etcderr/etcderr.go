@@ -77,6 +77,7 @@ var translations = []translation{
 		"for lack of memory: send fewer requests at once, and read their responses")},
 	{admission.ErrSlowClient, unavailable("stream closed because the client does not read it")},
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
+	{kv.ErrStandby, unavailable(kv.ErrStandby.Error())},
 	{outcome.ErrNotOpen, unavailable(outcome.ErrNotOpen.Error())},
 	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
 	{outcome.ErrNotCaughtUp, unavailable("this member is still joining or catching up after its start: " +

@@ -2,6 +2,7 @@ package gate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,6 +12,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/intercept"
+	"raftsman.dev/node/store/kv"
 )
 
 // This file has the gRPC interceptors through which the Gate makes clients fail over from an unhealthy member. They
@@ -89,7 +91,7 @@ func (g *Gate) admit(ctx context.Context, n needs) error {
 	switch {
 	case !state.rejectsCalls() || n.metBy(g.cfg.Member.Verdict()):
 		return nil
-	case state == CutOff && n == needsWrite && admission.HTTPCallOf(ctx) == nil:
+	case (state == CutOff || g.isStandby()) && n == needsWrite && admission.HTTPCallOf(ctx) == nil:
 		// A gRPC client balances its calls over all connected members, so it keeps sending writes here. This error
 		// makes it retry them at another member.
 		return outcome.ErrWriteElsewhere
@@ -101,6 +103,9 @@ func (g *Gate) admit(ctx context.Context, n needs) error {
 
 // unhealthy returns an error that identifies this member and its fault, and tells the client to use another member.
 func (g *Gate) unhealthy() error {
+	if g.isStandby() {
+		return kv.ErrStandby
+	}
 	if u := g.cfg.Member.Verdict().Unhealthy; u != nil {
 		return fmt.Errorf("%s is unhealthy: %s: %w", g.cfg.Name, u.Message, outcome.ErrUseOtherMember)
 	}
@@ -121,3 +126,5 @@ func (s rangeStream) RecvMsg(request any) error {
 	}
 	return s.gate.admit(s.Context(), needsOf(s.Context(), pb.KV_Range_FullMethodName, request))
 }
+
+func (g *Gate) isStandby() bool { return errors.Is(g.cfg.Member.Serving(), kv.ErrStandby) }

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/store/kv"
 )
 
 // State determines how a member treats its clients. The etcd protocol has no redirect, so an unhealthy member moves its
@@ -63,14 +64,17 @@ type stateInputs struct {
 	lasted   time.Duration // time in the current state; in Starting, time since the member caught up
 }
 
-// rejectsAll reports whether the member rejects all clients: its cluster is not open yet, it was removed, or its state
-// has diverged. ErrLearner does not count, because a learner serves some calls.
+// rejectsAll reports whether the member rejects all clients: its cluster is not open yet or is a standby, it was
+// removed, or its state has diverged. ErrLearner does not count, because a learner serves some calls.
 func (f stateInputs) rejectsAll() bool {
 	return f.serving != nil && !errors.Is(f.serving, outcome.ErrLearner)
 }
 
 // hasFinishedStarting reports whether a member in the state Starting can leave that state.
 func (f stateInputs) hasFinishedStarting(period time.Duration) bool {
+	if errors.Is(f.serving, kv.ErrStandby) { // its clients belong at another cluster, and must not wait here
+		return f.caughtUp
+	}
 	if !f.caughtUp || f.rejectsAll() {
 		return false
 	}

@@ -1,9 +1,11 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -106,8 +108,16 @@ func (r *Readiness) Stop() {
 }
 
 // Serving returns nil if this member is a voter in a cluster that is open to clients. Otherwise it returns
-// outcome.ErrLearner, ErrNotOpen or ErrDiverged.
+// kv.ErrStandby, or outcome.ErrLearner, ErrNotOpen or ErrDiverged.
 func (r *Readiness) Serving() error {
+	if r.store.IsStandby() { // check this first, because ErrLearner still permits serializable reads
+		return kv.ErrStandby
+	}
+	return r.servingIfPromoted()
+}
+
+// servingIfPromoted is like Serving, but ignores that the cluster is a standby.
+func (r *Readiness) servingIfPromoted() error {
 	if r.disabled.Err() != nil { // check this first, because ErrLearner still permits serializable reads
 		return outcome.ErrNotOpen
 	}
@@ -132,13 +142,16 @@ func (r *Readiness) Serving() error {
 
 // UnreadyReason returns why the member is not ready, or "" if it is ready. It also updates the gRPC health service,
 // which notifies that service's watchers.
+//
+// The members of a standby are ready if they could serve after a promotion, so that they are replaced and restarted
+// with the same care as any others. The gRPC health service and /health report that they serve no clients.
 func (r *Readiness) UnreadyReason() string {
 	r.updating.Lock()
 	defer r.updating.Unlock()
 
 	reason := r.unreadyReason()
 	status := healthpb.HealthCheckResponse_SERVING
-	if reason != "" {
+	if reason != "" || r.store.IsStandby() {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	r.grpc.SetServingStatus("", status)
@@ -153,7 +166,7 @@ func (r *Readiness) unreadyReason() string {
 	if status.Rebuilding {
 		return "the store is being rebuilt from a peer's snapshot"
 	}
-	if err := r.Serving(); err != nil {
+	if err := r.servingIfPromoted(); err != nil {
 		return err.Error()
 	}
 
@@ -238,8 +251,26 @@ func (r *Readiness) checkReady(context.Context) error {
 	return nil
 }
 
+// CheckNotStandby returns kv.ErrStandby if the cluster is a standby.
+func (r *Readiness) CheckNotStandby(context.Context) error {
+	if r.store.IsStandby() {
+		return kv.ErrStandby
+	}
+	return nil
+}
+
+// FailOnStandby makes the checks of reads fail while the cluster is a standby. It adds no check, because the page must
+// list the same checks as etcd's.
+func (r *Readiness) FailOnStandby(checks []Check) {
+	for i, c := range checks {
+		if strings.HasSuffix(c.Name, "_read") {
+			checks[i].Run = func(ctx context.Context) error { return cmp.Or(r.CheckNotStandby(ctx), c.Run(ctx)) }
+		}
+	}
+}
+
 func (r *Readiness) checkNotLearner(context.Context) error {
-	if err := r.Serving(); errors.Is(err, outcome.ErrLearner) {
+	if err := r.servingIfPromoted(); errors.Is(err, outcome.ErrLearner) {
 		return err
 	}
 	return nil
@@ -253,8 +284,8 @@ func (r *Readiness) checkLocalRead() error {
 	if !r.hasCaughtUp() {
 		return outcome.ErrNotCaughtUp
 	}
-	// Return any result of Serving, including nil, except ErrLearner.
-	if err := r.Serving(); !errors.Is(err, outcome.ErrLearner) {
+	// Return any result, including nil, except ErrLearner.
+	if err := r.servingIfPromoted(); !errors.Is(err, outcome.ErrLearner) {
 		return err
 	}
 	return nil
@@ -265,7 +296,7 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if !serializable && r.runner.Status().Leader == 0 {
 		return errors.New("RAFT NO LEADER")
 	}
-	if err := r.checkLocalRead(); err != nil {
+	if err := cmp.Or(r.checkLocalRead(), r.CheckNotStandby(ctx)); err != nil {
 		return fmt.Errorf("RANGE ERROR:%w", err)
 	}
 	if serializable {

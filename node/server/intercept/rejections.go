@@ -46,7 +46,8 @@ func rejectionReasons() []reason {
 		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
 		{"too_costly", tooCostly},
 		{"unhealthy", anyOf(outcome.ErrUseOtherMember, outcome.ErrWriteElsewhere)},
-		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner)},
+		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner,
+			kv.ErrStandby)},
 	}
 }
 

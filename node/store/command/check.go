@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -8,6 +9,7 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/version"
 )
 
 var (
@@ -21,7 +23,7 @@ var (
 // decode it. For a transaction it may also return the other errors of Txn.Check.
 func (c *Command) Check() error {
 	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
-		c.Alarm != nil, c.Versions != nil)
+		c.Alarm != nil, c.Versions != nil) + countTrue(c.Role != nil, c.Replay != nil)
 	if kinds > 1 {
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
 	}
@@ -42,10 +44,22 @@ func (c *Command) Check() error {
 		}
 	case KindVersions:
 		return c.Versions.check()
+	case KindRole:
+		return cmp.Or(c.Role.check(), c.checkSince(version.Standbys))
+	case KindReplay:
+		return cmp.Or(c.Replay.check(), c.checkSince(version.Standbys))
 	case KindAlarm:
 		if !c.Alarm.Type.known() {
 			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)
 		}
+	}
+	return nil
+}
+
+// checkSince returns an error unless the command's version has its kind, which exists from the version since on.
+func (c *Command) checkSince(since version.Version) error {
+	if c.Version < since {
+		return fmt.Errorf("command of kind %d before cluster version %v: %w", c.Kind(), since, ErrMalformed)
 	}
 	return nil
 }

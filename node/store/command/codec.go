@@ -37,6 +37,8 @@ const (
 	KindAuth       = 6
 	KindAlarm      = 7
 	KindVersions   = 8
+	KindRole       = 9
+	KindReplay     = 10
 )
 
 // flagTime is added to the kind of a command if a time follows the kind.
@@ -110,6 +112,10 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	case KindVersions:
 		dst = AppendMemberVersions(dst, c.Versions.Members)
 		dst = append(dst, codec.Flags(c.Versions.Raise))
+	case KindRole:
+		dst = c.Role.AppendTo(dst)
+	case KindReplay:
+		dst = c.Replay.append(dst)
 	}
 	return dst
 }
@@ -175,6 +181,10 @@ func (c *Command) Kind() byte {
 		return KindAlarm
 	case c.Versions != nil:
 		return KindVersions
+	case c.Role != nil:
+		return KindRole
+	case c.Replay != nil:
+		return KindReplay
 	}
 	return KindTxn
 }
@@ -359,6 +369,12 @@ func (c *Command) decodeBody(d *codec.Decoder) {
 		c.Alarm = &AlarmChange{Alarm: decodeAlarm(d), Active: d.Flags(1) != 0}
 	case KindVersions:
 		c.Versions = &VersionChange{Members: DecodeMemberVersions(d), Raise: d.Flags(1) != 0}
+	case KindRole:
+		c.Role = new(DecodeRoleRequest(d))
+		d.Require(c.Version >= version.Standbys)
+	case KindReplay:
+		c.Replay = decodeReplay(d)
+		d.Require(c.Version >= version.Standbys)
 	default:
 		d.Fail()
 	}

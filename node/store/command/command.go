@@ -45,6 +45,8 @@ type Command struct {
 	Auth       *auth.Change
 	Alarm      *AlarmChange
 	Versions   *VersionChange
+	Role       *RoleRequest
+	Replay     *Replay
 
 	Txn Txn
 }
@@ -118,7 +120,7 @@ type Lease struct {
 // authenticated user.
 func (c *Command) IsInternal() bool {
 	switch c.Kind() {
-	case KindOpen, KindCheckpoint, KindVersions:
+	case KindOpen, KindCheckpoint, KindVersions, KindRole, KindReplay:
 		return true
 	case KindRevoke:
 		return c.Revoke.Term != 0

@@ -24,7 +24,12 @@ func (c *Command) Grows() bool {
 // NeedsSpace reports whether the command is rejected at the storage quota and while disk space is low. That holds for
 // every command that Grows, except the one that begins a compaction. The proposer decides this. An alarm that a client
 // has activated is a rule of the state machine instead, and rejects everything that Grows.
-func (c *Command) NeedsSpace() bool { return c.Grows() && !c.BeginsCompaction() }
+func (c *Command) NeedsSpace() bool {
+	if c.Replay != nil {
+		return c.Replay.StoreBytes > 0
+	}
+	return c.Grows() && !c.BeginsCompaction()
+}
 
 const (
 	// compactionKey is the key through which the instances of kube-apiserver agree on which of them compacts.
@@ -53,6 +58,9 @@ func (c *Command) BeginsCompaction() bool {
 // DiskBytes estimates how many bytes the command writes to the log and the store. deletesMany is true if the command
 // deletes ranges or revokes leases. It then writes an additional DeletionBytes for each deleted key.
 func (c *Command) DiskBytes() (size int64, deletesMany bool) {
+	if c.Replay != nil {
+		return operationBytes + int64(len(c.Replay.Step)) + c.Replay.StoreBytes, false
+	}
 	if c.Kind() != KindTxn {
 		return operationBytes, c.Kind() == KindRevoke
 	}

@@ -3,6 +3,7 @@
 //
 //	command.go, txn.go, alarm.go  the types
 //	version.go                    the command that raises the cluster version
+//	standby.go, step.go           the commands of a standby, and the changes that they carry
 //	codec.go                      the encoding described below
 //	check.go                      validation that does not depend on the store's state
 //	duplicate_writes.go           etcd's rule against writing a key twice in one transaction
@@ -33,6 +34,8 @@
 //	6 auth        a change of users or roles, in the format of package auth
 //	7 alarm       member, type (1): 1 NOSPACE, 2 CORRUPT; flags (1): 1 activate
 //	8 versions    list of: member, lowest and highest version; flags (1): 1 raise; see VersionChange
+//	9 role        flags (1): 1 promote, 2 detach, 4 migration; confirmation; from cluster version 0.4 on
+//	10 replay     number of earlier replays, mode (1), step; from cluster version 0.4 on
 //
 //	limits     work, flags (1): 1 free pass; bytes of the response, leases; see Limits
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
@@ -54,12 +57,33 @@
 // The "free pass" flag exempts deleted ranges, and the first two scans of each key, from the work limit. S2 is a
 // compression format. Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.
 //
+// # Steps
+//
+// A step is a byte string. Its first byte is 1 if the rest is a block of S2, at most 16 times smaller than its content,
+// and 0 otherwise. The content is a sequence of actions, each a kind (1) and the fields in its row. A step is decoded
+// only when it is applied, and a malformed step is rejected then.
+//
+//	1 reset     nothing
+//	2 load      revision (s), keys
+//	3 loaded    revision (s), history sum
+//	4 events    keys, continues (1)
+//	5 users     all users and roles as a byte string, in the format of package auth
+//	6 leases    leases, flags (1): 1 the first part, 2 the last part
+//	7 compact   revision (s)
+//	8 note      branch, until (s), archives (1), spent confirmation, outcome
+//	9 doubt     nothing
+//	10 adopt    revision to raise to (s), branch number, list of ancestors
+//	11 serve    number of the role request
+//
+//	keys        list of: key, value, create revision, modification revision, version, lease, time (all s); leases
+//	leases      list of: lease (s), TTL in seconds (s), owner, non-renewable (1)
+//
 // # Callers
 //
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a command fails
 // unless the caller's permissions at that position in the log allow it. The cluster's internal commands need no caller:
-// open, versions, checkpoint, revoke with a term, and the operator's change of users. Automatic compaction runs as the
-// root user. The caller of a grant becomes the owner of the lease.
+// open, versions, role, replay, checkpoint, revoke with a term, and the operator's change of users. Automatic
+// compaction runs as the root user. The caller of a grant becomes the owner of the lease.
 //
 // # Duplicates
 //

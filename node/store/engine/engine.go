@@ -160,6 +160,8 @@ type Batch interface {
 	// DeleteSized is like Delete, and also passes the size of the row's value, so that the engine can free large rows
 	// first.
 	DeleteSized(key []byte, valueBytes int) error
+	// DeleteKind deletes all rows whose key begins with the given byte, including those that the batch has set so far.
+	DeleteKind(kind byte) error
 	Commit() error
 	Close() error
 }

@@ -71,6 +71,13 @@ func (w *Writer) DeleteSized(key []byte, valueBytes int) {
 	}
 }
 
+// DeleteKind deletes all rows of a kind. See Batch.DeleteKind.
+func (w *Writer) DeleteKind(kind byte) {
+	if w.err == nil {
+		w.err = w.Batch.DeleteKind(kind)
+	}
+}
+
 // SetOrDelete writes a row if present is true, and deletes it otherwise.
 func (w *Writer) SetOrDelete(key, value []byte, present bool) {
 	switch {

@@ -17,9 +17,12 @@ var (
 // Alarms returns the active alarms, the oldest first. The caller must not change them.
 func (s *Store) Alarms() []command.Alarm { return s.published.Load().meta.alarms }
 
-// Frozen reports whether the CORRUPT alarm is active. While it is, keys and history cannot change, and no lease is
-// granted or revoked.
-func (s *Store) Frozen() bool { return s.published.Load().meta.hasAlarm(command.AlarmCorrupt) }
+// Frozen reports whether the CORRUPT alarm is active, or the cluster is a standby. Clients can then change neither keys
+// nor history, and no lease is granted or revoked.
+func (s *Store) Frozen() bool {
+	m := &s.published.Load().meta
+	return m.hasAlarm(command.AlarmCorrupt) || m.standby.Active
+}
 
 // changeAlarm activates or deactivates an alarm. It copies the list of alarms, because readers share the old list.
 func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {

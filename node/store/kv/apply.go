@@ -16,8 +16,9 @@ import (
 // If config is 0, the stored membership is left unchanged.
 //
 // Apply returns one result for each applied entry. The batch ends early once its writes and responses take about 4 MiB,
-// or after a very large deletion, but it always includes the first entry and the entry at config. The caller then
-// passes the remaining entries again, with the same config.
+// or after a very large deletion, but it always includes the first entry and the entry at config. Only a standby's
+// command.Reset ends it before config, so the entries must have no earlier membership change. The caller then passes
+// the remaining entries again, with the same config.
 //
 // An error is a failure of the store itself, and means that no entry was applied. If it occurs during a large deletion,
 // the store must be reopened.
@@ -55,12 +56,12 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 		results = append(results, res)
 		// The state hash is a running checksum of all writes and outcomes. Members compare it to detect divergence.
 		hashes = append(hashes, StateHash{b.meta.Index, b.meta.StateHash})
-		if e.Index >= config && b.full() { // the batch must include the membership change that it saves
+		if b.resets || (e.Index >= config && b.full()) {
 			break
 		}
 	}
 
-	if config != 0 {
+	if config != 0 && config <= b.meta.Index {
 		b.meta.ConfigIndex, b.meta.Membership = config, bytes.Clone(membership)
 	}
 
@@ -97,14 +98,17 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	}
 
 	before := b.meta.Revision
-	err = b.authorize(&c)
+	err = b.checkStandby(&c)
+	if err == nil {
+		err = b.authorize(&c)
+	}
 	if err == nil {
 		err = b.checkAlarms(&c)
 	}
 	if err == nil {
 		res, err = b.execute(&c, e)
 	}
-	if b.meta.Revision > before {
+	if b.meta.Revision > before && c.Replay == nil { // replayed events have times of their own
 		b.recordTime(before, c.Time)
 	}
 
@@ -139,6 +143,10 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 		res.Succeeded, err = b.changeAlarm(c.Alarm)
 	case command.KindVersions:
 		err = b.changeVersions(c)
+	case command.KindRole:
+		b.requestRole(*c.Role)
+	case command.KindReplay:
+		err = b.replay(c.Replay)
 	}
 	return res, err
 }
@@ -202,6 +210,8 @@ type txnExecution struct {
 	// A large value normally gets a row of its own (Separate), which garbage collection finds through the key's version
 	// row. Here the deletion takes the place of that version row, so a separate value would never be collected.
 	deletesPuts bool
+	// released, unless it is nil, collects the leases of the versions that replayed events replace.
+	released map[int64]bool
 }
 
 // run executes the writes of a planned branch, which is the Success or Failure list that the compares have selected.

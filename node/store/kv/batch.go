@@ -21,11 +21,13 @@ type batch struct {
 	leaseCounts leaseCounts // deltas to Store.leaseCounts
 	auth        *auth.State
 	authRow     auth.Encoder
-	timeSpans   []timeSpan // the spans that the batch has ended
-	origin      *Origin    // set if the batch begins a new cluster
-	answerBytes int        // total size of the entries' responses
-	planner     planner    // of the current transaction
-	row, buf    []byte     // scratch
+	timeSpans   []timeSpan        // the spans that the batch has ended
+	origin      *Origin           // set if the batch begins a new cluster
+	staged      map[uint64][]byte // the steps that the batch has staged, by number
+	resets      bool              // the last entry is a command.Reset
+	answerBytes int               // total size of the entries' responses and staged steps
+	planner     planner           // of the current transaction
+	row, buf    []byte            // scratch
 }
 
 // begin resets the batch to the store's current state.
@@ -42,6 +44,8 @@ func (b *batch) end() {
 	b.keys.End()
 	b.leases.clear()
 	clear(b.windows)
+	clear(b.staged)
+	b.resets = false
 	b.answerBytes = 0
 	b.origin = nil
 	b.timeSpans = b.timeSpans[:0]
@@ -77,6 +81,7 @@ func (b *batch) fill(rows *engine.Writer) {
 	}
 
 	b.fillLeases(rows)
+	b.fillStaged(rows)
 	// To avoid allocations, each of the remaining rows is built in b.buf, as the key followed by the value.
 	for _, origin := range sortedKeys(make([]uint64, 0, 8), b.windows) {
 		key, w := rowWindow(origin), b.windows[origin]
@@ -102,9 +107,13 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 //
 // It does not sync. The entries are durable in the Raft log, which keeps them until the store has flushed.
 func (s *Store) commitBatch(b *batch) error {
+	if b.resets {
+		return s.commitReset(b)
+	}
+
 	// After a partial batch, the events are no longer all in memory. Watchers then get no blocks of encoded events, and
-	// read the events from the store instead.
-	hasAllEvents := !s.keys.HasPartialBatches()
+	// read the events from the store instead. The same holds if a standby has begun the revision in an earlier batch.
+	hasAllEvents := !s.keys.HasPartialBatches() && s.meta.standby.IsComplete()
 	snapshot, err := b.keys.Commit(b.fill)
 	if err != nil {
 		return fmt.Errorf("commit to the store: %w", err)
@@ -118,6 +127,11 @@ func (s *Store) commitBatch(b *batch) error {
 	maps.Copy(s.windows, b.windows)
 	s.applyLeases(b)
 	s.leaseCounts.apply(&b.leaseCounts)
+
+	if b.origin != nil { // the revision may have jumped, and the leases may have become non-renewable
+		s.announceSwitch()
+		return nil
+	}
 
 	var blocks [][]byte
 	if hasAllEvents {

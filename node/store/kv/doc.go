@@ -20,6 +20,7 @@
 //	read.go, range.go          reads outside the log; limit, filters and order of a range; stream.go reads in chunks
 //	import.go, generation.go   receiving a snapshot from another member, and switching to it
 //	restore.go                 Loader: fills an empty store from a backup or etcd; limits.go checks the data first
+//	standby.go                 the commands of a standby; standby_actions.go applies the changes in them
 //	raise.go                   the revision bump after a restore or a recovery, and non-renewable leases
 //	hash.go, state_hash.go     checksums that members compare; history_sum.go has the checksums for backups
 //	damage.go, salvage.go      detecting corruption; copying the readable data
@@ -36,8 +37,8 @@
 //	                     applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
 //	                     2 a list of alarms follows, each a member and a type (1), 4 an index follows, and the
 //	                     leases that were granted before it are non-renewable, 8 the Unix time (s) of the newest
-//	                     revision follows (from cluster version 0.3 on); state hash (4), membership.
-//	                     Written with every commit
+//	                     revision follows (from cluster version 0.3 on), 16 the state of a standby follows (from 0.4
+//	                     on, see Standby.append); state hash (4), membership. Written with every commit
 //	m o                  origin of a cluster that did not begin empty: its first revision, the revision of its data
 //	                     before that, then the IDs of its ancestors
 //	l <lease (8)>        lease: granted TTL in seconds (s), remaining TTL in seconds by the newest checkpoint or
@@ -45,6 +46,7 @@
 //	n <origin (8)>       deduplication window of one proposing member: incarnation, floor, then words (8). Bit i of
 //	                     word j is set if sequence number (floor/64+j)*64+i was applied. Bits below the floor are 0,
 //	                     and those commands count as applied
+//	p <number (8)>       a step that a standby has staged, in the format of package command
 //	t <revision (8)>     Unix time (s), or 0, of the revisions after the previous row t up to this revision (from
 //	                     cluster version 0.3 on)
 //	u                    all users and roles, in the format of package auth; missing before their first change
@@ -95,6 +97,7 @@
 //   - A change of the alarms: "ma" and the new list of alarms, in the same way.
 //   - A new time: the key and the value of the row t that it adds, in the same way.
 //   - A command.VersionChange: "V", and the cluster version with the list of members, in the same way.
+//   - A command of a standby: "p" and the new Standby, in the same way.
 //
 // After its changes, every command adds its outcome: flags (1): 1 succeeded, 2 duplicate; its error code (1), see
 // rejectionOf; and the revision (s).

@@ -69,6 +69,9 @@ func rejectionOf(err error) int {
 		auth.ErrNoRootUser,
 		auth.ErrNoRootRole,
 		auth.ErrInvalidChange,
+		ErrStandby,
+		ErrStaleReplay,
+		ErrBadStep,
 	}
 	return 1 + slices.IndexFunc(all, func(of error) bool { return errors.Is(err, of) })
 }

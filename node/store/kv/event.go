@@ -19,8 +19,8 @@ type Changes struct {
 	RejectedExpiries []int64
 	// AuthChanged is set if the batch has changed users or roles.
 	AuthChanged bool
-	// Switched is set if the store has switched to the state of a snapshot. Blocks and Leases are empty then, and the
-	// receiver reads the new state from a View.
+	// Switched is set if the store has switched to the state of a snapshot, or a standby has replaced or adopted its
+	// data. Blocks and Leases are empty then, and the receiver reads the new state from a View.
 	Switched bool
 }
 

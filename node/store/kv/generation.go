@@ -66,6 +66,14 @@ func (s *Store) Switch(i *Import) error {
 		return err
 	}
 
+	s.announceSwitch()
+
+	old.removeFiles = func() error { return s.opts.Engine.Remove(old.number) }
+	return old.release()
+}
+
+// announceSwitch reports that the whole state is new.
+func (s *Store) announceSwitch() {
 	s.opts.OnChange(Changes{
 		Index:     s.meta.Index,
 		Term:      s.meta.Term,
@@ -73,7 +81,4 @@ func (s *Store) Switch(i *Import) error {
 		Compacted: s.meta.Compacted,
 		Switched:  true,
 	})
-
-	old.removeFiles = func() error { return s.opts.Engine.Remove(old.number) }
-	return old.release()
 }

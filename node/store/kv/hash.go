@@ -38,7 +38,7 @@ func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
 	if err == nil {
 		err = v.rows(nil, func(key, value []byte) error {
 			switch key[0] {
-			case mvcc.KindAttached, prefixLease, prefixAuth, prefixWindow:
+			case mvcc.KindAttached, prefixLease, prefixAuth, prefixWindow, prefixStaged:
 				h.addRow(key, value)
 			}
 			return ctx.Err()

@@ -31,6 +31,9 @@ func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
 		b.meta.Revision = raiseTo
 		b.meta.Compacted = raiseTo
 		b.meta.renewableFrom = b.meta.Index + 1
+		if b.meta.standby.Provenance == HandedOver { // the recovered data may lack a part of the final state
+			b.meta.standby.Provenance = Copied
+		}
 	}
 
 	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}

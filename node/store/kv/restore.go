@@ -120,13 +120,7 @@ func (l *Loader) Close() { l.b.end() }
 // below frees memory in one of three ways.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
-	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
-	if !storable(&kv) || !inOrder {
-		return fmt.Errorf("%s, after revision %d of %d: %w",
-			describeVersion(&kv), b.meta.Revision, newest, ErrMalformed)
-	}
-
-	if err := command.CheckStoredKey(kv.Key); err != nil {
+	if err := b.checkLoaded(&kv, newest); err != nil {
 		return err
 	}
 
@@ -148,6 +142,21 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 		return err
 	}
 
+	b.writeLoaded(kv, newest)
+	return nil
+}
+
+// checkLoaded returns an error unless kv can be the next version of a state at the revision newest.
+func (b *batch) checkLoaded(kv *KeyValue, newest Revision) error {
+	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
+	if !storable(kv) || !inOrder {
+		return fmt.Errorf("%s, after revision %d of %d: %w", describeVersion(kv), b.meta.Revision, newest, ErrMalformed)
+	}
+	return command.CheckStoredKey(kv.Key)
+}
+
+// writeLoaded writes a version that has passed checkLoaded.
+func (b *batch) writeLoaded(kv KeyValue, newest Revision) {
 	// Separate moves a large value into a row of its own.
 	b.keys.Separate(&kv, nil)
 	b.meta.hashKey(&b.buf, &kv)
@@ -160,7 +169,6 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	} else {
 		b.keys.WriteWithoutHistory(kv, mvcc.Meta{})
 	}
-	return nil
 }
 
 // storable reports whether kv is a valid version or deletion.
@@ -203,21 +211,17 @@ func (l *Loader) Revision() Revision {
 // The store takes ownership of the event. The error matches ErrMalformed if an event is invalid or missing.
 func (l *Loader) Replay(kv KeyValue) error {
 	// If kv does not belong to the revision that is being collected, that revision is complete. Writing it advances
-	// l.Revision(), so the switch below compares kv with the new value.
+	// l.Revision(), so the checks below compare kv with the new value.
 	if kv.ModRevision != l.Revision()+1 {
 		if err := l.writePending(); err != nil {
 			return err
 		}
 	}
 
-	switch {
-	case kv.ModRevision <= l.Revision():
+	if kv.ModRevision <= l.Revision() {
 		return nil
-	case kv.ModRevision > l.Revision()+1 || !storable(&kv):
-		return fmt.Errorf("%s, but revision %d is the next one: %w", describeVersion(&kv), l.Revision()+1, ErrMalformed)
 	}
-
-	if err := command.CheckStoredKey(kv.Key); err != nil {
+	if err := checkEvent(&kv, l.Revision()+1); err != nil {
 		return err
 	}
 
@@ -234,6 +238,14 @@ func (l *Loader) Replay(kv KeyValue) error {
 	delete(l.nonRenewable, kv.Lease)
 	l.pending = append(l.pending, kv)
 	return nil
+}
+
+// checkEvent returns an error unless kv is a valid event of the revision next.
+func checkEvent(kv *KeyValue, next Revision) error {
+	if kv.ModRevision != next || !storable(kv) {
+		return fmt.Errorf("%s, but revision %d is the next one: %w", describeVersion(kv), next, ErrMalformed)
+	}
+	return command.CheckStoredKey(kv.Key)
 }
 
 // writePending writes the remaining events of the next revision, if there are any.
@@ -266,8 +278,15 @@ func (l *Loader) writePart() error {
 	return l.writeEvents(l.partial)
 }
 
-// writeEvents writes the pending events, which all belong to one revision. That revision may have several events for
-// the same key:
+// writeEvents writes the pending events.
+func (l *Loader) writeEvents(txn *txnExecution) error {
+	events := l.pending
+	l.pending, l.pendingBytes = nil, 0
+	return txn.replayAll(events)
+}
+
+// replayAll writes events from another store, which all belong to one revision. That revision may have several events
+// for the same key:
 //
 //	events for the key   written         checked against the previous version
 //	one event            that event      yes
@@ -276,9 +295,11 @@ func (l *Loader) writePart() error {
 //
 // Raftsman's history can hold only the first two forms. The third comes from etcd, which also allows a put after the
 // deletion of an open-ended range.
-func (l *Loader) writeEvents(txn *txnExecution) error {
-	events := l.pending
-	l.pending, l.pendingBytes = nil, 0
+func (e *txnExecution) replayAll(events []KeyValue) error {
+	const verified, unverified = true, false
+	if len(events) == 1 {
+		return e.replay(events[0], verified)
+	}
 
 	byKey := make(map[string][]int, len(events)) // indexes into events
 	for i := range events {
@@ -286,7 +307,7 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 		byKey[key] = append(byKey[key], i)
 	}
 	if hasRepeatedKey := len(byKey) < len(events); hasRepeatedKey {
-		txn.deletesPuts = true // the revision may delete a key that it has put
+		e.deletesPuts = true // the revision may delete a key that it has put
 	}
 
 	for i, kv := range events {
@@ -294,13 +315,12 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 		putThenDeletion := len(same) == 2 && events[same[0]].Version > 0 && events[same[1]].Version == 0
 		isLast := i == same[len(same)-1]
 
-		const verified, unverified = true, false
 		var err error
 		switch {
 		case len(same) == 1, putThenDeletion:
-			err = txn.replay(kv, verified)
+			err = e.replay(kv, verified)
 		case isLast:
-			err = txn.replay(kv, unverified)
+			err = e.replay(kv, unverified)
 		}
 		if err != nil {
 			return err
@@ -323,7 +343,7 @@ func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 		return err
 	}
 
-	// This is the third case in the table at writeEvents, but spread over several parts of one revision. The earlier
+	// This is the third case in the table at replayAll, but spread over several parts of one revision. The earlier
 	// event is already written, and can no longer be dropped.
 	if kv.Version > 0 && previous.ModRevision == kv.ModRevision {
 		return fmt.Errorf("%s, and that revision also deletes it among thousands of keys: "+
@@ -334,6 +354,9 @@ func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 			describeVersion(&kv), previous.Version, previous.CreateRevision, ErrMalformed)
 	}
 
+	if e.released != nil && previous.Lease != 0 {
+		e.released[previous.Lease] = true
+	}
 	e.write(kv, nil, previous)
 	return nil
 }
@@ -428,15 +451,8 @@ func (l *Loader) Finish(c Completion) error {
 
 	b, s := l.b, l.b.s
 	for _, lease := range c.Leases {
-		lease.Granted = b.meta.Index
-		// A lease is non-renewable if it was granted before the log index renewableFrom. Granted 0 and renewableFrom 1
-		// therefore make exactly these leases non-renewable.
-		if l.nonRenewable[lease.ID] {
-			lease.Granted = 0
-			b.meta.renewableFrom = 1
-		}
-
-		b.setLease(lease, false)
+		lease.NonRenewable = l.nonRenewable[lease.ID]
+		b.copyLease(lease)
 		// Commit in between, so that millions of leases do not pile up in one batch.
 		if len(b.leases.changes) < maxReusedLeases {
 			continue

@@ -14,8 +14,8 @@ import (
 )
 
 // A row is a key-value pair of the storage engine. These are the first key bytes of this package's rows: metadata, the
-// deduplication windows (the IDs of each member's recently applied commands), leases, the times of revisions, and users
-// and roles.
+// deduplication windows (the IDs of each member's recently applied commands), leases, a standby's staged steps, the
+// times of revisions, and users and roles.
 //
 // They must all sort before mvcc.KindValue ('v'), the prefix of the rows with large values. Those rows are written in
 // ascending order, and need not be rewritten. However, a Pebble level 0 compaction also includes adjacent tables that
@@ -27,6 +27,7 @@ const (
 	prefixMeta   = 'm'
 	prefixWindow = 'n'
 	prefixLease  = 'l'
+	prefixStaged = 'p'
 	prefixTime   = 't'
 	prefixAuth   = 'u'
 )
@@ -88,6 +89,7 @@ func checkRow(key, value []byte, supported version.Range) error {
 		_, err = decodeLease(key, value)
 	case key[0] == prefixTime:
 		_, err = decodeTimeSpan(key, value)
+	case key[0] == prefixStaged && len(key) == 9: // a step is checked when it is applied
 	default:
 		err = mvcc.CheckRow(key, value)
 	}
@@ -108,6 +110,7 @@ type meta struct {
 	alarms        []command.Alarm // immutable
 	renewableFrom uint64          // leases that were granted before this log index are non-renewable; see raise.go
 	time          int64           // of the newest revision, or 0 if it is unknown; see times.go
+	standby       Standby
 }
 
 func newMeta() meta { return meta{State: mvcc.NewState(), version: version.First} }
@@ -118,6 +121,7 @@ const (
 	flagAlarms        = 2
 	flagRenewableFrom = 4
 	flagTime          = 8
+	flagStandby       = 16
 )
 
 // hashKey adds a put or deletion to the state hash: the key and its new version, or zeros for a deletion.
@@ -151,7 +155,8 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigIndex)
 	b = m.AppendTo(b)
-	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0, m.renewableFrom > 0, m.time > 0))
+	wasStandby := m.standby.Requests > 0
+	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0, m.renewableFrom > 0, m.time > 0, wasStandby))
 	if len(m.alarms) > 0 {
 		b = command.AppendAlarms(b, m.alarms)
 	}
@@ -160,6 +165,9 @@ func (m *meta) append(b []byte) []byte {
 	}
 	if m.time > 0 {
 		b = binary.AppendVarint(b, m.time)
+	}
+	if m.standby.Requests > 0 {
+		b = m.standby.append(b)
 	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	return append(b, m.Membership...)
@@ -178,7 +186,7 @@ func decodeMeta(b []byte, supported version.Range) (meta, error) {
 	m.Term = d.Uvarint()
 	m.ConfigIndex = d.Uvarint()
 	m.State = mvcc.DecodeState(&d)
-	f := d.Flags(flagOpen | flagAlarms | flagRenewableFrom | flagTime)
+	f := d.Flags(flagOpen | flagAlarms | flagRenewableFrom | flagTime | flagStandby)
 	m.openToClients = f&flagOpen != 0
 	if f&flagAlarms != 0 {
 		m.alarms = command.DecodeAlarms(&d)
@@ -188,6 +196,9 @@ func decodeMeta(b []byte, supported version.Range) (meta, error) {
 	}
 	if f&flagTime != 0 {
 		m.time = d.Varint()
+	}
+	if f&flagStandby != 0 {
+		m.standby = decodeStandby(&d)
 	}
 	m.StateHash = d.Uint32()
 	m.Membership = bytes.Clone(d.Rest())

@@ -173,7 +173,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		s.retainedAfter.Store(math.MaxInt64)
 	}
 
-	s.batch = batch{s: s, windows: map[uint64]window{}}
+	s.batch = batch{s: s, windows: map[uint64]window{}, staged: map[uint64][]byte{}}
 	// A new store has no current generation, and starts with generation 1.
 	number, exists, err := opts.Engine.Current()
 	if err != nil {

@@ -165,6 +165,9 @@ func (m *Manager) notifyLocked() {
 	m.signal()
 }
 
+// Wake makes Run check Log.LeaderTerm now. It does not block.
+func (m *Manager) Wake() { m.signal() }
+
 func (m *Manager) signal() {
 	select {
 	case m.wake <- struct{}{}:

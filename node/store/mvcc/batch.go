@@ -52,6 +52,17 @@ func (b *Batch) End() {
 	b.history.last = eventPosition{}
 }
 
+// ContinueRevision numbers further events of the newest revision after the given number of events, which an earlier
+// batch may have written. It does nothing for 0.
+func (b *Batch) ContinueRevision(events uint32) {
+	if events > 0 {
+		b.history.last = eventPosition{revision: b.state.Revision, sub: events - 1}
+	}
+}
+
+// RevisionEvents returns the number of events in the revision of the last Write.
+func (b *Batch) RevisionEvents() uint32 { return b.history.last.sub + 1 }
+
 // maxScratchBytes is the largest scratch buffer, in bytes, that a batch keeps for the next one.
 const maxScratchBytes = 8 << 20
 

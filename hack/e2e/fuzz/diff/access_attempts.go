@@ -193,7 +193,7 @@ func (a attempt) tryAdmin(ctx context.Context, client admin.Client) {
 	try(hashKeys, "status", errorOf(client.Status(ctx, base, admin.StatusOptions{Hash: true})))
 	try(changeUsers, "access", client.SetAccess(ctx, base, access))
 	try(changeMembers, "form", client.Bootstrap(ctx, base, admin.BootstrapRequest{ClusterID: id, MemberID: noMember}))
-	try(changeMembers, "migrate", client.Migrate(ctx, base, admin.MigrateRequest{ClusterID: id, MemberID: noMember}))
+	try(changeMembers, "migrate", client.Migrate(ctx, base, admin.MigrateRequest{ClusterID: id}))
 	try(changeMembers, "open", client.Open(ctx, base, admin.OpenRequest{ClusterID: id}))
 	try(changeMembers, "finalize", client.Finalize(ctx, base, finalize))
 	try(changeMembers, "transfer", client.Transfer(ctx, base, admin.TransferRequest{ClusterID: id, To: noMember}))

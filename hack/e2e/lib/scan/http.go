@@ -19,7 +19,7 @@ func pages() []string {
 		"GET /readyz", "GET /readyz?verbose", "GET /readyz/data_corruption", "GET /readyz/serializable_read",
 		"GET /readyz/linearizable_read", "GET /readyz/non_learner",
 		"GET /v1/status", "POST /v1/form", "POST /v1/change", "POST /v1/transfer", "POST /v1/open", "POST /v1/access",
-		"POST /v1/migrate", "GET /v1/activity",
+		"POST /v1/migrate", "POST /v1/role", "GET /v1/activity",
 		"POST /v3beta/cluster/member/list",
 	}
 }

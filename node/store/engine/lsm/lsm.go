@@ -352,6 +352,8 @@ func (b batch) DeleteSized(key []byte, valueBytes int) error {
 	return b.Batch.DeleteSized(key, uint32(valueBytes), nil)
 }
 
+func (b batch) DeleteKind(kind byte) error { return b.DeleteRange([]byte{kind}, []byte{kind + 1}, nil) }
+
 func (b batch) Commit() error {
 	bytes := b.Len() // Pebble takes the content of a large batch away
 	err := b.Batch.Commit(pebble.NoSync)

@@ -256,6 +256,11 @@ func (b *batch) Delete(key []byte) error {
 
 func (b *batch) DeleteSized(key []byte, _ int) error { return b.Delete(key) }
 
+func (b *batch) DeleteKind(kind byte) error {
+	b.rows = slices.DeleteFunc(b.rows, func(r *row) bool { return r.key[0] == kind })
+	return engine.EachRowOfKind(b.db, "the rows to delete", kind, func(key, _ []byte) error { return b.Delete(key) })
+}
+
 func (b *batch) Commit() error {
 	d, g := b.db.d, b.db.g
 	d.mu.Lock()

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/role"
+	"raftsman.dev/node/backup/etcdclient"
+)
+
+// newPromoteCommand returns `raftsman promote`.
+func newPromoteCommand() *cobra.Command {
+	var flags clientFlags
+	var options role.Promotion
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Make a standby serve clients",
+		Long: `Make a standby serve clients in place of the cluster that it follows.
+
+` + role.PromotionHelp + `
+
+If authentication is enabled, the command requires the root role. For a cluster that the operator
+manages, use kubectl raft promote instead.`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return withCluster(cmd, &flags, func(ctx context.Context, c role.Cluster) error {
+				options.Confirmation = rand.Text()
+				return options.Run(ctx, cmd, c)
+			})
+		},
+	}
+
+	flags.register(cmd, defaultEndpoint)
+	options.Register(cmd)
+	return cmd
+}
+
+// newDemoteCommand returns `raftsman demote`.
+func newDemoteCommand() *cobra.Command {
+	var flags clientFlags
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "demote",
+		Short: "Stop serving clients, and become a standby",
+		Long: `Begin a planned switchover. The cluster stops serving clients, archives its last revision, and
+releases its backup location. It then follows whichever standby you promote. Until then, raftsman
+promote on this cluster takes the switchover back.
+
+If authentication is enabled, the command requires the root role. For a cluster that the operator
+manages, set spec.standby to true instead.`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return withCluster(cmd, &flags, func(ctx context.Context, c role.Cluster) error {
+				return role.Demote(ctx, cmd, c, yes)
+			})
+		},
+	}
+
+	flags.register(cmd, defaultEndpoint)
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return cmd
+}
+
+// withCluster calls run with the cluster at the endpoints, and a context that a signal cancels.
+func withCluster(cmd *cobra.Command, flags *clientFlags, run func(context.Context, role.Cluster) error) error {
+	if err := flags.resolveEndpoints(cmd); err != nil {
+		return err
+	}
+	cfg, err := flags.config()
+	if err != nil {
+		return err
+	}
+	tlsConfig, err := cfg.TLS()
+	if err != nil {
+		return err
+	}
+
+	ctx, stop := process.UntilSignal(cmd.Context())
+	defer stop()
+	transport := passwordTransport{next: &http.Transport{TLSClientConfig: tlsConfig}, login: cfg}
+	c := &standaloneCluster{
+		client:    admin.Client{HTTP: &http.Client{Transport: transport}},
+		endpoints: withScheme(tlsConfig, cfg.Endpoints...),
+	}
+	if _, err := c.Leader(ctx); err != nil {
+		return err
+	}
+	if err := c.checkOneCluster(ctx); err != nil {
+		return err
+	}
+	return run(ctx, c)
+}
+
+// passwordTransport adds the user's password to each request.
+type passwordTransport struct {
+	next  http.RoundTripper
+	login etcdclient.Config
+}
+
+func (t passwordTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if t.login.User != "" {
+		r = r.Clone(r.Context())
+		r.SetBasicAuth(t.login.User, t.login.Password)
+	}
+	return t.next.RoundTrip(r)
+}
+
+// standaloneCluster implements role.Cluster through the members' client ports.
+type standaloneCluster struct {
+	client admin.Client
+	// endpoints begins with the one that has answered last.
+	endpoints []string
+	clusterID string
+}
+
+// memberTimeout is the time after which the next endpoint is tried.
+const memberTimeout = 3 * time.Second
+
+// Leader implements role.Cluster. It also tries the client URLs that the leader advertises.
+func (c *standaloneCluster) Leader(ctx context.Context) (*admin.Status, error) {
+	var firstErr error
+	for i := 0; i < len(c.endpoints); i++ {
+		endpoint := c.endpoints[i]
+		asking, cancel := context.WithTimeout(ctx, memberTimeout)
+		status, err := c.client.RoleStatus(asking, endpoint)
+		cancel()
+
+		switch {
+		case err != nil:
+			firstErr = cmp.Or(firstErr, fmt.Errorf("%s: %w", endpoint, err))
+			continue
+		case cmp.Or(c.clusterID, status.ClusterID) != status.ClusterID:
+			return nil, errSeveralClusters
+		}
+
+		c.clusterID = status.ClusterID
+		if status.Role == admin.RoleLeader {
+			c.endpoints[0], c.endpoints[i] = endpoint, c.endpoints[0]
+			return &status, nil
+		}
+		c.addLeader(status)
+	}
+	return nil, cmp.Or(firstErr, errors.New("the leader is not among the endpoints: list all members"))
+}
+
+func (c *standaloneCluster) addLeader(status admin.Status) {
+	if status.Membership == nil {
+		return
+	}
+	for _, m := range status.Membership.Members {
+		for _, url := range m.ClientURLs {
+			if m.ID == status.Leader && !slices.Contains(c.endpoints, url) {
+				c.endpoints = append(c.endpoints, url)
+			}
+		}
+	}
+}
+
+// Request implements role.Cluster.
+func (c *standaloneCluster) Request(ctx context.Context, request admin.RoleRequest) error {
+	request.ClusterID = c.clusterID
+	return c.client.SetRole(ctx, c.endpoints[0], request)
+}
+
+// checkOneCluster returns an error if another endpoint than the leader's belongs to a different cluster.
+func (c *standaloneCluster) checkOneCluster(ctx context.Context) error {
+	for _, endpoint := range c.endpoints[1:] {
+		asking, cancel := context.WithTimeout(ctx, memberTimeout)
+		status, err := c.client.RoleStatus(asking, endpoint)
+		cancel()
+		if err == nil && status.ClusterID != c.clusterID {
+			return errSeveralClusters
+		}
+	}
+	return nil
+}
+
+var errSeveralClusters = errors.New("the endpoints belong to different clusters: list the members of one cluster")
