@@ -470,12 +470,14 @@ mutants: ## check that the tests detect known bugs, planted one at a time
 ## SUITE=growth    one member with up to 20 GB and 10 million keys (root)
 ## SUITE=lifecycle back up, restore and replace members of a large store (root)
 ##                 FLAGS='--gigabytes 4 --pairs 3'
+## SUITE=standby   a standby's lag, a switchover, a failover and a migration (root)
+##                 FLAGS='--gigabytes 0.04': the size, 4 GB by default
 ## SUITE=capacity  check that a response may take a third of the memory (root)
 ## SUITE=keys      startup, backup and restore with 500,000 and more keys
 ##                 KEYS=10000000: the larger number; needs 5 GB in TMPDIR
 ## SUITE=operator  one operator with many RaftClusters and simulated members
 ##                 CLUSTERS=100  IDLE=10m
-## FLAGS=--help lists the flags of the first eight suites
+## FLAGS=--help lists the flags of the first nine suites
 .PHONY: bench
 bench: ## measure performance; several suites compare it with etcd's
 	@hack/scripts/bench.sh $(or $(SUITE),compare) $(FLAGS)

@@ -23,6 +23,7 @@ var manualTargets = map[string]string{
 	"bench SUITE=sizing":    needsQuietMachine,
 	"bench SUITE=growth":    needsQuietMachine,
 	"bench SUITE=lifecycle": needsQuietMachine,
+	"bench SUITE=standby":   needsQuietMachine,
 	"bench SUITE=keys":      needsQuietMachine,
 	"bench SUITE=operator":  needsQuietMachine,
 }

@@ -71,6 +71,11 @@ case $name in
     "$bin/bench" lifecycle --raftsman "$bin/raftsman" "${programs[@]}" "$@"
     ;;
 
+  standby)
+    build hack/e2e/bench
+    "$bin/bench" standby --raftsman "$bin/raftsman" "$@"
+    ;;
+
   capacity)
     build hack/e2e/fuzz/hostile
     "$bin/hostile" --capacity --raftsman "$bin/raftsman" "$@"
@@ -87,8 +92,8 @@ case $name in
     ;;
 
   *)
-    echo "unknown SUITE=$name: choose one of compare, broad, sizing, small, kube, growth, lifecycle, capacity, keys," \
-      "operator" >&2
+    echo "unknown SUITE=$name: choose one of compare, broad, sizing, small, kube, growth, lifecycle, standby," \
+      "capacity, keys, operator" >&2
     exit 2
     ;;
 esac

@@ -213,4 +213,21 @@
 //
 // By default, snapshots and backups are written to the disk of the members, where they delay the members' fsyncs. To
 // see only what the members' own work does to the write latency, set --save-dir to another disk, or to /dev/shm.
+//
+// # Standbys and migrations
+//
+//	make bench SUITE=standby             4 GB; needs root and 52 GB of disk
+//	make bench SUITE=standby FLAGS='--gigabytes 0.04'
+//
+// docs/concepts/performance.md describes the method. The data is loaded once, and each part continues with the clusters
+// that the previous part has left, so the run ends at the first failure. At most two clusters exist at a time:
+//
+//	part        production   other cluster
+//	load        A
+//	migration   A, then B    A is deleted afterwards
+//	restore     B            C, which is deleted afterwards
+//	standby     B            D loads B's backup
+//	switchover  B, then D    B follows D afterwards
+//	lag         D            B
+//	promotion   D, then B    D is killed
 package main

@@ -35,6 +35,8 @@ func main() {
 			what, args = growth, args[1:]
 		case "lifecycle":
 			what, args = lifecycle, args[1:]
+		case "standby":
+			what, args = standby, args[1:]
 		}
 	}
 

@@ -61,6 +61,18 @@ type Limited struct {
 // StartLimited starts a group without data, in a new directory below root, and returns when it is ready. The names of
 // its control groups begin with the name of root. The caller must call Close.
 func StartLimited(ctx context.Context, s System, root string, limits Limits) (*Limited, error) {
+	l, err := newLimited(ctx, s, root, limits)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.Start(ctx); err != nil {
+		return nil, errors.Join(err, l.Tails(), l.Close())
+	}
+	return l, nil
+}
+
+// newLimited is like StartLimited, but leaves the members stopped.
+func newLimited(ctx context.Context, s System, root string, limits Limits) (*Limited, error) {
 	ports, err := Reserve(0)
 	if err != nil {
 		return nil, err
@@ -80,9 +92,6 @@ func StartLimited(ctx context.Context, s System, root string, limits Limits) (*L
 	}
 	if err == nil {
 		err = l.provide(filepath.Base(root)+"-"+filepath.Base(dir), limits)
-	}
-	if err == nil {
-		err = l.Start(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Tails(), l.Close())
@@ -174,6 +183,14 @@ func output(command ...string) (string, error) {
 // Start starts the members, which must not be running, with the data that they have. It returns when all serve
 // linearizable reads, and fails after a minute or when one exits.
 func (l *Limited) Start(ctx context.Context) error {
+	if err := l.Launch(); err != nil {
+		return err
+	}
+	return l.awaitReady(ctx)
+}
+
+// Launch is like Start, but does not wait for the members.
+func (l *Limited) Launch() error {
 	l.processes = nil
 	l.pids = nil
 	for i := range l.Members {
@@ -184,8 +201,7 @@ func (l *Limited) Start(ctx context.Context) error {
 		l.processes = append(l.processes, process)
 		l.pids = append(l.pids, process.Pid)
 	}
-
-	return l.awaitReady(ctx)
+	return nil
 }
 
 // StartMember starts member i again, with further flags. It must not be running. StartMember does not wait for it.
