@@ -127,7 +127,7 @@ func (w *world) findRestoreError(p catalog.Point, done restore.Result, got *stat
 func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Time, got *state) string {
 	// A state fits if it has both the restored keys and the restored roles. A restore to a revision is less strict:
 	// role changes do not create revisions, so it may return the roles of a later state.
-	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
+	fits := got.hasDataOf
 	if p.Revision != 0 {
 		fits = func(s *state) bool { return s.revision >= got.revision && slices.Equal(got.roles, s.roles) }
 	}
@@ -156,6 +156,11 @@ func (w *world) compareWithHistory(h *history, p catalog.Point, reported time.Ti
 // hasKeysOf reports whether both states have the same revision and keys. It ignores leases and roles.
 func (s *state) hasKeysOf(other *state) bool {
 	return s.revision == other.revision && maps.Equal(s.keys, other.keys)
+}
+
+// hasDataOf is like hasKeysOf, but also compares the roles.
+func (s *state) hasDataOf(other *state) bool {
+	return s.hasKeysOf(other) && slices.Equal(s.roles, other.roles)
 }
 
 // hasValidLeases reports whether every lease that a key refers to exists, and every lease has its original TTL. A lease
@@ -204,6 +209,10 @@ func (w *world) checkRandomRestore() {
 		p.Backup = pick(w, w.backups).Name
 	case dice == 1:
 		p.Revision = oldest.revision + w.rand.Int64N(last.revision-oldest.revision+1)
+		// The revision of a switchover is in two histories, so a restore asks for the branch.
+		if promoted := w.cluster.members[0].store.Standby(); p.Revision == int64(promoted.Adopted) {
+			p = catalog.Point{Branch: format.BranchID(w.cluster.cluster, 1), Revision: p.Revision}
+		}
 	case dice == 2 && from.Before(until):
 		p.Time = from.Add(w.between(0, until.Sub(from))).Truncate(time.Second)
 	default:
@@ -255,8 +264,7 @@ func (w *world) restoresLastState(p catalog.Point) bool {
 	got, err := readState(store)
 	nodetest.NoError(w.t, err)
 	got.revision = done.Revision
-	last := w.cluster.last()
-	return got.hasKeysOf(last) && slices.Equal(got.roles, last.roles)
+	return got.hasDataOf(w.cluster.last())
 }
 
 // healthyStatus returns the leader's archive status. healthy is true if the leader reports no problem, and there is

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,9 +19,11 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/standby"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
+	release "raftsman.dev/node/version"
 )
 
 // This file is part of TestModel (model_test.go), a randomized test that runs simulated clusters against an in-memory
@@ -35,18 +38,24 @@ type modelCluster struct {
 	world   *world
 	members []*modelMember
 	stop    context.CancelFunc
-	// running tracks the archivers' goroutines, and stop ends them.
+	// running tracks the members' goroutines, and stop ends them.
 	running sync.WaitGroup
 	// killed cuts the members off: their read barriers and their requests to the bucket fail.
 	killed atomic.Bool
 	// abandoned is the value of the members' --abandoned-clusters flag.
 	abandoned []string
+	// onlyFollows is set while the cluster is a standby that must not write to the bucket.
+	onlyFollows atomic.Bool
 
 	mu sync.Mutex
 	// log holds the entries that were committed since the members started.
 	log    []kv.Entry
 	leader int // -1 during an election
 	term   uint64
+	// interruptions decides which of a standby's steps end the leader's term. It is nil in a world without a standby.
+	interruptions *rand.Rand
+	// sightings holds what the cluster's store had after each of those steps, until world.checkSightings takes it.
+	sightings []sighting
 }
 
 // modelMember is one member of a modelCluster.
@@ -54,6 +63,8 @@ type modelMember struct {
 	cluster  *modelCluster
 	store    *kv.Store
 	archiver *archive.Archiver
+	// standby is nil in a world without a standby.
+	standby *standby.Service
 	// clockError is the offset of the member's wall clock from the true time, as a time.Duration.
 	clockError atomic.Int64
 }
@@ -84,15 +95,31 @@ func (w *world) saveVolume(store *kv.Store, h history) volume {
 }
 
 // emptyVolume returns the volume of a new cluster.
-func (w *world) emptyVolume() volume {
+func (w *world) emptyVolume() volume { return w.volumeAfter(command.Command{Open: true}) }
+
+// volumeAfter returns the volume of a new cluster whose log begins with the commands. They must not write keys.
+func (w *world) volumeAfter(commands ...command.Command) volume {
 	store := newStore(w.t)
 	defer store.Close()
 
-	open := command.Command{ID: command.ID{Origin: 1, Incarnation: 1, Seq: 1}, Open: true}
-	nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{{Index: 1, Term: 1, Command: open.AppendTo(nil)}}, 0, nil))
+	if w.hasStandby {
+		raise := command.Command{Version: release.Standbys, Versions: &command.VersionChange{Raise: true}}
+		commands = slices.Insert(commands, 0, raise)
+	}
+	for _, cmd := range commands {
+		nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{nextEntry(store, cmd)}, 0, nil))
+	}
 
 	first := &state{reachedAt: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
 	return w.saveVolume(store, history{cluster: w.newClusterID(), states: []*state{first}})
+}
+
+// nextEntry returns the log entry with cmd that follows the store's last entry.
+func nextEntry(store *kv.Store, cmd command.Command) kv.Entry {
+	index := store.Applied().Index + 1
+	cmd.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
+	cmd.Floor = index
+	return kv.Entry{Index: index, Term: 1, Command: cmd.AppendTo(nil)}
 }
 
 // start starts a cluster with the given number of members, each on a copy of v. A cluster whose signingKeyFile differs
@@ -122,8 +149,20 @@ func (w *world) start(v volume, members int, signingKeyFile string) *modelCluste
 		cfg.Policy = w.policy
 	}
 	for i, m := range c.members {
-		m.archiver = archive.New(cfg, m.forArchiver(i))
+		member := m.forArchiver(i)
+		m.archiver = archive.New(cfg, member)
+		if w.hasStandby {
+			m.standby = m.newStandbyService(cfg, member)
+		}
+	}
+	if w.hasStandby {
+		c.interruptions = rand.New(rand.NewPCG(w.standbyRand.Uint64(), 0))
+	}
+	for _, m := range c.members {
 		c.running.Go(func() { m.archiver.Run(ctx) })
+		if m.standby != nil {
+			c.running.Go(func() { m.standby.Run(ctx) })
+		}
 	}
 
 	w.started = append(w.started, c)
@@ -146,9 +185,15 @@ func (w *world) loadVolume(v volume) *kv.Store {
 // forArchiver returns the archiver's interface to the member with the given index.
 func (m *modelMember) forArchiver(index int) archive.Member {
 	c, w := m.cluster, m.cluster.world
+	id := c.cluster
 	location := connection{bucket: w.bucket, latency: w.newLatency(), killed: &c.killed}
+	location.onChange = func(object string) {
+		if c.onlyFollows.Load() {
+			w.t.Errorf("standby %s has changed %s, although no promotion is requested", id, object)
+		}
+	}
 	// The name identifies the member in the log: the end of the cluster ID, the cluster run, and the member index.
-	name := fmt.Sprintf("%s/%d.%d", c.cluster[12:], len(w.started), index)
+	name := fmt.Sprintf("%s/%d.%d", id[12:], len(w.started), index)
 
 	return archive.Member{
 		Name:         name,
@@ -160,7 +205,7 @@ func (m *modelMember) forArchiver(index int) archive.Member {
 		LeaderTerm:   func() uint64 { return c.termOf(index) },
 		HasLeader:    func() bool { return true },
 		Failed:       c.killed.Load,
-		Cluster:      func() string { return c.cluster },
+		Cluster:      func() string { return id },
 		Abandoned:    c.abandoned,
 		Clock:        m.clock,
 		OpenLocation: func(string) (objectstore.Store, error) { return location, nil },
@@ -233,12 +278,9 @@ func (c *modelCluster) caughtUpLeader() *modelMember {
 // commit applies the command to the leader's store and to the model.
 func (c *modelCluster) commit(cmd command.Command) {
 	leader := c.caughtUpLeader()
-	index := leader.store.Applied().Index + 1
-	cmd.ID = command.ID{Origin: 1, Incarnation: 1, Seq: index}
-	cmd.Floor = index
 
 	c.mu.Lock()
-	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: cmd.AppendTo(nil)})
+	c.log = append(c.log, nextEntry(leader.store, cmd))
 	c.mu.Unlock()
 	c.caughtUpLeader() // applies the new entry
 

@@ -93,6 +93,14 @@ type connection struct {
 	latency time.Duration
 	// killed makes all requests fail.
 	killed *atomic.Bool
+	// onChange, unless it is nil, is called before each attempt to write or delete an object.
+	onChange func(name string)
+}
+
+func (c connection) announceChange(name string) {
+	if c.onChange != nil {
+		c.onChange(name)
+	}
 }
 
 // request waits for the latency, and then runs f while holding the lock.
@@ -126,6 +134,7 @@ func (c connection) Put(ctx context.Context, name string, content io.Reader, _ i
 }
 
 func (c connection) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	c.announceChange(name)
 	return c.request(ctx, func() error {
 		if c.objects[name] != nil {
 			return objectstore.ErrExists
@@ -152,7 +161,8 @@ func (c connection) PutIfAbsent(ctx context.Context, name string, content []byte
 	})
 }
 
-func (c connection) IsExclusive(ctx context.Context, _ string) (bool, error) {
+func (c connection) IsExclusive(ctx context.Context, name string) (bool, error) {
+	c.announceChange(name)
 	err := c.request(ctx, func() error { return nil })
 	return err == nil, err
 }
@@ -221,6 +231,7 @@ func (c connection) EachAfter(ctx context.Context, dir, name string, visit func(
 }
 
 func (c connection) Delete(ctx context.Context, name string) error {
+	c.announceChange(name)
 	return c.request(ctx, func() error {
 		if o := c.find(name); o != nil {
 			c.deleted = append(c.deleted, o)

@@ -58,6 +58,8 @@ const archiveInterval = 2 * time.Second
 //     the replaced branch remains restorable. Two fifths of the seeds include in-place restores.
 //   - A default restore never returns a cluster that has not owned the location. In three of seven seeds, other
 //     clusters compete for it (model_owner_test.go).
+//   - A standby only ever has states of its source, and can take the source's place. About a fifth of the seeds have
+//     one (model_standby_test.go and model_promotion_test.go).
 //
 // A seed determines the steps and their timing. It does not determine the random parts of object names, or the order of
 // goroutines that wake at the same instant.
@@ -65,10 +67,13 @@ func TestModel(t *testing.T) {
 	t.Parallel()
 	keys := newModelKeys(t)
 
-	var totals modelTotals
+	totals := modelTotals{standbyEvents: map[string]int{}}
 	t.Cleanup(func() {
 		t.Logf("%d restores were exact, and %d were refused", totals.exact.Load(), totals.refused.Load())
 		t.Logf("leaders have pruned %d backups", totals.prunedByLeaders.Load())
+		for _, event := range sortedKeys(totals.standbyEvents) {
+			t.Logf("standbys: %d times, %s", totals.standbyEvents[event], event)
+		}
 	})
 	for _, seed := range seedsToRun() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -119,7 +124,18 @@ func seedsToRun() []uint64 {
 }
 
 // modelTotals counts events across all seeds. The counts are only logged, to show that the test exercises them.
-type modelTotals struct{ exact, refused, prunedByLeaders atomic.Int64 }
+type modelTotals struct {
+	exact, refused, prunedByLeaders atomic.Int64
+
+	mu            sync.Mutex
+	standbyEvents map[string]int
+}
+
+func (t *modelTotals) countStandbyEvent(event string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.standbyEvents[event]++
+}
 
 // modelKeys holds the keys and key files that all seeds share.
 type modelKeys struct {
@@ -177,6 +193,12 @@ type world struct {
 	abandoned       []string
 	// isContested enables the incidents of model_owner_test.go.
 	isContested bool
+	// hasStandby enables model_standby_test.go. standby follows the bucket, and is nil until it has been created.
+	hasStandby   bool
+	standby      *modelCluster
+	standbyBegan time.Time
+	// standbyRand makes the standby's choices, so that they do not change the seed's other steps.
+	standbyRand *rand.Rand
 
 	faults faults
 
@@ -204,6 +226,8 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 	w.choosePolicy(seed)
 	w.restoresInPlace = seed%5 >= 3
 	w.isContested = slices.Contains([]uint64{0, 1, 3}, seed%7)
+	w.hasStandby = hasStandby(seed)
+	w.standbyRand = rand.New(rand.NewPCG(seed, 1))
 
 	// A quarter of the worlds encrypt their backups, and half of them sign their backups.
 	if w.chance(4) {
@@ -267,13 +291,12 @@ func (w *world) run() {
 	w.waitForArchive()
 
 	w.faults.enable(w)
-	for range 40 + w.rand.IntN(40) {
-		w.step()
-		pause(w.between(time.Millisecond, 1500*time.Millisecond))
-	}
+	w.takeSteps(40 + w.rand.IntN(40))
+	w.promoteStandbys()
 
 	// End the faults, and check that the archive heals. The last check damages objects, so nothing can follow it.
 	w.checkRecovery()
+	w.checkStandbyRecovery()
 	for range 3 {
 		w.checkRandomRestore()
 	}
@@ -283,12 +306,21 @@ func (w *world) run() {
 	w.checkPruningWithDamage()
 }
 
+func (w *world) takeSteps(n int) {
+	for range n {
+		w.step()
+		w.stepStandby()
+		pause(w.between(time.Millisecond, 1500*time.Millisecond))
+	}
+}
+
 // finish stops all clusters. It prints the steps if the test has failed.
 func (w *world) finish() {
 	for _, c := range w.started {
 		c.shutDown(abruptly)
 	}
 	w.checkLeadersDeletions()
+	w.checkSightings()
 
 	if w.t.Failed() || *modelSeed != 0 {
 		w.t.Logf("steps:\n%s", strings.Join(w.log, "\n"))
@@ -475,13 +507,18 @@ func (w *world) restoredVolume(cluster string, store *kv.Store, done restore.Res
 	nodetest.NoError(w.t, err)
 	first.reachedAt = time.Now()
 	first.revision = done.NewRevision
+	w.checkRevisionIsNew(first.revision)
+	return w.saveVolume(store, history{cluster: cluster, states: []*state{first}})
+}
+
+// checkRevisionIsNew checks that the first revision of a cluster exceeds all earlier revisions.
+func (w *world) checkRevisionIsNew(revision int64) {
 	for _, h := range w.genuine {
-		if h.last().revision >= first.revision {
+		if h.last().revision >= revision {
 			w.t.Errorf("the new cluster starts at revision %d, want more than revision %d of cluster %s",
-				first.revision, h.last().revision, h.cluster)
+				revision, h.last().revision, h.cluster)
 		}
 	}
-	return w.saveVolume(store, history{cluster: cluster, states: []*state{first}})
 }
 
 // stopOthers stops the copies and the forgers, each either gracefully or abruptly.
