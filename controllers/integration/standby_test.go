@@ -9,6 +9,7 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"raftsman.dev/api/admin"
@@ -30,15 +31,20 @@ func (c *cluster) promoteOnRequest(t *testing.T, confirmation string) {
 	})
 }
 
-func (c *cluster) membersFollow(t *testing.T) bool {
+func (c *cluster) memberTemplate(t *testing.T) corev1.PodTemplateSpec {
 	t.Helper()
 	set := &appsv1.StatefulSet{}
 	key := types.NamespacedName{Namespace: c.namespace, Name: c.name}
 	if err := c.suite.api.Get(t.Context(), key, set); err != nil {
 		t.Fatal(err)
 	}
+	return set.Spec.Template
+}
+
+func (c *cluster) membersFollow(t *testing.T) bool {
+	t.Helper()
 	isFollow := func(arg string) bool { return strings.HasPrefix(arg, "--follow=s3://backups/") }
-	return slices.ContainsFunc(set.Spec.Template.Spec.Containers[0].Args, isFollow)
+	return slices.ContainsFunc(c.memberTemplate(t).Spec.Containers[0].Args, isFollow)
 }
 
 func TestStandbyIsPromotedAndDemoted(t *testing.T) {
@@ -73,4 +79,19 @@ func TestStandbyIsPromotedAndDemoted(t *testing.T) {
 
 	c.setSpec(t, "{standby: true, "+spec+"}")
 	c.waitNotReady(t, api.ReasonSwitchingOver, "archiving the last changes")
+}
+
+// The members get only the public key. Until the Secret exists, they get an empty file, with which they follow nothing.
+func TestStandbyWithSavedSigningKey(t *testing.T) {
+	c := newCluster(t, "{standby: true, replicas: 1, image: 'raftsman:0.4.0', "+
+		"bootstrap: {restore: {from: "+bucketOne+", signingSecretName: saved}}}")
+	c.runOperator(t)
+	c.waitNotReady(t, api.ReasonNotFollowing, "the Secret saved does not exist")
+	keys, hasFile := c.memberTemplate(t).Annotations[api.AnnotationTrustedKeys]
+	checkEqual(t, "the members have an empty file of keys", hasFile && keys == "", true)
+
+	saved := c.createSavedKey(t)
+	c.waitFor(t, "the members trust the saved key", func(*api.RaftCluster) bool {
+		return c.memberTemplate(t).Annotations[api.AnnotationTrustedKeys] == saved.PEM()
+	})
 }

@@ -190,8 +190,9 @@ func addFollow(template *corev1.PodTemplateSpec, c *api.RaftCluster) {
 		addArgs(pod, "--follow-identity="+mountIdentity(pod, secret))
 	}
 
-	// If the cluster's own key has not been read yet, the empty file keeps the members from following without a check.
-	if len(source.PublicKeys) > 0 || HasOwnSigningKey(c) {
+	// If a key has not been read yet, the empty file keeps the members from following without a check.
+	r := c.Spec.Bootstrap.Restore
+	if len(source.PublicKeys) > 0 || HasOwnSigningKey(c) || (r != nil && r.SigningSecretName != "") {
 		addArgs(pod, "--follow-public-key="+mountPublicKeys(template, source.PublicKeys))
 	}
 	makeSecretsOptional(pod.Volumes[first:])

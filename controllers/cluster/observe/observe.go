@@ -122,7 +122,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 
 	// The order matters, because each step uses what the previous steps have observed.
 	steps := []func(context.Context, *Observation) error{
-		o.statefulSet, o.pods, o.claims, o.objects, o.dataSources, o.upgradeBackup,
+		o.standbyKey, o.statefulSet, o.pods, o.claims, o.objects, o.dataSources, o.upgradeBackup,
 	}
 	for _, step := range steps {
 		if err := step(ctx, s); err != nil {

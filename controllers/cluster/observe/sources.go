@@ -49,6 +49,15 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	return err
 }
 
+// standbyKey resolves the signingSecretName of a standby's source. It changes the spec in memory, because the Pod
+// template is built from the spec, and must hold only the public key.
+func (o Observer) standbyKey(ctx context.Context, s *Observation) (err error) {
+	if c := s.Cluster; c.IsStandby() && c.Spec.Bootstrap.Restore != nil {
+		s.Want.StandbyKeyProblem, err = o.addSavedKey(ctx, c.Namespace, c.Spec.Bootstrap.Restore)
+	}
+	return err
+}
+
 // restoreInPlace returns the spec's request for an in-place restore, with the resolved options. While a restore is in
 // progress, the options recorded in the status are used. Any error comes from the API server.
 func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.RestoreInPlace, error) {

@@ -57,6 +57,8 @@ type Spec struct {
 	MinReady time.Duration
 	// ProgressDeadline is how long an operation may make no progress. Zero means DefaultDeadline.
 	ProgressDeadline time.Duration
+	// StandbyKeyProblem explains why the key that verifies a standby's source cannot be read, or is empty.
+	StandbyKeyProblem string
 	// TemplateProblem explains why a template in the spec cannot be read. It is empty if all can be read.
 	TemplateProblem string
 	// Users are the users from spec.access. NoSigner explains why ServiceAccounts get Secrets instead of Pod

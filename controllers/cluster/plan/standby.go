@@ -110,6 +110,9 @@ func checkStandby(s *situation) finding {
 	switch {
 	case !s.want.Standby:
 		f.reason = api.ReasonPromoting
+	case s.want.StandbyKeyProblem != "":
+		f.reason = api.ReasonNotFollowing
+		f.message = s.want.StandbyKeyProblem
 	case report.IsSettled():
 		return finding{message: f.message}
 	case report.Phase == admin.StandbyHandingOver:
