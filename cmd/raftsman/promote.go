@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/role"
+	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/node/backup/etcdclient"
 )
 
@@ -123,43 +123,43 @@ type standaloneCluster struct {
 	clusterID string
 }
 
-// memberTimeout is the time after which the next endpoint is tried.
-const memberTimeout = 3 * time.Second
-
 // Leader implements role.Cluster. It also tries the client URLs that the leader advertises.
 func (c *standaloneCluster) Leader(ctx context.Context) (*admin.Status, error) {
 	var firstErr error
 	for i := 0; i < len(c.endpoints); i++ {
 		endpoint := c.endpoints[i]
-		asking, cancel := context.WithTimeout(ctx, memberTimeout)
-		status, err := c.client.RoleStatus(asking, endpoint)
-		cancel()
-
+		report, err := c.ask(ctx, endpoint)
 		switch {
 		case err != nil:
 			firstErr = cmp.Or(firstErr, fmt.Errorf("%s: %w", endpoint, err))
 			continue
-		case cmp.Or(c.clusterID, status.ClusterID) != status.ClusterID:
+		case cmp.Or(c.clusterID, report.ClusterID) != report.ClusterID:
 			return nil, errSeveralClusters
 		}
 
-		c.clusterID = status.ClusterID
-		if status.Role == admin.RoleLeader {
+		c.clusterID = report.ClusterID
+		if report.Role == admin.RoleLeader {
 			c.endpoints[0], c.endpoints[i] = endpoint, c.endpoints[0]
-			return &status, nil
+			return &report, nil
 		}
-		c.addLeader(status)
+		c.addLeader(report)
 	}
 	return nil, cmp.Or(firstErr, errors.New("the leader is not among the endpoints: list all members"))
 }
 
-func (c *standaloneCluster) addLeader(status admin.Status) {
-	if status.Membership == nil {
+func (c *standaloneCluster) ask(ctx context.Context, endpoint string) (admin.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, status.Timeout)
+	defer cancel()
+	return c.client.RoleStatus(ctx, endpoint)
+}
+
+func (c *standaloneCluster) addLeader(report admin.Status) {
+	if report.Membership == nil {
 		return
 	}
-	for _, m := range status.Membership.Members {
+	for _, m := range report.Membership.Members {
 		for _, url := range m.ClientURLs {
-			if m.ID == status.Leader && !slices.Contains(c.endpoints, url) {
+			if m.ID == report.Leader && !slices.Contains(c.endpoints, url) {
 				c.endpoints = append(c.endpoints, url)
 			}
 		}
@@ -175,10 +175,8 @@ func (c *standaloneCluster) Request(ctx context.Context, request admin.RoleReque
 // checkOneCluster returns an error if another endpoint than the leader's belongs to a different cluster.
 func (c *standaloneCluster) checkOneCluster(ctx context.Context) error {
 	for _, endpoint := range c.endpoints[1:] {
-		asking, cancel := context.WithTimeout(ctx, memberTimeout)
-		status, err := c.client.RoleStatus(asking, endpoint)
-		cancel()
-		if err == nil && status.ClusterID != c.clusterID {
+		report, err := c.ask(ctx, endpoint)
+		if err == nil && report.ClusterID != c.clusterID {
 			return errSeveralClusters
 		}
 	}

@@ -34,7 +34,7 @@ var errCanceled = errors.New("nothing was changed: canceled at the confirmation 
 // PromotionHelp explains a promotion.
 const PromotionHelp = `After a planned switchover, no write is lost. Otherwise the command states which
 writes may be lost, and asks for confirmation. The revision is then raised, as after a restore. The
-standby refuses while the cluster that it follows is alive, and stays a standby.`
+standby refuses if the backup location shows that the cluster that it follows is alive.`
 
 // Promotion holds the options of a promotion.
 type Promotion struct {
@@ -55,7 +55,7 @@ func (p *Promotion) Register(cmd *cobra.Command) {
 }
 
 // Run promotes c, and waits until it serves clients. After a refusal or an interruption it withdraws the request, so
-// that no promotion happens later, when nobody expects it.
+// that no promotion happens at an unexpected later time.
 func (p *Promotion) Run(ctx context.Context, cmd *cobra.Command, c Cluster) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -83,7 +83,7 @@ func (p *Promotion) Run(ctx context.Context, cmd *cobra.Command, c Cluster) erro
 		err = errors.New(leader.Promotion)
 	}
 	if err != nil {
-		return errors.Join(err, withdraw(ctx, c))
+		return errors.Join(err, withdraw(ctx, cmd, c))
 	}
 
 	fmt.Fprintf(cmd.OutOrStdout(), "Cluster %s serves clients: %s.\n", leader.ClusterID, leader.Promotion)
@@ -110,20 +110,30 @@ func (p *Promotion) request(cmd *cobra.Command, leader *admin.Status) (admin.Rol
 	return admin.RoleRequest{Confirmation: p.Confirmation, Detach: p.detach}, nil
 }
 
-// withdraw ends a request for a promotion. It leaves a cluster alone that may be serving clients by now.
-func withdraw(ctx context.Context, c Cluster) error {
+// withdraw ends a request for a promotion. It leaves a cluster alone that is serving clients by now.
+//
+// The operator only knows the wanted role, so withdrawing is the same as demoting. If the promotion ends between the
+// two requests here, the cluster closes again without a loss, and the error says how to reopen it.
+func withdraw(ctx context.Context, cmd *cobra.Command, c Cluster) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 
-	leader, err := c.Leader(ctx)
-	if err == nil && leader.Standby == nil {
+	before, err := c.Leader(ctx)
+	if err == nil && before.Standby == nil {
 		return errors.New("the cluster has been promoted all the same")
 	}
+	var after *admin.Status
 	if err == nil {
-		err = c.Request(ctx, admin.RoleRequest{Standby: true})
+		isWithdrawn := func(s *admin.Standby) bool { return s != nil && !s.Promote }
+		after, err = change(ctx, cmd, c, admin.RoleRequest{Standby: true}, isWithdrawn)
 	}
-	if err != nil {
+
+	switch {
+	case err != nil:
 		return fmt.Errorf("the promotion may still be requested: %w", err)
+	case after.Promotion != before.Promotion:
+		return fmt.Errorf("the cluster is a standby now, but the request had been decided (%s): "+
+			"run the command again to make it serve clients", after.Promotion)
 	}
 	return nil
 }
@@ -182,6 +192,9 @@ func change(
 			fmt.Fprintln(cmd.ErrOrStderr(), state)
 			shown = state
 		}
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil, errors.New("the request has not reached the cluster in time: check its status")
 	}
 	return nil, errors.New("the command was interrupted")
 }
