@@ -92,10 +92,23 @@ func (m *Member) beginFollowing(ctx context.Context) error {
 	return m.standby.BeginNew(ctx, false)
 }
 
+// closedAsStandby returns a function that reports whether the cluster is a standby, or whether followIfNew is about to
+// make it one. An owner that returns with --follow must not acknowledge a single write.
+func (m *Member) closedAsStandby() func() bool {
+	store := m.disk.Store
+	if m.cfg.Follow.Location == "" {
+		return store.IsStandby
+	}
+	return func() bool {
+		s := store.Standby()
+		return s.Active || s.Requests == 0
+	}
+}
+
 // followIfNew makes the cluster a standby if the member has --follow, unless the cluster has been a standby before. A
-// promoted cluster therefore keeps serving with the same flags. Under the operator, the spec decides.
+// promoted cluster therefore keeps serving with the same flags.
 func (m *Member) followIfNew() {
-	if m.cfg.Follow.Location == "" || m.cfg.Managed || !m.awaitOpen() {
+	if m.cfg.Follow.Location == "" || !m.awaitOpen() {
 		return
 	}
 
@@ -114,8 +127,8 @@ func (m *Member) followIfNew() {
 	}
 }
 
-// leaseLog is the replicated log as the lease manager sees it. Nobody can renew a lease while the cluster is closed to
-// clients, so it has no leader that runs their timers.
+// leaseLog is the replicated log as the lease manager sees it. Clients cannot renew their leases while the cluster is
+// closed, so no member may run the lease timers then.
 type leaseLog struct {
 	runner.Commands
 	store *kv.Store

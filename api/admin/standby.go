@@ -43,7 +43,7 @@ const (
 	StandbyFollowing   StandbyPhase = "Following"   // the archive, as far as the source has stored it
 	StandbyStalled     StandbyPhase = "Stalled"     // see Standby.Problem
 	StandbyHandingOver StandbyPhase = "HandingOver" // the former owner archives its last changes
-	StandbyHandedOver  StandbyPhase = "HandedOver"  // it has released the location, and nobody has taken it yet
+	StandbyHandedOver  StandbyPhase = "HandedOver"  // it has released the location, which has no successor yet
 	StandbyDiverged    StandbyPhase = "Diverged"    // it keeps writes that the new owner lacks
 )
 
@@ -84,7 +84,7 @@ type Standby struct {
 // LagRevisions returns the number of revisions that the source has stored and the standby lacks.
 func (s *Standby) LagRevisions() int64 { return max(s.SourceRevision-s.Revision, 0) }
 
-// IsSettled reports whether the standby does what it should: it follows, or has nobody to follow after a switchover.
+// IsSettled reports whether the standby does what it should: it follows, or waits for a successor after a switchover.
 func (s *Standby) IsSettled() bool {
 	return s.Phase == StandbyFollowing || s.Phase == StandbyHandedOver
 }

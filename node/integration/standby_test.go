@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
@@ -129,23 +131,6 @@ func TestSwitchoverIsTakenBack(t *testing.T) {
 	})
 }
 
-func TestPromotionIsRefusedWhileTheOwnerIsAlive(t *testing.T) {
-	withSites(t, func(t *testing.T, _ nodetest.Repository, owner, standby site) {
-		letTimePass(20 * time.Second) // an idle owner uploads nothing
-		standby.confirm()
-		refused := standby.await("a refusal", func(st admin.Status) bool { return st.Standby.IsRefused })
-		checkContains(t, "outcome", refused.Promotion, "is alive")
-
-		letTimePass(5 * time.Minute)
-		standby.checkClosed()
-		owner.put("k", "after")
-		standby.awaitCopyOf(owner)
-		owner.await("its ownership", func(st admin.Status) bool {
-			return st.Archive.Ownership.Owner == st.ClusterID && st.Archive.Ownership.Problem == ""
-		})
-	})
-}
-
 func TestFailover(t *testing.T) {
 	for name, losesWrite := range map[string]bool{"all writes are archived": false, "a write is lost": true} {
 		t.Run(name, func(t *testing.T) {
@@ -211,6 +196,53 @@ func TestPromotionWithoutTheLocation(t *testing.T) {
 		standby.confirm()
 		checkContains(t, "outcome", standby.awaitPromotion(), "does not record the promotion")
 		checkEqual(t, "k", nodetest.Get(t, standby.KV("x"), "k"), "first")
+	})
+}
+
+// A repaired object is used again without a restart, and the standby keeps its state until then.
+func TestStandbyRetriesADamagedDelta(t *testing.T) {
+	withSites(t, func(t *testing.T, r nodetest.Repository, owner, standby site) {
+		standby.Stop("x")
+		owner.put("k", "second")
+		owner.awaitArchived()
+		want := owner.LeaderState()
+		owner.crashAll() // it would take a new backup
+
+		deltas, err := filepath.Glob(filepath.Join(r.Dir, "*", format.ArchiveDir, "*"))
+		nodetest.NoError(t, err)
+		intact := map[string][]byte{}
+		for _, path := range deltas {
+			intact[path], err = os.ReadFile(path)
+			nodetest.NoError(t, err)
+			nodetest.WriteFile(t, path, make([]byte, len(intact[path])))
+		}
+		standby.Restart("x")
+		letTimePass(25 * time.Minute)
+		checkContains(t, "problem", standby.awaitPhase(admin.StandbyStalled).Problem, "damaged")
+		checkContains(t, "state", standby.LeaderState(), "k=first")
+
+		for path, content := range intact {
+			nodetest.WriteFile(t, path, content)
+		}
+		letTimePass(11 * time.Minute)
+		checkEqual(t, "state", standby.LeaderState(), want)
+	})
+}
+
+// A standby that has reached its quota says so, and continues once it has room.
+func TestStandbyWithoutRoom(t *testing.T) {
+	withSites(t, func(t *testing.T, _ nodetest.Repository, owner, standby site) {
+		standby.RestartWith("x", func(cfg *node.Config) { cfg.QuotaBytes = quotaBytes })
+		value := make([]byte, 512<<10)
+		for i := range 2 * quotaBytes / len(value) {
+			_, _ = rand.Read(value)
+			owner.put(fmt.Sprint("large", i), string(value))
+		}
+		letTimePass(3 * time.Minute)
+		checkContains(t, "problem", standby.awaitPhase(admin.StandbyStalled).Problem, "space")
+
+		standby.RestartWith("x", func(cfg *node.Config) { cfg.QuotaBytes = 0 })
+		standby.awaitCopyOf(owner)
 	})
 }
 

@@ -188,6 +188,8 @@ func (l *leader) historySumAt(d format.FetchedDelta, revision int64) (sum uint64
 }
 
 func (l *leader) applyDelta(d format.Delta, h format.DeltaHeader, events iter.Seq2[kv.KeyValue, error]) error {
+	l.sourceInterval = h.Interval()
+
 	w := l.writer
 	w.Leases = make(map[int64]kv.Lease, len(h.LeaseTTLs))
 	for id, ttl := range h.LeaseTTLs {

@@ -29,14 +29,15 @@ type leader struct {
 	term   uint64
 	writer *Writer
 	source *source // nil while the location cannot be read
-	// own is the location of the cluster's archive, and ownOwner is its owner. They are read only in a switchover.
+	// own is the location of the cluster's archive, and ownOwner is its owner. They are read only when roles change.
 	own      catalog.Repository
 	ownOwner format.Ownership
 	// requested is when this leader saw the kv.Standby.Requests that requests holds.
 	requested time.Time
 	requests  uint64
-	// applied is the last delta that this leader has applied.
-	applied format.Delta
+	// applied is the last delta that this leader has applied, and sourceInterval is the archive interval in its header.
+	applied        format.Delta
+	sourceInterval time.Duration
 	// isWaiting is set if the last listing has not let the store reach the source's end.
 	isWaiting bool
 
@@ -126,11 +127,12 @@ func (l *leader) round(ctx context.Context, s kv.Standby) error {
 		return kv.ErrStaleReplay
 	}
 
-	reading, cancel := context.WithCancel(ctx)
+	reading := ctx
 	if s.IsConfirmed() {
+		var cancel context.CancelFunc
 		reading, cancel = context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
 	}
-	defer cancel()
 
 	isDone, err := l.handOver(ctx, reading, s)
 	if isDone || (err != nil && !s.IsConfirmed()) {
@@ -179,6 +181,21 @@ func (l *leader) readOwner(ctx context.Context) (err error) {
 	return err
 }
 
+// readOwnOwner opens the location of the cluster's own archive if necessary, and refreshes its owner.
+func (l *leader) readOwnOwner(ctx context.Context) (err error) {
+	if l.own.Store == nil {
+		l.own, err = l.open(l.member.Archive.Location)
+		l.ownOwner = format.Ownership{}
+	}
+	if err == nil {
+		l.ownOwner, err = l.own.RefreshOwner(ctx, l.ownOwner)
+	}
+	if err != nil {
+		l.own.Store = nil
+	}
+	return err
+}
+
 // handOver looks after a cluster that has closed itself, and has not followed anyone since. isDone is set if there is
 // nothing to follow yet. The location is read until reading is done.
 func (l *leader) handOver(ctx, reading context.Context, s kv.Standby) (isDone bool, _ error) {
@@ -187,16 +204,7 @@ func (l *leader) handOver(ctx, reading context.Context, s kv.Standby) (isDone bo
 		return false, nil
 	}
 
-	var err error
-	if l.own.Store == nil {
-		l.own, err = l.open(l.member.Archive.Location)
-		l.ownOwner = format.Ownership{}
-	}
-	if err == nil {
-		l.ownOwner, err = l.own.RefreshOwner(reading, l.ownOwner)
-	}
-	if err != nil {
-		l.own.Store = nil
+	if err := l.readOwnOwner(reading); err != nil {
 		return false, err
 	}
 	o := l.ownOwner
@@ -234,15 +242,15 @@ func (l *leader) settleOwnClaim(ctx context.Context, s kv.Standby) (isDone bool,
 	switch {
 	case src.owner.Cluster != l.member.Cluster():
 		return false, nil
-	// The record is from an earlier promotion. A cluster with its own location has given that to a successor since.
-	case s.Provenance == kv.Own && !isPromoting(s) && !src.isShared && l.member.Archive.Location != "":
-		return false, nil
 	case !l.isRecorded(src.owner):
 		o, err := src.Withdraw(ctx, src.owner)
 		if err == nil {
 			src.owner = o
 		}
 		return false, err
+	// The record is from an earlier promotion. A cluster with its own location has given that to a successor since.
+	case s.Provenance == kv.Own && !isPromoting(s) && !src.isShared && l.member.Archive.Location != "":
+		return false, nil
 	case !l.member.Store.Standby().IsComplete():
 		return true, fmt.Errorf("this standby has no data, but %s: take the location over for the cluster that has "+
 			"the data", catalog.DescribeOwner(src.owner))

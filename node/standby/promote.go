@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/wait"
@@ -22,12 +24,13 @@ import (
 //	the owner                  without a confirmation                 with one
 //	has released the location  at once, and nothing is lost           the same
 //	has stopped for good       at once                                at once
-//	is active                  after a quiet period without uploads   unless the owner answers a challenge
+//	is active                  after a quiet period and a challenge   after a challenge
 //	hibernates                 never                                  at once
 //	cannot be read             never                                  at once
 //
 // Except in the first row, the owner may have acknowledged more writes, so the promotion raises the revision like a
-// restore. Without a confirmation, it also requires that the standby has everything that the location holds.
+// restore. Without a confirmation, it also requires that the standby has everything that the location holds, and that
+// it can write to the location.
 //
 // The ownership record is the point of no return. The leader first records in the log whether the store has every
 // write (kv.Provenance), so that a new leader that finds its cluster in the record can finish the promotion.
@@ -81,12 +84,16 @@ type locationError struct{ error }
 
 func (e locationError) Unwrap() error { return e.error }
 
-func (l *leader) quietPeriod() time.Duration { return admin.QuietPeriod(l.member.Archive.Interval) }
+// quietPeriod returns the longest pause between two uploads of a healthy owner. Until a delta has shown the owner's
+// interval, the standby's own is the best estimate.
+func (l *leader) quietPeriod() time.Duration {
+	return admin.UploadGap(cmp.Or(l.sourceInterval, l.member.Archive.Interval))
+}
 
 func (l *leader) isOwnerSilent() bool { return time.Since(l.source.changed) >= l.quietPeriod() }
 
-// refuse reports why the promotion does not happen. It uses up a confirmation, which would otherwise act at some
-// later time, when nobody expects it.
+// refuse reports why the promotion does not happen. It uses up a confirmation, which would otherwise act at an
+// unexpected later time.
 func (l *leader) refuse(s kv.Standby, reason string) error {
 	l.obstacle = reason
 	if !s.IsConfirmed() {
@@ -102,7 +109,6 @@ func (l *leader) refuse(s kv.Standby, reason string) error {
 
 // succeed promotes the standby of an owner that has released the location.
 func (l *leader) succeed(ctx context.Context, s kv.Standby, behind error) error {
-	src := l.source
 	header, err := l.readFinalDelta(ctx)
 	if err != nil {
 		return locationError{errors.Join(behind, err)}
@@ -115,12 +121,8 @@ func (l *leader) succeed(ctx context.Context, s kv.Standby, behind error) error 
 		return err
 	}
 
-	predecessor := src.owner.Cluster
-	if err := l.record(ctx, src.owner); err != nil {
+	if err := l.record(ctx); err != nil {
 		return locationError{fmt.Errorf("a promotion without loss must be recorded in the location: %w", err)}
-	}
-	if !src.isShared && l.isRecorded(src.owner) {
-		l.reclaimOwnLocation(ctx, predecessor)
 	}
 	return l.finishIfRecorded(s)
 }
@@ -145,8 +147,8 @@ func (l *leader) readFinalDelta(ctx context.Context) (format.DeltaHeader, error)
 	return src.ReadHeader(ctx, final)
 }
 
-// record makes this cluster the owner of the source's location, unless the record has changed since seen.
-func (l *leader) record(ctx context.Context, seen format.Ownership) error {
+// record makes this cluster the owner of the source's location, unless the record has changed since it was read.
+func (l *leader) record(ctx context.Context) error {
 	src, cluster := l.source, l.member.Cluster()
 	branch := 0
 	if src.isShared {
@@ -158,15 +160,21 @@ func (l *leader) record(ctx context.Context, seen format.Ownership) error {
 		branch = max(last, int(l.member.Store.Standby().Branch)) + 1
 	}
 
-	o, err := src.Succeed(ctx, seen, cluster, branch)
-	if err == nil {
-		src.owner = o
+	predecessor := src.followed()
+	o, err := src.Succeed(ctx, src.owner, cluster, branch)
+	if err != nil {
+		return err
 	}
-	return err
+
+	src.owner = o
+	if !src.isShared && l.isRecorded(o) {
+		l.reclaimOwnLocation(ctx, predecessor)
+	}
+	return nil
 }
 
-// reclaimOwnLocation takes the location of the cluster's own archive back, if an earlier switchover has given it to
-// the predecessor. After a failure, the archive does that later, when the predecessor counts as silent there.
+// reclaimOwnLocation takes the location of the cluster's own archive back, if the predecessor has got it in an earlier
+// promotion. The archive usually does that while the cluster follows, but only after a quiet period.
 func (l *leader) reclaimOwnLocation(ctx context.Context, predecessor string) {
 	if l.member.Archive.Location == "" {
 		return
@@ -174,15 +182,11 @@ func (l *leader) reclaimOwnLocation(ctx context.Context, predecessor string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	var o format.Ownership
-	own, err := l.open(l.member.Archive.Location)
-	if err == nil {
-		o, err = own.Owner(ctx)
+	err := l.readOwnOwner(ctx)
+	if err == nil && l.ownOwner.Cluster == predecessor {
+		_, err = l.own.Succeed(ctx, l.ownOwner, l.member.Cluster(), 0)
 	}
-	if err == nil && o.Cluster == predecessor {
-		_, err = own.Succeed(ctx, o, l.member.Cluster(), 0)
-	}
-	if err != nil {
+	if err != nil { // the archive's status names the remedy if the cluster does not own its location
 		l.member.Logger.Error(err, "cannot check the owner of this cluster's own location")
 	}
 }
@@ -205,13 +209,14 @@ func (l *leader) finishIfRecorded(s kv.Standby) error {
 // alive.
 func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 	src := l.source
-	mayBeAlive := src.owner.State != format.OwnerStopped && src.owner.State != format.OwnerHibernating &&
-		src.owner.State != format.OwnerReleased && !l.isOwnerSilent()
+	silentStates := []format.OwnerState{format.OwnerStopped, format.OwnerHibernating, format.OwnerReleased}
+	mayBeAlive := !slices.Contains(silentStates, src.owner.State)
 
 	var writeErr error
 	if mayBeAlive {
 		var isAlive bool
-		if isAlive, writeErr = l.challenge(ctx); isAlive {
+		isAlive, writeErr = l.challenge(ctx)
+		if isAlive {
 			return l.refuse(s, fmt.Sprintf("cluster %s is alive: make it a standby first", src.followed()))
 		}
 	}
@@ -222,12 +227,8 @@ func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 		return err
 	}
 
-	if !src.isShared {
-		l.reclaimOwnLocation(ctx, src.followed())
-		return l.adoptAndServe(s, 0, "")
-	}
 	if writeErr == nil {
-		writeErr = l.record(ctx, src.owner)
+		writeErr = l.record(ctx)
 	}
 	switch {
 	case writeErr == nil:
@@ -249,24 +250,25 @@ func (l *leader) checkStillRequested(ctx context.Context, s kv.Standby) error {
 	return nil
 }
 
-// challenge finds out whether the owner is alive. It claims a shared location, which makes even an idle owner answer.
-// In any case it watches for uploads. writeErr is set if the claim could not be stored.
+// challenge finds out whether the owner is alive. It claims the location, which makes even an idle owner answer.
+// writeErr is set if the claim could not be stored. Only the owner's next upload can then show that it is alive.
 func (l *leader) challenge(ctx context.Context) (isAlive bool, writeErr error) {
 	src, cluster := l.source, l.member.Cluster()
 	l.obstacle = fmt.Sprintf("checking that cluster %s is lost", src.followed())
 	l.report()
 
-	patience := l.member.Archive.Interval + catalog.OwnerPollInterval - time.Since(src.changed)
-	if src.isShared {
-		o, err := src.Challenge(ctx, src.owner, cluster)
-		if err == nil && o.Cluster != cluster {
-			return true, nil
-		}
-		writeErr = err
-		if err == nil {
-			src.owner = o
-			patience = catalog.ChallengeTime
-		}
+	patience := catalog.ChallengeTime
+	o, writeErr := src.Challenge(ctx, src.owner, cluster)
+	switch {
+	case writeErr != nil:
+		patience = l.quietPeriod() - time.Since(src.changed)
+		l.obstacle += fmt.Sprintf(", which takes until %s without write access to the location: %v",
+			format.Time(l.member.Clock().Add(patience)), outcome.OneLine(writeErr))
+		l.report()
+	case o.Cluster != cluster:
+		return true, nil
+	default:
+		src.owner = o
 	}
 
 	// After an error, only what was seen until then counts. The person has confirmed that the owner is lost.
@@ -336,7 +338,7 @@ func (l *leader) adoptAndServe(s kv.Standby, branch int, remark string) error {
 }
 
 // serve opens the cluster if s is still the newest request, and asks for a promotion.
-func (l *leader) serve(s kv.Standby, outcome string) error {
+func (l *leader) serve(s kv.Standby, description string) error {
 	if !s.Request.Promote {
 		return nil
 	}
@@ -347,7 +349,7 @@ func (l *leader) serve(s kv.Standby, outcome string) error {
 	}
 
 	note := l.member.Store.Standby().Note
-	note.Outcome = outcome
+	note.Outcome = description
 	note.Archives = false
 	note.Branch = ""
 	note.Until = 0
@@ -360,7 +362,7 @@ func (l *leader) serve(s kv.Standby, outcome string) error {
 	}
 
 	// The end of the standby may have canceled the wait for the step's result.
-	l.member.Logger.Info("this cluster is no longer a standby", "outcome", outcome)
+	l.member.Logger.Info("this cluster is no longer a standby", "outcome", description)
 	return nil
 }
 
@@ -405,9 +407,9 @@ func (l *leader) takeBack(ctx context.Context, s kv.Standby, r catalog.Repositor
 		return nil
 	}
 
-	outcome := fmt.Sprintf("the switchover was taken back at %s: no write was lost", format.Time(l.member.Clock()))
 	if isPromoting(s) {
-		outcome = s.Note.Outcome
+		return l.serve(s, s.Note.Outcome)
 	}
-	return l.serve(s, outcome)
+	now := format.Time(l.member.Clock())
+	return l.serve(s, fmt.Sprintf("the switchover was taken back at %s: no write was lost", now))
 }

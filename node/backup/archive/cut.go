@@ -127,6 +127,7 @@ func (u *uploader) cut() (*pendingDelta, error) {
 	}
 
 	d.SetCompacted(view.Compacted())
+	d.SetInterval(u.cfg.Interval)
 	if last == until {
 		d.backupUsers = backupUsers
 	}

@@ -51,12 +51,14 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 }
 
 func (a *Archiver) claimant() catalog.Claimant {
+	s := a.member.Store.Standby()
 	return catalog.Claimant{
 		Cluster:     a.member.Cluster(),
 		Abandoned:   a.member.Abandoned,
 		QuietPeriod: admin.QuietPeriod(a.cfg.Interval),
 		Contests:    true,
-		IsClosed:    a.member.Store.IsStandby(),
+		IsClosed:    s.Active,
+		Follows:     s.Active && !isHandingOver(s),
 	}
 }
 

@@ -53,6 +53,8 @@ type Claimant struct {
 	// IsClosed is set if the cluster has stopped serving for a switchover. Any other cluster revokes its own release,
 	// which it can only find after a rollback of its volumes.
 	IsClosed bool
+	// Follows is set if the cluster is a standby whose data is a copy of another cluster's.
+	Follows bool
 }
 
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
@@ -225,6 +227,11 @@ func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant)
 	if len(o.Displaced) > 0 || !mayBeLeft(o) || r.Now().Sub(o.Stored) < c.QuietPeriod {
 		return nil, nil
 	}
+	// A promoted standby may serve clients and archive elsewhere. A cluster that still has its own data would take the
+	// ownership for permission to serve too.
+	if o.Promoted && !c.Follows {
+		return nil, nil
+	}
 
 	clusters, err := r.Clusters(ctx)
 	if err != nil {
@@ -264,6 +271,7 @@ func (r Repository) handOver(o format.Ownership, cluster string, state format.Ow
 	former = former[:min(len(former), format.MaxReplaced)]
 	next := &format.Ownership{Cluster: cluster, State: state, Former: former, Ends: o.Ends}
 	if cluster == o.Cluster && len(o.Displaced) == 0 {
+		next.Promoted = o.Promoted
 		next.FirstBranch = o.FirstBranch
 	}
 	return next

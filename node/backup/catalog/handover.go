@@ -45,6 +45,7 @@ func (r Repository) Succeed(
 	ctx context.Context, seen format.Ownership, cluster string, firstBranch int,
 ) (format.Ownership, error) {
 	next := r.handOver(seen, cluster, format.OwnerActive)
+	next.Promoted = true
 	next.FirstBranch = firstBranch
 	return r.replaceOwner(ctx, seen, next)
 }

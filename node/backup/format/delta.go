@@ -68,6 +68,8 @@ type DeltaHeader struct {
 
 	// Compacted is the revision at which the history was compacted, or the delta's last revision if that is lower.
 	Compacted int64 `json:"compacted,omitempty"`
+	// IntervalMillis is the writer's archive interval, from which a reader knows when the next delta is overdue.
+	IntervalMillis int64 `json:"intervalMillis,omitempty"`
 	// FinalLeases is set in the last delta of a cluster that has stopped serving for a switchover. It lists all leases,
 	// as a sequence of the lists that command.AppendLeases writes.
 	FinalLeases []byte `json:"finalLeases,omitempty"`
@@ -81,6 +83,11 @@ func (h DeltaHeader) valid() bool {
 
 // LastAuth returns the encoded users and roles at the end of the delta.
 func (h DeltaHeader) LastAuth() []byte { return h.Auth[len(h.Auth)-1] }
+
+// Interval returns IntervalMillis as a duration.
+func (h DeltaHeader) Interval() time.Duration {
+	return time.Duration(h.IntervalMillis) * time.Millisecond
+}
 
 // DecodeFinalLeases decodes FinalLeases. The error wraps ErrDamaged, also if the header has no such list.
 func (h DeltaHeader) DecodeFinalLeases() ([]kv.Lease, error) {
@@ -292,6 +299,13 @@ func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
 func (d *Draft) SetCompacted(revision kv.Revision) {
 	if d.version >= version.Standbys {
 		d.header.Compacted = int64(max(min(revision, d.chain.revision), 0))
+	}
+}
+
+// SetInterval records the writer's archive interval.
+func (d *Draft) SetInterval(interval time.Duration) {
+	if d.version >= version.Standbys {
+		d.header.IntervalMillis = interval.Milliseconds()
 	}
 }
 

@@ -50,7 +50,9 @@ type Ownership struct {
 	Ends map[string]End `json:"ends,omitempty"`
 	// FinalDelta is the name of the cluster's last delta. It is empty unless State is OwnerReleased.
 	FinalDelta string `json:"finalDelta,omitempty"`
-	// FirstBranch is set if the cluster was promoted from a standby. Its branches with lower numbers are outdated.
+	// Promoted is set if the cluster was a standby, and has recorded itself in order to serve clients.
+	Promoted bool `json:"promoted,omitempty"`
+	// FirstBranch is set if the promoted cluster archives here. Its branches with lower numbers are outdated.
 	FirstBranch int `json:"firstBranch,omitempty"`
 	// Unguarded is set if the object store ignores conditional writes, so that two claims may both succeed.
 	Unguarded bool `json:"unguarded,omitempty"`

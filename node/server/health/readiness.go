@@ -39,6 +39,7 @@ const (
 type Readiness struct {
 	runner          *runner.Runner
 	store           *kv.Store
+	isStandby       func() bool
 	period          time.Duration // see Period
 	verdict         atomic.Pointer[Verdict]
 	grpc            *health.Server
@@ -54,20 +55,22 @@ type Readiness struct {
 	updating sync.Mutex // serializes updates of the gRPC health service
 }
 
-// NewReadiness returns the Readiness for a member that has just started.
-func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Duration) *Readiness {
+// NewReadiness returns the Readiness for a member that has just started. isStandby reports whether the cluster is a
+// standby, or is about to become one.
+func NewReadiness(r *runner.Runner, store *kv.Store, isStandby func() bool, electionTimeout time.Duration) *Readiness {
 	stopping, stop := context.WithCancel(context.Background())
 	disabled, disable := context.WithCancel(context.Background())
 	readiness := &Readiness{
-		runner:   r,
-		store:    store,
-		period:   max(electionTimeout, time.Second),
-		grpc:     health.NewServer(),
-		caughtUp: make(chan struct{}),
-		stopping: stopping,
-		stop:     stop,
-		disabled: disabled,
-		disable:  disable,
+		runner:    r,
+		store:     store,
+		isStandby: isStandby,
+		period:    max(electionTimeout, time.Second),
+		grpc:      health.NewServer(),
+		caughtUp:  make(chan struct{}),
+		stopping:  stopping,
+		stop:      stop,
+		disabled:  disabled,
+		disable:   disable,
 	}
 	readiness.verdict.Store(&Verdict{Unhealthy: new(starting())})
 	return readiness
@@ -110,7 +113,7 @@ func (r *Readiness) Stop() {
 // Serving returns nil if this member is a voter in a cluster that is open to clients. Otherwise it returns
 // kv.ErrStandby, or outcome.ErrLearner, ErrNotOpen or ErrDiverged.
 func (r *Readiness) Serving() error {
-	if r.store.IsStandby() { // check this first, because ErrLearner still permits serializable reads
+	if r.isStandby() { // check this first, because ErrLearner still permits serializable reads
 		return kv.ErrStandby
 	}
 	return r.servingIfPromoted()
@@ -151,7 +154,7 @@ func (r *Readiness) UnreadyReason() string {
 
 	reason := r.unreadyReason()
 	status := healthpb.HealthCheckResponse_SERVING
-	if reason != "" || r.store.IsStandby() {
+	if reason != "" || r.isStandby() {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	r.grpc.SetServingStatus("", status)
@@ -253,7 +256,7 @@ func (r *Readiness) checkReady(context.Context) error {
 
 // CheckNotStandby returns kv.ErrStandby if the cluster is a standby.
 func (r *Readiness) CheckNotStandby(context.Context) error {
-	if r.store.IsStandby() {
+	if r.isStandby() {
 		return kv.ErrStandby
 	}
 	return nil
