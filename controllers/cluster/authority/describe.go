@@ -36,6 +36,7 @@ func Describe(s *State, in Input) plan.TLS {
 	if s == nil {
 		provided.checkSource(in, nil)
 		reportSecretErrors(&t, provided.errs()...)
+		s.describeImport(in, &t)
 		return t
 	}
 	provided.checkSource(in, s.ClientCA)
@@ -58,6 +59,7 @@ func Describe(s *State, in Input) plan.TLS {
 	reportSecretErrors(&t, provided.errs()...)
 	s.describeSource(provided, &t)
 	s.describeRevocation(in, &t)
+	s.describeImport(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
 	warnAboutUserCAs(&t, in.Now, provided.member, provided.server, provided.clientCA)

@@ -23,6 +23,7 @@
 // Every client certificate carries a grant, a number that identifies its holder (see pki.Grants). When the holder is
 // removed from the spec, the grant ends, which revokes all certificates ever issued to that holder.
 //
-// Three files cover special cases: anonymous.go clients without credentials, emergency.go the rotation after a key was
-// stolen, and source.go the revocations of a cluster that is being moved here.
+// Four files cover special cases: anonymous.go clients without credentials, emergency.go the rotation after a key was
+// stolen, export.go the CAs that a cluster takes over from another cluster, and source.go the revocations of a cluster
+// whose CA the user provides.
 package authority

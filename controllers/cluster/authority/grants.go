@@ -74,6 +74,12 @@ func (s *State) grant(in Input) {
 		}
 		next[holder] = number
 	}
+
+	for holder := range g.Holders {
+		if _, stays := next[holder]; !stays {
+			s.endImportedGrants(holder)
+		}
+	}
 	g.Holders = next
 }
 

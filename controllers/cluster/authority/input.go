@@ -64,6 +64,7 @@ type Input struct {
 	// error for each Secret that could not be read, and that may therefore exist nevertheless.
 	UserSecrets map[string]Data
 	Unreadable  map[string]error
+	Import      Import
 	Now         time.Time
 }
 

@@ -36,8 +36,8 @@ import (
 // "grant" is a number in a client certificate, and the certificate is revoked by ending that grant.
 
 // Next computes the next state from the stored state, which is nil if none is stored. It does not modify its arguments.
-// It returns nil while a cluster without certificates is waiting for a user-provided Secret, and an error if a key, a
-// certificate or a password hash cannot be created.
+// It returns nil while a cluster without certificates is waiting for a user-provided Secret or an import, and an error
+// if a key, a certificate or a password hash cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	provided := in.userSecrets()
@@ -63,6 +63,7 @@ func Next(stored *State, in Input) (*State, error) {
 		s.advanceMode(in)
 		s.settleAnonymous(in)
 	}
+	s.applyImport(in)
 	if err := s.rotate(in); err != nil {
 		return nil, err
 	}
@@ -86,7 +87,7 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 	provided.checkSource(in, s.ClientCA)
 
 	isNew := in.Directory == nil && len(in.Published) == 0
-	if isNew && errors.Join(provided.errs()...) != nil {
+	if isNew && errors.Join(append(provided.errs(), s.CheckImport(in))...) != nil {
 		return nil, nil
 	}
 
@@ -105,6 +106,12 @@ func initialState(in Input, provided userSecrets) (*State, error) {
 			b.establish(in.Now, noDelay)
 		}
 	}
+
+	// Import last, because the source's clients may not trust all imported CAs yet.
+	if in.Import.SecretName != "" {
+		s.applyImport(in)
+		s.trust(in, provided)
+	}
 	return s, errors.Join(s.issue(in, provided), s.hashPasswords(in))
 }
 
@@ -121,6 +128,7 @@ func adoptSecrets(in Input, mode pki.Mode) *State {
 	}
 	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
 		s.Grants = grants
+		s.ImportedGrants = seriesOf(grants.Source) // the file does not record where a series came from
 	}
 	for name, data := range in.Published {
 		s.Clients[name] = certificate{Cert: data[keyCert], Key: data[keyKey]}

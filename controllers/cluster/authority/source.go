@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// During a move, spec.tls.clientCASecretName holds the client CA of another RaftCluster, the source. Trusting that CA
+// spec.tls.clientCASecretName may hold the client CA of another RaftCluster, the source. Trusting that CA
 // alone would admit every certificate that the source has revoked. The Secret must therefore also hold the two files of
 // the source's members' Secret that record revocations, and the members of this cluster enforce both.
 
@@ -43,7 +43,6 @@ func parseSource(data Data) (source sourceRevocations, err error) {
 	if err != nil {
 		return source, fmt.Errorf("%s: %w", pki.FileClientGrants, err)
 	}
-	grants.Source = nil // the Secret does not have the CA of the source's own source
 	grants.AnonymousMetrics = nil
 
 	list := data[pki.FileClientCRL]

@@ -41,6 +41,8 @@ type State struct {
 	// removing the grant revokes the holder's certificates. The map and the slice in it are shared between clones of
 	// the State, so replace them instead of modifying them.
 	Grants pki.Grants `json:"grants"`
+	// ImportedGrants are the grants of the clusters with which this cluster shares its client CA. See export.go.
+	ImportedGrants []pki.Grants `json:"importedGrants,omitempty"`
 	// Revoking is true from the removal of a grant until all running members have loaded the files without it.
 	Revoking bool `json:"revoking,omitempty"`
 	// Passwords are the password hashes for spec.access, keyed by user. Like Grants, the map must be replaced instead
@@ -109,6 +111,7 @@ func (s *State) clone() *State {
 	c.MemberCA = slices.Clone(s.MemberCA)
 	c.ClientCA = slices.Clone(s.ClientCA)
 	c.ServerCA = slices.Clone(s.ServerCA)
+	c.ImportedGrants = slices.Clone(s.ImportedGrants)
 	c.Clients = maps.Clone(s.Clients)
 	return &c
 }
@@ -145,7 +148,7 @@ func (s *State) Directory() Data {
 		pki.FileClientCA:     s.ClientCA.PEM(),
 		pki.FileClientMode:   []byte(s.Mode),
 		pki.FileClientCRL:    list,
-		pki.FileClientGrants: s.Grants.Encode(),
+		pki.FileClientGrants: s.publishedGrants().Encode(),
 		pki.FileFallbackCert: s.Fallback.Cert,
 		pki.FileFallbackKey:  s.Fallback.Key,
 	}

@@ -95,17 +95,9 @@ func (s *Set) CheckCAs() error {
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
 ) (*pki.CA, pki.Leaf, error) {
-	secret, err := getCASecret(ctx, live, namespace, client.ObjectKeyFromObject(c))
+	state, _, err := ownState(ctx, live, namespace, c)
 	if err != nil {
 		return nil, pki.Leaf{}, err
-	}
-
-	var state *authority.State
-	if secret != nil && secret.Labels[labelUID] == string(c.UID) {
-		state = authority.Decode(secret.Data)
-	}
-	if state == nil {
-		return nil, pki.Leaf{}, ErrNoCAs
 	}
 
 	leaf, granted := state.PodLeaf(account)
@@ -113,6 +105,24 @@ func PodIssuer(
 		return nil, pki.Leaf{}, fmt.Errorf("%w for ServiceAccount %s", ErrNoCAs, account.Name)
 	}
 	return state.ClientIssuer.CA, leaf, nil
+}
+
+// ownState returns the state of cluster c, and the CA Secret that stores it. It returns ErrNoCAs if there is no state,
+// or only the state of an earlier cluster with the same name.
+func ownState(
+	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster,
+) (*authority.State, *corev1.Secret, error) {
+	secret, err := getCASecret(ctx, live, namespace, client.ObjectKeyFromObject(c))
+	if err != nil {
+		return nil, nil, err
+	}
+
+	if secret != nil && secret.Labels[labelUID] == string(c.UID) {
+		if state := authority.Decode(secret.Data); state != nil {
+			return state, secret, nil
+		}
+	}
+	return nil, nil, ErrNoCAs
 }
 
 // Release deletes the cluster's CA Secret and ClusterTrustBundle if the RaftCluster no longer exists. It returns any

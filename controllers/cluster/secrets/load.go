@@ -85,6 +85,7 @@ type Set struct {
 	// caSecret is the Secret that stores state. Either may be nil.
 	caSecret *corev1.Secret
 	state    *authority.State
+	pending  pendingImport
 	// err is the error from reading the Secrets. If it is set, nothing is written.
 	err error
 }
@@ -102,6 +103,7 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 		set = s.readState(ctx, c, s.Live)
 	}
 	set.readUserSecrets(ctx)
+	set.err = errors.Join(set.err, set.readImport(ctx))
 
 	var err error
 	set.HTTP, err = s.http.client(c, set.state, time.Now())
@@ -241,6 +243,7 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 		Published:           map[string]authority.Data{},
 		UserSecrets:         s.userSecrets,
 		Unreadable:          s.unreadable,
+		Import:              s.pending.Import,
 		Now:                 now,
 		TrustBundleOutdated: s.trustBundleOutdated(),
 	}

@@ -164,7 +164,7 @@ func (s *Set) advance(ctx context.Context, in authority.Input) error {
 	}
 
 	s.caSecret, s.state = written, next
-	return nil
+	return s.finishImport(ctx, in)
 }
 
 // publish makes the Secrets in the cluster's namespace match the state.
