@@ -111,6 +111,7 @@ For read-only commands, you can omit NAME if the namespace contains only one Raf
 		p.newPromoteCommand(),
 		p.newRevertCommand(),
 		p.newCloneCommand(),
+		p.newExportCommand(),
 		p.newRestoreCommand(),
 		p.newRecoverCommand(),
 		p.newRestartCommand(),

@@ -143,6 +143,9 @@ func TestInvalidArguments(t *testing.T) {
 	wantResult(t, "kubectl-raft clone demo copy --to-time=", exitError, "must not be empty")
 	wantResult(t, "kubectl-raft clone demo copy --to-revision=0", exitError, "set it to the state that you want")
 	wantResult(t, "kubectl-raft clone demo copy --to-time 14:05", exitError, "include a time zone")
+	wantResult(t, "kubectl-raft export demo --for backup", exitError, "use standby, rehearsal, restore or move")
+	wantResult(t, "kubectl-raft export demo --to new/", exitError, "use NAMESPACE or NAMESPACE/NAME")
+	wantResult(t, "kubectl-raft export demo --endpoints https://a:2379", exitError, "add --for move")
 }
 
 // These command lines are valid, but the cluster is not in a state to execute them.

@@ -80,16 +80,15 @@ func (c Cluster) publicKeys() (keys []api.PublicKey) {
 // mistaken for c: the backup settings, the users and certificates in the spec, the Service template, and the labels by
 // which deployment tools track their objects.
 func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
-	spec := c.Spec.DeepCopy()
+	clone := c.copyAs(c.key(name))
+	metav1.SetMetaDataLabel(&clone.ObjectMeta, api.LabelCloneOf, c.Name)
+
+	spec := &clone.Spec
 	spec.Replicas = new(int32(1))
 	spec.Bootstrap = api.BootstrapSpec{Restore: &api.RestoreSpec{RestoreOptions: *r}}
 	spec.Image = cmp.Or(c.Status.Image, spec.Image) // the image in the spec may be rejected or broken
 	spec.DisruptionBudget.Enabled = new(false)
-
-	spec.Paused = false
-	spec.Standby = false
-	spec.Recovery = nil
-	spec.RestoreInPlace = api.RestoreInPlaceSpec{}
+	spec.Storage.Retention.WhenDeleted = api.Delete
 
 	spec.Backup = nil
 	spec.Access = nil
@@ -108,9 +107,21 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 	if pod.Affinity != nil {
 		pod.Affinity.PodAntiAffinity = nil
 	}
+	return clone
+}
+
+// copyAs returns a RaftCluster with c's settings, and with volumes that are large enough for c's data. It omits c's
+// role, the source of its data, the requests that were meant for c, and the labels by which deployment tools track
+// their objects.
+func (c Cluster) copyAs(key client.ObjectKey) *api.RaftCluster {
+	spec := c.Spec.DeepCopy()
+	spec.Bootstrap = api.BootstrapSpec{}
+	spec.Paused = false
+	spec.Standby = false
+	spec.Recovery = nil
+	spec.RestoreInPlace = api.RestoreInPlaceSpec{}
 
 	storage := &spec.Storage
-	storage.Retention.WhenDeleted = api.Delete
 	if grown := c.Status.VolumeSize; grown != nil && grown.Cmp(storage.Size) > 0 {
 		storage.Size = *grown
 	}
@@ -125,16 +136,15 @@ func (c Cluster) NewClone(name string, r *api.RestoreOptions) *api.RaftCluster {
 		m.Labels, m.Annotations = withoutTrackingKeys(m.Labels), withoutTrackingKeys(m.Annotations)
 	}
 
-	clone := &api.RaftCluster{
+	copied := &api.RaftCluster{
 		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion().String(), Kind: api.Kind},
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name, Labels: withoutTrackingKeys(c.Labels)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name, Labels: withoutTrackingKeys(c.Labels)},
 		Spec:       *spec,
 	}
-	metav1.SetMetaDataLabel(&clone.ObjectMeta, api.LabelCloneOf, c.Name)
 	if operator := c.Annotations[api.AnnotationOperatorNamespace]; operator != "" {
-		metav1.SetMetaDataAnnotation(&clone.ObjectMeta, api.AnnotationOperatorNamespace, operator)
+		metav1.SetMetaDataAnnotation(&copied.ObjectMeta, api.AnnotationOperatorNamespace, operator)
 	}
-	return clone
+	return copied
 }
 
 // withoutTrackingKeys returns a copy of the labels or annotations without the keys by which Helm, Flux, Argo CD, kapp

@@ -92,7 +92,7 @@ func newScheme() (*runtime.Scheme, error) {
 func newMapper() meta.RESTMapper {
 	namespaced := map[schema.GroupVersion][]string{
 		api.GroupVersion():          {api.Kind, api.KindBackup, api.KindBackupSchedule},
-		corev1.SchemeGroupVersion:   {"Pod", "Secret", "Service", "Event", "PersistentVolumeClaim"},
+		corev1.SchemeGroupVersion:   {"Pod", "Secret", "ConfigMap", "Service", "Event", "PersistentVolumeClaim"},
 		appsv1.SchemeGroupVersion:   {"StatefulSet"},
 		policyv1.SchemeGroupVersion: {"PodDisruptionBudget"},
 	}

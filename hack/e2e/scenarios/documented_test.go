@@ -23,17 +23,16 @@ var (
 	docBackup      = section{"guides/backup.md", "Take an on-demand backup"}
 	docSchedule    = section{"guides/backup.md", "Schedule backups"}
 	docArchive     = section{"guides/backup.md", "Configure the backup target"}
-	docDisaster    = section{"guides/recovery.md", "Create the cluster manifest"}
+	docSaveKit     = section{"guides/recovery.md", "Save a disaster kit"}
+	docDisaster    = section{"guides/recovery.md", "After a disaster"}
 	docCopy        = section{"guides/migration.md", "Start copying the data"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
 	docMigrated    = section{"guides/migration.md", "Clean up"}
-	docMoveSecrets = section{"guides/migration.md", "1. Copy the credentials"}
-	docMoveCopy    = section{"guides/migration.md", "2. Create the new cluster"}
-	docMoveClients = section{"guides/migration.md", "3. Prepare the clients"}
-	docMoveCutOver = section{"guides/migration.md", "4. Cut over to the new cluster"}
-	docMoveSwitch  = section{"guides/migration.md", "5. Switch the clients"}
-	docMoveCheck   = section{"guides/migration.md", "6. Check the new cluster"}
-	docMoveCleanUp = section{"guides/migration.md", "7. Delete the old cluster"}
+	docMoveCopy    = section{"guides/migration.md", "1. Create the new cluster"}
+	docMoveCutOver = section{"guides/migration.md", "2. Cut over to the new cluster"}
+	docMoveSwitch  = section{"guides/migration.md", "3. Switch the clients"}
+	docMoveCheck   = section{"guides/migration.md", "4. Check the new cluster"}
+	docMoveCleanUp = section{"guides/migration.md", "5. Delete the old cluster"}
 	docMoveBack    = section{"guides/migration.md", "Roll back a move"}
 	docRecover     = section{"guides/recovery.md", "Recover the cluster"}
 	docAcceptLoss  = section{"guides/recovery.md", "If the recovery is rejected"}
@@ -120,7 +119,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 		docPlan, docConfirm, docAcceptLoss, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}
 	run = append(run,
-		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
+		docSaveKit, docMoveCopy, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
 		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue,
 		docAzureCredentials, docAzureArchive, docAzureRestore, docCopySecret, docDenied, docUndoByTime,
 		docRestorable, docDeleteBackup, docProven, docVerify, docSavedKey, docUndoNamespace, docUndoFromArchive)
@@ -129,6 +128,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	notRun := []section{
 		{"guides/access.md", "Use a username and password"},
 		{"guides/tls.md", "Enable client TLS without downtime"},
+		{"guides/tls.md", "Use the same CAs in another cluster"},
 		{"guides/tls.md", "Rotate the operator's CAs"},
 		{"guides/tls.md", "If a private key is compromised"},
 	}
@@ -184,6 +184,13 @@ func (c cluster) runScript(t *testing.T, commands string) string {
 		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",
 		waitLimit.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
 	setup += "AZURE_STORAGE_KEY=" + azureKey + "\n"
+
+	// An export is piped or saved, so its warnings stay on stderr. Its objects are in more than one namespace.
+	if strings.Contains(commands, "kubectl raft export ") {
+		export := fmt.Sprintf("%q export -n %s ", c.plugin(t).path+"/kubectl-raft", c.namespace)
+		commands = strings.ReplaceAll(commands, "kubectl raft export ", export)
+		commands = strings.ReplaceAll(commands, "kubectl apply ", fmt.Sprintf("%q apply ", c.k.Kubectl))
+	}
 
 	// kubectl accepts no namespace before the name of a plugin. The user answers every question with yes.
 	if strings.Contains(commands, "kubectl raft ") {
