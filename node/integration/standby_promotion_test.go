@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/standby"
+	"raftsman.dev/node/version"
 )
 
 // standbyKind is a way in which a standby relates to its source's location.
@@ -116,27 +117,6 @@ func TestStandbyAllowsForTheIntervalOfItsSource(t *testing.T) {
 	})
 }
 
-// A former owner cannot take a switchover back by waiting, although its successor never writes to its location.
-func TestFormerOwnerDoesNotOutwaitItsSuccessor(t *testing.T) {
-	t.Parallel()
-	nodetest.InVirtualTime(t, func(t *testing.T) {
-		r := nodetest.NewRepository(t)
-		owner := startOwner(t, archivesTo(r.Dir), "a")
-		standby, _ := standbyKind{hasOwnLocation: true}.start(t, r)
-		standby.awaitCopyOf(owner)
-		owner.demote()
-		standby.promote()
-		standby.awaitPromotion()
-
-		letTimePass(5 * time.Minute)
-		owner.Restart("a")
-		letTimePass(time.Minute)
-		owner.promote()
-		letTimePass(5 * time.Minute)
-		owner.checkClosed()
-	})
-}
-
 // Clients that have been waiting for the old owner must not reach it before --follow takes effect.
 func TestOwnerReturnsClosed(t *testing.T) {
 	withSites(t, func(t *testing.T, r nodetest.Repository, owner, standby site) {
@@ -152,6 +132,17 @@ func TestOwnerReturnsClosed(t *testing.T) {
 			t.Error("the returning owner has acknowledged a write")
 		}
 		owner.awaitCopyOf(standby)
+	})
+}
+
+// The member is closed from its start, and not by the request that it then makes. Here, that request never succeeds.
+func TestFollowClosesBeforeTheClusterIsAStandby(t *testing.T) {
+	t.Parallel()
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		r := nodetest.NewRepository(t)
+		owner := site{Cluster: nodetest.StartCluster(t, nodetest.Release(version.Standbys-1), "a"), t: t}
+		owner.RestartWith("a", func(cfg *node.Config) { cfg.Follow.Location = r.Dir })
+		owner.checkClosed()
 	})
 }
 

@@ -216,6 +216,25 @@ func TestSuccessorThatNeverStarts(t *testing.T) {
 	}
 }
 
+// A promoted standby that archives elsewhere is silent here. The former owner gets the location back only as the second
+// location of a standby, because it could otherwise take the switchover back.
+func TestSuccessorThatArchivesElsewhere(t *testing.T) {
+	old := newOwned(t, format.OwnerReleased, day)
+	released, err := old.Owner(t.Context())
+	must(t, err)
+	_, err = old.Succeed(t.Context(), released, otherCluster, 0)
+	must(t, err)
+
+	old.Clock = func() time.Time { return time.Now().Add(time.Hour) }
+	old.wantClaim("c2 active")
+
+	standby := old.claimant()
+	standby.Follows = true
+	if o, err := old.Claim(t.Context(), standby); summarizeOwner(o) != "c1 active" || err != nil {
+		t.Errorf("after the claim of the standby, the owner is %q (error %v), want c1 active", summarizeOwner(o), err)
+	}
+}
+
 // A rehearsal cannot take the location from a living cluster that the record in force does not name.
 func TestUnnamedClusterCanContest(t *testing.T) {
 	takeOver := func(f fixture, ids ...string) {
