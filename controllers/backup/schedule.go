@@ -184,7 +184,8 @@ func (c *Controller) runIfDue(
 		return notBackingUp(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
 	}
 	if c.isStandby(ctx, s.Namespace, s.Spec.Backup) {
-		return notBackingUp(api.ScheduleReasonSuspended, "the cluster is a standby: backups begin with its promotion")
+		return notBackingUp(api.ScheduleReasonSuspended,
+			"the cluster is a standby: backups begin with its promotion or cut-over")
 	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 

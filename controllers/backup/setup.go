@@ -126,10 +126,10 @@ func (c *Controller) hasOtherOperator(ctx context.Context, namespace string, b a
 	return err == nil && cluster.HasOtherOperator(c.Defaults.OperatorNamespace)
 }
 
-// isStandby reports whether the backup's cluster is known to be a standby.
+// isStandby reports whether the backup's cluster is known to be a standby, which includes a migration.
 func (c *Controller) isStandby(ctx context.Context, namespace string, b api.RaftBackupSpec) bool {
 	cluster := &api.RaftCluster{}
-	return c.Objects.Get(ctx, clusterKey(namespace, b), cluster) == nil && cluster.IsStandby()
+	return c.Objects.Get(ctx, clusterKey(namespace, b), cluster) == nil && (cluster.IsStandby() || cluster.Migrates())
 }
 
 func clusterKey(namespace string, b api.RaftBackupSpec) client.ObjectKey {

@@ -129,6 +129,16 @@ func TestExportedStandbyHasTheSameClients(t *testing.T) {
 	}
 }
 
+// An export for a move includes the schedules, whose backups would fail until the cut-over.
+func TestScheduleWaitsForTheCutOver(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, image: 'raftsman:0.4.0', backup: {target: {s3: {bucket: backups}}}, "+
+		"bootstrap: {migration: {endpoints: ['http://etcd:2379']}}}")
+	c.mustApplyKind(t, api.KindBackupSchedule, "yearly",
+		"{schedule: '@daily', keep: {count: 1}, backup: {clusterName: demo}}")
+	c.runOperator(t)
+	c.waitSchedule(t, api.ScheduleReasonSuspended, "is a standby")
+}
+
 // exporter builds the plugin, and returns a function that pipes an export of c into kubectl apply.
 func (c *cluster) exporter(t *testing.T) func(flags ...string) (string, error) {
 	t.Helper()
