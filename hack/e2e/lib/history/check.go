@@ -1,6 +1,7 @@
 package history
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -194,5 +195,40 @@ func (h History) CheckKept(final map[string]string) error {
 			len(h))
 	}
 
+	return nil
+}
+
+// Event is a change that a watcher has received. Value is empty for a deletion.
+type Event struct {
+	Revision int64  `json:"rev"`
+	Key      string `json:"key"`
+	Value    string `json:"v,omitempty"`
+}
+
+// CheckWatched returns an error unless a watcher has received every revision exactly once and in order, and every
+// acknowledged write at the revision in its response. The watcher must cover all keys, and no revision may change more
+// than one key.
+func (h History) CheckWatched(events []Event) error {
+	if len(events) == 0 {
+		return errors.New("the watcher has received nothing")
+	}
+
+	first := events[0].Revision
+	for i, e := range events {
+		if want := first + int64(i); e.Revision != want {
+			return fmt.Errorf("the watcher has received revision %d after revision %d", e.Revision, want-1)
+		}
+	}
+
+	for _, o := range h.acknowledged() {
+		i := o.Revision - first
+		if i < 0 || i >= int64(len(events)) {
+			return fmt.Errorf("the watcher has not received revision %d, which was acknowledged at %v",
+				o.Revision, o.End)
+		}
+		if want := (Event{Revision: o.Revision, Key: o.Key, Value: o.Value}); events[i] != want {
+			return fmt.Errorf("the watcher has received %+v, but %+v was acknowledged at %v", events[i], want, o.End)
+		}
+	}
 	return nil
 }

@@ -5,6 +5,7 @@
 package history
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -45,21 +46,51 @@ type Operation struct {
 	// Every attempt is a separate Operation.
 	GaveUp bool          `json:"g,omitempty"`
 	First  time.Duration `json:"f,omitempty"`
+	// Cluster and Revision come from the response to an acknowledged write.
+	Cluster  uint64 `json:"id,omitempty"`
+	Revision int64  `json:"rev,omitempty"`
 }
 
 // History contains all operations of a run in any order.
 type History []Operation
 
+// acknowledged returns the acknowledged writes, in the order in which the acknowledgements arrived.
+func (h History) acknowledged() History {
+	writes := slices.DeleteFunc(slices.Clone(h), func(o Operation) bool { return o.Kind != Put || o.Outcome != OK })
+	slices.SortFunc(writes, func(a, b Operation) int { return cmp.Compare(a.End, b.End) })
+	return writes
+}
+
 // acks returns the sorted times of all acknowledged writes.
 func (h History) acks() []time.Duration {
 	var at []time.Duration
-	for _, o := range h {
-		if o.Kind == Put && o.Outcome == OK {
-			at = append(at, o.End)
-		}
+	for _, o := range h.acknowledged() {
+		at = append(at, o.End)
 	}
-	slices.Sort(at)
 	return at
+}
+
+// Period is a time in which all acknowledgements of writes came from one cluster.
+type Period struct {
+	Cluster  uint64
+	From, To time.Duration // the first and the last acknowledgement
+	Writes   int
+}
+
+// Periods returns the periods of the run in order. Two clusters that serve at the same time interrupt each other's
+// periods, so there are more periods than changes of the serving cluster.
+func (h History) Periods() []Period {
+	var periods []Period
+	for _, o := range h.acknowledged() {
+		if len(periods) == 0 || periods[len(periods)-1].Cluster != o.Cluster {
+			periods = append(periods, Period{Cluster: o.Cluster, From: o.End})
+		}
+
+		last := &periods[len(periods)-1]
+		last.To = o.End
+		last.Writes++
+	}
+	return periods
 }
 
 // Gap is a period without an acknowledged write.

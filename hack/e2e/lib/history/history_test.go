@@ -262,3 +262,51 @@ func TestGapAndFigures(t *testing.T) {
 		t.Errorf("figures: %v", f)
 	}
 }
+
+func TestPeriods(t *testing.T) {
+	ack := func(cluster uint64, at time.Duration) Operation {
+		return Operation{Kind: Put, Outcome: OK, Cluster: cluster, End: at}
+	}
+	h := History{ack(2, 6), ack(1, 1), ack(1, 2), ack(2, 4), {Kind: Put, Outcome: Unknown, End: 5}}
+	want := []Period{{Cluster: 1, From: 1, To: 2, Writes: 2}, {Cluster: 2, From: 4, To: 6, Writes: 2}}
+	if got := h.Periods(); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+
+	if got := append(h, ack(1, 5)).Periods(); len(got) != 4 {
+		t.Errorf("with one late write of the first cluster: got %+v, want 4 periods", got)
+	}
+}
+
+func TestCheckWatched(t *testing.T) {
+	a := Event{5, "a", "1"}
+	b := Event{6, "b", "2"}
+	c := Event{7, "c", "3"}
+	ack := func(e Event) Operation {
+		return Operation{
+			Kind:     Put,
+			Outcome:  OK,
+			Key:      e.Key,
+			Value:    e.Value,
+			Revision: e.Revision,
+		}
+	}
+
+	h := History{ack(a), {Kind: Put, Outcome: Unknown, Key: b.Key, Value: b.Value}, ack(c)}
+	if err := h.CheckWatched([]Event{a, b, c}); err != nil {
+		t.Error(err)
+	}
+
+	for name, events := range map[string][]Event{
+		"nothing":       nil,
+		"late start":    {b, c},
+		"early end":     {a, b},
+		"gap":           {a, c},
+		"duplicate":     {a, b, b, c},
+		"another value": {a, b, {7, "c", "4"}},
+	} {
+		if h.CheckWatched(events) == nil {
+			t.Errorf("%s: the events %v are accepted", name, events)
+		}
+	}
+}

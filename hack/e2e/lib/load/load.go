@@ -55,6 +55,9 @@ type Plan struct {
 	// which grows to two minutes.
 	Redial time.Duration `json:"redial,omitempty"`
 	Seed   uint64        `json:"seed"`
+	// WatchAndLock adds a client that watches all keys, one that holds a lock, and one that waits for that lock, each
+	// for the whole run. The store must have no other writers.
+	WatchAndLock bool `json:"watchAndLock,omitempty"`
 }
 
 // Validate returns an error if the plan is invalid.
@@ -84,6 +87,8 @@ type Run struct {
 	wg      sync.WaitGroup
 	beat    stallDetector
 	paused  atomic.Bool
+	watcher *watcher // nil without Plan.WatchAndLock, like lock
+	lock    *heldLock
 	mu      struct {
 		sync.Mutex
 		history history.History
@@ -156,8 +161,16 @@ func Start(p Plan) (*Run, error) {
 		return nil, err
 	}
 
+	r := &Run{plan: p, clients: clients}
+	if p.WatchAndLock {
+		if err := r.startWatchAndLock(); err != nil {
+			return nil, errors.Join(err, Disconnect(clients))
+		}
+	}
+
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &Run{plan: p, began: time.Now(), clients: clients, cancel: cancel}
+	r.began = time.Now()
+	r.cancel = cancel
 	r.wg.Go(func() { r.beat.run(ctx, r.began) })
 	for i, client := range r.clients {
 		rng := rand.New(rand.NewPCG(p.Seed, uint64(i)))
@@ -169,6 +182,21 @@ func Start(p Plan) (*Run, error) {
 	}
 
 	return r, nil
+}
+
+// startWatchAndLock uses the connections of the first clients. Closing them ends the watch and the sessions.
+func (r *Run) startWatchAndLock() (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+	defer cancel()
+
+	first, last := r.clients[0], r.clients[len(r.clients)-1]
+	if r.watcher, err = startWatcher(ctx, first); err != nil {
+		return fmt.Errorf("start the watch: %w", err)
+	}
+	if r.lock, err = holdLock(ctx, first, last, r.plan.Prefix+"-lock"); err != nil {
+		return fmt.Errorf("take the lock: %w", err)
+	}
+	return nil
 }
 
 // pace calls do at the client's share of the rate until ctx ends. An operation that has started is not canceled, so
@@ -213,7 +241,11 @@ func (r *Run) write(c *clientv3.Client, client, n int, rng *rand.Rand) {
 		r.remember(o.Key)
 	}
 	r.retryUntilDone(o, func(ctx context.Context, o *history.Operation) error {
-		_, err := c.Put(ctx, o.Key, o.Value)
+		response, err := c.Put(ctx, o.Key, o.Value)
+		if err == nil {
+			o.Cluster = response.Header.ClusterId
+			o.Revision = response.Header.Revision
+		}
 		return err
 	})
 }
@@ -355,6 +387,10 @@ type Result struct {
 	// Stalls are the periods in which the machine stalled, detected by late timer ticks. Callers of WatchDisk can add
 	// the stalls of the disk.
 	Stalls []history.Gap
+	// Watched are the events that the watcher of Plan.WatchAndLock has received.
+	Watched []history.Event
+	// Interruption says how the watch or the lock of Plan.WatchAndLock has failed. It is empty if both have lasted.
+	Interruption string
 }
 
 // Stop ends the load, waits for running operations, and reads all keys of the run. These reads are part of the history,
@@ -375,6 +411,14 @@ func (r *Run) Stop(ctx context.Context) (Result, error) {
 	for _, o := range result.History {
 		if o.Kind == history.Put {
 			result.Final[o.Key] = ""
+		}
+	}
+
+	if r.plan.WatchAndLock {
+		var watchErr error
+		result.Watched, watchErr = r.watcher.catchUp(ctx)
+		if err := errors.Join(watchErr, r.lock.handOver(ctx)); err != nil {
+			result.Interruption = err.Error()
 		}
 	}
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -219,5 +220,57 @@ func TestPlanIsRefused(t *testing.T) {
 		if _, err := Start(p); err == nil || !strings.Contains(err.Error(), what) {
 			t.Errorf("Start returns %v, want an error with %q", err, what)
 		}
+	}
+}
+
+// TestWatchAndLock: a run reports nothing if it is left alone, and notices the loss of the lock or the watch.
+func TestWatchAndLock(t *testing.T) {
+	for name, x := range map[string]struct {
+		fault func(context.Context, *Run) error
+		want  string // matches Result.Interruption
+	}{
+		"undisturbed": {func(context.Context, *Run) error { return nil }, "^$"},
+		"lease revoked": {func(ctx context.Context, r *Run) error {
+			_, err := r.clients[0].Revoke(ctx, r.lock.session.Lease())
+			return err
+		}, "lost its session|stopped waiting|renew the lease"},
+		"key deleted": {func(ctx context.Context, r *Run) error {
+			_, err := r.clients[0].Delete(ctx, r.lock.mutex.Key())
+			return err
+		}, "lost its key|stopped waiting"},
+		"watch canceled": {func(_ context.Context, r *Run) error {
+			_ = r.clients[0].Watcher.Close() // it may report the cancellation
+			return nil
+		}, "the watch has ended"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			endpoint, _ := member(t)
+			p := plan(endpoint)
+			p.WatchAndLock = true
+			r, err := Start(p)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if err := x.fault(t.Context(), r); err != nil {
+				t.Error(err)
+			}
+			before := r.Stats().Acks
+			until(t, "50 more writes are acknowledged", func() bool { return r.Stats().Acks >= before+50 })
+			result, err := r.Stop(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if !regexp.MustCompile(x.want).MatchString(result.Interruption) {
+				t.Errorf("the interruption is %q, want %s", result.Interruption, x.want)
+			}
+			if err := result.History.CheckWatched(result.Watched); (err != nil) != (name == "watch canceled") {
+				t.Errorf("CheckWatched returns %v", err)
+			}
+			if periods := result.History.Periods(); len(periods) != 1 || periods[0].Cluster == 0 {
+				t.Errorf("the periods are %+v, want one with the cluster's ID", periods)
+			}
+		})
 	}
 }
