@@ -23,6 +23,7 @@ func (m *Member) newMigration(local *membership.Local) *migrate.Service {
 		Log:       runner.Commands{Runner: m.runner},
 		Store:     m.disk.Store,
 		Access:    &m.access,
+		CheckTLS:  m.servers.certs.CheckClient,
 		Cluster:   func() uint64 { return uint64(local.Cluster()) },
 		Scratch:   m.dir.Scratch(),
 		FreeBytes: func() int64 { return m.disk.Space.Free() - m.disk.Space.LowBound() },

@@ -132,7 +132,8 @@ type Migration struct {
 	// Revision is the revision of the copy, and SourceRevision is the latest revision that the source has reported.
 	Revision       int64 `json:"revision,omitempty"`
 	SourceRevision int64 `json:"sourceRevision,omitempty"`
-	// Findings are warnings from the pre-flight checks that do not prevent the migration.
+	// Findings are warnings that do not prevent the migration. Those about the source's clients come first, and
+	// disappear once their cause is fixed. The read-only status omits all findings.
 	Findings []string `json:"findings,omitempty"`
 	// Problem explains why the migration is not progressing, or why the last attempt failed.
 	Problem string `json:"problem,omitempty"`

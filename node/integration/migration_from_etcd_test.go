@@ -13,6 +13,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
 	"raftsman.dev/hack/programs"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/newcluster"
@@ -399,4 +401,22 @@ func TestMigrationWithAnEndpointDown(t *testing.T) {
 func TestManagedMigrationFromEtcd(t *testing.T) {
 	t.Parallel()
 	checkManagedMigration(t, startEtcd(t, "source"))
+}
+
+func TestMigrationFromEtcdChecksOnlyItsOwnCredentials(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "clients")
+	to := nodetest.NewTLSCluster(t)
+	m := startManagedMigrationIn(t, to.Cluster, to.WithTLS, "x")
+	nodetest.NoError(t, m.SetAccess("x", true))
+	m.setSource(&admin.Source{Endpoints: source.config.Endpoints})
+
+	const unchecked = "the source's clients are unchecked, because etcd"
+	m.awaitClientFindings(unchecked, "like this migration, without a certificate: the port requires TLS")
+
+	to.RollOut(map[string][]byte{pki.FileClientMode: []byte(pki.ModeAllow)}, func() {})
+	m.awaitClientFindings(unchecked, "like this migration, without a certificate: it requires a user")
+
+	nodetest.NoError(t, m.SetAccess("x", false))
+	m.awaitClientFindings(unchecked)
 }

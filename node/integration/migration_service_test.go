@@ -23,11 +23,18 @@ type managedMigration struct {
 }
 
 func startManagedMigration(t *testing.T, names ...string) managedMigration {
-	m := managedMigration{site: site{Cluster: nodetest.NewCluster(t), t: t}, id: "00000000000000c1"}
+	return startManagedMigrationIn(t, nodetest.NewCluster(t), func(*node.Config) {}, names...)
+}
+
+func startManagedMigrationIn(
+	t *testing.T, cluster *nodetest.Cluster, change func(*node.Config), names ...string,
+) managedMigration {
+	m := managedMigration{site: site{Cluster: cluster, t: t}, id: "00000000000000c1"}
 	var joining []admin.Member
 	for _, name := range names {
 		cfg := m.NewConfig(name)
 		cfg.Managed = true
+		change(&cfg)
 		address := m.Start(cfg).PeerAddress()
 		joining = append(joining, admin.Member{
 			ID:          m.Status(name).MemberID,
@@ -60,7 +67,8 @@ func startManagedMigration(t *testing.T, names ...string) managedMigration {
 func (m managedMigration) send(name string, request func(c admin.Client, url string) error) {
 	m.t.Helper()
 	nodetest.Eventually(m.t, "an accepted request", func() error {
-		return request(admin.Client{HTTP: m.HTTPClient(nil)}, nodetest.BaseURL(nil, m.Member(name).AdminAddress()))
+		url := nodetest.BaseURL(m.OperatorTLS, m.Member(name).AdminAddress())
+		return request(admin.Client{HTTP: m.HTTPClient(m.OperatorTLS)}, url)
 	})
 }
 

@@ -6,7 +6,7 @@
 //     compactions on the source cannot break a long copy.
 //  3. Load a snapshot with its history, and then the spooled events. A snapshot from Raftsman has no history.
 //  4. Keep applying the watch events. Compare all keys with the source, one page at a time, each at the then current
-//     revision.
+//     revision. Report the source's clients that the new cluster would reject (clients.go).
 //  5. On request, cut over: freeze the source, copy its last events and its leases, and finish the copy (cutover.go).
 //
 // The new cluster is closed before the cut-over, so it expires no leases. Leases that expire on the source arrive as

@@ -10,7 +10,9 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -74,6 +76,10 @@ type migration struct {
 	withoutHistory bool
 	// authStatus is the status that the source reported just before the snapshot from which the copy has its users.
 	authStatus authStatus
+
+	// clients is nil unless the new cluster is running. A background check replaces clientFindings.
+	clients        *clientPolicy
+	clientFindings atomic.Pointer[[]string]
 }
 
 // Run makes one migration attempt. It returns the revision at which the source is frozen and the new cluster continues.
@@ -93,6 +99,12 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 
 func newMigration(cfg Config) *migration {
 	m := &migration{Config: cfg, versions: map[uint64]string{}}
+	m.Report = func(status admin.Migration) {
+		if current := m.clientFindings.Load(); current != nil {
+			status.Findings = slices.Concat(*current, status.Findings)
+		}
+		cfg.Report(status)
+	}
 	m.enter(admin.MigrationChecking)
 	return m
 }
@@ -130,9 +142,9 @@ func (m *migration) run(ctx context.Context) error {
 // fill runs all steps. The source may be frozen when it returns an error.
 func (m *migration) fill(ctx context.Context) error {
 	running, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the watch
+	defer cancel() // ends the watch and the background check
 
-	steps := []func(context.Context) error{m.preflight, m.copy, m.follow, m.cutOver}
+	steps := []func(context.Context) error{m.preflight, m.copy, m.watchClients, m.follow, m.cutOver}
 	for _, step := range steps {
 		err := step(running)
 		if err != nil && ctx.Err() != nil {

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"sync"
@@ -29,6 +30,8 @@ type Member struct {
 	Log    standby.Log
 	Store  *kv.Store
 	Access *standby.Access
+	// CheckTLS returns the reason why the client port would reject a connection. version is 0 for plain text.
+	CheckTLS func(version uint16, chain []*x509.Certificate) error
 	// Cluster returns the cluster ID.
 	Cluster func() uint64
 	// Scratch is a directory for temporary files, and FreeBytes returns the room on its volume.
@@ -147,6 +150,7 @@ func (s *Service) attempt(ctx, leading context.Context, term uint64, source admi
 // runOnStandby makes one attempt, and unfreezes the source after a failure unless the cluster may be open.
 func (m *migration) runOnStandby(ctx, leading context.Context, in *standbyCopy) error {
 	m.in = in
+	m.clients = &clientPolicy{checkTLS: in.CheckTLS, users: in.usersOnceOpen}
 	if err := in.begin(ctx); err != nil {
 		return err
 	}

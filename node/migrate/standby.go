@@ -169,6 +169,18 @@ func (c *standbyCopy) setLeases(ttls map[int64]int64) error {
 	return logError(c.writer.SetFinalLeases(leases))
 }
 
+// usersOnceOpen returns the users that open would give the cluster. It may be called from any goroutine.
+func (c *standbyCopy) usersOnceOpen() (*auth.State, error) {
+	users := c.Store.Auth()
+	actions, err := c.Access.Enforce(users)
+	for _, action := range actions {
+		if replacement, ok := action.(command.Users); ok {
+			users = replacement.State
+		}
+	}
+	return users, err
+}
+
 func (c *standbyCopy) open() error {
 	s := c.Store.Standby()
 	note := command.Note{Outcome: fmt.Sprintf("migrated at revision %d: no write was lost", c.committed)}

@@ -60,6 +60,9 @@ func checkMigration(s *situation) finding {
 		f.pending = true
 	case report.Phase == admin.MigrationFollowing && !spec.CutOver:
 		f.reason = api.ReasonReadyForCutOver
+		if len(report.Findings) > 0 {
+			f.message += "; review status.migration.findings"
+		}
 		f.message += "; set spec.bootstrap.migration.cutOver to true"
 	default:
 		f.pending = true

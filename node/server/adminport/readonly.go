@@ -23,9 +23,12 @@ func (r ReadOnly) Status(ctx context.Context, options admin.StatusOptions) (admi
 	}
 
 	status.Problem = admin.RedactKeys(status.Problem)
-	if status.Migration != nil && status.Migration.Problem != "" {
+	if status.Migration != nil {
 		migration := *status.Migration
-		migration.Problem = "the migration has a problem: see the status of the RaftCluster"
+		migration.Findings = nil // they name the source's clients, which the source shows only to root
+		if migration.Problem != "" {
+			migration.Problem = "the migration has a problem: see the status of the RaftCluster"
+		}
 		status.Migration = &migration
 	}
 	return status, nil

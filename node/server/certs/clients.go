@@ -57,15 +57,11 @@ func compareUrgency(a, b clientCertificate, now time.Time) int {
 // clientCertificates returns the most urgent certificate of each user with open connections, for the most urgent users
 // and in that order.
 func (k *Keeper) clientCertificates() []clientCertificate {
-	k.mu.Lock()
-	conns := slices.Collect(maps.Keys(k.mu.conns))
-	k.mu.Unlock()
-
 	now := k.now()
 	trusted := k.policy(Client).cas // the CAs may have been renewed since the handshake
 	byUser := map[string]clientCertificate{}
-	for _, c := range conns {
-		if c.port != Client || len(c.verified) == 0 || isProjected(c.chain[0]) {
+	for _, c := range k.clientConns() {
+		if len(c.verified) == 0 || isProjected(c.chain[0]) {
 			continue
 		}
 

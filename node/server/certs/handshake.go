@@ -138,6 +138,7 @@ func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *
 	err := secure.HandshakeContext(ctx)
 	c.chain = secure.ConnectionState().PeerCertificates // set even after an error, for the log
 	c.verified = secure.ConnectionState().VerifiedChains
+	c.version = secure.ConnectionState().Version
 	c.since = k.now()
 	if err != nil {
 		return nil, err
@@ -180,6 +181,7 @@ type conn struct {
 
 	secure    bool
 	exempt    bool                  // plain text on an address that always allows it
+	version   uint16                // the negotiated TLS version
 	chain     []*x509.Certificate   // the other side's certificate chain
 	verified  [][]*x509.Certificate // verified chains from a client's certificate to its CAs
 	since     time.Time             // when the chain was verified

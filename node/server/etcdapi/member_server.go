@@ -5,10 +5,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"raftsman.dev/api/admin"
 )
 
-// forwardedMethods lists the methods that followers forward to the leader with serveOrForward.
+// forwardedMethods lists the methods that followers forward to the leader with serveOrForward, and the method with
+// which a member collects the connections of the others.
 var forwardedMethods = []string{
+	admin.ConnectionsFullMethod,
 	pb.Lease_LeaseKeepAlive_FullMethodName,
 	pb.Lease_LeaseTimeToLive_FullMethodName,
 	pb.Cluster_MemberAdd_FullMethodName,

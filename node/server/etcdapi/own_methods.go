@@ -40,6 +40,9 @@ func registerOwnMethods(registrar grpc.ServiceRegistrar, services Services) {
 	register(usage.Service, usage.Method, (&usageServer{services: services}).serve)
 	register(times.Service, times.Method, services.convertTimes)
 	register(admin.UpgradeService, admin.FinalizeMethod, services.finalize)
+
+	connections := connectionsServer{services: services, collecting: make(chan struct{}, 1)}
+	register(admin.ConnectionsService, admin.ConnectionsMethod, connections.serve)
 }
 
 // receiveJSON receives and validates a request.

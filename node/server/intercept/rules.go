@@ -76,6 +76,8 @@ var rules = map[string]rule{
 	admin.FinalizeFullMethod: {rootOnly, audited},
 	times.FullMethod:         {anyUser, notAudited},
 
+	admin.ConnectionsFullMethod: {rootOnly, notAudited}, // a migration calls it every few seconds
+
 	pb.Auth_Authenticate_FullMethodName:         {anyCaller, audited},
 	pb.Auth_AuthStatus_FullMethodName:           {anyCaller, audited},
 	pb.Auth_AuthEnable_FullMethodName:           {rootOnly, audited},

@@ -41,7 +41,7 @@ func deal(t *testing.T, seed uint64, only string, decks int) (all []*volley) {
 
 // TestEveryMethodIsAttacked compares one deck with the descriptors from which a member registers its services.
 func TestEveryMethodIsAttacked(t *testing.T) {
-	want := []string{usage.FullMethod, times.FullMethod, admin.FinalizeFullMethod}
+	want := []string{usage.FullMethod, times.FullMethod, admin.FinalizeFullMethod, admin.ConnectionsFullMethod}
 	for _, service := range []grpc.ServiceDesc{
 		pb.KV_ServiceDesc,
 		pb.Watch_ServiceDesc,

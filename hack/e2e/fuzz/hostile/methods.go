@@ -34,6 +34,7 @@ var methods = sync.OnceValue(func() []method {
 		{path: usage.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()},
 		{path: times.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()},
 		{path: admin.FinalizeFullMethod, input: (&emptypb.Empty{}).ProtoReflect().Descriptor()},
+		{path: admin.ConnectionsFullMethod, input: (&emptypb.Empty{}).ProtoReflect().Descriptor()},
 	}
 
 	for _, file := range []protoreflect.FileDescriptor{
