@@ -84,6 +84,7 @@ func (c Cluster) Inspect(ctx context.Context) *status.Cluster {
 	c.checkCertificates(s, now)
 	c.checkBackups(s, backups(), schedules(), now)
 	c.checkRestore(s)
+	c.checkMigration(s)
 	c.checkOperator(s, operators(), now)
 	if err := members().err; err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the members were not queried: %v", err)
