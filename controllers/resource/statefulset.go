@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/apimachinery/pkg/util/version"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -37,7 +36,9 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	}
 
 	template := corev1.PodTemplateSpec{ObjectMeta: podMeta(c, d), Spec: spec}
-	if c.IsStandby() && mayBeStandby(c) {
+	// Earlier releases do not know the flags of a standby. The planner refuses spec.standby for them, and that must not
+	// make the members crash.
+	if c.IsStandby() && !api.PredatesStandbys(c.Status.ClusterVersion) {
 		addFollow(&template, c)
 	}
 
@@ -59,13 +60,6 @@ func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 			Template:             template,
 		},
 	}
-}
-
-// mayBeStandby reports whether the members can be expected to know the flags of a standby. The planner refuses
-// spec.standby for an earlier cluster version, and that must not make the members crash.
-func mayBeStandby(c *api.RaftCluster) bool {
-	current, err := version.ParseGeneric(c.Status.ClusterVersion)
-	return err != nil || current.AtLeast(version.MustParseGeneric(api.FirstVersionWithStandbys))
 }
 
 // KeepImmutable copies the immutable fields from the live StatefulSet to set. They can differ if an admission webhook

@@ -65,8 +65,7 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 	}
 
 	action, known := wantedAccess(want, seen)
-	_, awaitsRetry := seen.deferredAccess()
-	if !known || awaitsRetry || action.inForce() {
+	if !known || seen.isDeferred(SetAccess{}) || action.inForce() {
 		return Step{}, false
 	}
 
@@ -130,14 +129,6 @@ func (a SetAccess) inForce() bool {
 	}
 }
 
-// deferredAccess returns the SetAccess step that is waiting for its retry, if there is one.
-func (o Observation) deferredAccess() (DeferredStep, bool) {
-	return find(o.Deferred, func(d DeferredStep) bool {
-		_, is := d.Step.Action.(SetAccess)
-		return is
-	})
-}
-
 // exceedsAccess reports whether opening the cluster to clients could give a client more access than the spec allows.
 // That is the case if authentication is still disabled, or if a restore has brought back the users of an earlier spec.
 func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
@@ -165,7 +156,7 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 	case seen.TLS.Passwords.Problem != "":
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Passwords.Problem
 	case !action.inForce():
-		deferred, _ := seen.deferredAccess()
+		deferred, _ := seen.findDeferred(SetAccess{})
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
 			"the members do not enforce the permissions in the spec yet" + withReason(deferred.Refusal)
 	case seen.TLS.Revoking != "":

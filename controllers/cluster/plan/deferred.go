@@ -76,10 +76,15 @@ func (s Step) RetryKey() string {
 	return ""
 }
 
-// isDeferred reports whether a step with an action of the same type is waiting for its retry.
-func (o Observation) isDeferred(action Action) bool {
+// findDeferred returns a step with an action of the same type that is waiting for its retry, if there is one.
+func (o Observation) findDeferred(action Action) (DeferredStep, bool) {
 	kind := Step{Action: action}.Kind()
-	return slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool { return d.Step.Kind() == kind })
+	return find(o.Deferred, func(d DeferredStep) bool { return d.Step.Kind() == kind })
+}
+
+func (o Observation) isDeferred(action Action) bool {
+	_, found := o.findDeferred(action)
+	return found
 }
 
 // AssumeDone returns a copy of the observation that looks as if the deferred step p had succeeded, and that lists p in

@@ -33,7 +33,7 @@ func standbyProblem(leader Pod) string {
 	if !leader.Report.Open { // opening a new cluster raises the version
 		version = leader.Report.Supports.Highest
 	}
-	if !isLater(api.FirstVersionWithStandbys, version) {
+	if !api.PredatesStandbys(version) {
 		return ""
 	}
 	return "spec.standby and spec.bootstrap.migration need the cluster version " + api.FirstVersionWithStandbys +
