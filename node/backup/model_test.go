@@ -103,6 +103,9 @@ var earlierFailures = []uint64{
 	546280428, // a copy of the cluster writes briefly to a location with many former clusters
 	546280759, // a delta is damaged that holds the first marks after a hibernation
 	546283932, // the same after a restart
+
+	263, // a standby loads an inherited backup with a role that the branch does not have
+	302, // a standby follows a copy of the cluster up to the same auth version with a different role
 }
 
 // seedsToRun returns the seeds that the flags select, plus earlierFailures.

@@ -102,7 +102,7 @@ func (l *leader) replay(ctx context.Context) error {
 	switch {
 	case at > src.revision():
 		return aheadError{revision: at, source: src.revision()}
-	case at == src.revision() && (src.lost[end.Path] == nil || format.CompareDeltas(l.applied, end) >= 0):
+	case at == src.revision() && (src.lost[end.Path] == nil || src.compare(l.applied, end) >= 0):
 		return nil
 	}
 
@@ -122,8 +122,8 @@ func (l *leader) nextDeltas() []format.Delta {
 	chain, reached := catalog.Chain(all, at, l.source.revision())
 
 	for _, d := range all {
-		isNew := l.applied.Path == "" || format.CompareDeltas(d, l.applied) > 0
-		isLater := len(chain) == 0 || format.CompareDeltas(d, chain[len(chain)-1]) > 0
+		isNew := l.applied.Path == "" || l.source.compare(d, l.applied) > 0
+		isLater := len(chain) == 0 || l.source.compare(d, chain[len(chain)-1]) > 0
 		if d.End.Revision == reached && isNew && isLater {
 			chain = append(chain, d)
 		}
@@ -228,8 +228,11 @@ func (l *leader) headerActions(d format.Delta, h format.DeltaHeader) ([]command.
 	}
 	actions := []command.Action{command.Doubt{}, command.Compact{Revision: kv.Revision(h.Compacted)}, note}
 
-	// A version identifies the users only within one branch. Within it, a backup may have newer users than the delta.
-	if d.AuthVersion <= store.Auth().Version() && before.Branch == note.Branch {
+	// A version does not identify the users: a branch inherits objects from before a rollback, and a copy of the source
+	// can write to the same branch. Only a backup that was taken after the delta's end can have newer users.
+	precedesStore := d.End.Revision == l.position().Revision && d.Until <= before.Until
+	isOutdated := precedesStore && d.AuthVersion < store.Auth().Version()
+	if before.Branch == note.Branch && (isOutdated || h.EndsWith(store.Auth())) {
 		return actions, nil
 	}
 	users, err := format.DecodeAuth(h.LastAuth())

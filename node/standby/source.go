@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
@@ -195,11 +196,23 @@ func (s *source) add(deltas []format.Delta) {
 
 	before := s.end()
 	s.deltas = append(s.deltas, deltas...)
-	slices.SortFunc(s.deltas, format.CompareDeltas)
+	slices.SortFunc(s.deltas, s.compare)
 	s.deltas = slices.CompactFunc(s.deltas, format.Delta.Is)
 	if !s.end().Is(before) {
 		s.changed = time.Now()
 	}
+}
+
+// compare orders deltas by the state at their end. At one revision, the branch's own deltas come last, because an
+// inherited delta may have later changes to the users that a rollback has undone.
+func (s *source) compare(a, b format.Delta) int {
+	rank := func(d format.Delta) int {
+		if d.Branch == s.branch.Number && strings.HasPrefix(d.Path, s.cluster) {
+			return 1
+		}
+		return 0
+	}
+	return cmp.Or(cmp.Compare(a.End.Revision, b.End.Revision), rank(a)-rank(b), format.CompareDeltas(a, b))
 }
 
 // end returns the delta with the source's newest state, or the zero value.
@@ -270,7 +283,7 @@ func (s *source) addPredecessor(ctx context.Context, at int64, previous string) 
 	}
 	if chain, reached := catalog.Chain(c.Branches[len(c.Branches)-1].Deltas, at, start); reached == start {
 		s.deltas = slices.Concat(chain, s.deltas)
-		slices.SortFunc(s.deltas, format.CompareDeltas)
+		slices.SortFunc(s.deltas, s.compare)
 	}
 	return nil
 }

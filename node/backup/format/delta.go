@@ -89,6 +89,12 @@ func (h DeltaHeader) Interval() time.Duration {
 	return time.Duration(h.IntervalMillis) * time.Millisecond
 }
 
+// EndsWith reports whether the delta ends with the users and roles in s, and with their version.
+func (h DeltaHeader) EndsWith(s *auth.State) bool {
+	encoded, err := encodeAuth(s)
+	return err == nil && bytes.Equal(encoded, h.LastAuth())
+}
+
 // DecodeFinalLeases decodes FinalLeases. The error wraps ErrDamaged, also if the header has no such list.
 func (h DeltaHeader) DecodeFinalLeases() ([]kv.Lease, error) {
 	d := codec.NewDecoder(h.FinalLeases)
