@@ -46,6 +46,8 @@ type modelCluster struct {
 	abandoned []string
 	// onlyFollows is set while the cluster is a standby that must not write to the bucket.
 	onlyFollows atomic.Bool
+	// followed is the last revision that the cluster has had as a standby.
+	followed int64
 
 	mu sync.Mutex
 	// log holds the entries that were committed since the members started.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -18,6 +19,7 @@ import (
 //   - A switchover keeps the revision, the keys, the roles and the leases, and never leaves both clusters open, even if
 //     it is taken back at the same time. The former owner then follows its successor.
 //   - A failover keeps everything that was archived, raises the revision, and lets no lease be renewed.
+//   - The recorded outcome states what was lost, even if the promotion was interrupted.
 //   - A standby is not promoted beside a healthy owner.
 //
 // The promoted cluster becomes the cluster under test, so all checks of restores apply to its archive.
@@ -145,6 +147,7 @@ func (w *world) finishSwitchover(isSound bool) {
 	w.request(old, admin.RoleRequest{Standby: true})
 	w.continueWithStandby()
 	w.standby = old
+	old.followed = 0
 	if isLossless && w.standbyCatchesUp(maxStandbyLag) {
 		w.totals.countStandbyEvent("a former owner followed its successor")
 		old.onlyFollows.Store(true)
@@ -215,6 +218,22 @@ func (w *world) beginPromotedHistory(c *modelCluster, s sighting) {
 
 	c.history = &history{cluster: c.cluster, states: []*state{s.state}}
 	w.genuine = append(w.genuine, c.history)
+}
+
+// checkOutcome checks what c, which is open in s, tells its users about the promotion.
+func (w *world) checkOutcome(c *modelCluster, s sighting) {
+	var want string
+	switch {
+	case c == w.cluster:
+		want = "the switchover was taken back"
+	case s.state.revision > c.followed:
+		want = fmt.Sprintf("any writes after revision %d are lost", c.followed)
+	default:
+		want = fmt.Sprintf("after a switchover, at revision %d: no write was lost", c.followed)
+	}
+	if s.before.Active && !strings.Contains(s.after.Note.Outcome, want) {
+		w.t.Errorf("cluster %s reports %q, want %q", c.cluster, s.after.Note.Outcome, want)
+	}
 }
 
 // continueWithStandby makes the promoted standby the cluster under test.

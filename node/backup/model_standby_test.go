@@ -171,12 +171,22 @@ func (w *world) checkSightingsOf(c *modelCluster) {
 			if hadData := s.before.IsComplete() || s.before.MustApplyStaged(); hadData && !s.after.MustApplyStaged() {
 				w.t.Errorf("standby %s has given up its data before it had the replacement: %+v", c.cluster, s.after)
 			}
+		case !s.after.Active:
+			w.checkOutcome(c, s)
+		case s.after.Provenance != kv.Own && c.hasRaisedTo(s.state):
+			// A new leader repeats the promotion.
 		case s.after.Provenance != kv.Own:
+			c.followed = s.state.revision
 			w.checkFollowedState(s)
 		case s.before.Provenance != kv.Own:
 			w.beginPromotedHistory(c, s)
 		}
 	}
+}
+
+// hasRaisedTo reports whether s is the state with which c has begun its history in a failover.
+func (c *modelCluster) hasRaisedTo(s *state) bool {
+	return len(c.states) == 1 && c.followed > 0 && s.revision > c.followed && s.hasDataOf(c.last())
 }
 
 // checkFollowedState checks that the source has had the standby's state.
@@ -269,6 +279,7 @@ func (w *world) disturb(c *modelCluster) *modelCluster {
 	w.checkSightings()
 	restarted := w.startWithAbandoned(w.saveVolume(c.members[0].store, *c.history), c.abandoned)
 	restarted.history = c.history
+	restarted.followed = c.followed
 	restarted.onlyFollows.Store(c.onlyFollows.Load())
 	w.logf("standby %s has restarted", c.cluster)
 	w.totals.countStandbyEvent("all members were killed")

@@ -106,6 +106,8 @@ var earlierFailures = []uint64{
 
 	263, // a standby loads an inherited backup with a role that the branch does not have
 	302, // a standby follows a copy of the cluster up to the same auth version with a different role
+	142, // a second request arrives just before a standby opens
+	412, // a confirmed promotion that the location cannot record is interrupted after its raise
 }
 
 // seedsToRun returns the seeds that the flags select, plus earlierFailures.

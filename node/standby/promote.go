@@ -327,7 +327,7 @@ func (l *leader) adoptAndServe(s kv.Standby, branch int, remark string) error {
 
 		adopt.RaiseTo = kv.Revision(raised)
 		note.Outcome = fmt.Sprintf("promoted at %s without a switchover: %s, and the revision was raised to %d%s",
-			format.Time(l.member.Clock()), admin.DescribeLoss(revision, untilOf(now)), raised, remark)
+			format.Time(l.member.Clock()), admin.DescribeLoss(l.lastFollowedRevision(), untilOf(now)), raised, remark)
 	}
 
 	// The members must have marked the leases before the first client can renew one, so this takes two entries.
@@ -335,6 +335,17 @@ func (l *leader) adoptAndServe(s kv.Standby, branch int, remark string) error {
 		return err
 	}
 	return l.serve(s, note.Outcome)
+}
+
+// lastFollowedRevision returns the store's revision, without the raise of an interrupted promotion.
+func (l *leader) lastFollowedRevision() int64 {
+	view := l.member.Store.View()
+	defer view.Close()
+
+	if origin, err := view.Origin(); err == nil && view.Standby().Adopted == view.Revision() {
+		return int64(origin.Inherited)
+	}
+	return int64(view.Revision())
 }
 
 // serve opens the cluster if s is still the newest request, and asks for a promotion.
@@ -350,9 +361,6 @@ func (l *leader) serve(s kv.Standby, description string) error {
 
 	note := l.member.Store.Standby().Note
 	note.Outcome = description
-	note.Archives = false
-	note.Branch = ""
-	note.Until = 0
 	if s.Request.Confirmation != "" {
 		note.Spent = s.Request.Confirmation
 	}
@@ -395,7 +403,7 @@ func (l *leader) ancestors() (ancestors []uint64) {
 }
 
 // isPromoting reports whether a cluster with its own data has adopted that data, but has not served it yet.
-func isPromoting(s kv.Standby) bool { return s.Note.Branch != "" } // only serve clears the branch
+func isPromoting(s kv.Standby) bool { return s.Note.Branch != "" } // closing a cluster clears the branch
 
 // takeBack reopens a cluster that has closed itself for a switchover, and still owns the location r as seen.
 func (l *leader) takeBack(ctx context.Context, s kv.Standby, r catalog.Repository, seen format.Ownership) error {

@@ -123,6 +123,9 @@ func (b *batch) requestRole(r command.RoleRequest) {
 		s.Provenance = Copied
 		s.isLoading = true
 	}
+	if !s.Active { // the rest of the note describes what the cluster followed before its last promotion
+		s.Note = command.Note{Spent: s.Note.Spent, Outcome: s.Note.Outcome}
+	}
 	s.Active = true
 	s.Request = r
 	s.Requests++

@@ -296,7 +296,14 @@ func (b *batch) adoptData(a command.Adopt) error {
 		before = *b.origin
 	}
 
+	// A new leader may adopt the data again. It still comes from the revision before the first raise.
+	hasSameSource := len(a.Ancestors) > 0 && len(before.Ancestors) > 0 && a.Ancestors[0] == before.Ancestors[0]
+	isRepeated := s.Adopted == b.meta.Revision && hasSameSource
+
 	b.beginCluster(a.RaiseTo, a.Ancestors)
+	if isRepeated {
+		b.origin.Inherited = before.Inherited
+	}
 	if !raises {
 		b.origin.Revision = before.Revision // the history since then is complete, and an archive may still need it
 	}
