@@ -108,6 +108,7 @@ var earlierFailures = []uint64{
 	302, // a standby follows a copy of the cluster up to the same auth version with a different role
 	142, // a second request arrives just before a standby opens
 	412, // a confirmed promotion that the location cannot record is interrupted after its raise
+	863, // the same, and the standby's own archive claims the location during the next challenge
 }
 
 // seedsToRun returns the seeds that the flags select, plus earlierFailures.

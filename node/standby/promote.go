@@ -216,6 +216,10 @@ func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 	if mayBeAlive {
 		var isAlive bool
 		isAlive, writeErr = l.challenge(ctx)
+		// After an interrupted promotion, the new record may come from this cluster's own archive.
+		if isAlive && s.Provenance == kv.Own && isPromoting(s) && src.owner.Cluster == l.member.Cluster() {
+			return nil // the next round decides again
+		}
 		if isAlive {
 			return l.refuse(s, fmt.Sprintf("cluster %s is alive: make it a standby first", src.followed()))
 		}
