@@ -78,7 +78,9 @@ func (w *world) switchOver(isSound bool) {
 	}
 	w.checkSightings()
 
-	switch isOldOpen, isNewOpen := !w.cluster.isStandby(), !w.standby.isStandby(); {
+	isOldOpen := !w.cluster.isStandby()
+	isNewOpen := !w.standby.isStandby()
+	switch {
 	case isOldOpen && (isNewOpen || !isTakenBack):
 		w.t.Fatalf("the owner is open after a switchover; the standby is open: %t", isNewOpen)
 	case isOldOpen:
