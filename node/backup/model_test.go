@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -66,6 +67,10 @@ const archiveInterval = 2 * time.Second
 func TestModel(t *testing.T) {
 	t.Parallel()
 	keys := newModelKeys(t)
+
+	// Each object allocates megabytes for its compression, and little survives, so frequent collections only cost time.
+	gcPercent := debug.SetGCPercent(800)
+	t.Cleanup(func() { debug.SetGCPercent(gcPercent) })
 
 	totals := modelTotals{standbyEvents: map[string]int{}}
 	t.Cleanup(func() {
