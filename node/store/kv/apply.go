@@ -16,9 +16,9 @@ import (
 // If config is 0, the stored membership is left unchanged.
 //
 // Apply returns one result for each applied entry. The batch ends early once its writes and responses take about 4 MiB,
-// or after a very large deletion, but it always includes the first entry and the entry at config. Only a standby's
-// command.Reset ends it before config, so the entries must have no earlier membership change. The caller then passes
-// the remaining entries again, with the same config.
+// or after a very large deletion, but it always includes the first entry and the entry at config. Only a standby
+// ends it before config, after a command.Reset or when its state becomes complete, so the entries must have no earlier
+// membership change. The caller then passes the remaining entries again, with the same config.
 //
 // An error is a failure of the store itself, and means that no entry was applied. If it occurs during a large deletion,
 // the store must be reopened.
@@ -56,7 +56,9 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 		results = append(results, res)
 		// The state hash is a running checksum of all writes and outcomes. Members compare it to detect divergence.
 		hashes = append(hashes, StateHash{b.meta.Index, b.meta.StateHash})
-		if b.resets || (e.Index >= config && b.full()) {
+		// A later entry could write a partial batch, which must not include the rest of a standby's unfinished state.
+		completes := !s.meta.standby.IsComplete() && b.meta.standby.IsComplete()
+		if b.resets || completes || (e.Index >= config && b.full()) {
 			break
 		}
 	}

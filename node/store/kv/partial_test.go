@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/mvcc"
 	"raftsman.dev/node/version"
@@ -167,6 +168,58 @@ func TestPartialBatchesAfterPurge(t *testing.T) {
 		if !failed {
 			return
 		}
+	}
+}
+
+// A standby commits a large revision in several steps, and Open cannot undo a partial batch of a revision that is
+// already stored. Here revision 10 is written in three steps. The standby is then promoted, and a client deletes
+// the other keys.
+func TestCrashInAnUnfinishedRevision(t *testing.T) {
+	w := &entryBuilder{}
+	request := func(promote bool) Entry {
+		return w.command(Command{Version: version.Standbys, Role: &command.RoleRequest{Promote: promote}})
+	}
+	step := func(after uint64, actions ...command.Action) Entry {
+		replay := &command.Replay{After: after, Mode: command.ApplyNow, Step: command.EncodeStep(actions...)}
+		return w.command(Command{Version: version.Standbys, Replay: replay})
+	}
+	deleteTwo := func(first int, continues bool) command.Action {
+		deletions := []command.Version{
+			{Key: numbered(first), ModRevision: 10},
+			{Key: numbered(first + 1), ModRevision: 10},
+		}
+		return command.Events{Keys: command.Keys{Versions: deletions}, Continues: continues}
+	}
+	// This event fills a history block. Open would undo a block that revision 10 shares with the next revision.
+	large := command.Version{Key: []byte("z"), Value: noise(1 << 20), CreateRevision: 10, ModRevision: 10, Version: 1}
+
+	log := append(w.keys(0, 8), request(false), step(0, deleteTwo(0, true)))
+	begun := len(log)
+	log = append(log,
+		step(1, deleteTwo(2, true), command.Events{Versions: []command.Version{large}, Continues: true}),
+		step(2, deleteTwo(4, false)),
+		request(true),
+		step(3, command.FinalLeases{IsFirst: true, IsLast: true}, command.Adopt{}, command.Serve{Request: 2}),
+		w.entry(deleteRangeOf("key-", "key.")),
+	)
+	hashes := hashesByIndex(t, log)
+
+	for cut, failed := 0, true; failed; cut++ {
+		disk := memory.New()
+		s := mustOpen(t, "s", inPartialBatches(disk))
+		must(t, applyUpTo(s, log, begun))
+
+		disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Err: errPowerLoss})
+		failed = applyUpTo(s, log, len(log)) != nil
+		disk.Set()
+		must(t, errors.Join(s.Flush(), s.Close()))
+
+		s = mustOpen(t, "s", inPartialBatches(disk))
+		must(t, applyUpTo(s, log, len(log)))
+		if got, want := hashOf(t, s), hashes[len(log)]; got != want || s.Revision() != 11 {
+			t.Errorf("cut %d: hash = %s at revision %d, want %s at 11", cut, got, s.Revision(), want)
+		}
+		mustClose(t, s)
 	}
 }
 

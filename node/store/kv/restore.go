@@ -332,7 +332,9 @@ func (e *txnExecution) replayAll(events []KeyValue) error {
 // replay writes an event from another store. If verify is set, the event must be consistent with the key's previous
 // version.
 func (e *txnExecution) replay(kv KeyValue, verify bool) error {
-	if kv.Version == 0 {
+	// A standby's steps fit into memory. They may continue the stored revision, whose partial batches Open would not
+	// undo, so the step would find its keys deleted when it is applied again after a crash.
+	if kv.Version == 0 && !e.meta.standby.Active {
 		if err := e.keys.BeforeDeletion(kv.Key); err != nil {
 			return err
 		}

@@ -25,6 +25,7 @@ import (
 // Invariants:
 //   - No snapshot contains an event or a version after its revision.
 //   - A partial batch writes each version together with its event. Otherwise Open could not find the version.
+//   - A partial batch has only later revisions than the stored one, so a batch with ContinueRevision writes none.
 //   - Only the final commit writes region rows (the key counts), so Open need not undo any.
 
 // These constants estimate the memory for deleting one key, which is used by its event, its rows and the batch. They
