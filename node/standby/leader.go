@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// followInterval is the pause between two looks at the source. Each costs two requests, and adds to the lag.
+	// followInterval is the time between two looks at the source. Each costs two requests, and adds to the lag.
 	followInterval = 2 * time.Second
 	// promotionInterval replaces it for the first urgentTime of a request, because clients may be waiting.
 	promotionInterval = 250 * time.Millisecond
@@ -60,6 +60,7 @@ func (s *Service) lead(ctx context.Context, term uint64) {
 			now := s.member.Store.Standby()
 			return isOver() || (now.Requests != began.Requests && now.IsConfirmed())
 		})
+		started := time.Now()
 		err := l.round(round, began)
 		interrupted := round.Err() != nil
 		stop()
@@ -70,7 +71,7 @@ func (s *Service) lead(ctx context.Context, term uint64) {
 		}
 		l.report()
 
-		pause, cancel := context.WithTimeout(ctx, l.pause(began))
+		pause, cancel := context.WithTimeout(ctx, l.pause(began, time.Since(started)))
 		waiting, stop := s.Until(pause, func() bool {
 			return isOver() || s.member.Store.Standby().Requests != began.Requests
 		})
@@ -80,7 +81,9 @@ func (s *Service) lead(ctx context.Context, term uint64) {
 	}
 }
 
-func (l *leader) pause(s kv.Standby) time.Duration {
+// pause returns the time until the next round. s is the cluster's state at the start of the last round, which has taken
+// the time worked.
+func (l *leader) pause(s kv.Standby, worked time.Duration) time.Duration {
 	if s.Requests != l.requests {
 		l.requests = s.Requests
 		l.requested = time.Now()
@@ -93,8 +96,12 @@ func (l *leader) pause(s kv.Standby) time.Duration {
 		return retryInterval
 	case isUrgent && time.Since(l.requested) < urgentTime:
 		return promotionInterval
+	case l.problem != nil:
+		return followInterval
 	}
-	return followInterval
+	// The source has stored more during the replay. A full pause after it would make the next replay longer still, so
+	// the lag would grow with the load long before the standby is busy all the time.
+	return max(followInterval-worked, 0)
 }
 
 func (l *leader) setProblem(err error) {
