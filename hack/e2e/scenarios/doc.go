@@ -27,6 +27,7 @@
 //
 //	backups                                  RUN='backup:|restore.in|applied.twice|hibernated.source|data.safety'
 //	Azure Blob Storage                       RUN=Azure; needs npm
+//	standbys                                 RUN=standby
 //	recovery from a lost quorum              RUN=recovery RECOVERIES=10
 //	ports, certificates, permissions         RUN='scan|access|rotation'; add a new HTTP path to ../lib/scan/http.go
 //	users of spec.access, the shared CA      RUN='chart.with|copied'

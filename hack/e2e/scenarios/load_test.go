@@ -56,10 +56,18 @@ func (c cluster) load(t *testing.T) runningLoad {
 // loadWith is load with a value for load.Plan.Redial.
 func (c cluster) loadWith(t *testing.T, redial time.Duration) runningLoad {
 	t.Helper()
+	p := c.loadPlan(t)
+	p.Redial = redial
+	return c.startLoad(t, p)
+}
+
+// loadPlan returns the plan that load uses.
+func (c cluster) loadPlan(t *testing.T) load.Plan {
+	t.Helper()
 	c.client(t)
 	c.runs++
 
-	p := load.Plan{
+	return load.Plan{
 		Endpoints:       []string{c.service()},
 		TLS:             c.credentials(t),
 		Prefix:          fmt.Sprintf("run-%d-%d", time.Now().Unix(), c.runs),
@@ -73,7 +81,11 @@ func (c cluster) loadWith(t *testing.T, redial time.Duration) runningLoad {
 		Seed:            uint64(time.Now().UnixNano()),
 		RegisterLife:    5 * time.Minute, // keeps the check of a long run feasible
 	}
+}
 
+// startLoad starts a recorded load, and waits for its first writes.
+func (c cluster) startLoad(t *testing.T, p load.Plan) runningLoad {
+	t.Helper()
 	t.Logf("load: seed=%d prefix=%s", p.Seed, p.Prefix)
 	if _, err := c.callClientPod(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
 		t.Fatal(err)
