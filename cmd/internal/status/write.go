@@ -66,7 +66,11 @@ func (c *Cluster) writeMembers(w io.Writer) {
 	for _, check := range c.Checks {
 		// One missing source of information leaves many checks undetermined. Print only the cause, not these checks.
 		isConsequence := check.Result == Undetermined && check.Topic != TopicQuorum
-		if check.Result != Passed && !isConsequence {
+		// The members and the operator may report the same problem, under different topics.
+		isRepeated := slices.ContainsFunc(findings, func(earlier Check) bool {
+			return earlier.Result == check.Result && earlier.text() == check.text()
+		})
+		if check.Result != Passed && !isConsequence && !isRepeated {
 			findings = append(findings, check)
 		}
 	}
