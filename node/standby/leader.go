@@ -262,7 +262,7 @@ func (l *leader) settleOwnClaim(ctx context.Context, s kv.Standby) (isDone bool,
 		return true, fmt.Errorf("this standby has no data, but %s: take the location over for the cluster that has "+
 			"the data", catalog.DescribeOwner(src.owner))
 	case s.Provenance != kv.Own:
-		return true, l.adoptAndServe(s, src.owner.FirstBranch, "")
+		return true, l.adoptAndServe(ctx, s, src.owner.FirstBranch, "")
 	case s.Request.Promote:
 		return true, l.takeBack(ctx, s, src.Repository, src.owner)
 	}

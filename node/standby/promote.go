@@ -51,7 +51,7 @@ func (l *leader) promote(ctx context.Context, s kv.Standby, behind error) error 
 		return nil
 	}
 	if s.IsConfirmed() && s.Request.Detach {
-		return l.detach(s)
+		return l.detach(ctx, s)
 	}
 
 	if src != nil && src.owner.State == format.OwnerReleased && src.owner.Number == src.owner.LastNumber {
@@ -63,7 +63,7 @@ func (l *leader) promote(ctx context.Context, s kv.Standby, behind error) error 
 
 	switch {
 	case s.IsConfirmed() && src == nil:
-		return l.takeOverUnrecorded(s, "the location cannot be read")
+		return l.takeOverUnrecorded(ctx, s, "the location cannot be read")
 	case s.IsConfirmed():
 		return l.takeOver(ctx, s)
 	case behind != nil:
@@ -124,7 +124,7 @@ func (l *leader) succeed(ctx context.Context, s kv.Standby, behind error) error 
 	if err := l.record(ctx); err != nil {
 		return locationError{fmt.Errorf("a promotion without loss must be recorded in the location: %w", err)}
 	}
-	return l.finishIfRecorded(s)
+	return l.finishIfRecorded(ctx, s)
 }
 
 // readFinalDelta returns the header of the delta with which the owner has released the location, provided that the
@@ -160,30 +160,25 @@ func (l *leader) record(ctx context.Context) error {
 		branch = max(last, int(l.member.Store.Standby().Branch)) + 1
 	}
 
-	predecessor := src.followed()
 	o, err := src.Succeed(ctx, src.owner, cluster, branch)
-	if err != nil {
-		return err
+	if err == nil {
+		src.owner = o
 	}
-
-	src.owner = o
-	if !src.isShared && l.isRecorded(o) {
-		l.reclaimOwnLocation(ctx, predecessor)
-	}
-	return nil
+	return err
 }
 
-// reclaimOwnLocation takes the location of the cluster's own archive back, if the predecessor has got it in an earlier
-// promotion. The archive usually does that while the cluster follows, but only after a quiet period.
-func (l *leader) reclaimOwnLocation(ctx context.Context, predecessor string) {
-	if l.member.Archive.Location == "" {
+// reclaimOwnLocation takes the location of the cluster's own archive back, if the source has got it in an earlier
+// promotion. The archive does that after a quiet period, but only while the cluster follows.
+func (l *leader) reclaimOwnLocation(ctx context.Context) {
+	if l.member.Archive.Location == "" || l.source == nil || l.source.isShared {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
 	err := l.readOwnOwner(ctx)
-	if err == nil && l.ownOwner.Cluster == predecessor {
+	predecessor := format.ClusterOfBranch(l.member.Store.Standby().Note.Branch)
+	if err == nil && predecessor != "" && l.ownOwner.Cluster == predecessor {
 		_, err = l.own.Succeed(ctx, l.ownOwner, l.member.Cluster(), 0)
 	}
 	if err != nil { // the archive's status names the remedy if the cluster does not own its location
@@ -197,12 +192,12 @@ func (l *leader) isRecorded(o format.Ownership) bool {
 }
 
 // finishIfRecorded finishes the promotion if this cluster has got the location.
-func (l *leader) finishIfRecorded(s kv.Standby) error {
+func (l *leader) finishIfRecorded(ctx context.Context, s kv.Standby) error {
 	if !l.isRecorded(l.source.owner) {
 		reason := "another cluster has just taken the location: " + catalog.DescribeOwner(l.source.owner)
 		return errors.Join(l.writer.Apply(command.Doubt{}), l.refuse(s, reason))
 	}
-	return l.adoptAndServe(s, l.source.owner.FirstBranch, "")
+	return l.adoptAndServe(ctx, s, l.source.owner.FirstBranch, "")
 }
 
 // takeOver promotes the standby of an owner that has not released the location, unless the owner shows that it is
@@ -236,9 +231,9 @@ func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 	}
 	switch {
 	case writeErr == nil:
-		return l.finishIfRecorded(s)
+		return l.finishIfRecorded(ctx, s)
 	case s.IsConfirmed() && ctx.Err() == nil:
-		return l.takeOverUnrecorded(s, writeErr.Error())
+		return l.takeOverUnrecorded(ctx, s, writeErr.Error())
 	}
 	return fmt.Errorf("record the promotion: %w; give this cluster write access, or confirm the promotion", writeErr)
 }
@@ -289,15 +284,15 @@ func (l *leader) challenge(ctx context.Context) (isAlive bool, writeErr error) {
 	return src.changed != changed, writeErr
 }
 
-func (l *leader) takeOverUnrecorded(s kv.Standby, cause string) error {
+func (l *leader) takeOverUnrecorded(ctx context.Context, s kv.Standby, cause string) error {
 	if err := l.writer.Apply(command.Doubt{}); err != nil {
 		return err
 	}
-	return l.adoptAndServe(s, 0, "; the location does not record the promotion yet, because "+cause)
+	return l.adoptAndServe(ctx, s, 0, "; the location does not record the promotion yet, because "+cause)
 }
 
 // detach promotes the standby to an independent copy, whatever the owner does.
-func (l *leader) detach(s kv.Standby) error {
+func (l *leader) detach(ctx context.Context, s kv.Standby) error {
 	hasArchive := l.member.Archive.Location != ""
 	if hasArchive && (l.source == nil || l.source.isShared) {
 		return l.refuse(s, "a detached cluster must not archive to its source's location: give it its own, or none")
@@ -305,12 +300,14 @@ func (l *leader) detach(s kv.Standby) error {
 	if err := l.writer.Apply(command.Doubt{}); err != nil {
 		return err
 	}
-	return l.adoptAndServe(s, 0, "; it was detached, so its source may still be serving")
+	return l.adoptAndServe(ctx, s, 0, "; it was detached, so its source may still be serving")
 }
 
 // adoptAndServe makes the data the cluster's own, and opens the cluster if s is still the newest request. branch is as
 // in command.Adopt, and remark ends the description of the outcome.
-func (l *leader) adoptAndServe(s kv.Standby, branch int, remark string) error {
+func (l *leader) adoptAndServe(ctx context.Context, s kv.Standby, branch int, remark string) error {
+	l.reclaimOwnLocation(ctx)
+
 	store := l.member.Store
 	now := store.Standby()
 	revision := int64(store.Revision())
