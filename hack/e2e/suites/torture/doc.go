@@ -6,7 +6,7 @@
 //
 // The scenarios of RUN=volume use ext4 on a simulated block device, which loses unflushed sectors in a power cut, fails
 // one write, or damages a 4 KiB block. `make mutants RUN='never synced'` checks that the power cuts find a missing
-// fsync.
+// fsync. RUN=standby kills the leader of a small standby, and cuts its power, while it replays one huge revision.
 //
 // `make partial-failures` runs TestPartialFailures. It measures what clients notice of a restart, or of one slow or
 // broken link, disk or CPU, and prints a table. partial_trial_test.go runs one row. The table has two halves:

@@ -83,6 +83,7 @@ var scenarios = []struct {
 	{"volume: power cuts lose no acknowledged write", powerCuts, true},
 	{"volume: the archive survives power cuts", powerCutsWithArchive, true},
 	{"volume: an in-place restore survives a power cut at each flush", powerCutsInRestore, true},
+	{"volume: a standby with 128 MiB follows a huge deletion through kills and cuts", standbyFollowsDeletion, true},
 	{"volume: a failed write is not trusted after a restart", writeFails, true},
 	{"volume: salvage keeps the writes before a damaged block", blockDamaged, true},
 }
