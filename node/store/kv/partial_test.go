@@ -191,7 +191,13 @@ func TestCrashInAnUnfinishedRevision(t *testing.T) {
 		return command.Events{Keys: command.Keys{Versions: deletions}, Continues: continues}
 	}
 	// This event fills a history block. Open would undo a block that revision 10 shares with the next revision.
-	large := command.Version{Key: []byte("z"), Value: noise(1 << 20), CreateRevision: 10, ModRevision: 10, Version: 1}
+	large := command.Version{
+		Key:            []byte("z"),
+		Value:          noise(1 << 20),
+		CreateRevision: 10,
+		ModRevision:    10,
+		Version:        1,
+	}
 
 	log := append(w.keys(0, 8), request(false), step(0, deleteTwo(0, true)))
 	begun := len(log)
