@@ -2,6 +2,7 @@ package integration
 
 import (
 	"fmt"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/standby"
@@ -113,6 +115,148 @@ func TestStandbyAllowsForTheIntervalOfItsSource(t *testing.T) {
 
 		standby.confirm()
 		letTimePass(11 * time.Minute)
+		standby.awaitRefusal()
+	})
+}
+
+// withSecondLocation runs a test in virtual time, with an owner that already follows its standby's location.
+func withSecondLocation(t *testing.T, kind standbyKind, test func(t *testing.T, owner, standby site)) {
+	t.Parallel()
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		r := nodetest.NewRepository(t)
+		owner := startOwner(t, archivesTo(r.Dir), "a")
+		standby, second := kind.start(t, r)
+		owner.setSource(second.Dir)
+		owner.put("k", "first")
+		standby.awaitCopyOf(owner)
+		standby.awaitArchived()
+		test(t, owner, standby)
+	})
+}
+
+// The standby's location is no source until the standby has been promoted.
+func TestSwitchoverToASecondLocationIsTakenBack(t *testing.T) {
+	withSecondLocation(t, standbyKind{hasOwnLocation: true}, func(t *testing.T, owner, standby site) {
+		owner.put("k", "last")
+		owner.demote()
+		letTimePass(time.Minute)
+		owner.awaitPhase(admin.StandbyHandedOver)
+		owner.promote()
+		checkContains(t, "outcome", owner.awaitPromotion(), "taken back")
+
+		owner.put("k", "again")
+		standby.promote()
+		owner.demote()
+		owner.await("its successor", func(st admin.Status) bool {
+			if st.Standby.Phase == admin.StandbyDiverged || st.Standby.Phase == admin.StandbyLoading {
+				t.Errorf("after a switchover, the former owner reports %q", st.Standby.Describe())
+			}
+			return st.Standby.Phase == admin.StandbyFollowing
+		})
+		standby.put("k", "new")
+		owner.awaitCopyOf(standby)
+		owner.await("its own location", func(st admin.Status) bool {
+			return st.Archive != nil && st.Archive.Ownership.Owner == st.ClusterID
+		})
+	})
+}
+
+// A successor with read-only access leaves no trace in the old owner's location.
+func TestOwnerFindsAnUnrecordedSuccessor(t *testing.T) {
+	withSecondLocation(t, standbyKind{hasOwnLocation: true, isReadOnly: true}, func(t *testing.T, owner, standby site) {
+		restart := owner.crashAll()
+		standby.confirm()
+		letTimePass(admin.UploadGap(time.Second))
+		standby.awaitPromotion()
+		letTimePass(5 * time.Second)
+
+		restart()
+		owner.demote()
+		owner.promote()
+		letTimePass(5 * time.Minute)
+		owner.checkClosed()
+	})
+}
+
+// An owner that has released the location is alive, and could take the switchover back.
+func TestSwitchoverNeedsWriteAccess(t *testing.T) {
+	withSecondLocation(t, standbyKind{hasOwnLocation: true, isReadOnly: true}, func(t *testing.T, owner, standby site) {
+		owner.demote()
+		owner.awaitPhase(admin.StandbyHandedOver)
+		standby.confirm()
+		letTimePass(5 * time.Minute)
+		standby.checkClosed()
+		checkContains(t, "problem", standby.awaitPhase(admin.StandbyStalled).Problem, "take the switchover back")
+	})
+}
+
+// Neither the former owner nor another standby can see in the first location whether the successor is alive.
+func TestSuccessorThatArchivesElsewhere(t *testing.T) {
+	t.Parallel()
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		r := nodetest.NewRepository(t)
+		owner := startOwner(t, archivesTo(r.Dir), "a")
+		successor, _ := standbyKind{hasOwnLocation: true}.start(t, r)
+		other, _ := standbyKind{}.start(t, r)
+		other.awaitCopyOf(owner)
+		owner.demote()
+		successor.promote()
+		successor.awaitPromotion()
+
+		for _, s := range []site{owner, other, owner} {
+			s.confirm()
+			letTimePass(30 * time.Second)
+			s.checkClosed()
+			checkContains(t, "problem", s.awaitPhase(admin.StandbyStalled).Problem, "follow its own location")
+			s.demote()
+		}
+	})
+}
+
+// The old owner reaches the location before the standby that was promoted without it.
+func TestPromotionIsRecordedLater(t *testing.T) {
+	t.Parallel()
+	nodetest.InVirtualTime(t, func(t *testing.T) {
+		r := nodetest.NewRepository(t)
+		owner := startOwner(t, archivesTo(r.Dir), "a")
+		var isAway atomic.Bool
+		standby := startStandby(t, r.Dir, func(cfg *node.Config) {
+			archivesTo(r.Dir)(cfg)
+			cfg.OpenLocation = func(string) (objectstore.Store, error) { return removableStore{r.Store, &isAway}, nil }
+		}, "x")
+		owner.put("k", "archived")
+		standby.awaitCopyOf(owner)
+
+		isAway.Store(true)
+		owner.RestartWith("a", archivesTo(""))
+		owner.put("k", "lost")
+		standby.confirm()
+		letTimePass(admin.UploadGap(time.Second))
+		checkContains(t, "outcome", standby.awaitPromotion(), "does not record the promotion yet")
+
+		owner.RestartWith("a", func(cfg *node.Config) {
+			archivesTo(r.Dir)(cfg)
+			cfg.Follow.Location = r.Dir
+		})
+		owner.awaitPhase(admin.StandbyHandedOver)
+		isAway.Store(false)
+		letTimePass(time.Minute)
+		owner.awaitPhase(admin.StandbyDiverged)
+		checkContains(t, "state of the old owner", owner.LeaderState(), "k=lost")
+
+		owner.promote()
+		letTimePass(5 * time.Minute)
+		owner.checkClosed()
+	})
+}
+
+// A living owner repairs a damaged record, and then answers the challenge.
+func TestDamagedRecordIsNoLostLocation(t *testing.T) {
+	withSites(t, func(t *testing.T, r nodetest.Repository, _, standby site) {
+		nodetest.WriteFile(t, filepath.Join(r.Dir, format.OwnerPath(1)), []byte("junk"))
+		standby.Restart("x")
+		standby.confirm()
+		letTimePass(time.Minute)
 		standby.awaitRefusal()
 	})
 }

@@ -193,6 +193,7 @@ func TestPromotionWithoutTheLocation(t *testing.T) {
 		nodetest.WriteFile(t, r.Dir, nil)
 		standby.awaitPhase(admin.StandbyStalled)
 
+		letTimePass(time.Minute)
 		standby.confirm()
 		checkContains(t, "outcome", standby.awaitPromotion(), "does not record the promotion")
 		checkEqual(t, "k", nodetest.Get(t, standby.KV("x"), "k"), "first")

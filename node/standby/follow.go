@@ -56,11 +56,19 @@ func (l *leader) catchUp(ctx context.Context) (err error) {
 // errNothingStored is wrapped by the error for a source without an archive.
 var errNothingStored = errors.New("has archived nothing there yet: check that its archive is enabled and works")
 
+// errAwaitsSuccessor means that the successor's own location still has only what it archived as a standby.
+var errAwaitsSuccessor = errors.New("the successor has not archived its promotion yet")
+
 // checkSource returns an error if the source's archive cannot be followed.
 func (l *leader) checkSource() error {
 	src := l.source
 	end := src.end()
+	isOwn := l.member.Store.Standby().Provenance == kv.Own
 	switch {
+	case src.owner.Elsewhere:
+		return src.elsewhereError()
+	case isOwn && src.owner.Follows && l.ownOwner.Cluster == src.owner.Cluster:
+		return errAwaitsSuccessor
 	case end.Path == "" && src.doubt != nil:
 		return src.doubt
 	case end.Path == "":

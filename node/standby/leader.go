@@ -29,6 +29,8 @@ type leader struct {
 	term   uint64
 	writer *Writer
 	source *source // nil while the location cannot be read
+	// sourceRead is when the location was last read, or when the term began.
+	sourceRead time.Time
 	// own is the location of the cluster's archive, and ownOwner is its owner. They are read only when roles change.
 	own      catalog.Repository
 	ownOwner format.Ownership
@@ -50,7 +52,7 @@ type leader struct {
 
 // lead follows the source until the cluster is promoted, the term ends or ctx is done.
 func (s *Service) lead(ctx context.Context, term uint64) {
-	l := &leader{Service: s, term: term}
+	l := &leader{Service: s, term: term, sourceRead: time.Now()}
 	isOver := func() bool { return s.member.Log.LeaderTerm() != term || !s.member.Store.IsStandby() }
 
 	for ctx.Err() == nil && !isOver() {
@@ -116,7 +118,7 @@ func (l *leader) setProblem(err error) {
 
 // isRoutine reports whether err describes a wait that normally ends by itself.
 func isRoutine(err error) bool {
-	return errors.Is(err, errNothingStored) || errors.Is(err, errAwaitsBackup)
+	return errors.Is(err, errNothingStored) || errors.Is(err, errAwaitsBackup) || errors.Is(err, errAwaitsSuccessor)
 }
 
 func (l *leader) resetWriter(ctx context.Context) (err error) {
@@ -184,8 +186,10 @@ func (l *leader) readOwner(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		l.source = nil
+		return err
 	}
-	return err
+	l.sourceRead = time.Now()
+	return nil
 }
 
 // readOwnOwner opens the location of the cluster's own archive if necessary, and refreshes its owner.
@@ -220,19 +224,26 @@ func (l *leader) handOver(ctx, reading context.Context, s kv.Standby) (isDone bo
 	}
 
 	l.handover = admin.StandbyHandingOver
-	switch {
-	case s.Request.Promote:
-		return true, l.takeBack(ctx, s, l.own, o)
-	case o.State != format.OwnerReleased: // package archive does the work
+	if o.State != format.OwnerReleased && !s.Request.Promote { // package archive does the work
 		return true, l.archiveProblem()
 	}
-
-	l.handover = admin.StandbyHandedOver
-	if err := l.readOwner(reading); err != nil || l.isRecorded(l.source.owner) {
-		return true, err
+	if o.State == format.OwnerReleased {
+		l.handover = admin.StandbyHandedOver
 	}
-	l.handover = ""
-	return false, nil
+
+	// A successor without write access here shows only in its own location. That may be down, which is a common reason
+	// for taking a switchover back.
+	probing, cancel := context.WithTimeout(reading, probeTimeout)
+	defer cancel()
+	err := l.readOwner(probing)
+	switch {
+	case err == nil && !isPromoting(s) && l.source.isServedByOther(l.member.Cluster()):
+		l.handover = ""
+		return false, nil
+	case s.Request.Promote:
+		return true, l.takeBack(ctx, s, l.own, o)
+	}
+	return true, err
 }
 
 func (l *leader) archiveProblem() error {
@@ -282,8 +293,12 @@ func (l *leader) report() {
 		r.isReleased = src.owner.State == format.OwnerReleased && src.owner.Cluster != l.member.Cluster()
 		r.isVerified = src.Keys.Verifies()
 		r.sourceRevision = src.revision()
-		isExpectedToUpload := src.owner.State == format.OwnerActive || src.owner.State == format.OwnerClaiming
-		if isExpectedToUpload && r.phase == admin.StandbyFollowing && l.isOwnerSilent() {
+		isOverdue := r.phase == admin.StandbyFollowing && l.isOwnerSilent()
+		switch {
+		case isOverdue && src.owner.Cluster != r.owner && !src.owner.IsChallenge:
+			r.phase = admin.StandbyWaiting
+			r.problem = catalog.DescribeOwner(src.owner)
+		case isOverdue && (src.owner.State == format.OwnerActive || src.owner.State == format.OwnerClaiming):
 			r.phase = admin.StandbyStalled
 			r.problem = fmt.Sprintf("cluster %s has stored nothing for more than %v: check it and its archive, "+
 				"or promote the standby if it is lost", r.owner, l.quietPeriod())

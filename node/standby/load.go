@@ -58,6 +58,9 @@ func needsBackup(cause error) bool {
 // load replaces the store's data with the newest backup that can be read and gets the standby past cause.
 func (l *leader) load(ctx context.Context, cause error) error {
 	src := l.source
+	if l.hasHandedOver() && errors.As(cause, &aheadError{}) && !src.isShared {
+		return errAwaitsSuccessor
+	}
 	if err := l.checkNoOwnWrites(); err != nil {
 		return err
 	}
@@ -107,13 +110,18 @@ func (l *leader) overcomes(m format.Manifest, cause error) bool {
 	return isLater
 }
 
+// hasHandedOver reports whether the store has the cluster's own data, and a successor has got all of it.
+func (l *leader) hasHandedOver() bool {
+	former, _ := l.ownOwner.FindFormer(l.member.Cluster())
+	return former.Released && l.member.Store.Standby().Provenance == kv.Own
+}
+
 // checkNoOwnWrites returns an error if the store has writes of this cluster's clients that the source may lack.
 func (l *leader) checkNoOwnWrites() error {
 	src, store := l.source, l.member.Store
 	cluster := l.member.Cluster()
-	former, _ := src.owner.FindFormer(cluster)
 	isEmpty := store.Revision() == 1 && store.Auth().IsNew()
-	if store.Standby().Provenance != kv.Own || former.Released || isEmpty {
+	if store.Standby().Provenance != kv.Own || l.hasHandedOver() || isEmpty {
 		return nil
 	}
 	if len(src.branch.Backups) == 0 { // only a backup records where the source's data comes from

@@ -26,7 +26,8 @@ import (
 //	has stopped for good       at once                                at once
 //	is active                  after a quiet period and a challenge   after a challenge
 //	hibernates                 never                                  at once
-//	cannot be read             never                                  at once
+//	archives elsewhere         never                                  never, because it would not answer
+//	cannot be read             never                                  after outageTime
 //
 // Except in the first row, the owner may have acknowledged more writes, so the promotion raises the revision like a
 // restore. Without a confirmation, it also requires that the standby has everything that the location holds, and that
@@ -35,9 +36,14 @@ import (
 // The ownership record is the point of no return. The leader first records in the log whether the store has every
 // write (kv.Provenance), so that a new leader that finds its cluster in the record can finish the promotion.
 
-// probeTimeout is how long a confirmed promotion waits for a location that does not answer, which may have been lost
-// together with the owner.
-const probeTimeout = 5 * time.Second
+const (
+	// probeTimeout is how long a promotion waits for a location that it can do without. That location may have been
+	// lost together with its owner.
+	probeTimeout = 5 * time.Second
+	// outageTime is how long the source's location must have been unreadable before a confirmed promotion does without
+	// a challenge. A living owner repairs a lost record within that time.
+	outageTime = catalog.ContestTime
+)
 
 // promote carries out the requested promotion if it may happen now, and otherwise records in l.obstacle why not.
 // behind is the result of catchUp. l.source is nil if the location cannot be read.
@@ -56,12 +62,16 @@ func (l *leader) promote(ctx context.Context, s kv.Standby, behind error) error 
 
 	if src != nil && src.owner.State == format.OwnerReleased && src.owner.Number == src.owner.LastNumber {
 		err := l.succeed(ctx, s, behind)
-		if err == nil || !s.IsConfirmed() || !errors.As(err, &locationError{}) {
+		if !s.IsConfirmed() || !errors.As(err, &finalDeltaError{}) {
 			return err
 		}
 	}
 
 	switch {
+	case src != nil && src.owner.Elsewhere:
+		return l.refuse(s, src.elsewhereError().Error())
+	case s.IsConfirmed() && src == nil && time.Since(l.sourceRead) < outageTime:
+		l.obstacle = fmt.Sprintf("the location must be unreadable for %v before it counts as lost", outageTime)
 	case s.IsConfirmed() && src == nil:
 		return l.takeOverUnrecorded(ctx, s, "the location cannot be read")
 	case s.IsConfirmed():
@@ -79,10 +89,10 @@ func (l *leader) promote(ctx context.Context, s kv.Standby, behind error) error 
 	return nil
 }
 
-// locationError marks the error of a lossless promotion that the location has caused.
-type locationError struct{ error }
+// finalDeltaError means that the standby cannot get the final state of an owner that has released the location.
+type finalDeltaError struct{ error }
 
-func (e locationError) Unwrap() error { return e.error }
+func (e finalDeltaError) Unwrap() error { return e.error }
 
 // quietPeriod returns the longest pause between two uploads of a healthy owner. Until a delta has shown the owner's
 // interval, the standby's own is the best estimate.
@@ -111,20 +121,25 @@ func (l *leader) refuse(s kv.Standby, reason string) error {
 func (l *leader) succeed(ctx context.Context, s kv.Standby, behind error) error {
 	header, err := l.readFinalDelta(ctx)
 	if err != nil {
-		return locationError{errors.Join(behind, err)}
+		return finalDeltaError{errors.Join(behind, err)}
 	}
 	leases, err := header.DecodeFinalLeases()
 	if err != nil {
-		return locationError{err}
+		return finalDeltaError{err}
 	}
 	if err := l.writer.SetFinalLeases(leases); err != nil {
 		return err
 	}
 
-	if err := l.record(ctx); err != nil {
-		return locationError{fmt.Errorf("a promotion without loss must be recorded in the location: %w", err)}
+	if err := l.record(ctx, true); err != nil {
+		return unrecordedError(err)
 	}
 	return l.finishIfRecorded(ctx, s)
+}
+
+// unrecordedError explains why an owner that has released the location is not replaced without a record.
+func unrecordedError(cause error) error {
+	return fmt.Errorf("the source could take the switchover back unless the location records the promotion: %w", cause)
 }
 
 // readFinalDelta returns the header of the delta with which the owner has released the location, provided that the
@@ -148,19 +163,19 @@ func (l *leader) readFinalDelta(ctx context.Context) (format.DeltaHeader, error)
 }
 
 // record makes this cluster the owner of the source's location, unless the record has changed since it was read.
-func (l *leader) record(ctx context.Context) error {
-	src, cluster := l.source, l.member.Cluster()
-	branch := 0
+func (l *leader) record(ctx context.Context, hasAllWrites bool) error {
+	src := l.source
+	successor := catalog.Successor{Cluster: l.member.Cluster(), HasAllWrites: hasAllWrites}
 	if src.isShared {
 		// The cluster's earlier branches end before the writes that it has followed since.
-		last, err := src.LastBranch(ctx, cluster)
+		last, err := src.LastBranch(ctx, successor.Cluster)
 		if err != nil {
 			return err
 		}
-		branch = max(last, int(l.member.Store.Standby().Branch)) + 1
+		successor.FirstBranch = max(last, int(l.member.Store.Standby().Branch)) + 1
 	}
 
-	o, err := src.Succeed(ctx, src.owner, cluster, branch)
+	o, err := src.Succeed(ctx, src.owner, successor)
 	if err == nil {
 		src.owner = o
 	}
@@ -168,7 +183,7 @@ func (l *leader) record(ctx context.Context) error {
 }
 
 // reclaimOwnLocation takes the location of the cluster's own archive back, if the source has got it in an earlier
-// promotion. The archive does that after a quiet period, but only while the cluster follows.
+// promotion. The archive does that too, but only if the cluster has followed the source for a second or more.
 func (l *leader) reclaimOwnLocation(ctx context.Context) {
 	if l.member.Archive.Location == "" || l.source == nil || l.source.isShared {
 		return
@@ -179,16 +194,16 @@ func (l *leader) reclaimOwnLocation(ctx context.Context) {
 	err := l.readOwnOwner(ctx)
 	predecessor := format.ClusterOfBranch(l.member.Store.Standby().Note.Branch)
 	if err == nil && predecessor != "" && l.ownOwner.Cluster == predecessor {
-		_, err = l.own.Succeed(ctx, l.ownOwner, l.member.Cluster(), 0)
+		_, err = l.own.Resume(ctx, l.ownOwner, l.member.Cluster())
 	}
 	if err != nil { // the archive's status names the remedy if the cluster does not own its location
 		l.member.Logger.Error(err, "cannot check the owner of this cluster's own location")
 	}
 }
 
-// isRecorded reports whether this cluster is the final owner in o.
+// isRecorded reports whether this cluster is the owner in o.
 func (l *leader) isRecorded(o format.Ownership) bool {
-	return o.Cluster == l.member.Cluster() && len(o.Displaced) == 0
+	return o.Cluster == l.member.Cluster() && !o.IsChallenge
 }
 
 // finishIfRecorded finishes the promotion if this cluster has got the location.
@@ -212,11 +227,15 @@ func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 		var isAlive bool
 		isAlive, writeErr = l.challenge(ctx)
 		// After an interrupted promotion, the new record may come from this cluster's own archive.
-		if isAlive && s.Provenance == kv.Own && isPromoting(s) && src.owner.Cluster == l.member.Cluster() {
+		if isAlive && l.isRecorded(src.owner) {
 			return nil // the next round decides again
 		}
 		if isAlive {
-			return l.refuse(s, fmt.Sprintf("cluster %s is alive: make it a standby first", src.followed()))
+			alive := src.owner.Cluster
+			if alive == l.member.Cluster() {
+				alive = src.followed()
+			}
+			return l.refuse(s, fmt.Sprintf("cluster %s is alive: make it a standby first", alive))
 		}
 	}
 	if err := l.checkStillRequested(ctx, s); err != nil {
@@ -227,11 +246,13 @@ func (l *leader) takeOver(ctx context.Context, s kv.Standby) error {
 	}
 
 	if writeErr == nil {
-		writeErr = l.record(ctx)
+		writeErr = l.record(ctx, false)
 	}
 	switch {
 	case writeErr == nil:
 		return l.finishIfRecorded(ctx, s)
+	case src.owner.State == format.OwnerReleased:
+		return unrecordedError(writeErr)
 	case s.IsConfirmed() && ctx.Err() == nil:
 		return l.takeOverUnrecorded(ctx, s, writeErr.Error())
 	}
@@ -265,6 +286,8 @@ func (l *leader) challenge(ctx context.Context) (isAlive bool, writeErr error) {
 			format.Time(l.member.Clock().Add(patience)), outcome.OneLine(writeErr))
 		l.report()
 	case o.Cluster != cluster:
+		src.owner = o
+		src.changed = time.Now()
 		return true, nil
 	default:
 		src.owner = o
@@ -362,6 +385,9 @@ func (l *leader) serve(s kv.Standby, description string) error {
 
 	note := l.member.Store.Standby().Note
 	note.Outcome = description
+	if s.Request.Detach { // the cluster does not replace its source, so it has no claim to that cluster's location
+		note.Branch = ""
+	}
 	if s.Request.Confirmation != "" {
 		note.Spent = s.Request.Confirmation
 	}
@@ -408,7 +434,7 @@ func isPromoting(s kv.Standby) bool { return s.Note.Branch != "" } // closing a 
 
 // takeBack reopens a cluster that has closed itself for a switchover, and still owns the location r as seen.
 func (l *leader) takeBack(ctx context.Context, s kv.Standby, r catalog.Repository, seen format.Ownership) error {
-	o, err := r.Succeed(ctx, seen, l.member.Cluster(), seen.FirstBranch)
+	o, err := r.Resume(ctx, seen, l.member.Cluster())
 	if err != nil {
 		return fmt.Errorf("take the switchover back: %w", err)
 	}

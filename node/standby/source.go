@@ -145,6 +145,19 @@ func (s *source) followed() string {
 	return s.owner.Cluster
 }
 
+// isServedByOther reports whether a cluster other than the given one archives its own clients' writes to the location.
+func (s *source) isServedByOther(cluster string) bool {
+	o := s.owner
+	return !s.isShared && s.followed() != cluster && !o.Follows && !o.Elsewhere && o.State != format.OwnerStopped
+}
+
+// elsewhereError explains that the location's owner does not archive to it.
+func (s *source) elsewhereError() error {
+	return fmt.Errorf("cluster %s was promoted from %s, but does not archive there: follow its own location, with "+
+		"--follow or spec.bootstrap.restore.from; if it has none and is lost, take this location over",
+		s.followed(), s.Store)
+}
+
 // list updates the deltas. at is the store's revision, and previous is the ID of the branch that it has followed so
 // far. isWaiting is set if the last listing has not let the store reach the source's end.
 func (s *source) list(ctx context.Context, at int64, previous string, isWaiting bool) error {

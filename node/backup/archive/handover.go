@@ -72,7 +72,7 @@ func (a *Archiver) releaseUnarchivedHistory() {
 // the last delta was cut, which has reached the store's revision.
 func (u *uploader) handOver(ctx context.Context, s kv.Standby) error {
 	cluster := u.member.Cluster()
-	if u.owner.Cluster != cluster {
+	if u.owner.Cluster != cluster || u.owner.IsChallenge {
 		// A backup that ended after the successor's first one would make both histories appear to be current.
 		u.base.abort()
 		u.handedOver.Store(s.Requests)

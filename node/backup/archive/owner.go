@@ -52,14 +52,19 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 
 func (a *Archiver) claimant() catalog.Claimant {
 	s := a.member.Store.Standby()
-	return catalog.Claimant{
+	c := catalog.Claimant{
 		Cluster:     a.member.Cluster(),
 		Abandoned:   a.member.Abandoned,
 		QuietPeriod: admin.QuietPeriod(a.cfg.Interval),
 		Contests:    true,
-		IsClosed:    s.Active,
+		IsClosed:    isHandingOver(s),
 		Follows:     s.Active && !isHandingOver(s),
 	}
+	if !c.IsClosed { // a promotion that is not finished may still be refused
+		c.Source = format.ClusterOfBranch(s.Note.Branch)
+		c.SourceTime = time.Unix(s.Note.Until, 0)
+	}
+	return c
 }
 
 func (u *uploader) describeOwnership(owner format.Ownership, claimErr error) admin.Ownership {

@@ -22,6 +22,10 @@ import (
 // alive at the same time, and the cluster stays a guest until a person decides (TakeOver). A rehearsal thus never
 // inherits the location from a production cluster that fails later.
 //
+// A promoted standby gets the location from the cluster that it has followed, if it could not record its promotion. It
+// never loses the location to a cluster that has closed itself, because that cluster would take the ownership for
+// permission to serve again (see handover.go).
+//
 // An owner that never stores a backup, such as a restore that has failed, returns the location to its predecessor. If
 // the owner has no backup or is not recorded, a newcomer also displaces the cluster that has stored the last object.
 //
@@ -50,38 +54,66 @@ type Claimant struct {
 	// Contests is set if the cluster takes a displaced location back even from a claimant that has data. A scheduled
 	// backup does not, because the result would depend on the minute in which it happens to run.
 	Contests bool
-	// IsClosed is set if the cluster has stopped serving for a switchover. Any other cluster revokes its own release,
-	// which it can only find after a rollback of its volumes.
+	// IsClosed is set if the cluster has stopped serving, and still has its own data. Any other cluster revokes its own
+	// release, which it can only find after a rollback of its volumes.
 	IsClosed bool
 	// Follows is set if the cluster is a standby whose data is a copy of another cluster's.
 	Follows bool
+	// Source is the cluster that the claimant follows, or had followed when it was promoted. SourceTime is the time on
+	// that cluster's clock up to which the claimant has its writes.
+	Source     string
+	SourceTime time.Time
+}
+
+// continues reports whether c's data continues what the owner in o has written since it got the location from c.
+func (c Claimant) continues(o format.Ownership) bool {
+	hasLostItSince := func(f format.FormerOwner) bool {
+		isClaimant := f.Cluster == c.Cluster || slices.Contains(c.Abandoned, f.Cluster)
+		return isClaimant && !c.SourceTime.After(f.Until)
+	}
+	return c.Source != "" && c.Source == o.Cluster && !slices.ContainsFunc(o.Former, hasLostItSince)
 }
 
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
 // wraps ErrUnreachable if the records cannot be read. After any other error, the returned record is valid.
 func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, error) {
 	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
-		switch {
-		case o.Cluster == c.Cluster:
-			return r.confirm(ctx, o, c)
-		case slices.Contains(c.Abandoned, o.Cluster):
-			return r.handOver(o, c.Cluster, format.OwnerActive), nil
-		case slices.Contains(o.Displaced, c.Cluster):
-			return r.contest(ctx, o, c)
-		case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
-			return r.takeOver(ctx, o, c.Cluster)
-		case o.Includes(c.Cluster):
-			return r.reclaim(ctx, o, c)
-		case o.Cluster != "" && !mayBeLeft(o):
-			return nil, nil
+		next, err := r.decideClaim(ctx, o, c)
+		if next != nil {
+			next.Follows = c.Follows
 		}
-
-		// A guest's manifests remember what it is, even if records have been lost since.
-		if isGuest, err := r.wasGuest(ctx, c.Cluster); isGuest || err != nil {
-			return nil, err
-		}
-		return r.claimAsNewcomer(ctx, o, c.Cluster)
+		return next, err
 	})
+}
+
+// decideClaim returns the record that follows o, or nil if there is none.
+func (r Repository) decideClaim(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
+	switch {
+	case o.Cluster == c.Cluster:
+		return r.confirm(ctx, o, c)
+	case slices.Contains(c.Abandoned, o.Cluster):
+		return r.handOver(o, c.Cluster, format.OwnerActive), nil
+	case slices.Contains(o.Displaced, c.Cluster):
+		return r.contest(ctx, o, c)
+	case c.continues(o) && (!c.Follows || o.Elsewhere):
+		next := r.handOver(o, c.Cluster, format.OwnerActive)
+		next.Promoted = !c.Follows
+		return next, nil
+	case o.Promoted && c.IsClosed:
+		return nil, nil
+	case o.Includes(c.Cluster) && o.State == format.OwnerStopped:
+		return r.takeOver(ctx, o, c.Cluster)
+	case o.Includes(c.Cluster):
+		return r.reclaim(ctx, o, c)
+	case o.Cluster != "" && !mayBeLeft(o):
+		return nil, nil
+	}
+
+	// A guest's manifests remember what it is, even if records have been lost since.
+	if isGuest, err := r.wasGuest(ctx, c.Cluster); isGuest || err != nil {
+		return nil, err
+	}
+	return r.claimAsNewcomer(ctx, o, c.Cluster)
 }
 
 // claimAsNewcomer returns the claim of a cluster that is neither in o nor a known guest, or nil if it is no newcomer.
@@ -128,7 +160,8 @@ func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) 
 // confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
 func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
 	isSettled := o.State == format.OwnerActive || (o.State == format.OwnerReleased && c.IsClosed)
-	if isSettled && o.Number == o.LastNumber {
+	isCurrent := o.Number == o.LastNumber && o.Follows == c.Follows
+	if (isSettled && isCurrent) || (o.IsChallenge && c.IsClosed) {
 		return nil, nil
 	}
 
@@ -168,6 +201,7 @@ func (r Repository) displace(o format.Ownership, cluster string) *format.Ownersh
 	o.Displaced = slices.Concat([]string{o.Cluster}, o.Displaced[:min(len(o.Displaced), format.MaxReplaced)])
 	o.Cluster = cluster
 	o.State = format.OwnerClaiming
+	o.IsChallenge = false
 	return &o
 }
 
@@ -224,12 +258,8 @@ func (r Repository) contest(ctx context.Context, o format.Ownership, c Claimant)
 // reclaim returns the record with which the previous owner gets the location back from a successor that has never
 // started, or nil.
 func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
-	if len(o.Displaced) > 0 || !mayBeLeft(o) || r.Now().Sub(o.Stored) < c.QuietPeriod {
-		return nil, nil
-	}
-	// A promoted standby may serve clients and archive elsewhere. A cluster that still has its own data would take the
-	// ownership for permission to serve too.
-	if o.Promoted && !c.Follows {
+	// A promoted standby may be serving clients, although it has stored nothing here.
+	if len(o.Displaced) > 0 || o.Promoted || !mayBeLeft(o) || r.Now().Sub(o.Stored) < c.QuietPeriod {
 		return nil, nil
 	}
 
@@ -250,17 +280,13 @@ func (r Repository) reclaim(ctx context.Context, o format.Ownership, c Claimant)
 func takeBack(o format.Ownership, cluster string) *format.Ownership {
 	o.Displaced = o.Displaced[slices.Index(o.Displaced, cluster)+1:]
 	o.Cluster = cluster
+	o.IsChallenge = false
 	return &o
 }
 
 // handOver returns the record in which the cluster has the given state, and all other clusters of o are former owners.
 func (r Repository) handOver(o format.Ownership, cluster string, state format.OwnerState) *format.Ownership {
-	former := []format.FormerOwner{{
-		Cluster:  o.Cluster,
-		Until:    r.Now(),
-		Stopped:  o.State == format.OwnerStopped,
-		Released: o.State == format.OwnerReleased,
-	}}
+	former := []format.FormerOwner{{Cluster: o.Cluster, Until: r.Now(), Stopped: o.State == format.OwnerStopped}}
 	for _, id := range o.Displaced {
 		former = append(former, format.FormerOwner{Cluster: id, Until: r.Now()})
 	}
@@ -271,8 +297,7 @@ func (r Repository) handOver(o format.Ownership, cluster string, state format.Ow
 	former = former[:min(len(former), format.MaxReplaced)]
 	next := &format.Ownership{Cluster: cluster, State: state, Former: former, Ends: o.Ends}
 	if cluster == o.Cluster && len(o.Displaced) == 0 {
-		next.Promoted = o.Promoted
-		next.FirstBranch = o.FirstBranch
+		next.Tenure = o.Tenure
 	}
 	return next
 }

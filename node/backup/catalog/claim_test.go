@@ -216,22 +216,86 @@ func TestSuccessorThatNeverStarts(t *testing.T) {
 	}
 }
 
-// A promoted standby that archives elsewhere is silent here. The former owner gets the location back only as the second
-// location of a standby, because it could otherwise take the switchover back.
-func TestSuccessorThatArchivesElsewhere(t *testing.T) {
-	old := newOwned(t, format.OwnerReleased, day)
-	released, err := old.Owner(t.Context())
+// Who gets the location from an owner in a switchover depends on whose data continues whose.
+func TestClaimAfterAPromotion(t *testing.T) {
+	later, earlier := time.Now().Add(time.Minute), time.Now().Add(-time.Minute)
+	for name, test := range map[string]struct {
+		firstBranch int // of the successor
+		change      func(*Claimant)
+		want        string
+	}{
+		"the old owner serves":    {change: func(*Claimant) {}, want: "c2 active"},
+		"the old owner is closed": {change: func(c *Claimant) { c.IsClosed = true }, want: "c2 active"},
+		"it follows the successor at another location": {
+			change: func(c *Claimant) { *c = c.following(otherCluster, later) },
+			want:   "c1 active",
+		},
+		"it follows a successor that archives here": {
+			firstBranch: 1,
+			change:      func(c *Claimant) { *c = c.following(otherCluster, later) },
+			want:        "c2 active",
+		},
+		"it was promoted again without a record": {
+			firstBranch: 1,
+			change:      func(c *Claimant) { *c = c.promotedFrom(otherCluster, later) },
+			want:        "c1 active",
+		},
+		"it was recovered after that": {
+			change: func(c *Claimant) {
+				*c = c.promotedFrom(otherCluster, earlier)
+				c.Abandoned = []string{c.Cluster}
+				c.Cluster = "00000000000000c3"
+				c.QuietPeriod = day
+			},
+			want: "c3 claiming", // like any newcomer, so that a living owner can contest it
+		},
+		"it was promoted before the successor": {
+			change: func(c *Claimant) { *c = c.promotedFrom(otherCluster, earlier) },
+			want:   "c2 active",
+		},
+	} {
+		old := newOwned(t, format.OwnerReleased, day)
+		released, err := old.Owner(t.Context())
+		must(t, err)
+		_, err = old.Succeed(t.Context(), released, Successor{Cluster: otherCluster, FirstBranch: test.firstBranch})
+		must(t, err)
+
+		old.Clock = func() time.Time { return time.Now().Add(time.Hour) }
+		c := old.claimant()
+		test.change(&c)
+		if o, err := old.Claim(t.Context(), c); summarizeOwner(o) != test.want || err != nil {
+			t.Errorf("%s: the owner is %q (error %v), want %q", name, summarizeOwner(o), err, test.want)
+		}
+	}
+}
+
+func (c Claimant) promotedFrom(source string, until time.Time) Claimant {
+	c.Source = source
+	c.SourceTime = until
+	return c
+}
+
+func (c Claimant) following(source string, until time.Time) Claimant {
+	c.Follows = true
+	return c.promotedFrom(source, until)
+}
+
+// The archive of a former owner keeps claiming while that cluster challenges its successor.
+func TestChallengeNeverBecomesFinal(t *testing.T) {
+	owner := newOwned(t, format.OwnerActive, day)
+	challenger := owner.restoredAs(otherCluster)
+	seen, err := owner.Owner(t.Context())
 	must(t, err)
-	_, err = old.Succeed(t.Context(), released, otherCluster, 0)
+	_, err = challenger.Challenge(t.Context(), seen, otherCluster)
 	must(t, err)
 
-	old.Clock = func() time.Time { return time.Now().Add(time.Hour) }
-	old.wantClaim("c2 active")
-
-	standby := old.claimant()
-	standby.Follows = true
-	if o, err := old.Claim(t.Context(), standby); summarizeOwner(o) != "c1 active" || err != nil {
-		t.Errorf("after the claim of the standby, the owner is %q (error %v), want c1 active", summarizeOwner(o), err)
+	c := challenger.claimant()
+	c.IsClosed = true
+	_, err = challenger.Claim(t.Context(), c)
+	must(t, err)
+	o, err := challenger.Release(t.Context(), otherCluster, format.Delta{}, func() error { return nil })
+	if summarizeOwner(o) != "c2 claiming" || err != nil {
+		t.Errorf("the owner is %q (error %v), want c2 claiming", summarizeOwner(o), err)
 	}
 }
 

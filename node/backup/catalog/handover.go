@@ -29,7 +29,7 @@ func (r Repository) Release(
 	ctx context.Context, cluster string, final format.Delta, checkClosed func() error,
 ) (format.Ownership, error) {
 	return r.updateOwner(ctx, func(o format.Ownership) (*format.Ownership, error) {
-		if o.Cluster != cluster || o.State == format.OwnerReleased {
+		if o.Cluster != cluster || o.IsChallenge || o.State == format.OwnerReleased {
 			return nil, nil
 		}
 
@@ -39,21 +39,39 @@ func (r Repository) Release(
 	})
 }
 
-// Succeed makes the cluster the active owner, unless a record was stored after seen. firstBranch becomes
-// Ownership.FirstBranch. Like Challenge and Withdraw, Succeed returns the record that is then in force.
-func (r Repository) Succeed(
-	ctx context.Context, seen format.Ownership, cluster string, firstBranch int,
-) (format.Ownership, error) {
+// Successor is a standby that is being promoted.
+type Successor struct {
+	Cluster string
+	// FirstBranch is its next branch, or 0 if it does not archive to the location.
+	FirstBranch int
+	// HasAllWrites is set if it has the final state of an owner that has released the location.
+	HasAllWrites bool
+}
+
+// Succeed makes s the active owner, unless a record was stored after seen. Like Resume, Challenge and Withdraw, it
+// returns the record that is then in force.
+func (r Repository) Succeed(ctx context.Context, seen format.Ownership, s Successor) (format.Ownership, error) {
+	next := r.handOver(seen, s.Cluster, format.OwnerActive)
+	next.Tenure = format.Tenure{Promoted: true, FirstBranch: s.FirstBranch, Elsewhere: s.FirstBranch == 0}
+	if s.HasAllWrites && seen.Cluster != s.Cluster {
+		next.Former[0].Released = true
+	}
+	return r.replaceOwner(ctx, seen, next)
+}
+
+// Resume makes the cluster the active owner of its own location again, unless a record was stored after seen.
+func (r Repository) Resume(ctx context.Context, seen format.Ownership, cluster string) (format.Ownership, error) {
 	next := r.handOver(seen, cluster, format.OwnerActive)
-	next.Promoted = true
-	next.FirstBranch = firstBranch
+	next.Follows = false
 	return r.replaceOwner(ctx, seen, next)
 }
 
 // Challenge records a claim of the cluster, unless a record was stored after seen. An owner that is alive takes the
 // location back within ChallengeTime.
 func (r Repository) Challenge(ctx context.Context, seen format.Ownership, cluster string) (format.Ownership, error) {
-	return r.replaceOwner(ctx, seen, r.displace(seen, cluster))
+	next := r.displace(seen, cluster)
+	next.IsChallenge = true
+	return r.replaceOwner(ctx, seen, next)
 }
 
 // Withdraw undoes the Challenge that seen records, unless a record was stored after it.

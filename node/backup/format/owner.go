@@ -50,10 +50,9 @@ type Ownership struct {
 	Ends map[string]End `json:"ends,omitempty"`
 	// FinalDelta is the name of the cluster's last delta. It is empty unless State is OwnerReleased.
 	FinalDelta string `json:"finalDelta,omitempty"`
-	// Promoted is set if the cluster was a standby, and has recorded itself in order to serve clients.
-	Promoted bool `json:"promoted,omitempty"`
-	// FirstBranch is set if the promoted cluster archives here. Its branches with lower numbers are outdated.
-	FirstBranch int `json:"firstBranch,omitempty"`
+	// IsChallenge is set if the claim is only a standby's test of whether the displaced owner is alive.
+	IsChallenge bool `json:"isChallenge,omitempty"`
+	Tenure
 	// Unguarded is set if the object store ignores conditional writes, so that two claims may both succeed.
 	Unguarded bool `json:"unguarded,omitempty"`
 
@@ -64,11 +63,24 @@ type Ownership struct {
 	LastNumber int `json:"-"`
 }
 
+// Tenure describes how an owner uses the location. It stays the same while the owner changes its state.
+type Tenure struct {
+	// Follows is set if the owner is a standby that archives a copy of another cluster.
+	Follows bool `json:"follows,omitempty"`
+	// Promoted is set if the owner was a standby of this location.
+	Promoted bool `json:"promoted,omitempty"`
+	// FirstBranch is set if the promoted owner archives here. Its branches with lower numbers are outdated.
+	FirstBranch int `json:"firstBranch,omitempty"`
+	// Elsewhere is set if the promoted owner does not archive here, so that its silence shows nothing.
+	Elsewhere bool `json:"elsewhere,omitempty"`
+}
+
 // FormerOwner is a cluster that has owned the location.
 type FormerOwner struct {
 	Cluster string    `json:"clusterID"`
 	Until   time.Time `json:"until"`
-	// Stopped and Released are set if the cluster had recorded that state. Any other former owner may still serve.
+	// Stopped is set if the cluster had stopped for good, and Released if its successor got all its writes in a
+	// switchover. Any other former owner may still serve.
 	Stopped  bool `json:"stopped,omitempty"`
 	Released bool `json:"released,omitempty"`
 }
