@@ -240,12 +240,12 @@ func TestClaimAfterAPromotion(t *testing.T) {
 			change:      func(c *Claimant) { *c = c.promotedFrom(otherCluster, later) },
 			want:        "c1 active",
 		},
-		"it was recovered after that": {
+		"it was recovered after the successor's promotion": {
+			firstBranch: 1,
 			change: func(c *Claimant) {
 				*c = c.promotedFrom(otherCluster, earlier)
 				c.Abandoned = []string{c.Cluster}
 				c.Cluster = "00000000000000c3"
-				c.QuietPeriod = day
 			},
 			want: "c3 claiming", // like any newcomer, so that a living owner can contest it
 		},
@@ -259,6 +259,9 @@ func TestClaimAfterAPromotion(t *testing.T) {
 		must(t, err)
 		_, err = old.Succeed(t.Context(), released, Successor{Cluster: otherCluster, FirstBranch: test.firstBranch})
 		must(t, err)
+		if test.firstBranch > 0 {
+			old.restoredAs(otherCluster).addBackup("x", "", 100, 0)
+		}
 
 		old.Clock = func() time.Time { return time.Now().Add(time.Hour) }
 		c := old.claimant()
