@@ -77,12 +77,85 @@ func (route *Route) rollbackNotes() []string {
 
 // otherBranchNotes warns about the other branches of the restored lineage.
 func (route *Route) otherBranchNotes(restored time.Time) (notes []string) {
+	successors := route.traceSources()
 	for _, b := range route.lineage() {
-		if note := route.describeOther(b); note != "" && !route.wasDiscarded(b, restored) {
+		note, isKnown := route.describeSource(b, successors[b])
+		if !isKnown {
+			note = route.describeOther(b)
+		}
+		if note != "" && !route.wasDiscarded(b, restored) {
 			notes = append(notes, note)
 		}
 	}
 	return notes
+}
+
+// traceSources follows the restored data back through the branches that it has come from, as far as they are
+// unambiguous. It maps each of them to the branch that began from it. Every promotion of a standby starts a branch, so
+// after switchovers the data has passed through A-1, B-1, A-2, B-2 and so on.
+func (route *Route) traceSources() (successors map[*Branch]*Branch) {
+	lineage := route.lineage()
+	successors = map[*Branch]*Branch{}
+	for queue := []*Branch{route.Branch}; len(queue) > 0; queue = queue[1:] {
+		for _, source := range queue[0].sourcesAmong(lineage) {
+			if source != route.Branch && successors[source] == nil {
+				successors[source] = queue[0]
+				queue = append(queue, source)
+			}
+		}
+	}
+	return successors
+}
+
+// sourcesAmong returns the branches that b's cluster took its data from, or nil if that is ambiguous. There are several
+// only if they end with the same writes, for example after switchovers of an idle cluster.
+func (b *Branch) sourcesAmong(branches []*Branch) (sources []*Branch) {
+	m := b.firstOwnBackup()
+	if len(m.Ancestors) == 0 || m.Inherited == 0 {
+		return nil
+	}
+
+	for _, other := range branches {
+		_, existed := m.Replaces[other.summary.key]
+		hadRevision := other.firstOwnBackup().Inherited <= m.Inherited && m.Inherited <= other.End.Revision
+		if other.Cluster != m.Ancestors[0] || !existed || !hadRevision {
+			continue
+		}
+		if len(sources) > 0 && sources[0].End.Position != other.End.Position {
+			return nil
+		}
+		sources = append(sources, other)
+	}
+	return sources
+}
+
+// firstOwnBackup returns the first backup that was taken in b, or an empty manifest.
+func (b *Branch) firstOwnBackup() *format.Manifest {
+	if len(b.summary.ownBackups) == 0 {
+		return &format.Manifest{}
+	}
+	return b.summary.ownBackups[0]
+}
+
+// describeSource is like describeOther for a branch b that successor began from. isKnown is false if successor is nil,
+// or if its beginning does not settle whether the restore has all of b.
+func (route *Route) describeSource(b, successor *Branch) (note string, isKnown bool) {
+	if successor == nil || b.summary.isGuest || !successor.Replaces(b) {
+		return "", false
+	}
+
+	m := successor.firstOwnBackup()
+	if b.End.Revision > m.Inherited {
+		return describeLostWrites(b, successor.Cluster, m.Inherited), true
+	}
+	return "", b.End.Revision <= route.Revision && b.End.AuthVersion <= m.AuthVersion
+}
+
+// describeLostWrites returns the warning about a branch whose successor may not have begun from its end.
+func describeLostWrites(b *Branch, successor string, inherited int64) string {
+	return fmt.Sprintf("branch %s has writes up to revision %d of %s, "+
+		"but cluster %s began from revision %d of that cluster",
+		b.ID, b.End.Revision, format.Time(b.End.Time), successor, inherited)
 }
 
 // otherClusterNotes checks every cluster in the location for data that has no known place in the restored lineage.
@@ -206,8 +279,7 @@ func (route *Route) describeOther(b *Branch) string {
 	case b.End.Revision < inherited && !slices.ContainsFunc(siblings, fitsBetter):
 		return ""
 	}
-	return fmt.Sprintf("branch %s has writes %s, but cluster %s began from revision %d of that cluster",
-		b.ID, end, successor, inherited)
+	return describeLostWrites(b, successor, inherited)
 }
 
 // successorOf returns the cluster that directly followed the given ancestor of the route's cluster, and the revision
@@ -218,6 +290,10 @@ func (route *Route) successorOf(ancestor string) (successor string, inherited in
 	lineage := slices.Concat([]string{route.catalog.Cluster}, route.catalog.ancestors)
 	successor = lineage[slices.Index(route.catalog.ancestors, ancestor)]
 
+	// A cluster that was promoted several times has inherited another revision in each branch.
+	if m := route.Branch.firstOwnBackup(); m.ClusterID == successor {
+		return successor, m.Inherited
+	}
 	for _, b := range branchesOf(route.all) {
 		if b.Cluster == successor && len(b.Backups) > 0 {
 			return successor, b.Backups[0].Inherited
