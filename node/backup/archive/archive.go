@@ -121,8 +121,8 @@ type Archiver struct {
 		sync.Mutex
 		term   uint64 // the term in which report was published
 		report archiveState
-		// termBegan is the time of the first report in term.
-		termBegan time.Time
+		// markingSince is the time of the first report in term, or of the last report as a standby.
+		markingSince time.Time
 		// pruneProblem is the error message from the last pruning attempt, or "".
 		pruneProblem string
 	}
@@ -241,8 +241,8 @@ func (a *Archiver) openRepository() (catalog.Repository, error) {
 func (a *Archiver) publish(term uint64, r archiveState) {
 	a.mu.Lock()
 	before := a.mu.report
-	if a.mu.term != term {
-		a.mu.termBegan = time.Now()
+	if a.mu.term != term || a.member.Store.IsStandby() {
+		a.mu.markingSince = time.Now()
 	}
 	a.mu.term = term
 	a.mu.report = r
@@ -279,7 +279,7 @@ func (a *Archiver) Status() *admin.Archive {
 
 	if r.Problem == "" && !r.NeedsBackup {
 		lag := time.Duration(r.RPOSeconds * float64(time.Second))
-		r.Problem = lagProblem(lag, time.Since(a.mu.termBegan), a.cfg.Interval)
+		r.Problem = lagProblem(lag, time.Since(a.mu.markingSince), a.cfg.Interval)
 	}
 	return &r.Archive
 }

@@ -13,10 +13,10 @@ const uploadSlack = 2 * time.Minute
 // This is the only place that judges the age. The operator, the status commands and the alerts repeat the result,
 // because they would need to know the interval.
 //
-// leading is the time since the leader's first report. An older state is no fault of its uploads: for example, the
-// cluster was hibernated.
-func lagProblem(lag, leading, interval time.Duration) string {
-	if min(lag, leading) <= interval+uploadSlack {
+// marking is how long the leader has been expected to archive marks of its own. An older state is no fault of its
+// uploads: for example, the cluster was hibernated, or is a standby, which takes no marks.
+func lagProblem(lag, marking, interval time.Duration) string {
+	if min(lag, marking) <= interval+uploadSlack {
 		return ""
 	}
 	return fmt.Sprintf("the newest archived state is more than %v old, although the upload interval is %v: "+
