@@ -123,7 +123,8 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 }
 
 // ErrKey is wrapped by the errors that report a missing or wrong private key.
-var ErrKey = errors.New("set the private key of one of its recipients (--identity, or identitySecretName)")
+var ErrKey = errors.New("set the private key of one of its recipients " +
+	"(--identity, --follow-identity on a member, or identitySecretName)")
 
 // encoding describes how an object is stored.
 type encoding struct{ encrypted, compressed bool }

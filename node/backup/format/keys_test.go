@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"filippo.io/age"
@@ -26,5 +27,15 @@ func TestAgeKeysInEveryForm(t *testing.T) {
 			must(t, keys.Encode(&object, func(io.Writer) error { return nil }))
 			must(t, keys.Decode("object"+keys.suffix(), &object, func(io.Reader) error { return nil }))
 		})
+	}
+}
+
+// The commands, a standby's members and the operator show the same error, and each has its own setting for the key.
+func TestMissingKeyNamesEverySetting(t *testing.T) {
+	_, err := Keys{}.decrypt(bytes.NewReader(nil))
+	for _, setting := range []string{"--identity", "--follow-identity", "identitySecretName"} {
+		if err == nil || !strings.Contains(err.Error(), setting) {
+			t.Errorf("error = %v, want one that names %s", err, setting)
+		}
 	}
 }
