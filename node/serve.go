@@ -196,23 +196,26 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 
 	authorizer := intercept.Authorizer{Users: m.clientBackend(), Logins: m.servers.logins}
 	open := admin.NewReadOnlyHandler(adminport.ReadOnly{Node: m.adminNode()})
-	status := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isRestricted := func() bool { return m.cfg.HTTPNeedsCertificate() || !authorizer.HasLogin(r) }
+	withToken := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isRestricted := func() bool { return !authorizer.HasLogin(r) }
 		adminport.RequireCertificate(open, isRestricted, otherwise).ServeHTTP(w, r)
 	})
+	passwords := adminport.NewPasswords(m.servers.logins)
+	status := passwords.OnStandby(m.disk.Store, open, withToken)
+	status = adminport.RequireCertificate(status, m.cfg.HTTPNeedsCertificate, otherwise)
 
 	mux := http.NewServeMux()
 	mux.Handle("/", pages)
 	mux.Handle("/v1/status", adminport.ProtectLoopback(status, m.cfg.KnownHosts(certs.Client)))
-	mux.Handle(admin.RolePath, m.roleHandler())
+	mux.Handle(admin.RolePath, m.roleHandler(passwords))
 	return mux
 }
 
 // roleHandler serves `raftsman promote` and `raftsman demote`.
-func (m *Member) roleHandler() http.Handler {
+func (m *Member) roleHandler(passwords *adminport.Passwords) http.Handler {
 	handler := adminport.RootHandler{
 		Member:                m.adminNode(),
-		Logins:                m.servers.logins,
+		Passwords:             passwords,
 		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
 	}.Handler()
 	handler = adminport.RequireCertificate(handler, m.cfg.HTTPNeedsCertificate, "a URL in --listen-client-urls")

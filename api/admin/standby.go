@@ -10,6 +10,9 @@ import (
 // RolePath is the path of a RoleRequest. A member without an operator serves it on its client port too, to root.
 const RolePath = "/v1/role"
 
+// WrongPassword is the message with which a member rejects a password in HTTP basic authentication.
+const WrongPassword = "the user name or the password is wrong"
+
 // RoleRequest makes a cluster a standby, or asks for its promotion. Any member accepts it, and it is idempotent. The
 // request stays in force until another one replaces it.
 type RoleRequest struct {

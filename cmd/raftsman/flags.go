@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -240,17 +242,29 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 }
 
 // dial returns a client for all endpoints.
-func (c *clientFlags) dial() (*clientv3.Client, error) {
+func (c *clientFlags) dial(ctx context.Context) (*clientv3.Client, error) {
 	cfg, err := c.config()
 	if err != nil {
 		return nil, err
 	}
 
 	client, err := cfg.Dial(c.endpoints...)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = cmp.Or(c.checkNotStandby(ctx), err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", strings.Join(c.endpoints, ","), err)
 	}
 	return client, nil
+}
+
+// checkNotStandby returns an error with advice if the endpoints have not answered because they belong to a standby.
+func (c *clientFlags) checkNotStandby(ctx context.Context) error {
+	cfg, err := c.config()
+	if err != nil {
+		return err
+	}
+	return cfg.CheckNotStandby(ctx)
 }
 
 // repositoryFlags holds the flags that specify a backup location and its encryption and signing keys.

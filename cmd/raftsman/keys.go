@@ -147,7 +147,7 @@ func asKeyCommand(cmd *cobra.Command, o *keyFlags, run func(keyRequest, context.
 			return err
 		}
 
-		r.client, err = flags.dial()
+		r.client, err = flags.dial(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func asKeyCommand(cmd *cobra.Command, o *keyFlags, run func(keyRequest, context.
 		err = run(r, ctx)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			err = r.explainTimeout(err)
+			err = r.explainTimeout(err, &flags)
 		case errors.Is(err, rpctypes.ErrUserEmpty):
 			err = fmt.Errorf("%w: authentication is enabled, so add --user, or --cert and --key", err)
 		case errors.Is(err, rpctypes.ErrCompacted):
@@ -188,7 +188,7 @@ func explainUnknownFlag(cmd *cobra.Command, err error) error {
 }
 
 // explainTimeout adds the likely cause and advice to a timeout error.
-func (r keyRequest) explainTimeout(err error) error {
+func (r keyRequest) explainTimeout(err error, flags *clientFlags) error {
 	what := fmt.Sprintf("no answer from %s within %v",
 		strings.Join(r.client.Endpoints(), ","), etcdclient.RequestTimeout)
 	if name := r.cmd.Name(); name == "put" || name == "del" {
@@ -197,6 +197,10 @@ func (r keyRequest) explainTimeout(err error) error {
 
 	if r.client.ActiveConnection().GetState() == connectivity.Ready {
 		return fmt.Errorf("%s: `raftsman status` shows whether the cluster has a quorum (%w)", what, err)
+	}
+
+	if err := flags.checkNotStandby(r.cmd.Context()); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
 	}
 
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), time.Second)

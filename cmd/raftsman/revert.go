@@ -58,7 +58,7 @@ func (o *revertOptions) run(cmd *cobra.Command) error {
 	defer stop()
 	cmd.SetContext(ctx)
 
-	client, err := o.client.dial()
+	client, err := o.client.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (o *revertOptions) run(cmd *cobra.Command) error {
 	o.from.user = cmp.Or(o.from.user, o.client.user)
 	o.from.warnAboutPlainText(cmd)
 
-	source, err := o.from.dial()
+	source, err := o.from.dial(cmd.Context())
 	if err != nil {
 		return fmt.Errorf("--from: %w", err)
 	}

@@ -41,7 +41,8 @@ machine can reach the other members at the hosts in their peer URLs. The default
 raftsman node, raftsman local and the Compose sample.
 
 If authentication is enabled, a client port requires a client certificate or --user. The login
-token is sent only to the endpoints and to the client URLs that the members advertise.
+token, or for a standby the password, is sent only to the endpoints and to the client URLs that the
+members advertise.
 
 ` + status.ExitHelp,
 		Args: noArguments,

@@ -80,7 +80,7 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 
 // Login is what a user needs for HTTP requests to the members.
 type Login struct {
-	// Token is the auth token.
+	// Token is the value of the Authorization header: an auth token, or for a standby the password.
 	Token string
 	// ClientURLs are the URLs that the members advertise.
 	ClientURLs []string
@@ -88,6 +88,12 @@ type Login struct {
 
 // LogIn logs in at the endpoint.
 func (c Config) LogIn(ctx context.Context, endpoint string) (Login, error) {
+	probing, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if c.isStandby(probing, endpoint) {
+		return c.logInAtStandby(ctx, endpoint)
+	}
+
 	client, err := c.Dial(endpoint)
 	if err != nil {
 		return Login{}, err
@@ -169,6 +175,9 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 			return members, nil
 		}
 		reasons = append(reasons, fmt.Sprintf("%s: %v", m.Endpoint, m.Err))
+	}
+	if err := c.CheckNotStandby(ctx); err != nil {
+		return nil, err
 	}
 	return nil, fmt.Errorf("no member reports its status: check the endpoints, the credentials, and that the cluster "+
 		"is running; a member that is joining, catching up or unhealthy does not answer, "+

@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
 )
 
 // SetRole implements admin.Node.
@@ -33,18 +34,14 @@ func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 // A standby accepts no gRPC connection and issues no tokens, so the caller presents a client certificate, or a password
 // as HTTP basic authentication.
 type RootHandler struct {
-	Member Member
-	Logins *login.Service
+	Member    Member
+	Passwords *Passwords
 	// CertificatesNameUsers is as in intercept.Authorizer.
 	CertificatesNameUsers bool
-
-	// checking has a token while a password is checked, so that guesses take at most one processor.
-	checking chan struct{}
 }
 
 // Handler returns the HTTP handler.
 func (h RootHandler) Handler() http.Handler {
-	h.checking = make(chan struct{}, 1)
 	routes := admin.NewHandler(h.Member)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -79,15 +76,8 @@ func (h RootHandler) checkRoot(r *http.Request) error {
 
 	var caller auth.Caller
 	if name, password, hasPassword := r.BasicAuth(); hasPassword {
-		select {
-		case h.checking <- struct{}{}:
-		case <-r.Context().Done():
-			return r.Context().Err()
-		}
-		_, err := h.Logins.Login(state, name, password)
-		<-h.checking
-		if err != nil {
-			return errors.New("the user name or the password is wrong")
+		if err := h.Passwords.check(r.Context(), state, name, password); err != nil {
+			return err
 		}
 		caller.Name = name
 	} else if h.CertificatesNameUsers && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
@@ -99,4 +89,50 @@ func (h RootHandler) checkRoot(r *http.Request) error {
 		return err
 	}
 	return rights.CheckRoot()
+}
+
+// Passwords checks the passwords that callers send as HTTP basic authentication.
+type Passwords struct {
+	logins *login.Service
+	// checking has a token while a password is checked, so that guesses take at most one processor.
+	checking chan struct{}
+}
+
+// NewPasswords returns the Passwords of a member.
+func NewPasswords(logins *login.Service) *Passwords {
+	return &Passwords{logins: logins, checking: make(chan struct{}, 1)}
+}
+
+func (p *Passwords) check(ctx context.Context, state *auth.State, name, password string) error {
+	select {
+	case p.checking <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	_, err := p.logins.Login(state, name, password)
+	<-p.checking
+
+	if err != nil {
+		return errors.New(admin.WrongPassword)
+	}
+	return nil
+}
+
+// OnStandby lets any user's password stand in for the auth token that a standby does not issue. A request to a standby
+// that has a correct password goes to loggedIn. A request without a password, or to another cluster, goes to otherwise.
+func (p *Passwords) OnStandby(store *kv.Store, loggedIn, otherwise http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		state := store.Auth()
+		name, password, hasPassword := r.BasicAuth()
+		if !hasPassword || !state.Enabled() || !store.IsStandby() {
+			otherwise.ServeHTTP(w, r)
+			return
+		}
+
+		if err := p.check(r.Context(), state, name, password); err != nil {
+			writeError(w, http.StatusForbidden, err.Error())
+			return
+		}
+		loggedIn.ServeHTTP(w, r)
+	})
 }
