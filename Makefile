@@ -470,7 +470,7 @@ mutants: ## check that the tests detect known bugs, planted one at a time
 ## SUITE=growth    one member with up to 20 GB and 10 million keys (root)
 ## SUITE=lifecycle back up, restore and replace members of a large store (root)
 ##                 FLAGS='--gigabytes 4 --pairs 3'
-## SUITE=standby   a standby's lag, a switchover, a failover and a migration (root)
+## SUITE=standby   lag, switchover, failover and migration (root)
 ##                 FLAGS='--gigabytes 0.04': the size, 4 GB by default
 ## SUITE=capacity  check that a response may take a third of the memory (root)
 ## SUITE=keys      startup, backup and restore with 500,000 and more keys

@@ -24,6 +24,8 @@ type RoleRequest struct {
 	Confirmation string `json:"confirmation,omitempty"`
 	// Detach, which needs a confirmation, makes the standby an independent copy of a source that may be alive.
 	Detach bool `json:"detach,omitempty"`
+	// AwaitsRelease, which excludes a confirmation, permits only a promotion that loses no write.
+	AwaitsRelease bool `json:"awaitsRelease,omitempty"`
 }
 
 // SetRole makes a cluster a standby, or asks for its promotion.
@@ -52,11 +54,12 @@ const (
 
 // Standby is a member's report on a cluster that is a standby.
 type Standby struct {
-	// Promote and Confirmation come from the RoleRequest in force. IsRefused is set if the confirmation has been used
-	// up without a promotion, which Status.Promotion explains.
-	Promote      bool   `json:"promote,omitempty"`
-	Confirmation string `json:"confirmation,omitempty"`
-	IsRefused    bool   `json:"isRefused,omitempty"`
+	// The first three fields come from the RoleRequest in force. IsRefused is set if the confirmation has been used up
+	// without a promotion, which Status.Promotion explains.
+	Promote       bool   `json:"promote,omitempty"`
+	AwaitsRelease bool   `json:"awaitsRelease,omitempty"`
+	Confirmation  string `json:"confirmation,omitempty"`
+	IsRefused     bool   `json:"isRefused,omitempty"`
 	// IsMigration is set if the source is a live cluster. Status.Migration then describes the progress.
 	IsMigration bool `json:"isMigration,omitempty"`
 	// Branch identifies the source's history that the data belongs to, and Revision is the revision of the data.
@@ -119,7 +122,7 @@ func (s *Standby) Describe() string {
 	if s.Problem != "" {
 		text += ": " + s.Problem
 	}
-	if s.Obstacle != "" {
+	if s.Obstacle != "" && s.Obstacle != s.Problem {
 		text += "; the promotion waits: " + s.Obstacle
 	}
 	return text
@@ -127,8 +130,9 @@ func (s *Standby) Describe() string {
 
 // DescribeLoss states which writes a promotion without a switchover loses. The arguments are as in Standby.
 func DescribeLoss(revision int64, until time.Time) string {
-	if until.IsZero() {
-		return fmt.Sprintf("any writes after revision %d are lost", revision)
+	if until.IsZero() { // the cluster still has its own data
+		return fmt.Sprintf("any writes after revision %d are lost, as are all writes of a cluster that has replaced "+
+			"this one", revision)
 	}
 	return fmt.Sprintf("any writes after revision %d are lost, all from %s or later",
 		revision, until.UTC().Format(time.RFC3339))

@@ -87,3 +87,6 @@ func (c *RaftCluster) PromotionConfirmation() (confirmation string, detaches boo
 	}
 	return strings.CutSuffix(value, DetachSuffix)
 }
+
+// SwitchoverOnly is the value of AnnotationConfirmPromotion that rules out any promotion that may lose writes.
+const SwitchoverOnly = "switchover-only"

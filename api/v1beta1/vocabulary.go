@@ -289,6 +289,7 @@ const (
 	AnnotationFinalizeUpgrade = "raftsman.dev/finalize-upgrade"
 	// AnnotationConfirmPromotion on a RaftCluster confirms once that a standby's source is lost, and that writes may
 	// be lost. The value is status.clusterID, a slash and any new text. It has no effect while spec.standby is true.
+	// See also SwitchoverOnly.
 	AnnotationConfirmPromotion = "raftsman.dev/confirm-promotion"
 	// AnnotationCreationRetriedAt on a StatefulSet is the time at which the operator last triggered another attempt
 	// to create a Pod.

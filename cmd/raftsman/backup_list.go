@@ -125,7 +125,7 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage, f ca
 	if b.Number > 1 {
 		revision, began := b.Beginning()
 		fmt.Fprintf(out,
-			"    began at revision %d (%s), because the location had a different history, "+
+			"    began at revision %d (%s), after a promotion, or because the location had a different history, "+
 				"for example after a rollback\n",
 			revision, formatTime(began))
 	}

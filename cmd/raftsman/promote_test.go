@@ -33,6 +33,7 @@ func TestDemoteAndPromote(t *testing.T) {
 
 	wantOutput(t, "raftsman status"+onStandby, "following cluster")
 	wantOutput(t, "raftsman promote"+onProduction, "is not a standby")
+	wantError(t, "raftsman promote --detach"+onProduction, "is not a standby")
 	wantError(t, "raftsman demote"+onProduction+","+standby.Member("x").ClientAddress(), "different clusters")
 	wantError(t, "raftsman promote --yes"+onStandby, "refused", "is alive")
 	if standby.Status("x").Standby.Promote {

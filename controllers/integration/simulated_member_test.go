@@ -360,6 +360,7 @@ func (m *member) SetRole(_ context.Context, r admin.RoleRequest) error {
 	}
 	g.standby = cmp.Or(g.standby, &admin.Standby{Phase: admin.StandbyHandingOver})
 	g.standby.Promote = !r.Standby
+	g.standby.AwaitsRelease = r.AwaitsRelease
 	g.standby.Confirmation = r.Confirmation
 	return nil
 }

@@ -70,6 +70,11 @@ func TestStandbyIsPromotedAndDemoted(t *testing.T) {
 
 	c.setSpec(t, "{"+spec+"}")
 	c.waitNotReady(t, api.ReasonPromoting, "following")
+	c.kubectl(t, "annotate", "raftcluster", c.name, api.AnnotationConfirmPromotion+"="+api.SwitchoverOnly)
+	c.waitFor(t, "the promotion is limited to a switchover", func(*api.RaftCluster) (isLimited bool) {
+		c.withFirstMember(func(m *member) { isLimited = m.group().standby.AwaitsRelease })
+		return isLimited
+	})
 	c.promoteOnRequest(t, "")
 	c.waitFor(t, "the promotion is recorded", func(r *api.RaftCluster) bool { return !r.IsStandby() })
 	c.waitFor(t, "the members no longer follow", func(*api.RaftCluster) bool { return !c.membersFollow(t) })

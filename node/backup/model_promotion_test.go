@@ -175,7 +175,10 @@ func (w *world) failOver(isSound bool) {
 	w.writeSome()
 	pause(w.between(0, archiveInterval))
 	w.writeSome()
-	status, _ := w.healthyStatus()
+	var archived int64
+	if status, _ := w.healthyStatus(); status != nil { // a new leader has not reported yet
+		archived = status.Revision
+	}
 	saved := w.cluster.save()
 	w.logf("the owner is lost")
 	w.cluster.shutDown(abruptly)
@@ -187,7 +190,7 @@ func (w *world) failOver(isSound bool) {
 	}
 	w.request(w.standby, request)
 	w.disturbPromotion(&w.standby)
-	isOpen := await(settleTime, func() bool { return !w.standby.isStandby() })
+	isOpen := w.standby.awaitFailover()
 	w.checkSightings()
 	if !isOpen {
 		w.giveUpPromotion(isSound, saved)
@@ -197,15 +200,30 @@ func (w *world) failOver(isSound bool) {
 	// A confirmation accepts the loss of whatever cannot be read.
 	if isSound && (!isConfirmed || !w.faults.injected) {
 		hasKeys := func(s *state) bool {
-			return s.revision >= status.Revision && maps.Equal(s.keys, w.standby.last().keys)
+			return s.revision >= archived && maps.Equal(s.keys, w.standby.last().keys)
 		}
 		if !slices.ContainsFunc(w.cluster.states, hasKeys) {
-			w.t.Fatalf("the failover has %v, but revision %d was archived", w.standby.last(), status.Revision)
+			w.t.Fatalf("the failover has %v, but revision %d was archived", w.standby.last(), archived)
 		}
 	}
 	w.totals.countStandbyEvent(fmt.Sprintf("a failover happened (confirmed: %t)", isConfirmed))
 	w.continueWithStandby()
 	w.createStandby()
+}
+
+// awaitFailover reports whether c is promoted in time. That time applies to each term, because every new leader watches
+// the owner for a whole quiet period.
+func (c *modelCluster) awaitFailover() bool {
+	term := func() uint64 {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.term
+	}
+	for last := uint64(0); term() != last && c.isStandby(); {
+		last = term()
+		await(settleTime, func() bool { return !c.isStandby() || term() != last })
+	}
+	return !c.isStandby()
 }
 
 // beginPromotedHistory starts the history of c, which has adopted its data in s. Unless the source has handed over, the

@@ -109,11 +109,13 @@ var earlierFailures = []uint64{
 	546280759, // a delta is damaged that holds the first marks after a hibernation
 	546283932, // the same after a restart
 
-	263, // a standby loads an inherited backup with a role that the branch does not have
-	302, // a standby follows a copy of the cluster up to the same auth version with a different role
-	142, // a second request arrives just before a standby opens
-	412, // a confirmed promotion that the location cannot record is interrupted after its raise
-	863, // the same, and the standby's own archive claims the location during the next challenge
+	263,       // a standby loads an inherited backup with a role that the branch does not have
+	302,       // a standby follows a copy of the cluster up to the same auth version with a different role
+	142,       // a second request arrives just before a standby opens
+	412,       // a confirmed promotion that the location cannot record is interrupted after its raise
+	863,       // the same, and the standby's own archive claims the location during the next challenge
+	969239793, // the owner is lost before its new leader has reported
+	969240354, // the standby's leader changes at the end of the quiet period
 }
 
 // seedsToRun returns the seeds that the flags select, plus earlierFailures.

@@ -119,6 +119,21 @@ func TestStandbyAllowsForTheIntervalOfItsSource(t *testing.T) {
 	})
 }
 
+// An owner that only cannot reach the location is silent too.
+func TestSwitchoverNeverBecomesAFailover(t *testing.T) {
+	withSites(t, func(t *testing.T, r nodetest.Repository, owner, standby site) {
+		owner.RestartWith("a", archivesTo(""))
+		owner.put("k", "not archived yet")
+		standby.request(admin.RoleRequest{AwaitsRelease: true})
+		letTimePass(5 * time.Minute)
+		standby.checkClosed()
+
+		owner.RestartWith("a", archivesTo(r.Dir))
+		owner.demote()
+		checkContains(t, "outcome", standby.awaitPromotion(), "no write was lost")
+	})
+}
+
 // withSecondLocation runs a test in virtual time, with an owner that already follows its standby's location.
 func withSecondLocation(t *testing.T, kind standbyKind, test func(t *testing.T, owner, standby site)) {
 	t.Parallel()

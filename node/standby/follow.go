@@ -54,7 +54,7 @@ func (l *leader) catchUp(ctx context.Context) (err error) {
 }
 
 // errNothingStored is wrapped by the error for a source without an archive.
-var errNothingStored = errors.New("has archived nothing there yet: check that its archive is enabled and works")
+var errNothingStored = errors.New("has archived nothing there yet: if that lasts, check its archive")
 
 // errAwaitsSuccessor means that the successor's own location still has only what it archived as a standby.
 var errAwaitsSuccessor = errors.New("the successor has not archived its promotion yet")

@@ -31,7 +31,7 @@ import (
 //
 // Except in the first row, the owner may have acknowledged more writes, so the promotion raises the revision like a
 // restore. Without a confirmation, it also requires that the standby has everything that the location holds, and that
-// it can write to the location.
+// it can write to the location. A request can also be limited to the first row.
 //
 // The ownership record is the point of no return. The leader first records in the log whether the store has every
 // write (kv.Provenance), so that a new leader that finds its cluster in the record can finish the promotion.
@@ -70,6 +70,8 @@ func (l *leader) promote(ctx context.Context, s kv.Standby, behind error) error 
 	switch {
 	case src != nil && src.owner.Elsewhere:
 		return l.refuse(s, src.elsewhereError().Error())
+	case s.Request.AwaitsRelease:
+		l.obstacle = "the source may be serving clients until you make it a standby"
 	case s.IsConfirmed() && src == nil && time.Since(l.sourceRead) < outageTime:
 		l.obstacle = fmt.Sprintf("the location must be unreadable for %v before it counts as lost", outageTime)
 	case s.IsConfirmed() && src == nil:
@@ -183,7 +185,7 @@ func (l *leader) record(ctx context.Context, hasAllWrites bool) error {
 }
 
 // reclaimOwnLocation takes the location of the cluster's own archive back, if the source has got it in an earlier
-// promotion. The archive does that too, but only if the cluster has followed the source for a second or more.
+// promotion. The archive does that too, but may not have had time if the cluster has only just begun to follow.
 func (l *leader) reclaimOwnLocation(ctx context.Context) {
 	if l.member.Archive.Location == "" || l.source == nil || l.source.isShared {
 		return

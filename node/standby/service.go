@@ -162,10 +162,11 @@ func (s *Service) Request(ctx context.Context, r admin.RoleRequest) error {
 
 	now := store.Standby()
 	request := command.RoleRequest{
-		Promote:      !r.Standby,
-		Confirmation: r.Confirmation,
-		Detach:       r.Detach,
-		IsMigration:  now.Active && now.Request.IsMigration,
+		Promote:       !r.Standby,
+		Confirmation:  r.Confirmation,
+		Detach:        r.Detach,
+		AwaitsRelease: r.AwaitsRelease,
+		IsMigration:   now.Active && now.Request.IsMigration,
 	}
 	isInForce := now.Active && now.Request == request
 	if isInForce || (!now.Active && request.Promote) {
@@ -176,6 +177,8 @@ func (s *Service) Request(ctx context.Context, r admin.RoleRequest) error {
 	switch {
 	case r.Standby && (r.Confirmation != "" || r.Detach), r.Detach && r.Confirmation == "":
 		return invalid("only a promotion takes a confirmation, and detaching needs one")
+	case r.AwaitsRelease && (r.Standby || r.Confirmation != ""):
+		return invalid("only a promotion without a confirmation can wait for a switchover")
 	case !now.Active && cmp.Or(s.cfg.Location, s.member.Archive.Location) == "":
 		return invalid("a standby needs a location to follow, and this cluster has no archive: enable it first")
 	}
@@ -213,12 +216,13 @@ func (s *Service) Status() *admin.Standby {
 	}
 
 	st := &admin.Standby{
-		Promote:      state.Request.Promote,
-		Confirmation: state.Request.Confirmation,
-		IsRefused:    state.Request.Confirmation != "" && !state.IsConfirmed(),
-		IsMigration:  state.Request.IsMigration,
-		Branch:       state.Note.Branch,
-		Until:        untilOf(state),
+		Promote:       state.Request.Promote,
+		AwaitsRelease: state.Request.AwaitsRelease,
+		Confirmation:  state.Request.Confirmation,
+		IsRefused:     state.Request.Confirmation != "" && !state.IsConfirmed(),
+		IsMigration:   state.Request.IsMigration,
+		Branch:        state.Note.Branch,
+		Until:         untilOf(state),
 	}
 	if state.IsComplete() {
 		st.Revision = int64(view.Revision())

@@ -346,6 +346,8 @@ func (c Cluster) checkBackups(
 		switch {
 		case schedule.Spec.Suspend:
 			s.Add(status.TopicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
+		case backingUp != nil && backingUp.Reason == api.ScheduleReasonSuspended && (c.IsStandby() || c.Migrates()):
+			s.Add(status.TopicBackups, status.Note, "", "RaftBackupSchedule %s: %s", schedule.Name, backingUp.Message)
 		case backingUp != nil && backingUp.Reason == api.ScheduleReasonClusterUnavailable && isStoppedOnPurpose:
 			s.Add(status.TopicBackups, status.Note, "",
 				"RaftBackupSchedule %s takes no backups until the members have started", schedule.Name)

@@ -295,6 +295,18 @@ func TestStatusWarnsIfNoSchedulePrunesTheArchive(t *testing.T) {
 			wantText: `grows without limit`,
 			wantExit: status.ExitWarning,
 		},
+		"the schedule waits for a promotion": {
+			change: func(w *fakeKube) {
+				w.cluster.Spec.Standby = true
+				w.addSchedule("nightly", "backups").Status.Conditions = []metav1.Condition{{
+					Type:    api.ScheduleBackingUp,
+					Status:  metav1.ConditionFalse,
+					Reason:  api.ScheduleReasonSuspended,
+					Message: "the cluster is a standby",
+				}}
+			},
+			wantText: `note +RaftBackupSchedule nightly: the cluster is a standby`,
+		},
 		"the schedule explicitly keeps everything": {
 			change:   func(w *fakeKube) { w.addPrunedArchive().Keep = api.KeepSpec{All: true} },
 			wantText: `Available`,

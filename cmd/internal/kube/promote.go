@@ -65,6 +65,8 @@ func (r *Role) Leader(ctx context.Context) (*admin.Status, error) {
 func (r *Role) Request(ctx context.Context, request admin.RoleRequest) error {
 	var confirmation *string // null removes the annotation
 	switch {
+	case request.AwaitsRelease:
+		confirmation = new(api.SwitchoverOnly)
 	case request.Detach:
 		confirmation = new(request.Confirmation + api.DetachSuffix)
 	case request.Confirmation != "":

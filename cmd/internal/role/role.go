@@ -49,7 +49,7 @@ func (p *Promotion) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVarP(&p.yes, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&p.detach, "detach", false, "make the standby an independent copy, to rehearse a failover")
-	f.BoolVar(&p.waits, "wait", false, "confirm nothing, and wait until the source is a standby or has gone silent")
+	f.BoolVar(&p.waits, "wait", false, "wait until the source has been made a standby, so that no write is lost")
 	cmd.MarkFlagsMutuallyExclusive("wait", "yes")
 	cmd.MarkFlagsMutuallyExclusive("wait", "detach")
 }
@@ -63,6 +63,8 @@ func (p *Promotion) Run(ctx context.Context, cmd *cobra.Command, c Cluster) erro
 	}
 	s := leader.Standby
 	switch {
+	case s == nil && p.detach:
+		return fmt.Errorf("cluster %s is not a standby: check that you have chosen the rehearsal", leader.ClusterID)
 	case s == nil:
 		fmt.Fprintf(cmd.OutOrStdout(), "Cluster %s is not a standby, so nothing was changed.\n", leader.ClusterID)
 		return nil
@@ -95,7 +97,7 @@ func (p *Promotion) request(cmd *cobra.Command, leader *admin.Status) (admin.Rol
 	s := leader.Standby
 	losesNothing := s.IsReleased || s.Phase == admin.StandbyHandingOver || s.Phase == admin.StandbyHandedOver
 	if p.waits || (losesNothing && !p.yes && !p.detach) {
-		return admin.RoleRequest{}, nil
+		return admin.RoleRequest{AwaitsRelease: true}, nil
 	}
 
 	question := fmt.Sprintf("Promote cluster %s? Unless its source has been made a standby, %s.",

@@ -150,6 +150,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 		Standby:              c.Spec.Standby,
 		Confirmation:         confirmation,
 		Detach:               detach,
+		AwaitsRelease:        c.Annotations[api.AnnotationConfirmPromotion] == api.SwitchoverOnly,
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
 		HasBackupTarget:      c.Spec.Backup != nil && !c.IsStandby() && !c.Migrates(),

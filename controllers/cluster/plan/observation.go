@@ -75,6 +75,8 @@ type Spec struct {
 	Standby      bool
 	Confirmation string
 	Detach       bool
+	// AwaitsRelease is set by api.SwitchoverOnly.
+	AwaitsRelease bool
 	// Restore is nil once the cluster is initialized, and Migration once it is complete.
 	Restore   *Restore
 	Migration *Migration

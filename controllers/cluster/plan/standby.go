@@ -48,7 +48,7 @@ func wantedRole(want Spec, leader Pod) admin.RoleRequest {
 	case want.Standby && want.Migration == nil:
 		return admin.RoleRequest{Standby: true}
 	}
-	return admin.RoleRequest{Confirmation: want.Confirmation, Detach: want.Detach}
+	return admin.RoleRequest{Confirmation: want.Confirmation, Detach: want.Detach, AwaitsRelease: want.AwaitsRelease}
 }
 
 // updateRole is the rule that passes the wanted role on to the leader. It precedes the rules that may wait, because
@@ -62,7 +62,8 @@ func updateRole(want Spec, seen Observation) (Step, bool) {
 	request, now := wantedRole(want, leader), leader.Report.Standby
 	isInForce := !request.Standby
 	if now != nil {
-		isInForce = now.Promote != request.Standby && now.Confirmation == request.Confirmation
+		hasSameTerms := now.Confirmation == request.Confirmation && now.AwaitsRelease == request.AwaitsRelease
+		isInForce = now.Promote != request.Standby && hasSameTerms
 	}
 
 	s := Step{Action: SetRole{Leader: leader, Request: request}, Operation: seen.Persisted.Operation.Name()}

@@ -95,9 +95,11 @@ func (r Repository) decideClaim(ctx context.Context, o format.Ownership, c Claim
 		return r.handOver(o, c.Cluster, format.OwnerActive), nil
 	case slices.Contains(o.Displaced, c.Cluster):
 		return r.contest(ctx, o, c)
-	case c.continues(o) && (!c.Follows || o.Elsewhere):
+	case c.Follows && o.Elsewhere && c.Source == o.Cluster: // it is the standby's second location now
+		return r.handOver(o, c.Cluster, format.OwnerActive), nil
+	case !c.Follows && c.continues(o):
 		next := r.handOver(o, c.Cluster, format.OwnerActive)
-		next.Promoted = !c.Follows
+		next.Promoted = true
 		return next, nil
 	case o.Promoted && c.IsClosed:
 		return nil, nil

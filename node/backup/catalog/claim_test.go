@@ -227,7 +227,7 @@ func TestClaimAfterAPromotion(t *testing.T) {
 		"the old owner serves":    {change: func(*Claimant) {}, want: "c2 active"},
 		"the old owner is closed": {change: func(c *Claimant) { c.IsClosed = true }, want: "c2 active"},
 		"it follows the successor at another location": {
-			change: func(c *Claimant) { *c = c.following(otherCluster, later) },
+			change: func(c *Claimant) { *c = c.following(otherCluster, earlier) },
 			want:   "c1 active",
 		},
 		"it follows a successor that archives here": {

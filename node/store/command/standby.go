@@ -17,19 +17,28 @@ type RoleRequest struct {
 	Confirmation string
 	// Detach makes a confirmed promotion ignore the source's owner.
 	Detach bool
+	// AwaitsRelease limits the promotion to a switchover, however long the source's owner is silent.
+	AwaitsRelease bool
 	// IsMigration is set if the source is a live cluster instead of a backup location.
 	IsMigration bool
 }
 
 // AppendTo appends the encoded request.
 func (r RoleRequest) AppendTo(b []byte) []byte {
-	return codec.AppendText(append(b, codec.Flags(r.Promote, r.Detach, r.IsMigration)), r.Confirmation)
+	b = append(b, codec.Flags(r.Promote, r.Detach, r.IsMigration, r.AwaitsRelease))
+	return codec.AppendText(b, r.Confirmation)
 }
 
 // DecodeRoleRequest decodes the output of RoleRequest.AppendTo.
 func DecodeRoleRequest(d *codec.Decoder) RoleRequest {
-	flags := d.Flags(1 | 2 | 4)
-	r := RoleRequest{Promote: flags&1 != 0, Detach: flags&2 != 0, IsMigration: flags&4 != 0, Confirmation: d.Text()}
+	flags := d.Flags(1 | 2 | 4 | 8)
+	r := RoleRequest{
+		Promote:       flags&1 != 0,
+		Detach:        flags&2 != 0,
+		IsMigration:   flags&4 != 0,
+		AwaitsRelease: flags&8 != 0,
+		Confirmation:  d.Text(),
+	}
 	d.Require(r.check() == nil)
 	return r
 }
