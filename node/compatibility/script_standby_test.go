@@ -63,8 +63,9 @@ func (s *script) standby() {
 		command.Adopt{Branch: 2}, command.Serve{Request: 1})
 	s.rows()
 
+	s.add("await a switchover", role(command.RoleRequest{Promote: true, AwaitsRelease: true}))
 	s.add("request the promotion", role(command.RoleRequest{Promote: true, Confirmation: "yes", Detach: true}))
 	replay("promote with a raise", command.ApplyNow,
-		command.Doubt{}, command.Adopt{RaiseTo: 1000, Ancestors: []uint64{0xc1}}, command.Serve{Request: 2})
+		command.Doubt{}, command.Adopt{RaiseTo: 1000, Ancestors: []uint64{0xc1}}, command.Serve{Request: 3})
 	s.add("the cluster serves clients", txn(put("k", "v")))
 }
