@@ -93,39 +93,65 @@ func (m *Member) beginFollowing(ctx context.Context) error {
 	return m.standby.BeginNew(ctx, false)
 }
 
-// closedAsStandby returns a function that reports whether the cluster is a standby, or whether followIfNew is about to
-// make it one. An owner that returns with --follow must not acknowledge a single write.
+// closedAsStandby returns a function that reports whether the cluster is a standby, or whether followAtStart may be
+// about to make it one. An owner that returns with --follow must not acknowledge a single write.
 func (m *Member) closedAsStandby() func() bool {
 	store := m.disk.Store
 	if m.cfg.Follow.Location == "" {
 		return store.IsStandby
 	}
 	return func() bool {
+		isChecked := m.isCheckedForSuccessor.Load() // read first, because it is set after the cluster has been closed
 		s := store.Standby()
-		return s.Active || s.Requests == 0
+		return s.Active || s.Requests == 0 || !isChecked
 	}
 }
 
-// followIfNew makes the cluster a standby if the member has --follow, unless the cluster has been a standby before. A
-// promoted cluster therefore keeps serving with the same flags.
-func (m *Member) followIfNew() {
-	if m.cfg.Follow.Location == "" || !m.awaitOpen() {
+// followAtStart makes the cluster a standby if the member has --follow, unless the cluster has been promoted and has no
+// successor. A promoted cluster therefore keeps serving with the same flags.
+func (m *Member) followAtStart() {
+	if m.cfg.Follow.Location == "" {
 		return
 	}
 
-	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+	// Check before the election, so that the usual start is no slower. The store may be behind, so check again later.
+	mayBeReplaced := m.isReplaced()
+	m.isCheckedForSuccessor.Store(!mayBeReplaced)
+	if !m.awaitOpen() {
+		return
+	}
+
+	for pause := time.Second; m.running.Err() == nil; pause = min(2*pause, time.Minute) {
 		err := m.runner.Barrier(m.running)
-		if err == nil && m.disk.Store.Standby().Requests == 0 {
+		s := m.disk.Store.Standby()
+		if err == nil && !s.Active && (s.Requests == 0 || (mayBeReplaced && m.isReplaced())) {
 			m.cfg.Log.Info("closing the cluster to clients, because --follow is set")
 			err = m.standby.Request(m.running, admin.RoleRequest{Standby: true})
 		}
-		if err == nil || m.running.Err() != nil {
+		if err == nil {
+			m.isCheckedForSuccessor.Store(true)
 			return
 		}
 
-		m.cfg.Log.Error(err, "cannot make the cluster a standby, retrying")
-		_ = wait.Sleep(m.running, pause) // the next round checks the context
+		if m.running.Err() == nil {
+			m.cfg.Log.Error(err, "cannot make the cluster a standby, retrying")
+		}
+		_ = wait.Sleep(m.running, pause) // the loop checks the context
 	}
+}
+
+// successorTimeout is the longest that a location delays a start. A bucket must not keep a cluster from serving.
+const successorTimeout = 5 * time.Second
+
+func (m *Member) isReplaced() bool {
+	ctx, cancel := context.WithTimeout(m.running, successorTimeout)
+	defer cancel()
+
+	isReplaced, err := m.archiver.IsReplaced(ctx)
+	if err != nil {
+		m.cfg.Log.Error(err, "cannot check whether a standby has replaced this cluster")
+	}
+	return isReplaced
 }
 
 // leaseLog is the replicated log as the lease manager sees it. Clients cannot renew their leases while the cluster is

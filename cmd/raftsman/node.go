@@ -293,7 +293,7 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 		"interval between archive uploads (default 5s)")
 	f.StringVar(&o.cfg.Follow.Location, "follow", "",
 		"backup location whose archive the cluster follows as a standby, without serving clients; "+
-			"the cluster keeps serving once it has been promoted")
+			"once promoted, the cluster keeps serving until it finds a successor at a start")
 	f.StringVar(&o.cfg.Follow.IdentityFile, "follow-identity", "",
 		"file with the age private keys that decrypt the followed archive")
 	f.StringVar(&o.cfg.Follow.PublicKeyFile, "follow-public-key", "",

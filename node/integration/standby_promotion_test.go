@@ -294,6 +294,29 @@ func TestOwnerReturnsClosed(t *testing.T) {
 	})
 }
 
+// A promoted cluster keeps its --follow. The flag closes it again only after a failover in the other direction.
+func TestPromotedClusterReturnsClosed(t *testing.T) {
+	withSites(t, func(t *testing.T, _ nodetest.Repository, first, second site) {
+		first.demote()
+		second.promote()
+		second.awaitPromotion()
+		second.Restart("x")
+		second.awaitServing()
+		second.put("k", "second")
+		first.awaitCopyOf(second)
+
+		restart := second.crashAll()
+		first.confirm()
+		first.awaitPromotion()
+		restart()
+		put := &pb.PutRequest{Key: []byte("k")}
+		if _, err := second.KV("x").Put(nodetest.Context(t), put, grpc.WaitForReady(true)); err == nil {
+			t.Fatal("the returning owner has acknowledged a write")
+		}
+		second.awaitCopyOf(first)
+	})
+}
+
 // The member is closed from its start, and not by the request that it then makes. Here, that request never succeeds.
 func TestFollowClosesBeforeTheClusterIsAStandby(t *testing.T) {
 	t.Parallel()

@@ -50,6 +50,21 @@ func (u *uploader) claimIfDue(ctx context.Context) error {
 	return nil
 }
 
+// IsReplaced reports whether the location records a standby that was promoted in this cluster's place. It returns false
+// if a is nil.
+func (a *Archiver) IsReplaced(ctx context.Context) (bool, error) {
+	if a == nil {
+		return false, nil
+	}
+	repository, err := a.openRepository()
+	if err != nil {
+		return false, err
+	}
+
+	o, err := repository.Owner(ctx)
+	return err == nil && a.claimant().IsReplaced(o), err
+}
+
 func (a *Archiver) claimant() catalog.Claimant {
 	s := a.member.Store.Standby()
 	c := catalog.Claimant{

@@ -74,6 +74,12 @@ func (c Claimant) continues(o format.Ownership) bool {
 	return c.Source != "" && c.Source == o.Cluster && !slices.ContainsFunc(o.Former, hasLostItSince)
 }
 
+// IsReplaced reports whether o records a standby that was promoted in place of c.
+func (c Claimant) IsReplaced(o format.Ownership) bool {
+	_, isFormer := o.FindFormer(c.Cluster)
+	return o.Promoted && isFormer && o.Excludes(c.Cluster) && !c.continues(o)
+}
+
 // Claim records c as the active owner if the rules allow it. It returns the record that is then in force. The error
 // wraps ErrUnreachable if the records cannot be read. After any other error, the returned record is valid.
 func (r Repository) Claim(ctx context.Context, c Claimant) (format.Ownership, error) {
