@@ -114,6 +114,8 @@ var earlierFailures = []uint64{
 	142,       // a second request arrives just before a standby opens
 	412,       // a confirmed promotion that the location cannot record is interrupted after its raise
 	863,       // the same, and the standby's own archive claims the location during the next challenge
+	29724650,  // the record of a switchover is damaged, so the one before it names the former owner
+	29723682,  // the record of a failover is stored, but its response is lost
 	969239793, // the owner is lost before its new leader has reported
 	969240354, // the standby's leader changes at the end of the quiet period
 }

@@ -258,7 +258,7 @@ func (l *leader) archiveProblem() error {
 func (l *leader) settleOwnClaim(ctx context.Context, s kv.Standby) (isDone bool, err error) {
 	src := l.source
 	switch {
-	case src.owner.Cluster != l.member.Cluster():
+	case src.owner.Cluster != l.member.Cluster() || src.owner.Number != src.owner.LastNumber:
 		return false, nil
 	case !l.isRecorded(src.owner):
 		o, err := src.Withdraw(ctx, src.owner)

@@ -203,9 +203,9 @@ func (l *leader) reclaimOwnLocation(ctx context.Context) {
 	}
 }
 
-// isRecorded reports whether this cluster is the owner in o.
+// isRecorded reports whether this cluster is the owner in o. A later record that cannot be read may name a successor.
 func (l *leader) isRecorded(o format.Ownership) bool {
-	return o.Cluster == l.member.Cluster() && !o.IsChallenge
+	return o.Cluster == l.member.Cluster() && !o.IsChallenge && o.Number == o.LastNumber
 }
 
 // finishIfRecorded finishes the promotion if this cluster has got the location.

@@ -79,6 +79,9 @@ func (a *Archiver) claimant() catalog.Claimant {
 		c.Source = format.ClusterOfBranch(s.Note.Branch)
 		c.SourceTime = time.Unix(s.Note.Until, 0)
 	}
+	if !s.Active {
+		c.FirstBranch = new(int(s.Branch))
+	}
 	return c
 }
 

@@ -63,6 +63,9 @@ type Claimant struct {
 	// that cluster's clock up to which the claimant has its writes.
 	Source     string
 	SourceTime time.Time
+	// FirstBranch, unless it is nil, is the lowest branch that a serving claimant may archive to. The record has a
+	// higher one if the claimant was promoted without learning that the record had been stored.
+	FirstBranch *int
 }
 
 // continues reports whether c's data continues what the owner in o has written since it got the location from c.
@@ -167,9 +170,16 @@ func (r Repository) wasGuest(ctx context.Context, cluster string) (bool, error) 
 
 // confirm returns the record that makes the owner active, or nil if it is active already or must keep waiting.
 func (r Repository) confirm(ctx context.Context, o format.Ownership, c Claimant) (*format.Ownership, error) {
-	isSettled := o.State == format.OwnerActive || (o.State == format.OwnerReleased && c.IsClosed)
-	isCurrent := o.Number == o.LastNumber && o.Follows == c.Follows
-	if (isSettled && isCurrent) || (o.IsChallenge && c.IsClosed) {
+	if c.FirstBranch != nil && o.FirstBranch > *c.FirstBranch && len(o.Displaced) == 0 {
+		next := r.handOver(o, c.Cluster, format.OwnerActive)
+		next.FirstBranch = *c.FirstBranch
+		return next, nil
+	}
+
+	isCurrent := o.State == format.OwnerActive && o.Number == o.LastNumber && o.Follows == c.Follows
+	// A closed cluster does not repair a record after its release, because that is most likely its successor's.
+	mustWait := c.IsClosed && (o.State == format.OwnerReleased || o.IsChallenge)
+	if isCurrent || mustWait {
 		return nil, nil
 	}
 
