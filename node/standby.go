@@ -115,7 +115,10 @@ func (m *Member) followAtStart() {
 	}
 
 	// Check before the election, so that the usual start is no slower. The store may be behind, so check again later.
-	mayBeReplaced := m.isReplaced()
+	mayBeReplaced, err := m.isReplaced()
+	if err != nil {
+		m.cfg.Log.Error(err, "cannot check whether a standby has replaced this cluster")
+	}
 	m.isCheckedForSuccessor.Store(!mayBeReplaced)
 	if !m.awaitOpen() {
 		return
@@ -124,7 +127,11 @@ func (m *Member) followAtStart() {
 	for pause := time.Second; m.running.Err() == nil; pause = min(2*pause, time.Minute) {
 		err := m.runner.Barrier(m.running)
 		s := m.disk.Store.Standby()
-		if err == nil && !s.Active && (s.Requests == 0 || (mayBeReplaced && m.isReplaced())) {
+		mustFollow := s.Requests == 0
+		if err == nil && !s.Active && !mustFollow && mayBeReplaced {
+			mustFollow, err = m.isReplaced() // once a successor was seen, only the location can disprove it
+		}
+		if err == nil && mustFollow {
 			m.cfg.Log.Info("closing the cluster to clients, because --follow is set")
 			err = m.standby.Request(m.running, admin.RoleRequest{Standby: true})
 		}
@@ -143,15 +150,10 @@ func (m *Member) followAtStart() {
 // successorTimeout is the longest that a location delays a start. A bucket must not keep a cluster from serving.
 const successorTimeout = 5 * time.Second
 
-func (m *Member) isReplaced() bool {
+func (m *Member) isReplaced() (bool, error) {
 	ctx, cancel := context.WithTimeout(m.running, successorTimeout)
 	defer cancel()
-
-	isReplaced, err := m.archiver.IsReplaced(ctx)
-	if err != nil {
-		m.cfg.Log.Error(err, "cannot check whether a standby has replaced this cluster")
-	}
-	return isReplaced
+	return m.archiver.IsReplaced(ctx)
 }
 
 // leaseLog is the replicated log as the lease manager sees it. Clients cannot renew their leases while the cluster is

@@ -305,10 +305,21 @@ func TestPromotedClusterReturnsClosed(t *testing.T) {
 		second.put("k", "second")
 		first.awaitCopyOf(second)
 
-		restart := second.crashAll()
+		second.crashAll()
 		first.confirm()
 		first.awaitPromotion()
-		restart()
+
+		// The location fails for a while, right after it has shown the successor.
+		cfg := second.Config("x")
+		var opened atomic.Int64
+		repaired := time.Now().Add(10 * time.Second)
+		cfg.OpenLocation = func(location string) (objectstore.Store, error) {
+			if opened.Add(1) > 1 && time.Now().Before(repaired) {
+				return nil, errAway
+			}
+			return objectstore.Open(location)
+		}
+		second.Start(cfg)
 		put := &pb.PutRequest{Key: []byte("k")}
 		if _, err := second.KV("x").Put(nodetest.Context(t), put, grpc.WaitForReady(true)); err == nil {
 			t.Fatal("the returning owner has acknowledged a write")
