@@ -50,7 +50,7 @@ func parseBroad(args []string) (*broadOptions, error) {
 		return nil, err
 	}
 
-	o.rows = slices.DeleteFunc(broadRows(), func(r broadRow) bool { return !o.filter.takes(r.name) })
+	o.rows = slices.DeleteFunc(broadRows(o.seed), func(r broadRow) bool { return !o.filter.takes(r.name) })
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unknown argument %q", f.Arg(0))
@@ -104,7 +104,11 @@ func broad(ctx context.Context, args []string) (err error) {
 	return errors.Join(err, printWorstFirst(os.Stdout, systems[1].Name, results))
 }
 
-// measureRows measures all rows. Consecutive rows with the same security settings share their clusters.
+func (r broadRow) sharesClusterWith(other broadRow) bool {
+	return r.security == other.security && r.cluster == other.cluster
+}
+
+// measureRows measures all rows.
 func (o *broadOptions) measureRows(ctx context.Context, systems []system) (results []broadResult, err error) {
 	var clusters []*broadCluster
 	stop := func() {
@@ -116,7 +120,7 @@ func (o *broadOptions) measureRows(ctx context.Context, systems []system) (resul
 	defer stop()
 
 	for i, row := range o.rows {
-		if i == 0 || row.security != o.rows[i-1].security {
+		if i == 0 || !row.sharesClusterWith(o.rows[i-1]) {
 			stop()
 			for _, s := range systems {
 				c, failure := o.startCluster(ctx, s, row.security)
@@ -130,7 +134,8 @@ func (o *broadOptions) measureRows(ctx context.Context, systems []system) (resul
 		r, failure := o.measureRow(ctx, row, clusters)
 		if failure == nil {
 			results = append(results, r)
-			o.progress("%3d/%d  %-56s rate %5.2f  CPU %5.2f", i+1, len(o.rows), row.name, r.ratio, r.cpuRatio())
+			o.progress("%3d/%d  %-56s rate %5.2f  efficiency %5.2f",
+				i+1, len(o.rows), row.name, r.ratio, r.efficiency())
 			continue
 		}
 
@@ -148,11 +153,13 @@ type broadResult struct {
 	name   string
 	goal   bar
 	totals [2]tally
-	ratios []number // of the rates, for each pair of turns
-	ratio  number   // their median
+	ratios []number  // of the rates, for each pair of turns
+	ratio  number    // their median
+	memory [2]uint64 // anonymous memory of all members after the row
 }
 
-func (r broadResult) cpuRatio() number { return number(ratio(r.totals[0].cpu(), r.totals[1].cpu())) }
+// efficiency returns how many operations Raftsman serves in the CPU time that the other system needs for one.
+func (r broadResult) efficiency() number { return number(ratio(r.totals[1].cpu(), r.totals[0].cpu())) }
 
 // measureRow lets the two clusters take turns, in the order A B, B A, A B and so on.
 func (o *broadOptions) measureRow(ctx context.Context, row broadRow, clusters []*broadCluster) (broadResult, error) {
@@ -192,9 +199,11 @@ func (o *broadOptions) measureRow(ctx context.Context, row broadRow, clusters []
 	r.ratio = median(r.ratios)
 
 	after, err := cpuTimes(clusters)
-	for side := range clusters {
+	for side, c := range clusters {
 		r.totals[side].used.cpu = after[side] - before[side]
-		err = errors.Join(err, each(revokeLeases)(ctx, sessions[side]))
+		_, anonymous, memoryErr := c.Memory()
+		r.memory[side] = anonymous
+		err = errors.Join(err, memoryErr, each(revokeLeases)(ctx, sessions[side]))
 	}
 	return r, errors.Join(err, written())
 }
@@ -242,7 +251,8 @@ func printWorstFirst(out io.Writer, other string, results []broadResult) error {
 	slices.SortStableFunc(results, func(a, b broadResult) int { return cmp.Compare(a.ratio, b.ratio) })
 
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "row\tratio\tmin–max\traftsman/s\t%[1]s/s\tCPU ratio\traftsman µs\t%[1]s µs\tgoal\n", other)
+	fmt.Fprintf(w, "row\tratio\tmin–max\traftsman/s\t%[1]s/s\tCPU efficiency\traftsman µs\t%[1]s µs\t"+
+		"raftsman MiB\t%[1]s MiB\tgoal\n", other)
 
 	var all []number
 	missed := 0
@@ -256,8 +266,9 @@ func printWorstFirst(out io.Writer, other string, results []broadResult) error {
 		all = append(all, r.ratio)
 
 		ours, theirs := &r.totals[0], &r.totals[1]
-		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%.1f\t%s\t%.0f\t%.0f\t%s\n", r.name, r.ratio.text(2), spread(r.ratios, 2),
-			ours.perSecond(), theirs.perSecond(), r.cpuRatio().text(2), ours.cpu(), theirs.cpu(),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%.1f\t%s\t%.0f\t%.0f\t%.0f\t%.0f\t%s\n",
+			r.name, r.ratio.text(2), spread(r.ratios, 2), ours.perSecond(), theirs.perSecond(),
+			r.efficiency().text(2), ours.cpu(), theirs.cpu(), mebibytes(r.memory[0]), mebibytes(r.memory[1]),
 			r.goal.verdict(float64(r.ratio)))
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -133,8 +134,27 @@ func (c *broadCluster) prepare(ctx context.Context, row broadRow) ([]*session, e
 
 // corpus describes keys that rows read. size is the average size of their values.
 type corpus struct {
-	prefix     string
-	keys, size int
+	prefix       string
+	keys, size   int
+	compressible bool // the values compress to about half of their size, as Pods do
+	shuffled     bool // the keys are written one by one, in random order
+}
+
+// value returns a new value for one of the keys.
+func (c corpus) value(random *rand.Rand) []byte {
+	value := randomValue(c.size, random)
+	if !c.compressible {
+		return value
+	}
+
+	// Three of five parts repeat an earlier part of the value.
+	const part = 32
+	for at := part; at+part <= len(value); at += part {
+		if random.IntN(5) < 3 {
+			copy(value[at:at+part], value[random.IntN(at/part)*part:])
+		}
+	}
+	return value
 }
 
 // load writes a corpus, unless it is empty or has been written before, and waits until the members are idle.
@@ -149,10 +169,15 @@ func (c *broadCluster) load(ctx context.Context, data corpus) error {
 		names[i] = fmt.Sprintf("%s%06d-%x", data.prefix, i, random.Uint64()>>random.IntN(64))
 	}
 
-	t := trial{group: c.group, seed: c.settings.seed}
-	err := t.writeKeys(withToken(ctx, c.token), data.keys, func(i int, random *rand.Rand) clientv3.Op {
-		return clientv3.OpPut(names[i], string(randomValue(data.size, random)))
-	})
+	var err error
+	if data.shuffled {
+		err = c.putShuffled(ctx, data, slices.Clone(names), random)
+	} else {
+		t := trial{group: c.group, seed: c.settings.seed}
+		err = t.writeKeys(withToken(ctx, c.token), data.keys, func(i int, random *rand.Rand) clientv3.Op {
+			return clientv3.OpPut(names[i], string(data.value(random)))
+		})
+	}
 	if err != nil {
 		return err
 	}
@@ -160,6 +185,23 @@ func (c *broadCluster) load(ctx context.Context, data corpus) error {
 
 	_, err = c.settle(ctx, 200*time.Millisecond, 10*time.Second)
 	return err
+}
+
+// putShuffled puts the keys in random order, each with a request of its own. With large transactions, etcd would keep
+// the whole corpus in memory as the tail of its log.
+func (c *broadCluster) putShuffled(ctx context.Context, data corpus, names []string, random *rand.Rand) error {
+	random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+
+	sessions := make([]*session, manyClients)
+	for i := range sessions {
+		sessions[i] = c.newSession(i, false)
+	}
+	return each(func(ctx context.Context, s *session) (err error) {
+		for i := s.i; i < len(names) && err == nil; i += len(sessions) {
+			err = s.call(ctx, &pb.PutRequest{Key: []byte(names[i]), Value: data.value(s.rng)}, nil)
+		}
+		return err
+	})(ctx, sessions)
 }
 
 // randomValue returns an incompressible value whose size is within a quarter of the given size.

@@ -90,11 +90,10 @@ func listAdjacent(n int) step {
 }
 
 func listPages(ctx context.Context, s *session) error {
-	const limit = 500
 	_, end := prefixRange(s.data.prefix)
-	for first := 0; first < len(s.keys); first += limit {
-		request := &pb.RangeRequest{Key: []byte(s.keys[first]), RangeEnd: end, Limit: limit, Revision: s.revision}
-		if err := s.read(ctx, request, min(limit, len(s.keys)-first)); err != nil {
+	for first := 0; first < len(s.keys); first += pageKeys {
+		request := &pb.RangeRequest{Key: []byte(s.keys[first]), RangeEnd: end, Limit: pageKeys, Revision: s.revision}
+		if err := s.read(ctx, request, min(pageKeys, len(s.keys)-first)); err != nil {
 			return err
 		}
 	}
@@ -119,8 +118,12 @@ func listAsStream(ctx context.Context, s *session) error {
 	return expectCount("keys", pages.keys, s.data.keys)
 }
 
+func (s *session) randomUpdate() *pb.PutRequest {
+	return &pb.PutRequest{Key: s.randomKey(), Value: s.data.value(s.rng)}
+}
+
 func updateRandomKey(ctx context.Context, s *session) error {
-	return s.call(ctx, &pb.PutRequest{Key: s.randomKey(), Value: randomValue(s.data.size, s.rng)}, nil)
+	return s.call(ctx, s.randomUpdate(), nil)
 }
 
 // updateSomeKeys lets each session remember the current revision, and then update 10 keys of the corpus.

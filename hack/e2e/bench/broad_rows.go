@@ -26,6 +26,7 @@ type broadRow struct {
 	data    corpus
 	setUp   preparation
 	do      step
+	cluster string // if not empty, only the rows with this name share their clusters
 
 	// broadRows sets these for each variant.
 	security security
@@ -48,11 +49,11 @@ const (
 )
 
 // broadRows returns all variants of all rows. Variants with the same security settings are adjacent.
-func broadRows() (all []broadRow) {
+func broadRows(seed uint64) (all []broadRow) {
 	// Reads come first, so that both systems hold the same data for them. In the rows that write, the faster system
 	// stores more.
 	rows := slices.Concat(rangeRows(), maintenanceRows(), commandRows(), writeRows(), watchRows(), leaseRows(),
-		accessRows(), disruptiveRows())
+		accessRows(), disruptiveRows(), uncachedRows(seed, false), uncachedRows(seed, true))
 
 	for _, sec := range []struct {
 		security
@@ -90,9 +91,9 @@ func broadRows() (all []broadRow) {
 
 // The data that the rows read.
 var (
-	smallValues  = corpus{"small/", 100_000, 200}
-	mediumValues = corpus{"medium/", 1000, 1500}
-	largeValues  = corpus{"large/", 2000, 10_000}
+	smallValues  = corpus{prefix: "small/", keys: 100_000, size: 200}
+	mediumValues = corpus{prefix: "medium/", keys: 1000, size: 1500}
+	largeValues  = corpus{prefix: "large/", keys: 2000, size: 10_000}
 )
 
 func rangeRows() []broadRow {

@@ -42,7 +42,9 @@ type session struct {
 	// The steps of a row keep their state here.
 	leases   []int64 // revoked at the end of the row
 	revision int64
+	page     int
 	prepared operation
+	watches  []*watchProgress
 }
 
 // route is where a request is sent: a gRPC method, and the path of the JSON gateway.

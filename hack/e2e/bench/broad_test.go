@@ -16,7 +16,7 @@ import (
 func TestBroadRows(t *testing.T) {
 	seen := map[string]bool{}
 	var settings []security
-	for _, row := range broadRows() {
+	for _, row := range broadRows(1) {
 		if seen[row.name] {
 			t.Errorf("two rows have the name %q", row.name)
 		}
