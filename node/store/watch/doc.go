@@ -53,8 +53,9 @@
 //
 // The ring holds at most Options.RingBytes. It is empty while the member has no watchers; a new watcher with an old
 // start revision then reads from history. An event is copied out of the ring once, when the first watcher needs it, so
-// a queue does not keep the ring's blocks in memory. Control responses (created, canceled) are limited by number, not
-// by size: Watch, Cancel and Reject block while too many are queued.
+// a queue does not keep the ring's blocks in memory. An event that has a block to itself needs no copy. Control
+// responses (created, canceled) are limited by number, not by size: Watch, Cancel and Reject block while too many are
+// queued.
 //
 // Each queue holds at most Options.StreamBytes, except that an empty queue accepts a response of any size. All queues
 // together, including the responses that are being sent, hold at most Options.QueueBytes. Three things may exceed

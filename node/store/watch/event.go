@@ -26,13 +26,17 @@ type Event struct {
 // eventOverhead is the approximate size of an event in memory without its keys and values.
 const eventOverhead = 200
 
-// copyEvent copies e out of the encoded block that it points into. If e does not include its value, copyEvent records
-// that the value needs a lookup.
-func copyEvent(e *kv.Event) *Event {
+// keepEvent returns e with memory of its own, unless e fills the block of the ring that it points into, as an event
+// with a large value does. ringBlock is nil for an event from the store. If e does not include its value, keepEvent
+// records that the value needs a lookup.
+func keepEvent(e *kv.Event, ringBlock []byte) *Event {
 	k, v := len(e.KV.Key), len(e.KV.Value)
-	b := append(append(make([]byte, 0, k+v), e.KV.Key...), e.KV.Value...)
 	c := &Event{Event: *e, size: eventOverhead + k + e.KV.ValueBytes()}
-	c.KV.Key, c.KV.Value = b[:k:k], b[k:]
+	if fillsBlock := ringBlock != nil && cap(ringBlock) <= k+v+eventOverhead/2; !fillsBlock {
+		b := append(append(make([]byte, 0, k+v), e.KV.Key...), e.KV.Value...)
+		c.KV.Key, c.KV.Value = b[:k:k], b[k:]
+	}
+
 	if v < e.KV.ValueBytes() {
 		c.addLookup().value = true
 	}

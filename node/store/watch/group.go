@@ -233,7 +233,7 @@ func (r *groupRead) spans(spans []span) error {
 			err := mvcc.EachEvent(b, func(e kv.Event) bool {
 				startsRevision := e.KV.ModRevision > r.revision // an iteration ends only between revisions
 				full = startsRevision && r.matches > r.hub.limits.matches
-				return !full && r.process(&e)
+				return !full && r.process(&e, b)
 			})
 			if err != nil {
 				r.discard()
@@ -279,7 +279,7 @@ func (r *groupRead) history(published kv.Revision) (err error) {
 			end = r.revision
 			return false
 		}
-		return r.process(&e)
+		return r.process(&e, nil)
 	})
 	if err != nil {
 		r.discard()
@@ -301,8 +301,8 @@ func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
 
 // process adds e to the batch of each member that watches it. The first event of a new revision first flushes the
 // batches of the previous revision. process reports whether reading should continue, which is pointless once the group
-// is empty.
-func (r *groupRead) process(e *kv.Event) bool {
+// is empty. ringBlock is the block of the ring that holds e, or nil.
+func (r *groupRead) process(e *kv.Event, ringBlock []byte) bool {
 	revision := e.KV.ModRevision
 	// A span or a block of history can begin with revisions that the group has already received.
 	if revision <= r.group.revision {
@@ -329,7 +329,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 			return
 		}
 		if shared == nil {
-			shared = copyEvent(e)
+			shared = keepEvent(e, ringBlock)
 			singleEvent = []*Event{shared}
 			r.heldBytes += shared.size
 		}

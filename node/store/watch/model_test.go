@@ -387,7 +387,7 @@ func (c *client) check(r Response) error {
 func (c *client) readLarge(r *Response) error {
 	var events []*Event
 	err := c.stream.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
-		event := copyEvent(e)
+		event := keepEvent(e, nil)
 		event.Prev = prev
 		events = append(events, event)
 		return nil
