@@ -28,11 +28,12 @@ type rangeCache struct {
 	lastSweep atomic.Int64 // the clock at the last call of SweepRangeCache
 
 	// mu is never held during I/O, so a reader cannot stall the writer. Reads of an unchanged entry do not need it.
-	mu       sync.Mutex
-	maxBytes int
-	bytes    int
-	slots    list.List  // the *rangeSlots that have an entry, in the order in which they are considered for eviction
-	filling  *rangeFill // nil unless a reader is filling an entry
+	mu         sync.Mutex
+	maxBytes   int
+	bytes      int
+	valueBytes int        // the part of bytes that separated values take
+	slots      list.List  // the *rangeSlots that have an entry, in the order in which they are considered for eviction
+	filling    *rangeFill // nil unless a reader is filling an entry
 }
 
 // rangeSlot is a region's place in the range cache.
@@ -231,8 +232,9 @@ func (c *rangeCache) keepValue(v *cachedVersion, value []byte) {
 
 	c.miss(slot, 1)
 	slot.claimLocked(int64(len(slot.entry.Load().versions)))
-	if bytes := allocatedBytes(len(value)); c.makeRoomLocked(slot, bytes) {
+	if bytes := allocatedBytes(len(value)); c.makeRoomForValueLocked(slot, bytes) {
 		v.value.Store(&value)
+		c.valueBytes += bytes
 		c.chargeLocked(slot, bytes)
 	}
 }

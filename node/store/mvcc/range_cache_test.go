@@ -139,6 +139,28 @@ func TestNewHotSetReplacesTheOld(t *testing.T) {
 	must(t, s.checkRangeCache())
 }
 
+// Separated values take only half of a large cache, and a new hot set still replaces the old one there.
+func TestLargeCacheKeepsHalfForKeys(t *testing.T) {
+	const cacheBytes = 64 << 20
+	s := newTestStore(t, 16)
+	s.opts.RangeCacheBytes = cacheBytes
+	s.write(strings.Repeat("v", cacheBytes/3/cachedSet), keysOf(0, 3*cachedSet)...) // one set takes a third
+	s.reopen()
+
+	s.scanSets(0, 2, 2*hotReads)
+	if got := s.newest.RangeCacheBytes(); got > cacheBytes*51/100 {
+		t.Errorf("the cache has %d bytes, want about half of %d", got, cacheBytes)
+	}
+
+	s.scanSets(2, 3, 2*hotReads)
+	s.wantCached(2, 3, cachedSet)
+
+	s.Close()
+	if got := s.ranges.valueBytes; got != 0 {
+		t.Errorf("an empty cache counts %d bytes of values, want 0", got)
+	}
+}
+
 func TestSweepFreesWhatIsNotRead(t *testing.T) {
 	s := newCacheStore(t)
 	s.scanSets(0, 1, hotReads+1)

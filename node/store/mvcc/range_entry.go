@@ -193,5 +193,7 @@ func (c *rangeCache) adoptLocked(slot *rangeSlot, v *cachedVersion) {
 func (c *rangeCache) releaseLocked(v *cachedVersion) {
 	c.chargeLocked(v.slot, -v.memoryBytes())
 	v.slot = nil
-	v.value.Store(nil)
+	if value := v.value.Swap(nil); value != nil {
+		c.valueBytes -= allocatedBytes(len(*value))
+	}
 }

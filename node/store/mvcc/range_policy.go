@@ -84,11 +84,20 @@ func (s *region) shouldFill() bool { return s.deleted > 4*s.live || s.slot.isHot
 
 // makeRoomLocked evicts entries according to rule 2, and reports whether the slot may then grow by the given bytes.
 func (c *rangeCache) makeRoomLocked(slot *rangeSlot, bytes int) bool {
-	if slot.bytes+bytes > c.maxBytes {
-		return false
-	}
+	return slot.bytes+bytes <= c.maxBytes && c.evictLocked(slot, &c.bytes, c.maxBytes-bytes)
+}
 
-	for attempts := 0; c.bytes+bytes > c.maxBytes; {
+// makeRoomForValueLocked is makeRoomLocked for a separated value. These values get only half of a large cache. Reading
+// one from its file costs little more than sending it, so if the data is larger than the cache, the second half would
+// double the member's memory for hardly any gain.
+func (c *rangeCache) makeRoomForValueLocked(slot *rangeSlot, bytes int) bool {
+	const smallCacheBytes = 32 << 20
+	return c.evictLocked(slot, &c.valueBytes, max(c.maxBytes/2, smallCacheBytes)-bytes) && c.makeRoomLocked(slot, bytes)
+}
+
+// evictLocked evicts entries for slot according to rule 2, and reports whether *used is then at most limit.
+func (c *rangeCache) evictLocked(slot *rangeSlot, used *int, limit int) bool {
+	for attempts := 0; *used > limit; {
 		victim := c.slots.Front().Value.(*rangeSlot)
 		if victim != slot && victim.lastHit.Load() < slot.evictsBefore {
 			c.dropLocked(victim)
