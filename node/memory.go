@@ -6,8 +6,12 @@ import (
 	"raftsman.dev/node/logging"
 )
 
-// rangeCacheSweep is the interval at which the member frees the cached keys that no client has read in the meantime.
-const rangeCacheSweep = time.Minute
+// freeUnusedMemory frees the cached keys that no client has read since the last call. If the member is at rest, it then
+// returns the free memory to the operating system.
+func (m *Member) freeUnusedMemory() {
+	m.disk.Store.SweepRangeCache()
+	m.cfg.ReleaseMemory()
+}
 
 // shareMemoryWithData keeps the request memory at the size that the stored data leaves for it. It sets the size before
 // it returns, because a member may start with many leases.

@@ -22,6 +22,7 @@ import (
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/config/memorylimit"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/logging"
@@ -338,6 +339,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	}
 	cfg.Sizes = config.SizesWithin(memory)
 	cfg.YieldMemory = memory.Yield
+	cfg.ReleaseMemory = new(memorylimit.Releaser).Check
 
 	// gRPC and its JSON gateway log client errors as server errors, in their own format. Demote them to debug level.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))

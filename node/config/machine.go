@@ -29,6 +29,8 @@ type Machine struct {
 	WallClock func() time.Time
 	// YieldMemory is memorylimit.Limit.Yield. By default it does nothing, because a process may hold several members.
 	YieldMemory func(bytes int64)
+	// ReleaseMemory is memorylimit.Releaser.Check. By default it does nothing either.
+	ReleaseMemory func()
 }
 
 func (m *Machine) setDefaults() {
@@ -55,6 +57,9 @@ func (m *Machine) setDefaults() {
 	}
 	if m.YieldMemory == nil {
 		m.YieldMemory = func(int64) {}
+	}
+	if m.ReleaseMemory == nil {
+		m.ReleaseMemory = func() {}
 	}
 }
 

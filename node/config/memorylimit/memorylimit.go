@@ -65,8 +65,7 @@ func measure(fromCgroup memlimit.Provider) (Limit, error) {
 
 // Apply sets Go's memory limit.
 //
-// GOGC keeps its default. A value of 40 halves the memory during Pod writes, but costs 18% of their throughput. Calling
-// debug.FreeOSMemory after a burst does not lower the peak, for which users must provide memory.
+// GOGC keeps its default. A value of 40 halves the memory during Pod writes, but costs 18% of their throughput.
 func (l Limit) Apply() { debug.SetMemoryLimit(l.GoLimit) }
 
 // Yield lowers Go's memory limit by bytes that the kernel needs beyond its reserve, so that garbage is collected
