@@ -14,10 +14,14 @@ updates:
       - /hack/kubestorage
     schedule:
       interval: weekly
-    # CONTRIBUTING.md, "Update a dependency", explains why these are held back.
+    # Update these by hand if `make vulncheck` reports them, or if the reason no longer applies.
     ignore:
+      # Versions after 1.8.0 import Apache Arrow, which adds 4 MiB to every member. The smallest cannot spare that.
       - dependency-name: github.com/Azure/azure-sdk-for-go/sdk/storage/azblob
+      # It stays at the version that etcd's server requires, because the etcd that the tests compare with is built with
+      # the same dependencies. For example, 2.35 no longer forwards the Grpc-Metadata-* headers by default.
       - dependency-name: github.com/grpc-ecosystem/grpc-gateway/v2
+      # Version 1 needs the kernel option NETFILTER_NETLINK_GLUE_CT, which minimal kernels lack.
       - dependency-name: sigs.k8s.io/kube-network-policies
     groups:
       kubernetes:

@@ -1,5 +1,5 @@
 # A tag vVERSION publishes the image indexes and the charts, and drafts a release.
-# CONTRIBUTING.md, "Release", has the steps.
+# hack/RELEASING.md has the steps.
 name: release
 
 on:

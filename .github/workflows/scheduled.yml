@@ -1,5 +1,9 @@
 # Runs all tests and all searches for bugs in full length, each search with new seeds. Many of them need root and
 # Debian 12, so they run in a privileged container. hack/lint checks that no test target is missing from the workflows.
+#
+# A failed job uploads reports.tar.gz, with dist/searches, the logs of the end-to-end tests, and the fuzzers' failing
+# inputs. To reproduce the failure, check out the same commit, unpack the file in the repository root, and run the
+# command at the end of the report or of the job's log.
 name: scheduled
 
 on:

@@ -26,6 +26,7 @@ func documents(t *testing.T) map[string]string {
 		"CHANGELOG.md",
 		"SECURITY.md",
 		"hack/README.md",
+		"hack/RELEASING.md",
 	} {
 		files = append(files, filepath.Join(root, name))
 	}

@@ -1,5 +1,18 @@
 #!/usr/bin/env bash
 # Updates Go dependencies in the modules that require them: hack/scripts/update-dependency.sh MODULE[@VERSION]...
+#
+# After any update, run `make generate verify test test-tools test-integration`. Some dependencies need more care:
+#
+#   k8s.io      follows the minor version that controller-runtime requires.
+#   etcd        Update all go.etcd.io/etcd modules together. That also updates the etcd that the tests compare with, so
+#               change Version in package etcdapi and in docs/reference, and run `make diff test-clients test-etcd`.
+#   grpc-go     The doc of package grpclimit lists what we rely on beyond its API. Run `make race test-clients
+#               sim-members`, `make hostile FOR=5m` and `make bench SUITE=capacity`.
+#   Pebble      The doc of package lsm lists what we rely on beyond its API. Run `make test-root` and `make torture
+#               ALL=yes`, and compare `make bench SUITE=kube SIZE=short` and `SUITE=growth` before and after.
+#   Go          Update the go line of the go.mod files, and the tag and digest of the base image in both Dockerfiles.
+#
+# .github/dependabot.yml explains which dependencies are held back.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ $# -gt 0 ] || { echo "usage: make update-dependency DEP='MODULE@VERSION ...'" >&2; exit 2; }
@@ -35,4 +48,4 @@ for file in $files; do
   fi
 done
 
-echo 'Next, run the tests in CONTRIBUTING.md, "Update a dependency".'
+echo "Next, run the tests that are listed at the top of $0."

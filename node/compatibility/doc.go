@@ -56,7 +56,7 @@
 // data or the expected bytes of a TestGolden test. Take these four steps instead.
 //
 // First, check the version. If version.Highest has been released, start the next minor version, as described in the
-// last step of "Release" in CONTRIBUTING.md. The change cannot go into a patch release.
+// last step in hack/RELEASING.md. The change cannot go into a patch release.
 //
 // Second, add a version constant for your change next to Highest, and keep the old behaviour for lower versions. Do not
 // compare with Highest itself, because it increases with every release.

@@ -17,7 +17,7 @@ import (
 // commands, a data directory and backups. These tests compute the same descriptions with this build. A difference means
 // that members of this build and of that release could not safely run in one cluster.
 
-const needsVersion = `this needs a new version: see "Change a rule or a format" in CONTRIBUTING.md`
+const needsVersion = `this needs a new version: see "Change a rule or a format" in the package doc`
 
 // release refers to the golden data that was recorded for one cluster version. The data of a released program has no
 // version.

@@ -10,6 +10,21 @@
 //
 // The check reads the last release's list and its Go API from the commit in the first line of
 // hack/upgrade/releases.txt, so regenerating a file cannot hide a change.
+//
+// # Change a name that users depend on
+//
+// Additions pass, except for a required field in an existing object. If you remove an item, or change its type, default
+// or labels, add a list item directly under "### Upgrade steps" in the unreleased section of CHANGELOG.md. Copy the
+// names in backquotes from the error message, and tell users what to do:
+//
+//	The flag `--members` of `raftsman local` is now `--size`. Replace it in your scripts.
+//
+// The list does not cover hidden flags, environment variables, exit codes, alerts, validation rules other than ranges,
+// or changes in meaning. Write the upgrade steps for those without a reminder.
+//
+// A new validation rule must accept what earlier releases have stored. Use optionalOldSelf to exempt the stored value,
+// because Kubernetes 1.30 otherwise rejects the operator's status updates for that object. Test this with
+// `make test-integration KUBERNETES=1.30`.
 package main
 
 import (
