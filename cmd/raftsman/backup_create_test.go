@@ -31,7 +31,7 @@ func TestSalvage(t *testing.T) {
 	// Discard the log by creating a new cluster, so that the store cannot be rebuilt from it. Then corrupt one value.
 	old, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
 	nodetest.NoError(t, err)
-	nodetest.FlipText(t, cfg.DataDir, nodetest.TableFiles, "flipped")
+	nodetest.FlipText(t, cfg.DataDir, nodetest.StoreFiles, "flipped")
 
 	// Only a backup with --salvage succeeds. It is stored under a new cluster ID, because it is not a true state of the
 	// old cluster.

@@ -79,7 +79,7 @@ func damageStore(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 	t.Helper()
 	cluster.StopLeaderLast()
 	for _, name := range names {
-		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.TableFiles, "value of "+name)
+		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.StoreFiles, "value of "+name)
 	}
 }
 

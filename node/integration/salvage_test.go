@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/engine/valuefile"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
 )
@@ -249,6 +250,10 @@ func TestSalvageOfEveryTable(t *testing.T) {
 			const firstDataBlock, footer = 0, -1 // a negative offset counts from the end
 			checkWithFlippedBit(firstDataBlock, salvageKeys/3)
 			checkWithFlippedBit(footer, salvageKeys)
+			if filepath.Ext(path) == valuefile.Suffix {
+				const firstRecord = 8
+				checkWithFlippedBit(firstRecord, 1)
+			}
 			whileMissing(t, path, func() { check("missing", salvageKeys) })
 		}
 	}

@@ -276,7 +276,7 @@ func TestSalvageStopsAtALostValue(t *testing.T) {
 	b.want["compared"] = "v"
 	b.writeUnconditionally()
 	b.cluster.Crash("a")
-	nodetest.FlipText(t, b.dir, nodetest.TableFiles, "flipped")
+	nodetest.FlipText(t, b.dir, nodetest.StoreFiles, "flipped")
 
 	result := b.salvageAndVerify("a lost value")
 	if result.keys["transfer-000"] == "" || result.missing != 1 {

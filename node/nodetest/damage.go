@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/valuefile"
 )
 
 // FlipBit flips a bit of a file in place. A negative offset counts from the end. A second call repairs the file.
@@ -30,7 +33,7 @@ func FlipBit(t testing.TB, path string, offset int) {
 // File patterns for FlipText, relative to a data directory.
 const (
 	LogFiles   = "member/log/*.log"
-	TableFiles = "member/store/*/*.sst"
+	StoreFiles = "member/store/*/[0-9]*" // the tables and the value files
 )
 
 // FlipText flips a bit at every occurrence of text in the files under dir that match pattern. It fails the test if
@@ -56,8 +59,9 @@ func FlipText(t testing.TB, dir, pattern, text string) {
 	}
 }
 
-// Tables returns the paths of the sstables in a stopped member's store, so that a test can damage one kind of data.
-// They are grouped by the first byte of their smallest key, which identifies the kind of row (see package kv).
+// Tables returns the paths of the sstables and value files in a stopped member's store, so that a test can damage one
+// kind of data. They are grouped by the first byte of their smallest key, which identifies the kind of row (see package
+// kv).
 func Tables(t testing.TB, dataDir string) map[byte][]string {
 	t.Helper()
 	generations, err := filepath.Glob(filepath.Join(dataDir, "member", "store", "gen-*"))
@@ -72,6 +76,9 @@ func Tables(t testing.TB, dataDir string) map[byte][]string {
 	NoError(t, err)
 
 	tables := map[byte][]string{}
+	tables[engine.ValueKind], err = filepath.Glob(filepath.Join(generations[0], "*"+valuefile.Suffix))
+	NoError(t, err)
+
 	for _, table := range slices.Concat(levels...) {
 		kind := table.Smallest.UserKey[0]
 		name := fmt.Sprintf("%06d.sst", uint64(table.BackingSSTNum))

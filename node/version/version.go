@@ -22,6 +22,8 @@ const (
 	ConfirmedTimes Version = 0x00_04
 	// Standbys is the version from which a cluster can be a standby, and its archive has what a standby needs.
 	Standbys Version = 0x00_04
+	// ValueFiles is the version from which a store keeps large values in files of their own.
+	ValueFiles Version = 0x00_04
 )
 
 // String formats the version, for example as "0.2".

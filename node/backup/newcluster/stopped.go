@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/engine/valuefile"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -271,7 +272,7 @@ func copyTree(from, to string, copyOne func(from, to string) error) error {
 
 // copyStoreFile hard-links the store's immutable files if possible, and copies all other files.
 func copyStoreFile(from, to string) error {
-	immutable := slices.Contains([]string{".sst", ".blob"}, filepath.Ext(from))
+	immutable := slices.Contains([]string{".sst", valuefile.Suffix}, filepath.Ext(from))
 	if immutable && os.Link(from, to) == nil {
 		return nil
 	}

@@ -29,7 +29,8 @@ const (
 	PrefixEnd     = "\x00\x01"
 )
 
-// ValueKind is the first key byte of the rows that hold large values. These rows are written in ascending key order.
+// ValueKind is the first key byte of the rows that hold large values. The key continues with a
+// revision of 8 bytes, and the value is never empty. No row of the store sorts after them.
 const ValueKind = 'v'
 
 // Split returns the length of key's prefix.
@@ -64,7 +65,8 @@ type Engine interface {
 // Reader reads rows. The returned keys and values must not be modified, and are valid only until the iterator moves or
 // until Close.
 type Reader interface {
-	// Get returns the value of key. A nil closer means that there is no such row.
+	// Get returns the value of key. A nil closer means that there is no such row. It may still find a deleted row that
+	// was written with Append, until the row's space is freed.
 	Get(key []byte) (value []byte, closer io.Closer, err error)
 	// NewIter returns an iterator over the rows in [lo, hi). A nil bound means no bound.
 	NewIter(lo, hi []byte) (Iterator, error)
@@ -82,7 +84,8 @@ type Iterator interface {
 	// NextPrefix moves to the next row with a different prefix, however many rows it has to skip. The iterator's upper
 	// bound must be a bare prefix, without a version.
 	NextPrefix() bool
-	// SetBounds replaces the bounds, neither of which may be nil. The next move must be First or Seek.
+	// SetBounds replaces the bounds, neither of which may be nil. The next move must be First or Seek. The bounds may
+	// include value rows only if the original bounds did.
 	SetBounds(lo, hi []byte)
 	Key() []byte
 	Value() []byte
@@ -110,7 +113,8 @@ type Snapshot interface {
 // older than the last successful Flush.
 type DB interface {
 	Reader
-	// NewDurableIter is like NewIter, but reads only the state that would survive a power loss now.
+	// NewDurableIter is like NewIter, but reads only the state that would survive a power loss now. Its bounds must
+	// not include value rows.
 	NewDurableIter(lo, hi []byte) (Iterator, error)
 	NewSnapshot() Snapshot
 	// NewBatch starts a batch of about the given number of bytes.
@@ -147,6 +151,8 @@ type DB interface {
 type Loader interface {
 	// Set adds the next row; keys must ascend. The caller may reuse the arguments afterwards.
 	Set(key, value []byte) error
+	// Append is like Set, with the effect of Batch.Append.
+	Append(key, value []byte) error
 	// Finish adds all rows to the generation, atomically and durably.
 	Finish() error
 	// Close discards the load unless it is finished.
@@ -156,6 +162,9 @@ type Loader interface {
 // Batch is a set of rows that are committed atomically. The caller may reuse the arguments after each call.
 type Batch interface {
 	Set(key, value []byte) error
+	// Append is like Set for a new row of ValueKind that is never set again, and that this batch does not delete. The
+	// engine stores such rows more cheaply if their keys ascend, in files that Raftsman 0.3 cannot read.
+	Append(key, value []byte) error
 	Delete(key []byte) error
 	// DeleteSized is like Delete, and also passes the size of the row's value, so that the engine can free large rows
 	// first.

@@ -61,6 +61,13 @@ type Writer struct {
 // Set writes a row.
 func (w *Writer) Set(key, value []byte) { w.SetOrDelete(key, value, true) }
 
+// Append writes a new value row. See Batch.Append.
+func (w *Writer) Append(key, value []byte) {
+	if w.err == nil {
+		w.err = w.Batch.Append(key, value)
+	}
+}
+
 // Delete removes a row.
 func (w *Writer) Delete(key []byte) { w.SetOrDelete(key, nil, false) }
 

@@ -10,6 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"raftsman.dev/node/store/engine/valuefile"
+	"raftsman.dev/node/version"
 )
 
 // TestReadsDuringApply reads while batches are applied and flushed and snapshots replace the state. Every read must
@@ -111,18 +114,33 @@ func readConcurrently(t *testing.T, s *Store, reader int, done *atomic.Bool) {
 	}
 }
 
-// TestReadsWhileDiskHangs blocks all writes of tables, so that Apply waits in the middle of a batch for the flush of
-// a memtable. Reads of single keys and of ranges must still succeed.
+// TestReadsWhileDiskHangs blocks the disk, so that Apply waits in the middle of a batch, either for the flush of a
+// memtable or for the sync of a value file. Reads of single keys and of ranges must still succeed.
 func TestReadsWhileDiskHangs(t *testing.T) {
+	t.Run("tables", func(t *testing.T) {
+		readWhileDiskHangs(t, version.ValueFiles, func(op errorfs.Op) bool {
+			return op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst")
+		})
+	})
+	t.Run("value files", func(t *testing.T) {
+		readWhileDiskHangs(t, version.First, func(op errorfs.Op) bool {
+			return op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, valuefile.Suffix)
+		})
+	})
+}
+
+func readWhileDiskHangs(t *testing.T, valueFilesFrom version.Version, hangs func(errorfs.Op) bool) {
 	release := make(chan struct{})
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") {
+		if hangs(op) {
 			<-release
 		}
 		return nil
 	}))
 
-	s := mustOpen(t, "s", smallOptions(fs))
+	options := smallOptions(fs)
+	options.valueFilesFrom = valueFilesFrom
+	s := mustOpen(t, "s", options)
 	var applier sync.WaitGroup
 
 	// Write about 800 KB, far more than the memtables hold.

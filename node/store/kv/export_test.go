@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/version"
 )
 
 // exportedChunk is one exported chunk and the key of its first row.
@@ -146,7 +148,9 @@ func TestExportKeepsBlockCache(t *testing.T) {
 // TestImportOfManyTables imports a state that is larger than one table.
 func TestImportOfManyTables(t *testing.T) {
 	fs := vfs.NewMem()
-	source, s := filledStore(t, smallOptions(fs), 900, 3000), mustOpen(t, "s", smallOptions(fs))
+	options := smallOptions(fs)
+	options.valueFilesFrom = version.ValueFiles // the store has an earlier version, so its values are in the tables
+	source, s := filledStore(t, options, 900, 3000), mustOpen(t, "s", options)
 	defer mustClose(t, source)
 	defer mustClose(t, s)
 

@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/node/nodetest/errtest"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/version"
 )
 
 // This file has the helpers that most tests of the package share: for opening stores, building operations and log
@@ -27,6 +28,7 @@ func smallOptions(fs vfs.FS) Options {
 		CacheSlots:               16,
 		RegionKeys:               4,
 		ValueSeparationThreshold: 6,
+		valueFilesFrom:           version.First,
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 // Import is a snapshot that is being received into a new database (generation). Its rows arrive in key order and are
@@ -16,8 +18,9 @@ type Import struct {
 	s       *Store
 	gen     *generation
 	load    engine.Loader
-	last    []byte // key of the newest row
-	applied uint64 // set by Finish
+	last    []byte          // key of the newest row
+	version version.Version // the cluster version, which is the first row
+	applied uint64          // set by Finish
 }
 
 // BeginImport starts an import. It is safe to call at any time, even during other imports. Every import must end with
@@ -48,13 +51,24 @@ func (i *Import) Add(chunk []byte) error {
 				len(chunk), key, i.last, ErrMalformed)
 		}
 
-		if err := i.load.Set(key, value); err != nil {
+		if err := i.write(key, value); err != nil {
 			return fmt.Errorf("write the received state: %w", err)
 		}
 
 		i.last = append(i.last[:0], key...)
 	}
 	return nil
+}
+
+// write loads a row that checkRow has accepted.
+func (i *Import) write(key, value []byte) (err error) {
+	switch {
+	case bytes.Equal(key, rowVersion()):
+		i.version, err = decodeVersion(new(codec.NewDecoder(value)), i.s.opts.Versions)
+	case key[0] == mvcc.KindValue && i.version >= i.s.opts.valueFilesFrom:
+		return i.load.Append(key, value)
+	}
+	return errors.Join(err, i.load.Set(key, value))
 }
 
 // Finish makes the received state durable, and returns its position in the log. It does not switch the store to that

@@ -17,12 +17,7 @@ import (
 // deduplication windows (the IDs of each member's recently applied commands), leases, a standby's staged steps, the
 // times of revisions, and users and roles.
 //
-// They must all sort before mvcc.KindValue ('v'), the prefix of the rows with large values. Those rows are written in
-// ascending order, and need not be rewritten. However, a Pebble level 0 compaction also includes adjacent tables that
-// overlap nothing in the level below. For example, if the windows, which change with every flush, had the prefix 'w':
-//
-//	level 0:               [v7] [v8] [v9] [w]    the compaction of w rewrites the new values v7 to v9
-//	level 6:  [v1 ... v6]                 [w]
+// They must all sort before mvcc.KindValue ('v'), the prefix of the rows with large values; see engine.ValueKind.
 const (
 	prefixMeta   = 'm'
 	prefixWindow = 'n'

@@ -381,7 +381,7 @@ func (l Loss) encloses(key []byte) bool {
 func (s *Salvager) copyOtherRows(from *lsm.SalvageReader) error {
 	var usersLost bool
 	err := errors.Join(
-		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports the missing values that keys refer to
+		from.Values(s.set), // Finish reports the missing values that keys refer to
 		from.Rows(prefixLease, s.set, func([]byte) { s.leasesLost = true }),
 		from.Rows(prefixAuth, s.set, func([]byte) { usersLost = true }),
 		// Lost windows are not reported, because a backup does not contain them. However, a duplicate command in the

@@ -38,7 +38,7 @@ type Options struct {
 	// RangeCacheBytes is the maximum size of the range cache, which holds frequently read keys with their values. See
 	// also Store.SweepRangeCache. Default a quarter of BlockCacheBytes.
 	RangeCacheBytes int
-	// OpenFiles is about how many files Pebble keeps open, at least 74; 0 is Pebble's default of 1000.
+	// OpenFiles is about how many files the engine keeps open. Default 1000.
 	OpenFiles int
 	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
 	// bytes each. The cache grows with the number of keys. Default 1048576.
@@ -82,6 +82,9 @@ type Options struct {
 	BulkLoad bool
 	// Clock measures time for the metrics. If it is nil, no time is measured. It never affects the stored data.
 	Clock metrics.Clock
+
+	// valueFilesFrom is version.ValueFiles, except in tests.
+	valueFilesFrom version.Version
 }
 
 func (o *Options) setDefaults() {
@@ -92,6 +95,7 @@ func (o *Options) setDefaults() {
 	o.CacheSlots = cmp.Or(o.CacheSlots, 1<<20)
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
 	o.Versions = cmp.Or(o.Versions, version.Supported())
+	o.valueFilesFrom = cmp.Or(o.valueFilesFrom, version.ValueFiles)
 	o.RegionKeys = cmp.Or(o.RegionKeys, 256)
 	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, command.LargeValueBytes)
 	o.PartialBatchBytes = cmp.Or(o.PartialBatchBytes, 4<<20)
@@ -233,6 +237,7 @@ func (s *Store) adopt(gen *generation) error {
 		RegionKeys:               s.opts.RegionKeys,
 		RangeCacheBytes:          s.opts.RangeCacheBytes,
 		ValueSeparationThreshold: s.opts.ValueSeparationThreshold,
+		MayAppend:                func() bool { return s.batch.meta.version >= s.opts.valueFilesFrom },
 		PartialBatchBytes:        s.opts.PartialBatchBytes,
 		MeasureData:              s.opts.MeasureData,
 		Hash:                     s.opts.Hash,

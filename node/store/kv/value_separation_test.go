@@ -13,7 +13,9 @@ import (
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/engine/valuefile"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 // A large value is "separated": it is compressed and stored in a row of its own, to which the key's version refers.
@@ -91,7 +93,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 		// Remove the value row of a, which was written at revision 2, behind the store's back. adopt reloads the state.
 		rows := s.gen.db.NewBatch(0)
 		must(t, errors.Join(rows.Delete(mvcc.ValueRow(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
-		must(t, s.adopt(s.gen))
+		must(t, errors.Join(s.adopt(s.gen), s.Reclaim(t.Context())))
 		v := s.View()
 		defer mustClose(t, v)
 
@@ -208,8 +210,41 @@ func BenchmarkRangeSeparatedValues(b *testing.B) {
 	}
 }
 
-// Value rows must sort after all other rows. Otherwise Pebble's compactions of the later rows would also rewrite all
-// new values.
+// Release 0.3 cannot read value files, so neither a write nor a snapshot may create one while a rollback is possible.
+// Afterwards, the values that were written before stay readable.
+func TestValueFilesBeginWithTheirVersion(t *testing.T) {
+	fs := vfs.NewMem()
+	options := smallOptions(fs)
+	options.valueFilesFrom = 0 // the default
+	w := &entryBuilder{}
+	source, receiver := mustOpen(t, "source", options), mustOpen(t, "receiver", options)
+	defer mustClose(t, source)
+	defer mustClose(t, receiver)
+
+	for _, step := range []struct {
+		version   version.Version
+		wantFiles int
+	}{{version.ValueFiles - 1, 0}, {version.ValueFiles, 1}} {
+		mustApply(t, source, []Entry{w.command(raiseTo(step.version, version.Highest))})
+		put := putCommand(step.version.String(), separatedText("1"))
+		put.Version = step.version
+		mustApply(t, source, []Entry{w.command(put)})
+		sendSnapshot(t, source, receiver)
+
+		for _, s := range []*Store{source, receiver} {
+			numbers, err := valuefile.Numbers(fs, fmt.Sprintf("%s/gen-%016x", s.dir, s.gen.number))
+			if err != nil || len(numbers) != step.wantFiles {
+				t.Errorf("version %v: the %s has %d value files, want %d; error: %v",
+					step.version, s.dir, len(numbers), step.wantFiles, err)
+			}
+		}
+		if got, want := hashOf(t, receiver), hashOf(t, source); got != want {
+			t.Errorf("version %v: the receiver has the state %s, want %s", step.version, got, want)
+		}
+	}
+}
+
+// Value rows must sort after all other rows, because the engine reads the value files only for bounds beyond them.
 func TestValuesAreTheLastRows(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		s := mustOpen(t, "s", g.options("s"))

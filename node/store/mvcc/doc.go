@@ -98,9 +98,9 @@
 // # Separated values
 //
 // Values of at least Options.ValueSeparationThreshold bytes are stored in separate value rows, which the version row
-// and the event refer to. Value rows are written in revision order, so the engine's compactions need not sort them. The
-// engine still rewrites a value when GC has removed its neighbours, two to five times if random keys are updated.
-// Reading a separated value costs a second lookup, but counts, keys-only lists and response size estimates need only
+// and the event refer to. Value rows are written in revision order, so from cluster version 0.4 on, the engine appends
+// them to files of their own (see package lsm). It rewrites a value only when GC has removed many of its neighbours.
+// Reading a separated value costs a second read, but counts, keys-only lists and response size estimates need only
 // the reference. A missing value row or a checksum mismatch is corruption. Members may separate different values, and
 // checksums do not depend on that choice.
 //

@@ -34,7 +34,7 @@ func (a *AttachedIter) First(id int64, from []byte) ([]byte, error) {
 	}
 
 	if a.it == nil {
-		it, err := a.r.NewIter(nil, nil)
+		it, err := a.r.NewIter(a.lease, end)
 		if err != nil {
 			return nil, engine.ReadError("the keys of a lease", err)
 		}

@@ -57,7 +57,9 @@ func (b *Batch) WritePartial() error {
 	}
 
 	b.s.partial = true
-	if err := b.writeRows(func(*engine.Writer) {}); err != nil {
+	// After a crash these rows are undone and written again, which engine.Batch.Append does not allow.
+	const appendValues = false
+	if err := b.writeRows(appendValues, func(*engine.Writer) {}); err != nil {
 		return fmt.Errorf("write a part of revision %d to the store: %w", b.state.Revision, err)
 	}
 	b.dropWrites()

@@ -31,7 +31,7 @@ func CheckRow(key, value []byte) error {
 		_, err = decodeRegion(key, value)
 	// Value and attachment rows have no structure to decode. Their key must only extend beyond the kind and the 8-byte
 	// revision or lease ID.
-	case key[0] == KindValue && len(key) > 9:
+	case key[0] == KindValue && len(key) > 9 && len(value) > 0:
 	case key[0] == KindAttached && len(key) > 9 && len(value) == 0:
 	default:
 		err = fmt.Errorf("row %x is not part of this layout version: %w", key, command.ErrMalformed)

@@ -22,6 +22,8 @@ type Options struct {
 	// ValueSeparationThreshold is the size, in bytes, from which a value is stored in a separate database row, apart
 	// from the key's metadata.
 	ValueSeparationThreshold int
+	// MayAppend reports whether the batch that is being committed may use engine.Batch.Append for these rows.
+	MayAppend func() bool
 	// PartialBatchBytes is the approximate memory that uncommitted deletions may take before they are written to the
 	// database as a partial batch (see Store).
 	PartialBatchBytes int

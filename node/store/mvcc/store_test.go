@@ -38,6 +38,7 @@ func newTestStore(t *testing.T, regionKeys int) *testStore {
 		ValueSeparationThreshold: 6,
 		PartialBatchBytes:        1 << 30,
 		Hash:                     memory.Hash,
+		MayAppend:                func() bool { return true },
 		MakeRoom:                 func(int) error { return nil },
 	})
 	must(t, err)

@@ -33,6 +33,7 @@ var (
 	logBytes        = threshold{name: "log compacted by size", eachMember: true}
 	logSegments     = threshold{name: "new log segment", eachMember: true, short: true}
 	storeTables     = threshold{name: "tables merged", eachMember: true, short: true}
+	storeValues     = threshold{name: "value files rewritten", eachMember: true}
 	storeManifest   = threshold{name: "manifest rotated", eachMember: true}
 	historyPurge    = threshold{name: "history purged", eachMember: true}
 	storeCheck      = threshold{name: "store checked"}
@@ -42,7 +43,7 @@ var (
 	archivePruning  = threshold{name: "archive pruned"}
 	formerMembers   = threshold{name: "member replaced"}
 	thresholds      = []threshold{
-		logEntries, logBytes, logSegments, storeTables, storeManifest, historyPurge, storeCheck,
+		logEntries, logBytes, logSegments, storeTables, storeValues, storeManifest, historyPurge, storeCheck,
 		stateComparison, archiveDeltas, archiveBase, archivePruning, formerMembers,
 	}
 )
@@ -85,6 +86,7 @@ type memberSample struct {
 	newestSegment string
 	manifest      string
 	tables        []string
+	valueFiles    []string
 }
 
 func (o *observations) count(t threshold, member int) {
@@ -150,6 +152,7 @@ func (c *agedCluster) sample(ctx context.Context, i int) (s memberSample, err er
 	s.newestSegment = slices.Max(segments)
 	s.manifest = slices.Max(manifests)
 	s.tables, _ = matches(m.Dir, "member/store/gen-*/*.sst") // a new store has none
+	s.valueFiles, _ = matches(m.Dir, "member/store/gen-*/*.val")
 	s.diskBytes = members.Allocated(m.Dir)
 	return s, nil
 }
@@ -163,13 +166,16 @@ func crossedBetween(before, now memberSample) (crossed []threshold) {
 
 	compacted := now.First > before.First
 	hadManyEntries := now.Applied >= before.First+compactionEntries
-	tableIsGone := func(table string) bool { return !slices.Contains(now.tables, table) }
+	isGone := func(file string) bool {
+		return !slices.Contains(now.tables, file) && !slices.Contains(now.valueFiles, file)
+	}
 
 	for t, isCrossed := range map[threshold]bool{
 		logEntries:      compacted && hadManyEntries,
 		logBytes:        compacted && !hadManyEntries,
 		logSegments:     now.newestSegment != before.newestSegment,
-		storeTables:     slices.ContainsFunc(before.tables, tableIsGone),
+		storeTables:     slices.ContainsFunc(before.tables, isGone),
+		storeValues:     slices.ContainsFunc(before.valueFiles, isGone),
 		storeManifest:   now.manifest != before.manifest,
 		historyPurge:    now.purgedEvents > before.purgedEvents,
 		storeCheck:      now.lastCheck > before.lastCheck,

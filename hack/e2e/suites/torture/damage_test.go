@@ -189,19 +189,24 @@ var storeDamages = []struct {
 	{"tables flipped", func(store string, rng *rand.Rand) error { return flipIn(store, "gen-*/*.sst", rng) }},
 	{"manifest flipped", func(store string, rng *rand.Rand) error { return flipIn(store, "gen-*/MANIFEST-*", rng) }},
 	{"current flipped", func(store string, rng *rand.Rand) error { return flipIn(store, "current", rng) }},
-	{"tables removed", func(store string, _ *rand.Rand) error { // all: the store may no longer need one of them
-		files, err := matches(store, "gen-*/*.sst")
-		for _, name := range files {
-			err = errors.Join(err, os.Remove(name))
-		}
-		return err
-	}},
+	{"tables removed", func(store string, _ *rand.Rand) error { return removeAll(store, "gen-*/*.sst") }},
+	{"values flipped", func(store string, rng *rand.Rand) error { return flipIn(store, "gen-*/*.val", rng) }},
+	{"values removed", func(store string, _ *rand.Rand) error { return removeAll(store, "gen-*/*.val") }},
 	{"directory emptied", func(store string, _ *rand.Rand) error {
 		return errors.Join(os.RemoveAll(store), os.Mkdir(store, 0o700))
 	}},
 }
 
-// flipIn flips a bit in the first half of every matching file, which is where an sstable has its data.
+// removeAll removes all matching files, because the store may no longer need one of them.
+func removeAll(store, pattern string) error {
+	files, err := matches(store, pattern)
+	for _, name := range files {
+		err = errors.Join(err, os.Remove(name))
+	}
+	return err
+}
+
+// flipIn flips a bit in the first half of every matching file, which is where tables and value files have their data.
 func flipIn(store, pattern string, rng *rand.Rand) error {
 	files, err := matches(store, pattern)
 	for _, name := range files {

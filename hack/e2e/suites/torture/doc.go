@@ -47,6 +47,7 @@
 //	the log is compacted          at 20,000 entries, or at a fifth segment
 //	a log segment begins          at 64 MiB
 //	tables are merged             after two to six flushes; a second level exists from 71 MiB of tables
+//	value files are rewritten     when a third of them is garbage; a file ends at 5 MiB or 4,096 values
 //	the manifest is rotated       at a sixteenth of a memtable, which is 83 KiB
 //	history is purged             after the retention period (scaled)
 //	the store is checked          every six hours (scaled)

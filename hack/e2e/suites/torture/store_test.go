@@ -21,6 +21,7 @@ func storeDamaged(t *testing.T) {
 	g := newGroup(t, "--snapshot-catchup-entries=200")
 	g.start(g.members...)
 	g.ready(g.members...)
+	g.putKeys("large", 100, 10_000)
 	g.cutLogs(0)
 	r := g.load()
 	for i, kind := range storeDamages {

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/valuefile"
 )
 
 // listener returns a Pebble event listener that reports corruption to onCorruption, and other background errors to the
@@ -52,44 +53,77 @@ func damagedFile(path string, cause error) error {
 	return fmt.Errorf("%s: %w: %w", path, cause, engine.ErrCorrupt)
 }
 
-// CheckFile verifies one table file: the table with the highest file number that is less than before. It returns that
-// number, or 0 if there is no such table, so a caller can check all tables by passing each result to the next call.
+// CheckFile verifies one table or value file: the file with the highest number that is less than before. It returns
+// that number, or 0 if there is no such file, so a caller can check all files by passing each result to the next call.
 // pace is called before each read, and can stop the check by returning an error.
 //
-// It reads all blocks (data, index, filter and properties) from the disk, not from Pebble's cache. There are no blob
-// files to check, because the store separates large values itself.
+// It reads from the disk, not from a cache. For a table, it reads all blocks (data, index, filter and properties).
 func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error) {
-	number, err = d.tableBefore(before)
-	if err != nil || number == 0 {
+	target, err := d.fileBefore(before)
+	if err != nil || target.number == 0 {
 		return 0, err
 	}
 
-	path := d.tablePath(number)
 	file := &pacedFile{pace: pace}
-	file.File, err = d.e.opts.FS.Open(path)
+	file.File, err = d.e.opts.FS.Open(target.path)
 	if err == nil {
 		dropFromPageCache(file.File)
-		err = d.e.readTable(file, (*sstable.Reader).ValidateBlockChecksums)
+		err = target.checkAndClose(file)
 	}
 
 	// An error from pace, a lack of space or file descriptors, and a missing permission do not indicate damage.
 	switch {
 	case err == nil || file.stopped != nil:
-		return number, file.stopped
+		return target.number, file.stopped
 	case isShortage(err) || errors.Is(err, fs.ErrPermission):
-		return number, err
+		return target.number, err
 	}
 
-	// Any other error is damage, unless a compaction has deleted the table meanwhile.
-	// The highest live table up to number is the table itself, if it still exists.
-	newest, listErr := d.tableBefore(number + 1)
-	if listErr != nil {
-		return number, listErr
+	// Any other error is damage, unless the file has been replaced meanwhile. The highest live file up to its number is
+	// the file itself, if it still exists.
+	newest, listErr := d.fileBefore(target.number + 1)
+	switch {
+	case listErr != nil || newest.number != target.number:
+		return target.number, listErr
+	case errors.Is(err, engine.ErrCorrupt):
+		return target.number, err
 	}
-	if newest != number {
-		return number, nil
+	return target.number, damagedFile(target.path, err)
+}
+
+// checkedFile is a file that CheckFile verifies.
+type checkedFile struct {
+	number        uint64
+	path          string
+	checkAndClose func(vfs.File) error
+}
+
+// valueFileNumbers is added to the number of a value file in CheckFile, to tell it from the number of a table.
+const valueFileNumbers = 1 << 62
+
+// fileBefore returns the live file with the highest number that is less than before. Its number is 0 if there is none.
+func (d db) fileBefore(before uint64) (found checkedFile, err error) {
+	for _, f := range d.values.set.Load().files() {
+		if n := valueFileNumbers + f.Number; found.number < n && n < before {
+			found = checkedFile{n, f.Path, f.checkAndClose}
+		}
 	}
-	return number, damagedFile(path, err)
+	if found.number > 0 {
+		return found, nil
+	}
+
+	number, err := d.tableBefore(before)
+	check := func(file vfs.File) error { return d.e.readTable(file, (*sstable.Reader).ValidateBlockChecksums) }
+	return checkedFile{number, d.tablePath(number), check}, err
+}
+
+// checkAndClose verifies all records of f, which it reads from in.
+func (f *file) checkAndClose(in vfs.File) error {
+	err := valuefile.Scan(f.File, in, func(row valuefile.Row) error {
+		_, err := row.Value()
+		return err
+	})
+	return errors.Join(err, in.Close())
 }
 
 // tableBefore returns the highest number of a live table that is less than before, or 0 if there is none.

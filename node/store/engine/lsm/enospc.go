@@ -25,10 +25,10 @@ type DiskFullPolicy struct {
 	// If Wait is nil, a full disk is treated like any other error.
 	Wait func(error) error
 	// ReserveBytes is the free disk space that is kept for the Raft log and for work that frees space. Writing a table
-	// fails with ENOSPC if less than this is free:
+	// or a value file fails with ENOSPC if less than this is free:
 	//
-	//	large flushes and snapshot loads   ReserveBytes
-	//	compactions and small flushes      an eighth of ReserveBytes, which is kept for the manifest
+	//	new values, large flushes and snapshot loads   ReserveBytes
+	//	compactions, rewrites and small flushes        an eighth of ReserveBytes, which is kept for the manifest
 	//
 	// Compactions free space themselves, and small flushes allow the log to be truncated.
 	ReserveBytes uint64
@@ -166,9 +166,13 @@ func (f *retryFS) OpenDir(name string) (vfs.File, error) {
 	return f.wrap(dir, name, true, err)
 }
 
-// checkFree returns ENOSPC if the free disk space is less than bytes.
 func (f *retryFS) checkFree(name string, bytes uint64) error {
-	usage, err := f.FS.GetDiskUsage(f.PathDir(name))
+	return checkFree(f.FS, f.PathDir(name), bytes)
+}
+
+// checkFree returns ENOSPC if the free disk space in dir is less than bytes.
+func checkFree(fs vfs.FS, dir string, bytes uint64) error {
+	usage, err := fs.GetDiskUsage(dir)
 	if err == nil && usage.AvailBytes < bytes {
 		return syscall.ENOSPC
 	}

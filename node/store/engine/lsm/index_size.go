@@ -5,21 +5,24 @@ import "sync"
 // tableBytes is the approximate memory that Pebble keeps for each table, in addition to the table's first and last key.
 const tableBytes = 512
 
-// indexSize is the last result of IndexBytes. Listing the tables allocates memory for each of them, so an idle database
-// does not repeat it.
+// indexSize is the last result of tableIndexBytes. Listing the tables allocates memory for each of them, so an idle
+// database does not repeat it.
 type indexSize struct {
 	mu        sync.Mutex
-	diskBytes int64 // the database's size at that time
+	diskBytes int64 // the tables' size at that time
 	bytes     int64
 }
 
-// IndexBytes implements engine.DB. With keys of 8 KiB, it is about a hundredth of the database's size.
-func (d db) IndexBytes() int64 {
+// IndexBytes implements engine.DB.
+func (d db) IndexBytes() int64 { return d.tableIndexBytes() + d.values.memoryBytes() }
+
+// tableIndexBytes returns the memory for the list of tables. With keys of 8 KiB, it is about a hundredth of their size.
+func (d db) tableIndexBytes() int64 {
 	last := d.index
 	last.mu.Lock()
 	defer last.mu.Unlock()
 
-	size := d.Size()
+	size := d.sizes.read().disk
 	if size == last.diskBytes {
 		return last.bytes
 	}

@@ -36,6 +36,7 @@ type loader struct {
 	writer  *sstable.Writer // writes the current table; nil if there is none
 	bytes   int             // size of the rows in the current table
 	paths   []string
+	values  builder
 }
 
 var _ engine.Loader = (*loader)(nil)
@@ -55,6 +56,7 @@ func newLoader(d db) *loader {
 		dir:     e.path(generationName(d.number) + "-tables"),
 		limit:   memTables * int(e.opts.MemTableBytes),
 		options: writer,
+		values:  builder{values: d.values, reserveBytes: e.opts.DiskFull.ReserveBytes},
 	}
 }
 
@@ -74,6 +76,15 @@ func (l *loader) Set(key, value []byte) error {
 		return nil
 	}
 	return l.seal()
+}
+
+// Append writes the next row to a value file if it can.
+func (l *loader) Append(key, value []byte) error {
+	added, err := l.values.add(key, value)
+	if err != nil || added {
+		return err
+	}
+	return l.Set(key, value)
 }
 
 func (l *loader) begin() error {
@@ -107,16 +118,33 @@ func (l *loader) seal() error {
 
 // Finish ingests the tables into the database.
 func (l *loader) Finish() error {
-	err := l.seal()
-	if err == nil && len(l.paths) > 0 {
-		err = l.db.Ingest(context.Background(), l.paths)
-		l.db.sizes.measure() // Size must never fall back to the size of the empty database
-	}
-	return errors.Join(err, l.fs.RemoveAll(l.dir))
+	return errors.Join(l.ingest(), l.fs.RemoveAll(l.dir))
 }
 
-// Close removes the tables that were not ingested.
+func (l *loader) ingest() error {
+	if err := l.values.finish(); err != nil {
+		return err
+	}
+	for _, f := range l.values.files {
+		if err := l.Set(f.rowKey(), f.rowValue()); err != nil {
+			return err
+		}
+	}
+	if err := l.seal(); err != nil || len(l.paths) == 0 {
+		return err
+	}
+
+	if err := l.db.Ingest(context.Background(), l.paths); err != nil {
+		return err
+	}
+	l.db.values.set.Store(newFileSet(l.values.files))
+	l.values.files = nil
+	l.db.sizes.measure() // Size must never fall back to the size of the empty database
+	return nil
+}
+
+// Close removes the tables and value files that were not ingested.
 func (l *loader) Close() error {
 	_ = l.seal() // its rows are discarded
-	return l.fs.RemoveAll(l.dir)
+	return errors.Join(l.values.discard(), l.fs.RemoveAll(l.dir))
 }

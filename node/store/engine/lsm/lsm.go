@@ -1,6 +1,7 @@
 package lsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,7 +28,7 @@ type Options struct {
 	// BlockCacheBytes is the maximum size of the block cache, not counting the memtables. However, during heavy writes
 	// the cache and the memtables together may always take eight times MemTableBytes.
 	BlockCacheBytes int64
-	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
+	// OpenFiles is about how many files a database keeps open; the default is 1000.
 	OpenFiles int
 	Logger    pebble.Logger
 	// DiskFull configures waiting while the disk is full or no file descriptor is left; the zero value does not wait.
@@ -68,22 +69,20 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, err
 	}
 
-	// Two helpers need to know about flushes. The cache grows while memtables are being flushed. The mover moves
-	// flushed tables of large values out of level 0 without rewriting them, and delayingFS delays a flush while the
-	// mover is behind.
 	cache := newBlockCache(e.opts)
+	values := newValues(e.opts, dir, onCorruption)
 	options := e.options(onCorruption)
-	mover := newMover(options.L0CompactionFileThreshold)
-	options.FS = delayingFS{options.FS, mover}
-	options.EventListener.FlushEnd = mover.flushed
-	options.EventListener.FlushBegin = func(flush pebble.FlushInfo) {
-		cache.grow(flush)
-		mover.flushBegun.Store(true)
-	}
+	options.FS = e.tableFS(valuesFirstFS{e.opts.FS, values})
+	options.EventListener.FlushBegin = cache.grow
 	options.Cache = cache.Cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
 	p, err := pebble.Open(dir, options)
+	if err == nil {
+		if err = values.open(p); err != nil {
+			err = errors.Join(err, values.close())
+		}
+	}
 	if err != nil {
 		cache.close()
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
@@ -91,22 +90,20 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 
 	sizes := &sizeMeter{db: p}
 	sizes.measure()
-	mover.start(p)
 	return db{
 		DB:     p,
 		number: number,
 		e:      e,
 		closed: new(closedSnapshots),
-		mover:  mover,
+		values: values,
 		cache:  cache,
 		index:  new(indexSize),
 		sizes:  sizes,
 	}, nil
 }
 
-// level0Tables is the number of tables at which level 0 is compacted even if they do not overlap. The mover (see
-// mover.go) usually keeps level 0 below that. Pebble's default of 500 would accumulate a gigabyte for a single
-// compaction.
+// level0Tables is the number of tables at which level 0 is compacted even if they do not overlap. Pebble's default of
+// 500 would accumulate a gigabyte for a single compaction.
 const level0Tables = 64
 
 // A level 0 compaction rewrites most of the level below, however little data it adds. It therefore waits for as many
@@ -144,12 +141,12 @@ const manifestsPerMemTable = 16
 // the flushes.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
-		FS:                          newRetryFS(bufferedFS{orderedFS{e.opts.FS}}, e.opts.DiskFull, e.opts.Work),
+		FS:                          e.tableFS(e.opts.FS),
 		Comparer:                    newComparer(),
 		DisableWAL:                  true,
 		MemTableSize:                e.opts.MemTableBytes,
 		MaxManifestFileSize:         int64(e.opts.MemTableBytes / manifestsPerMemTable),
-		MaxOpenFiles:                e.opts.OpenFiles,
+		MaxOpenFiles:                cmp.Or(e.opts.OpenFiles, defaultOpenFiles) - valueFileShare(e.opts),
 		MemTableStopWritesThreshold: 4,
 		L0CompactionThreshold:       level0Threshold(level0Bytes, e.opts.MemTableBytes),
 		L0CompactionFileThreshold:   level0Tables,
@@ -166,13 +163,18 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	// The store compresses large values itself, once. Pebble would do that again at every compaction.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	// Pebble's value separation stays off, because Pebble v2.1.7 does not report a damaged blob file, and panics at a
-	// bad footer. The store's own rows for large values save the same CPU time and disk space.
+	// bad footer. Its blob files also need the block cache and a second lookup, which the value files avoid.
 	options.Experimental.SpanPolicyFunc = splitByKind
 	e.opts.DiskFull.limitTables(options)
 	if e.opts.BulkLoad {
 		e.enlargeFlushedTables(options)
 	}
 	return options
+}
+
+// tableFS returns the file system that Pebble uses on top of fs.
+func (e *Engine) tableFS(fs vfs.FS) vfs.FS {
+	return newRetryFS(bufferedFS{orderedFS{fs}}, e.opts.DiskFull, e.opts.Work)
 }
 
 // enlargeFlushedTables lets a flush write a single table for each kind of row. Pebble syncs each table before it starts
@@ -260,7 +262,7 @@ type db struct {
 	number uint64
 	e      *Engine
 	closed *closedSnapshots
-	mover  *mover
+	values *values
 	cache  *blockCache
 	index  *indexSize
 	sizes  *sizeMeter
@@ -268,12 +270,6 @@ type db struct {
 
 func (d db) tablePath(number uint64) string {
 	return d.e.opts.FS.PathJoin(d.e.path(generationName(d.number)), fmt.Sprintf("%06d.sst", number))
-}
-
-// batch is a Pebble batch that adds its size to sizeMeter.committed.
-type batch struct {
-	*pebble.Batch
-	committed *atomic.Int64
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
@@ -284,6 +280,9 @@ type (
 
 func get(r pebble.Reader, key []byte) ([]byte, io.Closer, error) {
 	v, closer, err := r.Get(key)
+	if err == nil && isMarker(key, v) {
+		return nil, nil, closer.Close()
+	}
 	if err == nil {
 		return v, closer, nil
 	}
@@ -315,51 +314,46 @@ func newFinder(r pebble.Reader) (engine.Finder, error) {
 	return finder{it}, nil
 }
 
-func (d db) Get(key []byte) ([]byte, io.Closer, error) { return get(d.DB, key) }
+func (d db) Get(key []byte) ([]byte, io.Closer, error) {
+	return d.values.get(d.DB, d.values.set.Load(), key)
+}
 
 func (d db) NewIter(lo, hi []byte) (engine.Iterator, error) {
-	return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	if !needsFiles(hi) {
+		return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	}
+
+	// Only an open snapshot keeps the collector from dropping the iterator's values.
+	s := d.newSnapshot()
+	it, err := s.newMergedIter(lo, hi, s.Close)
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return it, nil
 }
 
 func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 	return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi, OnlyReadGuaranteedDurable: true})
 }
 
-func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(), d.closed} }
+func (d db) NewSnapshot() engine.Snapshot { return d.newSnapshot() }
 
 func (d db) Close() error {
 	defer d.cache.close()
 
 	d.closed.release()
 	d.sizes.calls.Wait()
-	return d.mover.stopAndClose(d.DB)
+	return d.values.close()
 }
 
 func (d db) NewFinder() (engine.Finder, error) { return newFinder(d.DB) }
 
 func (d db) NewBatch(size int) engine.Batch {
 	d.e.opts.Work.Add(1)
-	return batch{d.NewBatchWithSize(size), &d.sizes.committed}
+	return &batch{Batch: d.NewBatchWithSize(size), values: d.values, sizes: d.sizes}
 }
 
 func (d db) NewLoader() engine.Loader { return newLoader(d) }
-
-func (b batch) Set(key, value []byte) error { return b.Batch.Set(key, value, nil) }
-
-func (b batch) Delete(key []byte) error { return b.Batch.Delete(key, nil) }
-
-func (b batch) DeleteSized(key []byte, valueBytes int) error {
-	return b.Batch.DeleteSized(key, uint32(valueBytes), nil)
-}
-
-func (b batch) DeleteKind(kind byte) error { return b.DeleteRange([]byte{kind}, []byte{kind + 1}, nil) }
-
-func (b batch) Commit() error {
-	bytes := b.Len() // Pebble takes the content of a large batch away
-	err := b.Batch.Commit(pebble.NoSync)
-	b.committed.Add(int64(bytes))
-	return err
-}
 
 func (i iterator) Seek(key []byte) bool { return i.SeekGE(key) }
 

@@ -21,9 +21,6 @@ const (
 
 // level0Share limits the flushes that level 0 waits for on a small volume to ReserveBytes/level0Share. The rest of the
 // reserve is for the tables that they are merged with.
-//
-// Level 0 must not be compacted earlier than necessary, because Pebble prefers these compactions to those of the mover.
-// If one is always due, the mover falls behind and delays the flushes, so that writes stall.
 const level0Share = 8
 
 // limitTables makes tables and levels smaller on a small volume. A compaction frees its input only when it finishes, so
@@ -60,9 +57,14 @@ func (d db) Unmerged() int64 {
 	return levels[0].TablesSize
 }
 
-// Reclaim compacts all rows into the lowest level, one table's key range at a time. It continues after an error,
-// because the next range may free the space that was missing, and returns the first error.
+// Reclaim rewrites the value files that have deleted records, and then the tables. It continues after an error, because
+// the next step may free the space that was missing, and returns the first error.
 func (d db) Reclaim(ctx context.Context) error {
+	return cmp.Or(d.values.reclaim(ctx), d.compactAll(ctx))
+}
+
+// compactAll compacts all rows into the lowest level, one table's key range at a time.
+func (d db) compactAll(ctx context.Context) error {
 	d.closed.release() // snapshots that are closed but not released yet would keep old rows alive
 	levels, err := d.SSTables()
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/valuefile"
 )
 
 // SalvageReader reads the intact rows (key-value pairs) of a corrupt Pebble database, and skips the key ranges that are
@@ -27,6 +28,7 @@ import (
 // table has replaced or deleted therefore never reappears from an older table.
 type SalvageReader struct {
 	e     *Engine
+	dir   string
 	db    *pebble.DB
 	edges map[string][][]byte // cached boundaries of corrupt tables, by path; see edgeAfter
 }
@@ -66,7 +68,7 @@ func OpenForSalvage(dir string, opts Options) (*SalvageReader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the store's database in %s: %w", e.path(name), openError(err))
 	}
-	return &SalvageReader{e: e, db: db, edges: map[string][][]byte{}}, nil
+	return &SalvageReader{e: e, dir: e.path(name), db: db, edges: map[string][][]byte{}}, nil
 }
 
 // likelyGeneration returns the directory name of the current generation. If that is unknown, it returns the oldest
@@ -90,6 +92,45 @@ func (e *Engine) likelyGeneration() (string, error) {
 
 // Close closes the database.
 func (r *SalvageReader) Close() error { return r.db.Close() }
+
+// Values calls row for each readable value row, in no particular order. It reads every value file in the directory, so
+// it does not depend on the rows that describe these files. It may thus return rows that were never committed, and
+// returns a key again if a later row replaces an earlier one. It does not report gaps, because the keys' own rows show
+// which values are missing. The errors are those of Rows.
+func (r *SalvageReader) Values(row func(key, value []byte) error) error {
+	numbers, err := valuefile.Numbers(r.e.opts.FS, r.dir)
+	if err != nil {
+		return err
+	}
+	for _, number := range numbers {
+		if err := r.valuesOf(valuefile.NewFile(r.e.opts.FS, r.dir, number, valuefile.Extent{}), row); err != nil {
+			return err
+		}
+	}
+
+	return r.Rows(engine.ValueKind, func(key, value []byte) error {
+		if isMarker(key, value) {
+			return nil
+		}
+		return row(key, value)
+	}, func([]byte) {})
+}
+
+// valuesOf calls row for the intact records of f, except those that are known to be deleted.
+func (r *SalvageReader) valuesOf(f *valuefile.File, row func(key, value []byte) error) error {
+	in, err := r.e.opts.FS.Open(f.Path)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+
+	return valuefile.Salvage(f, in, func(key, value []byte) error {
+		if _, closer, err := r.db.Get(key); err == nil {
+			return closer.Close() // a marker, or a row that takes the record's place
+		}
+		return row(key, value)
+	})
+}
 
 // Rows calls row, in order, for each readable row whose key starts with the byte kind. It calls gap wherever rows may
 // be missing, namely between the previous row and the key resume. Neither callback may retain its arguments. Rows
@@ -260,7 +301,27 @@ func (f salvageFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	if strings.HasPrefix(f.PathBase(name), manifestPrefix) {
 		return correctedManifest{file}, nil
 	}
-	return salvageFile{file}, nil
+	if !isTable(name) {
+		return zeroingFile{file}, nil
+	}
+	return salvageFile{zeroingFile{file}}, nil
+}
+
+// zeroingFile returns zeros for the rest of a read that reaches an unreadable sector.
+type zeroingFile struct{ vfs.File }
+
+func (f zeroingFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	if !errors.Is(err, syscall.EIO) {
+		return n, err
+	}
+
+	// A scan reads until the end of the file, which it must find even if every read fails.
+	if info, err := f.Stat(); err == nil && offset >= info.Size() {
+		return 0, io.EOF
+	}
+	clear(b[n:])
+	return len(b), nil
 }
 
 // Pebble reads each table block with a single call, including a trailer that ends with the block's checksum. Any read
@@ -279,10 +340,6 @@ type salvageFile struct{ vfs.File }
 // by computing the checksum up to 327,680 more times, which takes half a minute for a value of 1.4 MB.
 func (f salvageFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
-	if errors.Is(err, syscall.EIO) {
-		clear(b[n:])
-		n, err = len(b), nil
-	}
 	if err != nil || len(b) <= largeBlockBytes {
 		return n, err
 	}

@@ -80,7 +80,9 @@ func (s *sizeMeter) startMeasuring() <-chan struct{} {
 }
 
 // Size implements engine.DB.
-func (d db) Size() int64 { return d.sizes.read().disk }
+func (d db) Size() int64 {
+	return d.sizes.read().disk + d.values.liveBytes() + d.values.collector.retiredBytes.Load()
+}
 
 // Unflushed implements engine.DB. It adds the batches since the measurement, so that it remains an upper bound while
 // the measurement is outdated.
@@ -92,5 +94,5 @@ func (d db) Unflushed() int64 {
 // LiveBytes implements engine.DB.
 func (d db) LiveBytes() int64 {
 	m := d.Metrics()
-	return int64(m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize)
+	return int64(m.Table.Local.LiveSize) + d.values.liveBytes()
 }

@@ -1,7 +1,7 @@
 package lsm
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"slices"
 
@@ -12,53 +12,59 @@ import (
 
 // A member that starts on another node has an empty page cache, and its first clients typically list their keys. Large
 // values are stored in revision order, so a list needs one random read per key: 30 s for 15,000 values of 10 KB at 500
-// IOPS. Reading the same tables sequentially into the page cache takes only 3 s.
+// IOPS. Reading the same files sequentially into the page cache takes only 3 s.
 
 // warmReadBytes is the size of one sequential read. Only one read runs at a time, because syncs of the Raft log have to
 // wait behind it.
 const warmReadBytes = 512 << 10
 
-// Warm reads the most useful tables into the page cache, up to the given number of bytes. It stops when ctx is done.
+// Warm reads the most useful files into the page cache, up to the given number of bytes. It stops when ctx is done.
 func (d db) Warm(ctx context.Context, bytes int64) {
 	buffer := make([]byte, warmReadBytes)
-	for _, number := range d.tablesToWarm(bytes) {
-		if ctx.Err() == nil {
-			d.warmTable(ctx, number, buffer)
+	for _, f := range d.filesByUse() {
+		bytes -= f.bytes
+		if bytes < 0 || ctx.Err() != nil {
+			return
 		}
+		d.warmFile(ctx, f.path, buffer)
 	}
 }
 
-// tablesToWarm returns the numbers of the most useful tables that fit in room bytes. The key tables come first, because
-// every request needs them. The other tables follow newest first, because the newest rows are the least likely to be
+// sizedFile is a table or a value file.
+type sizedFile struct {
+	path  string
+	bytes int64
+}
+
+// filesByUse returns all files, the most useful first. The key tables come first, because every request needs them.
+// The value files and the other tables follow newest first, because the newest rows are the least likely to be
 // obsolete.
-func (d db) tablesToWarm(room int64) (numbers []uint64) {
+func (d db) filesByUse() []sizedFile {
 	levels, _ := d.SSTables() // without options it reads no file
 	tables := slices.Concat(levels...)
-
-	rank := func(t pebble.SSTableInfo) int {
-		if kindOf(t.TableInfo) == engine.VersionedKind {
-			return 0
-		}
-		return 1
-	}
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int {
-		return cmp.Or(rank(a)-rank(b), slices.Compare(b.Smallest.UserKey, a.Smallest.UserKey))
+		return slices.Compare(b.Smallest.UserKey, a.Smallest.UserKey)
 	})
 
+	var keys, values, others []sizedFile
 	for _, t := range tables {
-		room -= int64(t.Size)
-		if room < 0 {
-			break
+		table := sizedFile{d.tablePath(uint64(t.BackingSSTNum)), int64(t.Size)}
+		if bytes.HasPrefix(t.Smallest.UserKey, []byte{engine.VersionedKind}) { // see splitByKind
+			keys = append(keys, table)
+		} else {
+			others = append(others, table)
 		}
-		numbers = append(numbers, uint64(t.BackingSSTNum))
 	}
-	return numbers
+	for _, f := range slices.Backward(d.values.set.Load().files()) {
+		values = append(values, sizedFile{f.Path, f.Extent().Bytes})
+	}
+	return slices.Concat(keys, values, others)
 }
 
-// warmTable reads one table. It ignores errors, because a compaction may have deleted the table, and regular reads will
-// report any corruption.
-func (d db) warmTable(ctx context.Context, number uint64, buffer []byte) {
-	file, err := d.e.opts.FS.Open(d.tablePath(number))
+// warmFile reads one file. It ignores errors, because the file may have been replaced, and regular reads will report
+// any corruption.
+func (d db) warmFile(ctx context.Context, path string, buffer []byte) {
+	file, err := d.e.opts.FS.Open(path)
 	if err != nil {
 		return
 	}

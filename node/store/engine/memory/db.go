@@ -249,6 +249,8 @@ func (b *batch) Set(key, value []byte) error {
 	return nil
 }
 
+func (b *batch) Append(key, value []byte) error { return b.Set(key, value) }
+
 func (b *batch) Delete(key []byte) error {
 	b.rows = append(b.rows, &row{key: slices.Clone(key)})
 	return nil
