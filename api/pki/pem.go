@@ -13,28 +13,21 @@ import (
 // All PEM files are read here. pem.Decode, and every library function that uses it, skips a block that is damaged or
 // does not begin at the start of a line. A bundle would then lose a key, a CA or a revocation list without an error.
 
-var (
-	// commentLine matches a line of a block that someone has commented out.
-	commentLine = regexp.MustCompile(`(?m)^#.*`)
-	// joinedBlocks matches the place where cat has appended a file to one without a final newline.
-	joinedBlocks = regexp.MustCompile(`-----[ \t\x{FEFF}]*-----BEGIN`)
-	// boundary matches the start of a block's first or last line.
-	boundary = regexp.MustCompile(`-----(BEGIN|END)`)
-)
-
-func uncommented(file []byte) []byte { return commentLine.ReplaceAll(textfile.Clean(file), nil) }
+// boundary matches a block's first or last line, also with other text before it, unless that line is commented out.
+var boundary = regexp.MustCompile(`(?m)^([^#\n].*)?-----(BEGIN|END)`)
 
 // decodePEM returns all blocks of a file, which may have none. It fails if a block is damaged. Text between the blocks
 // is a comment (RFC 7468).
 func decodePEM(file []byte) ([]*pem.Block, error) {
-	text := joinedBlocks.ReplaceAll(uncommented(file), []byte("-----\n-----BEGIN"))
+	text := textfile.Clean(file)
 
 	var blocks []*pem.Block
 	for boundary.Match(text) {
 		block, rest := pem.Decode(text)
 		consumed := text[:len(text)-len(rest)]
 		if block == nil || len(boundary.FindAll(consumed, -1)) != 2 {
-			return nil, fmt.Errorf("PEM block %d is truncated or corrupt", len(blocks)+1)
+			return nil, fmt.Errorf("PEM block %d is truncated or corrupt, "+
+				"or its BEGIN and END markers are not on lines of their own", len(blocks)+1)
 		}
 
 		blocks = append(blocks, block)

@@ -69,7 +69,6 @@ func TestBundlesInEveryForm(t *testing.T) {
 		want := must(b.parse(clean))
 
 		forms := textforms.All(clean)
-		forms["joined without newlines"] = bytes.ReplaceAll(clean, []byte("\n-----BEGIN"), []byte("-----BEGIN"))
 		forms["descriptions"] = bytes.ReplaceAll(clean, []byte("-----BEGIN"), []byte("subject=CN=a\n-----BEGIN"))
 		commentedOut := "# " + strings.ReplaceAll(opensslPublicKey, "\n", "\n# ")
 		forms["a block that is commented out"] = append(slices.Clone(clean), commentedOut...)
@@ -77,6 +76,21 @@ func TestBundlesInEveryForm(t *testing.T) {
 		for form, file := range forms {
 			if got, err := b.parse(file); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s, %s: the result differs from that of the clean file (error: %v)", kind, form, err)
+			}
+		}
+	}
+}
+
+// cat joins two blocks in one line if the first file has no final newline.
+func TestJoinedBlocksAreRejectedWithTheCause(t *testing.T) {
+	for kind, b := range bundles() {
+		for i := range len(b.blocks) - 1 {
+			blocks := b.blocks
+			blocks[i] = bytes.TrimSpace(blocks[i])
+
+			const want = "not on lines of their own"
+			if _, err := b.parse(slices.Concat(blocks[:]...)); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: block %d without its newline: error = %v, want one with %q", kind, i+1, err, want)
 			}
 		}
 	}

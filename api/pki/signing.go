@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+
+	"raftsman.dev/api/textfile"
 )
 
 // The PEM block types for keys (RFC 7468).
@@ -44,7 +46,7 @@ func ParseSigningKey(text []byte) (ed25519.PrivateKey, error) {
 	blocks = slices.DeleteFunc(blocks, func(block *pem.Block) bool { return block.Type != privateKeyBlock })
 	switch len(blocks) {
 	case 0:
-		return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "openssl genpkey -algorithm ed25519"`)
+		return nil, errors.New(`no PEM block "PRIVATE KEY": create a key with "raftsman backup keygen"`)
 	case 1:
 		return parsePrivateKey(blocks[0].Bytes)
 	}
@@ -69,7 +71,7 @@ func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
 		keys = append(keys, key)
 	}
 
-	outsideBlocks := wholeBlock.ReplaceAll(uncommented(text), nil)
+	outsideBlocks := blockOrComment.ReplaceAll(textfile.Clean(text), nil)
 	for _, line := range publicKeyLine.FindAllString(string(outsideBlocks), -1) {
 		der, decodeErr := base64.StdEncoding.DecodeString(line)
 		key, err := parsePublicKey(&pem.Block{Type: publicKeyBlock, Bytes: der})
@@ -95,8 +97,8 @@ func EncodePublicKey(key ed25519.PublicKey) []byte {
 // Ed25519 key.
 var publicKeyLine = regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]*=?`)
 
-// wholeBlock matches a PEM block.
-var wholeBlock = regexp.MustCompile(`(?s)-----BEGIN.*?-----END`)
+// blockOrComment matches a PEM block, or a line that is commented out.
+var blockOrComment = regexp.MustCompile(`(?s:-----BEGIN.*?-----END)|(?m:^#.*)`)
 
 // PublicKeyLine returns the base64 line between the BEGIN and END lines of EncodePublicKey. The custom resources store
 // keys in this form.
